@@ -249,8 +249,8 @@ fn forgetful_proxy(server: SocketAddr) -> SocketAddr {
 fn forget(mut client: TcpStream, mut server: TcpStream) -> io::Result<()> {
     server.write_all(&message(&mut client)?)?;
     message(&mut server)?;
-    let problem = r#"{"type":"about:blank","title":"t","status":503,"detail":"lost",
-        "code":"outcome_unknown","retry_after_ms":3600000}"#;
+    let problem = r#"{"type":"urn:leasehold:problem:outcome_unknown","title":"t","status":503,
+        "detail":"lost","code":"outcome_unknown","retry_after_ms":3600000}"#;
     let head = "HTTP/1.1 503 Unknown\r\nconnection: close\r\ncontent-length";
     write!(client, "{head}: {}\r\n\r\n{problem}", problem.len())
 }

@@ -120,7 +120,7 @@ fn a_read_gives_up_on_an_absent_service_but_outlasts_an_election() {
         let output = finish(start(&fake.url(), "lock r"));
         let said = text(&output.stderr);
         assert_eq!(output.status.code(), Some(if election { 1 } else { 69 }), "{said}");
-        assert_eq!(said.contains("a proxy answered 502 Bad Gateway"), !election, "{said}");
+        assert_eq!(said.contains("502 Bad Gateway, is not from Leasehold"), !election, "{said}");
     }
 }
 

@@ -27,6 +27,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .into_iter()
         .fold(builder, |it, file| it.credential_file(file));
     builder = var("LEASEHOLD_SERVER_CA").into_iter().fold(builder, |it, file| it.ca_file(file));
+    builder = var("PROXY").into_iter().fold(builder, |it, url| it.proxy(url));
+    if var("LOG").is_ok() {
+        tracing_subscriber::fmt()
+            .with_env_filter("leasehold_client=debug")
+            .with_ansi(false)
+            .with_writer(std::io::stderr)
+            .init();
+    }
     let driver =
         Driver { client: builder.build()?, lease: OnceCell::new(), guards: Mutex::default() };
     let (driver, mut running): (&'static Driver, _) = (Box::leak(Box::new(driver)), HashMap::new());
@@ -75,12 +83,17 @@ impl Driver {
     async fn request(&self, order: &Value) -> Result<Acquire, Error> {
         let (resource, ttl) =
             (order["resource"].as_str().unwrap_or_default(), time(order, "ttl_ms"));
-        let request = match order["many"] == true {
+        let mut request = match order["many"] == true {
             true => {
                 self.lease.get_or_try_init(|| self.client.open_lease(ttl)).await?.acquire(resource)
             }
             false => self.client.acquire(resource).ttl(ttl),
         };
+        for id in order["holding"].as_array().into_iter().flatten() {
+            if let Some((_, Some(guard))) = self.guards.lock().get(&id.to_string()) {
+                request = request.holding(guard);
+            }
+        }
         let fields = order.as_object().into_iter().flatten();
         Ok(fields.fold(request, |request, (name, _)| match name.as_str() {
             "wait_ms" => request.wait(time(order, name)),
@@ -96,16 +109,25 @@ impl Driver {
         let belief = self.guards.lock().get(&id).map(|it| it.0.clone());
         Ok(match (order["op"].as_str().unwrap_or_default(), belief) {
             ("acquire", _) => {
-                let guard = self.request(order).await?.await?;
+                let deadline =
+                    order["deadline_ms"].as_u64().map_or(Duration::MAX, Duration::from_millis);
+                let Ok(guard) = tokio::time::timeout(deadline, self.request(order).await?).await
+                else {
+                    return Ok(json!({"event": "failed", "kind": "cancelled"}));
+                };
+                let guard = guard?;
                 let (belief, order) = (guard.belief(), order.clone());
                 let headers = HashMap::from(guard.fencing_headers());
                 let event =
                     json!({"event": "acquired", "token": guard.token(), "headers": headers});
-                self.guards.lock().insert(id, (guard.belief(), Some(guard)));
+                self.guards.lock().insert(id.clone(), (guard.belief(), Some(guard)));
                 tokio::spawn(async move {
-                    match belief.lost().await {
-                        Lost::Released => {}
-                        why => say(&order, json!({"event": "lost", "detail": why.to_string()})),
+                    let why = belief.lost().await;
+                    if why != Lost::Released {
+                        say(&order, json!({"event": "lost", "detail": why.to_string()}));
+                    }
+                    if why == Lost::Closed && order["hangs"] != true {
+                        self.guards.lock().insert(id, (belief, None));
                     }
                 });
                 event
@@ -133,6 +155,9 @@ impl Driver {
                     .await?
                     .run_if_free(time(order, "at_least_ms"), async |_| ());
                 json!({"event": "ran", "ran": ran.await?.is_some()})
+            }
+            ("close", _) => {
+                json!({"event": "closed", "freed": self.client.close(time(order, "timeout_ms")).await})
             }
             ("clock", _) => {
                 json!({"event": "clock", "boot_ms": BootInstant::now().since_start().as_millis()})

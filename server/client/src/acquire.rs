@@ -2,20 +2,23 @@
 
 use crate::answer::Answer;
 use crate::backoff;
-use crate::call::Call;
+use crate::call::{Call, Done};
 use crate::client::{Client, SPAN_MAX};
-use crate::clock::BootInstant;
 use crate::encode::ms;
 use crate::error::Error;
+use crate::failure::Failure;
 use crate::guard::Guard;
 use crate::lease::{self, Lease};
+use crate::nesting;
 use crate::renewal::Linger;
+use crate::shutdown::Pending;
 use crate::validity::Lost;
 use crate::verbs::new_request_id;
 use crate::wire::{self, Code, Grant, Holding, Metadata, Mode};
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
@@ -31,6 +34,8 @@ const OUTAGE_MAX: Duration = Duration::from_secs(60);
 const PART_MIN: Duration = Duration::from_millis(1);
 /// The highest backoff step between two parts: 400 ms, well within the claim window.
 const SPREAD: u32 = 3;
+/// The advice for a full queue rests on the last holds, and one long hold makes it far too long.
+const SHED_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The budget for cleaning up after an abandoned acquire.
 const CLEANUP_BUDGET: Duration = Duration::from_secs(10);
 
@@ -50,6 +55,7 @@ pub struct Acquire {
     holding: Vec<(String, u64)>,
     claim: Option<Duration>,
     max_hold: Option<Duration>,
+    at_least: Option<Duration>,
     request_id: Option<String>,
     keep_place: bool,
     shed_early: bool,
@@ -76,6 +82,7 @@ impl Client {
             holding: Vec::new(),
             claim: None,
             max_hold: None,
+            at_least: None,
             request_id: None,
             keep_place: false,
             shed_early: false,
@@ -131,7 +138,8 @@ impl Acquire {
         self
     }
 
-    /// Declares a lock that this client holds, for deadlock detection.
+    /// Declares a lock that this client holds, for deadlock detection. The lock of an enclosing
+    /// [`Acquire::run_if_free`] needs no declaration.
     pub fn holding(mut self, guard: &Guard) -> Self {
         self.holding.push((guard.resource().to_owned(), guard.token()));
         self
@@ -150,8 +158,8 @@ impl Acquire {
         self
     }
 
-    /// The guard is lost after this time, and stops renewing. On a [`Lease`] the lock stays until
-    /// the guard is dropped.
+    /// The guard is lost after this time, and stops renewing. A second later the client releases
+    /// the lock, even if the guard still exists.
     pub fn max_hold(mut self, max_hold: Duration) -> Self {
         self.max_hold = Some(max_hold);
         self
@@ -194,18 +202,15 @@ impl Acquire {
     /// [`Error::Unavailable`] and [`Error::OutcomeUnknown`] when the budget is over.
     pub async fn guard(self) -> Result<Guard, Error> {
         let client = self.client.clone();
-        let (claimed, max_hold) = (self.claim.is_some(), self.max_hold);
+        // Bridges the moment between the end of the request and the start of the guard.
+        let _pending = client.inner.shutdown.pending();
+        let claimed = self.claim.is_some();
+        let Self { max_hold, at_least, .. } = self;
         let lease = match &self.basis {
             Basis::Ttl(_) | Basis::LeaseId(_) => None,
             Basis::Lease(lease) => Some(Arc::clone(lease)),
         };
-        let guard = Guard::new(&client, self.grant().await?, lease, claimed)?;
-        if let Some(max_hold) = max_hold {
-            guard
-                .belief()
-                .change(|validity, now| validity.limit(now, now.saturating_add(max_hold)));
-        }
-        Ok(guard)
+        Guard::new(&client, self.grant().await?, lease, claimed, max_hold, at_least)
     }
 
     /// Runs the task unless the lock is held. Nobody gets the lock until `at_least` after its start,
@@ -222,17 +227,35 @@ impl Acquire {
         if let Basis::Ttl(ttl) = &mut self.basis {
             *ttl = Linger::ttl(*ttl, at_least);
         }
-        let mut guard = match self.guard().await {
+        self.at_least = Some(at_least);
+        let client = self.client.clone();
+        let guard = match self.guard().await {
             Err(Error::Held(_) | Error::WaitTimeout(_)) => return Ok(None),
             guard => guard?,
         };
-        guard.kept_until = Some(BootInstant::now().saturating_add(at_least));
-        Ok(Some((task(&guard).await, guard.belief().lost_now())))
+        let value = nesting::inside(client, &guard, task(&guard)).await;
+        Ok(Some((value, guard.belief().lost_now())))
     }
 
     /// Acquires the lock. The caller uses [`Client::renew`] and [`Client::release`]. Fails like
     /// [`Acquire::guard`].
-    pub async fn grant(self) -> Result<Answer<Grant<'static>>, Error> {
+    pub async fn grant(mut self) -> Result<Answer<Grant<'static>>, Error> {
+        self.holding.extend(nesting::held_by(&self.client));
+        let mut outcome = tokio::select! {
+            biased;
+            _ = self.client.inner.shutdown.begun() => {
+                Err(Error::Unavailable { detail: "the client is closed".to_owned(), problem: None })
+            }
+            outcome = self.ask_until_granted() => outcome,
+        };
+        let own = self.holding.iter().find(|(resource, _)| *resource == self.resource);
+        if let (Err(error), Some((_, token))) = (&mut outcome, own) {
+            nesting::explain(error, *token);
+        }
+        outcome
+    }
+
+    async fn ask_until_granted(&self) -> Result<Answer<Grant<'static>>, Error> {
         let request_id = match &self.request_id {
             Some(id) => id.clone(),
             None => new_request_id()?,
@@ -241,7 +264,9 @@ impl Acquire {
         let deadline = wait_ends + self.client.budget;
         let mut cleanup = Cleanup {
             armed: true,
-            acquire: &self,
+            sent: Arc::default(),
+            pending: self.client.inner.shutdown.pending(),
+            acquire: self,
             request_id: &request_id,
             runtime: Handle::current(),
         };
@@ -251,7 +276,7 @@ impl Acquire {
             let asked = Instant::now();
             let left = wait_ends.saturating_duration_since(asked);
             let last = left <= PART_MAX;
-            match self.ask(&request_id, left, last, deadline).await {
+            match self.ask(&request_id, &cleanup.sent, left, last, deadline).await {
                 Ok(granted) if !granted.valid_until().has_passed() => {
                     cleanup.armed = false;
                     return Ok(granted);
@@ -265,12 +290,19 @@ impl Acquire {
                     if !left.is_zero() && !self.shed_early && full.retry_after().is_some() =>
                 {
                     let left = wait_ends.saturating_duration_since(Instant::now());
-                    sleep(backoff::pause(SPREAD, full.retry_after()).min(left)).await;
+                    sleep(
+                        backoff::pause(SPREAD, full.retry_after().min(Some(SHED_PAUSE_MAX)))
+                            .min(left),
+                    )
+                    .await;
                     continue;
                 }
                 Err(Error::Unavailable { .. }) if late => break,
                 Err(error) => {
-                    cleanup.armed = self.leaves_something(&error);
+                    // These refusals come before the service looks for an earlier attempt's grant.
+                    let is_early = matches!(error.code(), Some(Code::Shed | Code::Unauthenticated));
+                    cleanup.armed =
+                        self.leaves_something(&error) || is_early && self.request_id.is_none();
                     return Err(error);
                 }
             }
@@ -291,14 +323,24 @@ impl Acquire {
     async fn ask(
         &self,
         request_id: &str,
+        sent: &Arc<AtomicU32>,
         left: Duration,
         last: bool,
         deadline: Instant,
     ) -> Result<Answer<Grant<'static>>, Error> {
         let wait = if self.wait.is_zero() { self.wait } else { left.clamp(PART_MIN, PART_MAX) };
-        let call = self.call(request_id, wait, !last || self.keep_place)?;
+        let mut call = self.call(request_id, wait, !last || self.keep_place)?;
+        call.sent = Arc::clone(sent);
         let deadline = deadline.min(Instant::now() + OUTAGE_MAX + self.client.budget);
-        self.client.run_until(&call, deadline).await?.read()
+        self.client.run_until(&call, deadline, &|done| self.read_grant(done)).await
+    }
+
+    fn read_grant(&self, done: Done) -> Result<Answer<Grant<'static>>, Failure> {
+        let grant = done.read::<Grant<'static>>()?;
+        let is_own = grant.resource == self.resource
+            && grant.client_id == self.client.client_id()
+            && grant.mode == self.mode;
+        if is_own { Ok(grant) } else { Err(Failure::of_other_request()) }
     }
 
     fn call(&self, request_id: &str, wait: Duration, keep_place: bool) -> Result<Call, Error> {
@@ -354,6 +396,9 @@ fn held((resource, token): &(String, u64)) -> Holding<'_> {
 /// Cancels the ticket or releases the grant when an acquire is dropped or runs out of time.
 struct Cleanup<'a> {
     armed: bool,
+    /// How many requests may have taken effect.
+    sent: Arc<AtomicU32>,
+    pending: Pending,
     acquire: &'a Acquire,
     request_id: &'a str,
     runtime: Handle,
@@ -361,22 +406,27 @@ struct Cleanup<'a> {
 
 impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
-        if self.armed {
-            drop(self.runtime.spawn(leave(self.acquire.clone(), self.request_id.to_owned())));
+        if self.armed && self.sent.load(Ordering::Relaxed) > 0 {
+            let task =
+                leave(self.acquire.clone(), self.request_id.to_owned(), self.pending.clone());
+            drop(self.runtime.spawn(task));
         }
     }
 }
 
-async fn leave(acquire: Acquire, request_id: String) {
+async fn leave(acquire: Acquire, request_id: String, _pending: Pending) {
     let (client, resource) = (acquire.client.with_budget(CLEANUP_BUDGET), &acquire.resource);
     if let Ok(true) = client.cancel_wait(&request_id).await {
         return;
     }
     // Not queued: the request was granted, refused or lost. Repeat it and release any grant.
-    if let Ok(find) = acquire.call(&request_id, Duration::ZERO, false)
-        && let Ok(granted) = client.run::<Grant<'static>>(find).await
-        && let Err(error) = client.release(resource, granted.token).await
-    {
-        tracing::debug!(resource, %error, "an abandoned grant stays until its TTL is over");
+    let Ok(find) = acquire.call(&request_id, Duration::ZERO, false) else { return };
+    let deadline = Instant::now() + CLEANUP_BUDGET;
+    match client.run_until(&find, deadline, &|done| acquire.read_grant(done)).await {
+        Ok(granted) => client.release_unseen(resource, granted.token).await,
+        Err(error) if acquire.leaves_something(&error) => {
+            client.inner.shutdown.release_failed(resource, &error)
+        }
+        Err(_) => {}
     }
 }

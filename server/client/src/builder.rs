@@ -3,7 +3,10 @@
 use crate::client::{Client, Inner, SPAN_MAX, Times};
 use crate::credential::{Credential, Source};
 use crate::error::Error;
+use crate::memory::Memory;
+use crate::proxy::Proxy;
 use crate::servers::Servers;
+use crate::shutdown::Shutdown;
 use crate::transport::{OnWarning, Transport};
 use leasehold_util::reload::Reloaded;
 use leasehold_util::{pem, tls};
@@ -21,6 +24,8 @@ pub struct Builder {
     credential: Option<Source>,
     ca_file: Option<PathBuf>,
     certificate: Option<(PathBuf, PathBuf)>,
+    proxy: Option<String>,
+    memory: Option<Arc<Memory>>,
     on_warning: OnWarning,
     times: Times,
 }
@@ -40,6 +45,8 @@ impl Default for Builder {
             credential: None,
             ca_file: None,
             certificate: None,
+            proxy: None,
+            memory: None,
             on_warning,
             times,
         }
@@ -123,6 +130,13 @@ impl Builder {
         self
     }
 
+    /// Connects through this proxy: `http://[USER:PASSWORD@]HOST:PORT`. `HTTP_PROXY` is ignored.
+    #[must_use]
+    pub fn proxy(mut self, url: impl Into<String>) -> Self {
+        self.proxy = Some(url.into());
+        self
+    }
+
     /// Receives each warning of the service once, such as that it does not check the credential.
     /// Left out: warnings are logged through `tracing`.
     #[must_use]
@@ -161,6 +175,11 @@ impl Builder {
         self
     }
 
+    pub(crate) fn in_memory(self, memory: Arc<Memory>) -> Client {
+        let builder = Self { memory: Some(memory), ..self.server("http://fake.invalid") };
+        builder.build().expect("the defaults are valid")
+    }
+
     /// Builds the client without connecting. [`Error::Invalid`] names a wrong setting.
     pub fn build(self) -> Result<Client, Error> {
         let servers = Servers::parse(&self.servers)?;
@@ -176,6 +195,7 @@ impl Builder {
             })
             .transpose();
         let own = own.map_err(|why| Error::invalid("certificate", why))?;
+        let has_certificate = own.is_some();
         // Reading the machine's authorities takes milliseconds.
         let is_plain = servers.bases().iter().all(|base| base.starts_with("http://"));
         let tls = tls::client_with(roots.or_else(|| is_plain.then(RootCertStore::empty)), own);
@@ -183,8 +203,18 @@ impl Builder {
         if client_id.is_empty() || client_id.len() > 256 {
             return Err(Error::invalid("client_id", "the client id must have 1 to 256 bytes"));
         }
-        let transport = Transport::new(self.times.connect, tls, credential, self.on_warning);
-        let inner = Inner { servers, transport, times: self.times, searching: false.into() };
+        let proxy = self.proxy.as_deref().map(Proxy::parse).transpose()?;
+        let mut transport =
+            Transport::new(self.times.connect, tls, proxy, credential, self.on_warning);
+        transport.memory = self.memory;
+        let inner = Inner {
+            servers,
+            transport,
+            times: self.times,
+            shutdown: Shutdown::default(),
+            has_certificate,
+            searching: false.into(),
+        };
         let (client_id, budget) = (client_id.into(), self.times.budget);
         Ok(Client { inner: Arc::new(inner), client_id, budget, fail_fast: None })
     }

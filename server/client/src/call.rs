@@ -1,12 +1,13 @@
 //! One call: attempts within a budget, on one server after the other.
 
 use crate::answer::Answer;
-use crate::backoff;
 use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::encode::{ms, with_query};
 use crate::error::Error;
 use crate::failure::Failure;
+pub(crate) use crate::retry::Repeat;
+use crate::retry::{Attempt, Retries};
 use crate::servers::{Choice, Fault, OUTAGE_MIN};
 use crate::transport::{self, FullResponse};
 use bytes::Bytes;
@@ -17,6 +18,8 @@ use hyper::{Method, Request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,21 +28,14 @@ const TIMEOUT_MS_MAX: u64 = 86_400_000;
 /// Lets the service end a wait with a proper response before our timeout cuts it.
 const WAIT_SLACK: Duration = Duration::from_millis(250);
 
+/// A connection that was closed already fails within a round trip.
+const RESET_WITHIN: Duration = Duration::from_secs(1);
+
 /// The timeout of a first attempt, as a share of the attempt timeout.
 const FIRST_SHARE: f64 = 0.25;
-/// A wait that was cut after this long had reached the queue: a proxy's idle timeout ended it.
-const STOOD_MIN: Duration = Duration::from_millis(500);
 
-/// When a call may be sent again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Repeat {
-    /// It changes nothing.
-    Reading,
-    /// It is idempotent.
-    Freely,
-    /// Only while it is certain that no earlier attempt took effect.
-    IfNothingWasDone,
-}
+/// Turns a successful response into the call's result, if it is the answer to that call.
+pub(crate) type Reader<'a, T> = &'a (dyn Fn(Done) -> Result<T, Failure> + Sync);
 
 /// A request that is the same, byte for byte, at every attempt.
 #[derive(Debug, Clone)]
@@ -55,6 +51,8 @@ pub(crate) struct Call {
     request_id: Option<String>,
     /// The time that a live server gets on top of every limit.
     work: Duration,
+    /// Counts the attempts that may have taken effect, the running one included.
+    pub(crate) sent: Arc<AtomicU32>,
 }
 
 /// A successful response.
@@ -75,6 +73,7 @@ impl Call {
             wait_ends: None,
             request_id: None,
             work: Duration::ZERO,
+            sent: Arc::default(),
         }
     }
 
@@ -151,9 +150,9 @@ impl Done {
         self.whole.body.into()
     }
 
-    pub(crate) fn read<T: DeserializeOwned>(self) -> Result<Answer<T>, Error> {
+    pub(crate) fn read<T: DeserializeOwned>(self) -> Result<Answer<T>, Failure> {
         let value = serde_json::from_slice(&self.whole.body).map_err(|error| {
-            Error::transport(format!("the answer is not of the expected shape: {error}"))
+            Failure::Malformed(format!("the answer is not from Leasehold: {error}"))
         })?;
         let text = |name| transport::header(&self.whole.headers, name);
         let revision = text("leasehold-revision").map(str::to_owned);
@@ -165,62 +164,28 @@ impl Done {
 impl Client {
     /// Makes a call within the client's budget.
     pub(crate) async fn run<T: DeserializeOwned>(&self, call: Call) -> Result<Answer<T>, Error> {
-        self.run_until(&call, Instant::now() + self.budget).await?.read()
+        self.run_until(&call, Instant::now() + self.budget, &Done::read).await
     }
 
     /// Repeats a call until it is done, refused, or `deadline` is near.
-    pub(crate) async fn run_until(&self, call: &Call, deadline: Instant) -> Result<Done, Error> {
-        let (mut failures, mut doubt) = (0, false);
-        let mut last_refusal = None;
-        let fast_deadline = self.fail_fast.map(|limit| Instant::now() + limit);
-        // Attempts in a row that found no service.
-        let mut absent = 0;
+    pub(crate) async fn run_until<T>(
+        &self,
+        call: &Call,
+        deadline: Instant,
+        read: Reader<'_, T>,
+    ) -> Result<T, Error> {
+        let mut retries = Retries::new(self, call.repeat, call.request_id.as_deref(), deadline);
         loop {
             let begun = Instant::now();
             let left = deadline.saturating_duration_since(begun);
-            let patience = self.patience(call, failures);
-            let failure = match self.once(call, patience, left).await {
-                Ok(done) => return Ok(done),
+            let patience = self.patience(call, retries.failures);
+            let choice = self.inner.servers.choice();
+            let failure = match self.once(call, choice, patience, left, read).await {
+                Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
-            doubt |= call.repeat != Repeat::Reading && !failure.nothing_was_done();
-            let may_repeat = !doubt || call.repeat != Repeat::IfNothingWasDone;
-            if !failure.is_transient() || !may_repeat {
-                return Err(failure.into_error(call.request_id.as_deref(), doubt));
-            }
-            failures += 1;
-            absent = match failure {
-                Failure::Refused(_) => 0,
-                // A resolver asks its second name server after 5 s.
-                Failure::Unresolved(_) => 0,
-                // It may only be slow, and gets more time in the next round.
-                Failure::Silent(_) if patience < self.inner.times.attempt => 0,
-                _ => absent + 1,
-            };
-            let stood = call.wait_ends.is_some() && begun.elapsed() >= STOOD_MIN;
-            let mut pause = match failure {
-                // The ticket is kept for the claim window only.
-                Failure::Unanswered(_) if stood => Duration::ZERO,
-                _ => self.pause(&failure, failures),
-            };
-            let now = Instant::now();
-            let fast_deadline = fast_deadline.filter(|_| absent >= self.servers());
-            if let Some(end) = fast_deadline {
-                pause = pause.min(end.saturating_duration_since(now));
-            }
-            let left = deadline.saturating_duration_since(now);
-            if pause >= left || fast_deadline.is_some_and(|end| now >= end) {
-                let failure = failure.or_refusal(last_refusal);
-                return Err(failure.into_error(call.request_id.as_deref(), doubt));
-            }
-            tracing::debug!(target = call.target, ?failure, ?pause, "repeating a call");
-            if let Failure::Refused(problem) = &failure {
-                if problem.policy.is_some() {
-                    self.inner.transport.warn_once(&format!("waiting, as {}", problem.detail));
-                }
-                last_refusal = Some(failure);
-            }
-            sleep(pause).await;
+            let waited = call.wait_ends.map(|_| begun.elapsed());
+            sleep(retries.after(&Attempt { choice, patience, waited }, failure)?).await;
         }
     }
 
@@ -243,36 +208,43 @@ impl Client {
         attempt.mul_f64(FIRST_SHARE).saturating_mul(1 << doublings).min(attempt)
     }
 
-    pub(crate) fn servers(&self) -> u32 {
-        u32::try_from(self.inner.servers.count()).unwrap_or(u32::MAX)
-    }
-
-    /// The pause after a failure: zero while this round has an untried server.
-    pub(crate) fn pause(&self, failure: &Failure, failures: u32) -> Duration {
-        let servers = self.servers();
-        if failure.server_fault().is_some() && !failures.is_multiple_of(servers) {
-            return Duration::ZERO;
-        }
-        backoff::pause(failures / servers, failure.retry_after())
-    }
-
     /// Makes one attempt, and fails over if the server cannot serve. A wait in the queue extends
     /// `patience` but not `limit`.
-    pub(crate) async fn once(
+    pub(crate) async fn once<T>(
         &self,
         call: &Call,
+        choice: Choice,
         patience: Duration,
         limit: Duration,
-    ) -> Result<Done, Failure> {
-        let choice = self.inner.servers.choice();
-        let outcome = self.attempt(call, choice, patience, limit).await;
+        read: Reader<'_, T>,
+    ) -> Result<T, Failure> {
+        let begun = Instant::now();
+        call.sent.fetch_add(1, Ordering::Relaxed);
+        let outcome = self.attempt(call, choice, patience, limit).await.and_then(read);
         let outcome = outcome.map_err(|failure| self.blame_dns(choice, failure));
-        match outcome.as_ref().map_err(Failure::server_fault) {
-            Ok(_) => self.inner.servers.served(choice),
-            Err(Some(fault)) => self.inner.servers.move_on(choice, fault),
-            Err(None) => self.inner.servers.end_outage(),
+        if outcome.as_ref().is_err_and(Failure::leaves_nothing) {
+            call.sent.fetch_sub(1, Ordering::Relaxed);
+        }
+        let was_reset = matches!(outcome, Err(Failure::Unanswered(_)))
+            && begun.elapsed() < RESET_WITHIN.min(limit);
+        if was_reset && self.inner.servers.excuses_reset(choice) {
+            self.inner.transport.drop_idle_connections(self.inner.servers.base(choice));
+        } else if !limit.is_zero() {
+            self.judge_server(choice, outcome.as_ref().err());
         }
         outcome
+    }
+
+    fn judge_server(&self, choice: Choice, failure: Option<&Failure>) {
+        let servers = &self.inner.servers;
+        match failure {
+            Some(failure) if failure.server_fault().is_some() => {
+                return self.fail_over(choice, failure);
+            }
+            Some(_) => servers.end_outage(),
+            None => servers.served(choice),
+        }
+        servers.log(choice, None);
     }
 
     /// Makes one attempt to open a stream, and fails over after any failure.
@@ -293,9 +265,15 @@ impl Client {
         self.inner.transport.blame_dns(self.inner.servers.base(choice), failure)
     }
 
-    /// Leaves the server of a stream that failed.
+    /// Leaves a server that has failed.
     pub(crate) fn fail_over(&self, choice: Choice, failure: &Failure) {
-        self.inner.servers.move_on(choice, failure.server_fault().unwrap_or(Fault::Unable));
+        self.inner.servers.log(choice, Some(failure.detail()));
+        self.leave(choice, failure.server_fault().unwrap_or(Fault::Unable));
+    }
+
+    pub(crate) fn leave(&self, choice: Choice, fault: Fault) {
+        self.inner.transport.drop_idle_connections(self.inner.servers.base(choice));
+        self.inner.servers.move_on(choice, fault);
     }
 
     async fn attempt(
@@ -334,7 +312,7 @@ impl Client {
         }
         match answered {
             Ok(Ok(whole)) if whole.status.is_success() => Ok(Done { sent, whole }),
-            Ok(Ok(whole)) => Err(Failure::of_answer(whole.status, &whole.body)),
+            Ok(Ok(whole)) => Err(Failure::of_answer(whole.status, &whole.headers, &whole.body)),
             Ok(Err(failure)) => Err(failure),
             // The caller's limit cut the attempt short, so the server does not count as silent.
             Err(_) if within < patience => {

@@ -1,6 +1,7 @@
 //! The handle, and what all its calls share.
 
 use crate::servers::Servers;
+use crate::shutdown::Shutdown;
 use crate::transport::Transport;
 use std::fmt;
 use std::sync::Arc;
@@ -41,6 +42,8 @@ pub(crate) struct Inner {
     pub(crate) servers: Servers,
     pub(crate) transport: Transport,
     pub(crate) times: Times,
+    pub(crate) shutdown: Shutdown,
+    pub(crate) has_certificate: bool,
     /// Set during a search for the leader and the pause after it.
     pub(crate) searching: AtomicBool,
 }
@@ -67,6 +70,14 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
+    /// Shuts down this client and its clones. Acquires fail, and guards report
+    /// [`crate::Lost::Closed`]. Each lock is freed when its guard is released or dropped.
+    ///
+    /// Returns whether that happened to all within `timeout`. The others end with their TTL.
+    pub async fn close(&self, timeout: Duration) -> bool {
+        self.inner.shutdown.run(tokio::time::Instant::now() + timeout.min(SPAN_MAX)).await
+    }
+
     /// A clone with another time limit for each call, retries included.
     #[must_use]
     pub fn with_budget(&self, budget: Duration) -> Self {

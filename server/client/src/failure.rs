@@ -4,6 +4,7 @@ use crate::error::Error;
 use crate::servers::Fault;
 use crate::wire::{Code, Problem};
 use hyper::StatusCode;
+use hyper::header::{HeaderMap, RETRY_AFTER};
 use std::time::Duration;
 
 #[derive(Debug)]
@@ -12,10 +13,17 @@ pub(crate) enum Failure {
     NotSent(String),
     /// Like `NotSent`, and the lookup of the server's name is still running.
     Unresolved(String),
+    /// Like `NotSent`, because one side refuses the certificate of the other.
+    Certificate(String),
     /// The request may have taken effect.
     Unanswered(String),
     /// Like `Unanswered`, and the server was silent for its whole timeout.
     Silent(String),
+    /// A gateway could not serve, or the answer is to another request. Ours may have taken effect.
+    Foreign {
+        detail: String,
+        retry_after: Option<Duration>,
+    },
     Refused(Box<Problem<'static>>),
     /// The response does not follow the protocol.
     Malformed(String),
@@ -23,33 +31,57 @@ pub(crate) enum Failure {
 
 impl Failure {
     /// Parses an error response.
-    pub(crate) fn of_answer(status: StatusCode, body: &[u8]) -> Self {
-        match serde_json::from_slice(body) {
-            Ok(problem) => Self::Refused(problem),
-            // A proxy lost its upstream; the request may have gone through.
-            Err(_) if matches!(status.as_u16(), 502..=504) => {
-                Self::Unanswered(format!("a proxy answered {status} in place of the service"))
-            }
-            Err(_) => Self::Malformed(format!(
-                "the answer, {status}, is not from Leasehold: check the server URL and any proxy"
-            )),
+    pub(crate) fn of_answer(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Self {
+        if let Ok(problem) = serde_json::from_slice::<Box<Problem<'static>>>(body)
+            && problem.kind.starts_with("urn:leasehold:problem:")
+        {
+            return Self::Refused(problem);
         }
+        let detail = format!(
+            "the answer, {status}, is not from Leasehold: check the server URL and any proxy"
+        );
+        if !matches!(status.as_u16(), 408 | 429 | 500..) {
+            return Self::Malformed(detail);
+        }
+        let seconds = headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
+        Self::Foreign { detail, retry_after: seconds.map(Duration::from_secs) }
+    }
+
+    pub(crate) fn of_other_request() -> Self {
+        let detail = "the answer belongs to another request: check any proxy or cache".to_owned();
+        Self::Foreign { detail, retry_after: None }
+    }
+
+    /// Neither a grant nor a place in the queue can have come of it.
+    pub(crate) fn leaves_nothing(&self) -> bool {
+        match self {
+            Self::Refused(problem) => matches!(problem.status, 401 | 403 | 429),
+            other => other.was_not_sent(),
+        }
+    }
+
+    fn was_not_sent(&self) -> bool {
+        matches!(self, Self::NotSent(_) | Self::Unresolved(_) | Self::Certificate(_))
+    }
+
+    /// Only another server can do better.
+    pub(crate) fn is_misconfiguration(&self) -> bool {
+        matches!(self, Self::Certificate(_) | Self::Malformed(_))
     }
 
     /// The attempt cannot have changed anything.
     pub(crate) fn nothing_was_done(&self) -> bool {
         match self {
-            Self::NotSent(_) | Self::Unresolved(_) => true,
             Self::Refused(problem) => problem.code != Code::OutcomeUnknown,
-            Self::Unanswered(_) | Self::Silent(_) | Self::Malformed(_) => false,
+            other => other.was_not_sent(),
         }
     }
 
     pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Self::NotSent(_) | Self::Unresolved(_) | Self::Unanswered(_) | Self::Silent(_) => true,
             Self::Refused(problem) => problem.status == 503 && !policy_failed(problem),
             Self::Malformed(_) => false,
+            _ => true,
         }
     }
 
@@ -61,7 +93,6 @@ impl Failure {
     pub(crate) fn server_fault(&self) -> Option<Fault> {
         match self {
             Self::Silent(_) => Some(Fault::Silent),
-            Self::NotSent(_) | Self::Unresolved(_) | Self::Unanswered(_) => Some(Fault::Unable),
             Self::Refused(problem) => matches!(
                 problem.code,
                 Code::NoLeader
@@ -71,13 +102,14 @@ impl Failure {
                     | Code::StorageFull
             )
             .then_some(Fault::Unable),
-            Self::Malformed(_) => None,
+            _ => Some(Fault::Unable),
         }
     }
 
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Refused(problem) => problem.retry_after_ms.map(Duration::from_millis),
+            Self::Foreign { retry_after, .. } => *retry_after,
             _ => None,
         }
     }
@@ -85,21 +117,29 @@ impl Failure {
     /// Prefers an earlier refusal to a connection failure, because it explains more.
     pub(crate) fn or_refusal(self, earlier: Option<Self>) -> Self {
         match self {
-            Self::NotSent(_) | Self::Unresolved(_) | Self::Unanswered(_) | Self::Silent(_) => {
-                earlier.unwrap_or(self)
-            }
-            Self::Refused(_) | Self::Malformed(_) => self,
+            Self::Refused(_) => self,
+            _ => earlier.unwrap_or(self),
+        }
+    }
+
+    pub(crate) fn detail(&self) -> &str {
+        match self {
+            Self::NotSent(detail)
+            | Self::Unresolved(detail)
+            | Self::Certificate(detail)
+            | Self::Unanswered(detail)
+            | Self::Silent(detail)
+            | Self::Foreign { detail, .. }
+            | Self::Malformed(detail) => detail,
+            Self::Refused(problem) => &problem.detail,
         }
     }
 
     pub(crate) fn into_parts(self) -> (String, Option<Box<Problem<'static>>>) {
+        let detail = self.detail().to_owned();
         match self {
-            Self::NotSent(detail)
-            | Self::Unresolved(detail)
-            | Self::Unanswered(detail)
-            | Self::Silent(detail)
-            | Self::Malformed(detail) => (detail, None),
-            Self::Refused(problem) => (problem.detail.to_string(), Some(problem)),
+            Self::Refused(problem) => (detail, Some(problem)),
+            _ => (detail, None),
         }
     }
 

@@ -6,8 +6,10 @@ use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::encode::fencing_resource;
 use crate::error::Error;
+use crate::keeper::Keeper;
 use crate::lease;
 use crate::renewal::{Linger, Renewer};
+use crate::shutdown::Pending;
 use crate::validity::{Lost, State, Validity};
 use crate::wire::{Grant, Mode, Released};
 use std::sync::Arc;
@@ -54,15 +56,15 @@ pub struct Guard {
     grant: Grant<'static>,
     belief: Belief,
     client: Client,
-    /// The task that renews the grant, or claims it if it is on a shared lease.
-    renewals: Option<AbortHandle>,
+    keeper: AbortHandle,
+    pending: Pending,
     /// Of a grant on a lease that was opened before.
     lease: Option<Arc<lease::Shared>>,
     runtime: Handle,
     /// The lock was released or handed to the caller.
     settled: bool,
     /// A drop releases it no earlier.
-    pub(crate) kept_until: Option<BootInstant>,
+    kept_until: Option<BootInstant>,
 }
 
 impl Guard {
@@ -71,33 +73,53 @@ impl Guard {
         granted: Answer<Grant<'static>>,
         lease: Option<Arc<lease::Shared>>,
         claimed: bool,
+        max_hold: Option<Duration>,
+        at_least: Option<Duration>,
     ) -> Result<Self, Error> {
         let mut renewer = Renewer::for_grant(client, &granted)?;
         let valid_for = Duration::from_millis(granted.valid_for_ms);
         let belief = Belief::new(Validity::new(granted.sent, valid_for));
+        if let Some(max_hold) = max_hold {
+            belief.change(|validity, now| validity.limit(now, now.saturating_add(max_hold)));
+        }
         let grant = granted.value;
         let runtime = Handle::current();
-        let renewals = if let Some(lease) = &lease {
+        if let Some(memory) = &client.inner.transport.memory {
+            memory.attach(grant.token, &belief);
+        }
+        let renewer = if let Some(lease) = &lease {
             lease.add_grant(&grant, &belief);
-            // The next renewal of the lease may come too late to claim the grant.
-            claimed.then(|| runtime.spawn(renewer.claim()).abort_handle())
+            if claimed {
+                // The next renewal of the lease may come too late to claim the grant.
+                drop(runtime.spawn(renewer.claim()));
+            }
+            None
         } else {
             if claimed {
                 renewer.due = BootInstant::now();
             }
-            let target = belief.clone();
-            let task = renewer.run(belief.clone(), move |renewal| renewal.apply_to(&target));
-            Some(runtime.spawn(task).abort_handle())
+            Some(renewer)
+        };
+        let kept_until = at_least.map(|time| BootInstant::now().saturating_add(time));
+        let keeper = Keeper {
+            client: client.clone(),
+            resource: grant.resource.to_string(),
+            token: grant.token,
+            belief: belief.clone(),
+            renewer,
+            has_max_hold: max_hold.is_some(),
+            kept_until,
         };
         Ok(Self {
             grant,
             belief,
             client: client.clone(),
-            renewals,
+            keeper: runtime.spawn(keeper.run()).abort_handle(),
+            pending: client.inner.shutdown.pending(),
             lease,
             runtime,
             settled: false,
-            kept_until: None,
+            kept_until,
         })
     }
 
@@ -193,6 +215,9 @@ impl Guard {
         // Set `settled` afterwards, so that `drop` finishes a cancelled release.
         let outcome = self.client.release(&self.grant.resource, self.grant.token).await;
         self.settled = true;
+        if let Err(error) = &outcome {
+            self.client.inner.shutdown.release_failed(self.resource(), error);
+        }
         outcome.map(|answer| answer.value)
     }
 
@@ -208,9 +233,7 @@ impl Guard {
     /// Marks it as lost and stops renewing.
     fn detach(&self) {
         self.belief.end(Lost::Released);
-        if let Some(renewals) = &self.renewals {
-            renewals.abort();
-        }
+        self.keeper.abort();
         if let Some(lease) = &self.lease {
             lease.remove_grant(self.grant.token);
         }
@@ -227,17 +250,32 @@ impl Drop for Guard {
         let (until, lost) = (self.valid_until(), self.belief.lost_now());
         self.detach();
         if let Some(end) = self.kept_until.filter(|end| !end.has_passed()) {
-            // One that is lost ends with its TTL, which covers that time.
             let rest =
                 Linger { client: self.client.clone(), grant: self.grant.clone(), until, end };
-            drop(lost.is_none().then(|| self.runtime.spawn(rest.release())));
+            if !ended {
+                drop(self.runtime.spawn(release_at_end(rest, lost.is_some())));
+            }
         } else if !ended {
             let (client, grant) = (self.client.clone(), self.grant.clone());
+            let pending = self.pending.clone();
             drop(self.runtime.spawn(async move {
-                if let Err(error) = client.release(&grant.resource, grant.token).await {
-                    tracing::debug!(resource = %grant.resource, %error, "a dropped guard stays until its TTL is over");
-                }
+                client.release_unseen(&grant.resource, grant.token).await;
+                drop(pending);
             }));
         }
+    }
+}
+
+/// A lost grant is not renewed, but it needs its release: a lease would keep it for ever.
+async fn release_at_end(rest: Linger, is_lost: bool) {
+    let Linger { client, grant, end, .. } = &rest;
+    if is_lost {
+        end.reached().await;
+        return client.release_unseen(&grant.resource, grant.token).await;
+    }
+    let client = client.clone();
+    tokio::select! {
+        () = rest.release() => {}
+        () = client.inner.shutdown.over() => {}
     }
 }

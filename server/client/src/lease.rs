@@ -83,7 +83,7 @@ impl Client {
             OpenLease { client_id: self.client_id().into(), ttl_ms: ms(ttl), metadata: None };
         let opened = self.open_lease_raw(&body).await?;
         let valid_for = Duration::from_millis(opened.valid_for_ms);
-        let renewer = Renewer::for_lease(self, &opened)?;
+        let mut renewer = Renewer::for_lease(self, &opened)?;
         let shared = Arc::new(Shared {
             id: opened.lease_id,
             belief: Belief::new(Validity::new(opened.sent, valid_for)),
@@ -91,7 +91,13 @@ impl Client {
         });
         let runtime = Handle::current();
         let target = Arc::clone(&shared);
-        let task = renewer.run(shared.belief.clone(), move |renewal| target.apply(renewal));
+        let client = self.clone();
+        let task = async move {
+            tokio::select! {
+                () = renewer.run(&target.belief, |renewal| target.apply(renewal)) => {}
+                () = client.inner.shutdown.over() => target.end(&Lost::Closed),
+            }
+        };
         let renewals = runtime.spawn(task).abort_handle();
         Ok(Lease { shared, client: self.clone(), renewals, runtime, settled: false })
     }
@@ -168,7 +174,7 @@ impl Drop for Lease {
             let (client, id) = (self.client.clone(), self.shared.id);
             drop(self.runtime.spawn(async move {
                 if let Err(error) = client.end_lease(id).await {
-                    tracing::debug!(lease = ?id, %error, "a dropped lease stays until its TTL is over");
+                    tracing::warn!(%error, "a dropped lease stays until its TTL is over");
                 }
             }));
         }

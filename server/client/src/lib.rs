@@ -42,10 +42,11 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`Acquire`], [`Guard`], [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
+//! | [`testing`] | a fake service for the tests of applications |
+//! | [`Acquire`], `nesting`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
 //! | `operator`, `policies`, `readers`, `verbs`, `filters`, [`Watch`], `sse`, [`Pages`], [`Backup`] | the calls; events, lists, backups |
-//! | `call`, `leader`, `liveness`, `backoff` | retries, leader discovery, probes |
-//! | [`Builder`], [`Client`], `transport`, `failure`, `servers` | the handle, its connections, failover |
+//! | `call`, `retry`, `leader`, `liveness`, `backoff` | retries, leader discovery, probes |
+//! | [`Builder`], [`Client`], `shutdown`, `transport`, `proxy`, `memory`, `failure`, `servers` | the handle, its connections, failover |
 //! | [`Answer`], [`Error`], `encode` | what calls take and return |
 //! | [`Belief`], [`validity`] | held, uncertain, lost |
 //! | `timer`, [`Alarm`], [`BootInstant`] (`clock`) | the clock that runs through a suspend |
@@ -82,18 +83,25 @@ mod failure;
 pub mod fence;
 mod filters;
 mod guard;
+mod keeper;
 mod leader;
 mod lease;
 mod liveness;
+mod memory;
+mod nesting;
 mod operator;
 mod pages;
 mod platform;
 mod policies;
+mod proxy;
 mod readers;
 #[doc(hidden)]
 pub mod renewal;
+mod retry;
 mod servers;
+mod shutdown;
 mod sse;
+pub mod testing;
 mod timer;
 mod transport;
 pub mod validity;

@@ -60,7 +60,7 @@ impl Client {
     pub async fn download_policy(&self, name: &str, version: u64) -> Result<Vec<u8>, Error> {
         let target = format!("{}/versions/{version}", path("policies", name)?);
         let call = Call::new(Method::GET, target, Repeat::Reading).slow(COMPILE_MAX);
-        Ok(self.run_until(&call, Instant::now() + self.budget).await?.bytes())
+        self.run_until(&call, Instant::now() + self.budget, &|done| Ok(done.bytes())).await
     }
 
     /// Puts one request to a version. Changes nothing.

@@ -68,6 +68,7 @@ pub struct Renewer {
     call: Call,
     /// `None` for a lease.
     token: Option<u64>,
+    resource: Option<String>,
     ttl: Duration,
     failures: u32,
     /// The limit of one attempt. By default several attempts fit into the validity.
@@ -81,7 +82,8 @@ impl Renewer {
     pub fn for_grant(client: &Client, grant: &Answer<Grant<'_>>) -> Result<Self, Error> {
         let call = client.renew_call(&grant.resource, grant.token, None)?;
         let token = Some(grant.token);
-        Ok(Self { token, ..Self::new(client, call, grant.ttl_ms, grant.valid_until()) })
+        let resource = Some(grant.resource.to_string());
+        Ok(Self { token, resource, ..Self::new(client, call, grant.ttl_ms, grant.valid_until()) })
     }
 
     pub(crate) fn for_lease(
@@ -96,14 +98,21 @@ impl Renewer {
         let ttl = Duration::from_millis(ttl_ms);
         let timeout = (ttl / 6).max(Duration::from_millis(100));
         let due = next_due(until, ttl);
-        Self { client: client.clone(), call, token: None, ttl, failures: 0, timeout, due }
+        Self {
+            client: client.clone(),
+            call,
+            token: None,
+            resource: None,
+            ttl,
+            failures: 0,
+            timeout,
+            due,
+        }
     }
 
     /// Makes one attempt and schedules the next.
     pub async fn renew(&mut self) -> Renewal {
-        let done = self.hedged().await;
-        let malformed = |error: Error| Failure::Malformed(error.to_string());
-        match done.and_then(|done| done.read::<Extension>().map_err(malformed)) {
+        match self.hedged().await {
             Ok(reply) if reply.draining_grants.iter().any(|it| Some(it.token) == self.token) => {
                 Renewal::Draining
             }
@@ -126,7 +135,7 @@ impl Renewer {
 
     /// While there is no answer, it also asks the next server, or the only one over a new
     /// connection. The earlier requests go on, since the whole service may be slow.
-    async fn hedged(&self) -> Result<Done, Failure> {
+    async fn hedged(&self) -> Result<Answer<Extension>, Failure> {
         let (client, servers) = (&self.client, &self.client.inner.servers);
         let patience = client.inner.times.attempt;
         let every = self.ttl.mul_f64(HEDGE_SHARE).max(HEDGE_MIN).min(client.brief(0));
@@ -138,7 +147,10 @@ impl Renewer {
             let (choice, now) = (servers.choice(), Instant::now());
             if running.is_empty() || now < end {
                 running.push(async move {
-                    (choice, client.once(&self.call, patience, end - now).await)
+                    (
+                        choice,
+                        client.once(&self.call, choice, patience, end - now, &Done::read).await,
+                    )
                 });
             }
             while let Ok(Some((asked, outcome))) = timeout_at(now + every, running.next()).await {
@@ -150,12 +162,12 @@ impl Renewer {
                 }
             }
             is_hedged = true;
-            servers.move_on(choice, Fault::Unable);
+            client.leave(choice, Fault::Unable);
         }
     }
 
     /// Renews until `belief` is lost or a result is final. Passes each result to `apply`.
-    pub(crate) async fn run(mut self, belief: Belief, apply: impl Fn(&Renewal)) {
+    pub(crate) async fn run(&mut self, belief: &Belief, apply: impl Fn(&Renewal)) {
         loop {
             let next = async {
                 self.due.reached().await;
@@ -167,6 +179,10 @@ impl Renewer {
                 _ = belief.lost() => return,
                 renewal = next => renewal,
             };
+            if let (Renewal::Failed(error), 1) = (&renewal, self.failures) {
+                let resource = self.resource.as_deref();
+                tracing::warn!(resource, %error, "a renewal failed, so a lock is uncertain");
+            }
             apply(&renewal);
             if renewal.is_final() {
                 return;
@@ -217,9 +233,7 @@ impl Linger {
             self.end.min(BootInstant::now().saturating_add(pause)).reached().await;
         }
         let client = self.client.with_budget(self.until.remaining().min(Duration::from_secs(5)));
-        if let Err(error) = client.release(&self.grant.resource, self.grant.token).await {
-            tracing::debug!(%error, "a grant stays until its TTL is over");
-        }
+        client.release_unseen(&self.grant.resource, self.grant.token).await;
     }
 }
 
@@ -254,7 +268,9 @@ fn next_due(until: BootInstant, ttl: Duration) -> BootInstant {
 /// A pause must leave room for more attempts. The service can stretch it to the normal interval.
 fn longest_pause(failure: &Failure, ttl: Duration) -> Duration {
     match failure {
-        Failure::Refused(_) => (failure.retry_after().unwrap_or_default() + ttl / 10).min(ttl / 3),
+        Failure::Refused(_) | Failure::Foreign { retry_after: Some(_), .. } => {
+            failure.retry_after().unwrap_or_default().saturating_add(ttl / 10).min(ttl / 3)
+        }
         _ => UNREACHABLE_PAUSE_MAX.min(ttl / 10),
     }
 }

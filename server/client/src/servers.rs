@@ -43,6 +43,10 @@ struct Known {
 struct Mark {
     failed: Option<(Instant, Fault)>,
     heard: Option<Instant>,
+    /// Its present outage is in the log.
+    is_logged: bool,
+    /// Its last request succeeded, so the next one probably reuses a connection.
+    has_served: bool,
     /// Its node id, once fetched.
     node: Option<u64>,
 }
@@ -60,7 +64,7 @@ pub(crate) enum Fault {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Choice {
     number: u64,
-    server: usize,
+    pub(crate) server: usize,
 }
 
 /// The result of a leader hint.
@@ -129,11 +133,31 @@ impl Servers {
         self.known.lock().marks[choice.server].heard = Some(Instant::now());
     }
 
+    /// Logs the first failure of each outage of a server, and the end of that outage.
+    pub(crate) fn log(&self, choice: Choice, failure: Option<&str>) {
+        let was_logged = std::mem::replace(
+            &mut self.known.lock().marks[choice.server].is_logged,
+            failure.is_some(),
+        );
+        let server = self.base(choice);
+        match failure {
+            Some(cause) if !was_logged => tracing::warn!(server, cause, "a server fails"),
+            None if was_logged => tracing::info!(server, "a server is back"),
+            _ => {}
+        }
+    }
+
+    /// Whether a broken connection may be one that a proxy closed while it was idle. That counts once.
+    pub(crate) fn excuses_reset(&self, choice: Choice) -> bool {
+        std::mem::take(&mut self.known.lock().marks[choice.server].has_served)
+    }
+
     /// Records a success.
     pub(crate) fn served(&self, choice: Choice) {
         self.end_outage();
         let mark = &mut self.known.lock().marks[choice.server];
         mark.failed = None;
+        mark.has_served = true;
         mark.heard = Some(Instant::now());
     }
 
@@ -227,9 +251,12 @@ impl Mark {
     }
 }
 
-/// Validates a server URL. `https` is refused, because the client has no TLS connector.
+/// Validates a server URL.
 fn base(url: &str) -> Result<String, Error> {
-    let refused = |why: &str| Err(Error::invalid("server", format!("`{url}` {why}")));
+    // A password must not reach a log.
+    let shown =
+        url.rsplit_once('@').map_or_else(|| url.to_owned(), |(_, host)| format!("...@{host}"));
+    let refused = |why: &str| Err(Error::invalid("server", format!("`{shown}` {why}")));
     let Ok(uri) = url.parse::<Uri>() else { return refused("is not a URL") };
     match (uri.scheme_str(), uri.authority()) {
         (Some("http" | "https"), Some(authority)) if !authority.as_str().contains('@') => {}

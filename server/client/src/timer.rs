@@ -4,12 +4,15 @@ use crate::clock::BootInstant;
 use crate::platform;
 use std::io;
 use std::sync::LazyLock;
-use std::thread;
+use std::thread::{self, Thread};
 use std::time::Duration;
 use tokio::sync::watch;
 
 /// The polling step when no timer descriptor is available.
 const STEP_MAX: Duration = Duration::from_millis(100);
+
+/// Linux reports a step of the wall clock at once. This is for systems and sandboxes that do not.
+const JUMP_CHECK: Duration = Duration::from_millis(500);
 
 /// Resolves at `instant` or soon after, never before.
 ///
@@ -17,6 +20,7 @@ const STEP_MAX: Duration = Duration::from_millis(100);
 /// machine sleeps, so it would wake its task hours late after a suspend.
 pub(crate) async fn sleep_until(instant: BootInstant) {
     let mut jumps = JUMPS.subscribe();
+    CHECKER.iter().for_each(Thread::unpark);
     while !instant.has_passed() {
         tokio::select! {
             _ = jumps.changed() => {}
@@ -28,25 +32,33 @@ pub(crate) async fn sleep_until(instant: BootInstant) {
     }
 }
 
-/// Changes when the wall clock jumps ahead. One thread checks for the whole process, so that the
-/// cost does not grow with the number of locks and does not depend on one runtime.
-static JUMPS: LazyLock<watch::Sender<()>> = LazyLock::new(|| {
-    let mut last = BootInstant::now();
-    let checker = thread::Builder::new().name("leasehold-clock".to_owned()).spawn(move || {
-        loop {
-            thread::sleep(BootInstant::JUMP_CHECK);
-            let now = BootInstant::now();
-            if now.jump_since(last).is_some() {
-                JUMPS.send_replace(());
-            }
-            last = now;
-        }
-    });
-    if let Err(error) = checker {
+/// Changes when the wall clock jumps ahead.
+static JUMPS: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
+
+/// One thread checks for the whole process, so that the cost does not grow with the number of locks
+/// and does not depend on one runtime.
+static CHECKER: LazyLock<Option<Thread>> = LazyLock::new(|| {
+    let since = BootInstant::now();
+    let builder = thread::Builder::new().name("leasehold-clock".to_owned());
+    let spawned = builder.spawn(move || report_jumps(since)).inspect_err(|error| {
         tracing::warn!(%error, "no thread for the wall clock: a jump is seen at the next renewal");
-    }
-    watch::Sender::new(())
+    });
+    Some(spawned.ok()?.thread().clone())
 });
+
+fn report_jumps(mut last: BootInstant) {
+    loop {
+        platform::wait_for_clock_step(JUMP_CHECK);
+        while JUMPS.receiver_count() == 0 {
+            thread::park();
+        }
+        let now = BootInstant::now();
+        if now.jump_since(last).is_some() {
+            JUMPS.send_replace(());
+        }
+        last = now;
+    }
+}
 
 /// May return before `instant`.
 async fn wait(instant: BootInstant) -> io::Result<()> {

@@ -2,16 +2,22 @@
 
 use crate::credential::Credential;
 use crate::failure::Failure;
+use crate::memory::Memory;
+use crate::proxy::{Proxy, Route};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, HeaderMap};
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHORIZATION};
+use hyper::http::uri::Authority;
 use hyper::{Request, Response, StatusCode};
-use hyper_util::client::legacy::Client as Pool;
+use hyper_util::client::legacy;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use leasehold_util::dial::Dialer;
 use leasehold_util::dns::Resolver;
 use leasehold_util::tls;
 use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -28,12 +34,21 @@ const PROBES: u32 = 3;
 /// How many different warnings one client reports.
 const WARNINGS_MAX: usize = 16;
 
+const CORRELATION_ID: HeaderName = HeaderName::from_static("leasehold-correlation-id");
+
+type Pool = legacy::Client<tls::Connector<Route>, Full<Bytes>>;
+
 /// Receives the text of a `Leasehold-Warning` header.
 pub(crate) type OnWarning = fn(&str);
 
 /// Connections to all servers.
 pub(crate) struct Transport {
-    pool: Pool<tls::Connector, Full<Bytes>>,
+    connector: tls::Connector<Route>,
+    /// One for each server, so that a failure costs only that server's connections.
+    pools: Mutex<HashMap<Option<Authority>, Pool>>,
+    proxy_authorization: Option<HeaderValue>,
+    /// Answers in place of all servers.
+    pub(crate) memory: Option<Arc<Memory>>,
     resolver: Resolver,
     credential: Option<Credential>,
     on_warning: OnWarning,
@@ -52,28 +67,50 @@ impl Transport {
     pub(crate) fn new(
         connect: Duration,
         tls: rustls::ClientConfig,
+        proxy: Option<Proxy>,
         credential: Option<Credential>,
         on_warning: OnWarning,
     ) -> Self {
         let resolver = Resolver::default();
-        let connector = tls::connector_with(resolver.clone(), tls, connect, |connector| {
+        let dialer = Dialer::new(resolver.clone(), connect, |connector| {
             // A queued request is silent for long, so TCP keep-alive detects a dead server.
             connector.set_keepalive(Some(PROBE_AFTER));
             connector.set_keepalive_interval(Some(PROBE_EVERY));
             connector.set_keepalive_retries(Some(PROBES));
         });
-        let pool = Pool::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
-            .build(connector);
         Self {
-            pool,
+            proxy_authorization: proxy.as_ref().and_then(|proxy| proxy.authorization.clone()),
+            connector: tls::connector_over(Route { dialer, proxy }, tls),
+            pools: Mutex::default(),
+            memory: None,
             resolver,
             credential,
             on_warning,
             warned: Mutex::default(),
             served: false.into(),
         }
+    }
+
+    /// Makes the next request dial. The idle connections may all lead to the same dead node.
+    pub(crate) fn drop_idle_connections(&self, base: &str) {
+        let url = base.parse::<hyper::Uri>().unwrap_or_default();
+        self.pools.lock().remove(&url.authority().cloned());
+    }
+
+    fn start(&self, mut request: Request<Full<Bytes>>) -> legacy::ResponseFuture {
+        if let Some(login) = &self.proxy_authorization
+            && request.uri().scheme_str() == Some("http")
+        {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, login.clone());
+        }
+        let new_pool = || {
+            legacy::Client::builder(TokioExecutor::new())
+                .pool_timer(TokioTimer::new())
+                .pool_idle_timeout(IDLE_MAX)
+                .build(self.connector.clone())
+        };
+        let server = request.uri().authority().cloned();
+        self.pools.lock().entry(server).or_insert_with(new_pool).request(request)
     }
 
     /// Replaces the time-out of an attempt that is still waiting for the server's first address.
@@ -121,24 +158,25 @@ impl Transport {
 
     async fn open_as_is(
         &self,
-        request: Request<Full<Bytes>>,
+        mut request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, Failure> {
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
-        let answer = self.pool.request(request).await.map_err(|error| {
-            let refusal = tls::error_in(&error).map(explain);
-            let detail = format!("{server}: {}", refusal.unwrap_or_else(|| cause(&error)));
-            // A server judges a client's certificate before it reads a request.
-            if error.is_connect() || tls::error_in(&error).is_some_and(is_of_certificate) {
-                Failure::NotSent(format!("cannot connect to {detail}"))
-            } else {
-                Failure::Unanswered(detail)
-            }
-        })?;
+        // From the system, since a fork or a seed would repeat the numbers of a generator.
+        let id = HeaderValue::from(getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)));
+        request.headers_mut().insert(CORRELATION_ID, id.clone());
+        let answer = self.start(request).await.map_err(|error| classify(&server, &error))?;
+        // A node of release 0.3.0 does not repeat the id, and warns of it.
+        if answer.headers().get(CORRELATION_ID).is_some_and(|echo| echo != id) {
+            return Err(Failure::of_other_request());
+        }
         if !answer.status().is_server_error() {
             self.served.store(true, Ordering::Relaxed);
         }
         for warning in answer.headers().get_all("leasehold-warning") {
-            self.warn_once(&String::from_utf8_lossy(warning.as_bytes()));
+            let warning = String::from_utf8_lossy(warning.as_bytes());
+            if !warning.contains(CORRELATION_ID.as_str()) {
+                self.warn_once(&warning);
+            }
         }
         Ok(answer)
     }
@@ -148,6 +186,9 @@ impl Transport {
         &self,
         request: Request<Full<Bytes>>,
     ) -> Result<FullResponse, Failure> {
+        if let Some(memory) = &self.memory {
+            return Ok(Box::pin(ask_memory(memory, request)).await);
+        }
         let (head, body) = self.open(request).await?.into_parts();
         let body = whole(body).await?;
         Ok(FullResponse { status: head.status, headers: head.headers, body })
@@ -158,11 +199,42 @@ impl Transport {
         &self,
         request: Request<Full<Bytes>>,
     ) -> Result<(HeaderMap, Incoming), Failure> {
+        if self.memory.is_some() {
+            return Err(Failure::Malformed("the fake has no watches and no backups".to_owned()));
+        }
         let (head, body) = self.open(request).await?.into_parts();
         if !head.status.is_success() {
-            return Err(Failure::of_answer(head.status, &whole(body).await?));
+            return Err(Failure::of_answer(head.status, &head.headers, &whole(body).await?));
         }
         Ok((head.headers, body))
+    }
+}
+
+async fn ask_memory(memory: &Memory, request: Request<Full<Bytes>>) -> FullResponse {
+    let (head, body) = request.into_parts();
+    let Ok(body) = body.collect().await;
+    let answered = memory.answer(head.method.as_str(), head.uri.path(), &body.to_bytes()).await;
+    let (status, body) = match answered {
+        Ok(answer) => (StatusCode::OK, answer),
+        Err(problem) => {
+            (StatusCode::from_u16(problem.status).unwrap_or_default(), serde_json::json!(problem))
+        }
+    };
+    FullResponse { status, headers: HeaderMap::new(), body: body.to_string().into() }
+}
+
+fn classify(server: &str, error: &legacy::Error) -> Failure {
+    let of_tls = tls::error_in(error);
+    let detail = format!("{server}: {}", of_tls.map_or_else(|| cause(error), explain));
+    // A server judges a client's certificate before it reads a request.
+    if of_tls.is_some_and(|it| {
+        is_of_certificate(it) || matches!(it, rustls::Error::InvalidCertificate(_))
+    }) {
+        Failure::Certificate(format!("cannot connect to {detail}"))
+    } else if error.is_connect() {
+        Failure::NotSent(format!("cannot connect to {detail}"))
+    } else {
+        Failure::Unanswered(detail)
     }
 }
 
@@ -182,7 +254,13 @@ fn is_of_certificate(error: &rustls::Error) -> bool {
     matches!(
         error,
         rustls::Error::AlertReceived(
-            UnknownCA | BadCertificate | CertificateExpired | UnsupportedCertificate
+            UnknownCA
+                | BadCertificate
+                | CertificateExpired
+                | UnsupportedCertificate
+                | CertificateRequired
+                | CertificateRevoked
+                | CertificateUnknown
         )
     )
 }

@@ -42,6 +42,8 @@ pub enum Lost {
     Released,
     /// It was held for [`crate::Acquire::max_hold`].
     MaxHold,
+    /// [`crate::Client::close`] was called.
+    Closed,
 }
 
 impl std::fmt::Display for Lost {
@@ -51,6 +53,7 @@ impl std::fmt::Display for Lost {
             Self::Ended { how: Some(how), .. } => write!(f, "the service ended it: {how}"),
             Self::Ended { code, how: None } => write!(f, "the service ended it: {code}"),
             Self::MaxHold => f.write_str("it was held for its longest hold"),
+            Self::Closed => f.write_str("the client was closed"),
             Self::Released => f.write_str("it was given back"),
         }
     }

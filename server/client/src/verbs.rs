@@ -83,6 +83,14 @@ impl Client {
         self.post("/v1/release-lock", &body).await
     }
 
+    /// Releases a grant whose holder does not wait for the outcome.
+    pub(crate) async fn release_unseen(&self, resource: &str, token: u64) {
+        let _pending = self.inner.shutdown.pending();
+        if let Err(error) = self.release(resource, token).await {
+            self.inner.shutdown.release_failed(resource, &error);
+        }
+    }
+
     /// Cancels a ticket. Returns false if the request was not queued; it may then have been
     /// granted.
     pub async fn cancel_wait(&self, request_id: &str) -> Result<bool, Error> {

@@ -52,11 +52,25 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 /// Opens the TCP connection for a URL. hyper's own connector waits out each silent address.
 #[derive(Debug, Clone)]
 pub struct Dialer {
-    pub(crate) sockets: HttpConnector,
-    pub(crate) resolver: Resolver,
+    sockets: HttpConnector,
+    resolver: Resolver,
 }
 
 impl Dialer {
+    /// A dialer that waits `patience` for a socket. `tune` sets further options of it.
+    pub fn new(
+        resolver: Resolver,
+        patience: Duration,
+        tune: impl FnOnce(&mut HttpConnector),
+    ) -> Self {
+        let mut sockets = HttpConnector::new();
+        sockets.enforce_http(false);
+        sockets.set_nodelay(true);
+        sockets.set_connect_timeout(Some(patience));
+        tune(&mut sockets);
+        Self { sockets, resolver }
+    }
+
     async fn dial(mut self, url: Uri) -> Result<TokioIo<TcpStream>, Failure> {
         let default_port = if url.scheme_str() == Some("https") { 443 } else { 80 };
         let port = url.port_u16().unwrap_or(default_port);

@@ -79,7 +79,7 @@ fn of_the_machine() -> RootCertStore {
 }
 
 /// Connects to `http` and `https` URLs.
-pub type Connector = HttpsConnector<Dialer>;
+pub type Connector<Sockets = Dialer> = HttpsConnector<Sockets>;
 
 /// A connector that waits `patience` for a socket. `tune` sets further options of it.
 pub fn connector(
@@ -87,23 +87,13 @@ pub fn connector(
     patience: Duration,
     tune: impl FnOnce(&mut HttpConnector),
 ) -> Connector {
-    connector_with(Resolver::default(), tls, patience, tune)
+    connector_over(Dialer::new(Resolver::default(), patience, tune), tls)
 }
 
-/// The same for a caller that asks its resolver why a connection takes long.
-pub fn connector_with(
-    resolver: Resolver,
-    tls: ClientConfig,
-    patience: Duration,
-    tune: impl FnOnce(&mut HttpConnector),
-) -> Connector {
-    let mut http = HttpConnector::new();
-    http.enforce_http(false);
-    http.set_nodelay(true);
-    http.set_connect_timeout(Some(patience));
-    tune(&mut http);
+/// The same for a caller that opens the sockets in its own way.
+pub fn connector_over<Sockets>(sockets: Sockets, tls: ClientConfig) -> Connector<Sockets> {
     let builder = HttpsConnectorBuilder::new().with_tls_config(tls);
-    builder.https_or_http().enable_http1().wrap_connector(Dialer { sockets: http, resolver })
+    builder.https_or_http().enable_http1().wrap_connector(sockets)
 }
 
 /// The error of rustls inside another one. An I/O error does not list it among its sources.

@@ -11,6 +11,7 @@ use hyper::client::conn::http1::Builder;
 use hyper::service::Service as _;
 use hyper::{Request, Response};
 use hyper_util::service::TowerToHyperService;
+use leasehold_util::dial::Dialer;
 use leasehold_util::dns::Resolver;
 use leasehold_util::error_chain;
 use leasehold_util::tls;
@@ -62,7 +63,8 @@ impl Upstream {
         // hyper panics below its minimum buffer size.
         http.max_header_size(limits.head_max).max_buf_size(limits.head_max.max(8 * 1024));
         let resolver = Resolver::default();
-        let connector = tls::connector_with(resolver.clone(), tls, limits.connect_timeout, |_| {});
+        let connector =
+            tls::connector_over(Dialer::new(resolver.clone(), limits.connect_timeout, |_| {}), tls);
         let connector = TowerToHyperService::new(connector);
         Self {
             target,

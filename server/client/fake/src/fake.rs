@@ -136,7 +136,7 @@ impl Reply {
             token,
             lease_id: leasehold_wire::HexId(token.into()),
             client_id: text("client_id").into(),
-            mode: leasehold_wire::Mode::Exclusive,
+            mode: serde_json::from_value(asked["mode"].clone()).unwrap_or_default(),
             ttl_ms: asked["ttl_ms"].as_u64().unwrap_or(valid_for_ms),
             expires_in_ms: valid_for_ms,
             valid_for_ms,

@@ -1,5 +1,6 @@
 //! Linux has both the clock and timers on it.
 
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::time::{
     ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
     timerfd_settime,
@@ -43,6 +44,21 @@ fn timespec(due: Duration) -> Timespec {
     Timespec {
         tv_sec: i64::try_from(due.as_secs()).unwrap_or(i64::MAX),
         tv_nsec: due.subsec_nanos().into(),
+    }
+}
+
+/// Blocks until the wall clock is set, but no longer than `limit`.
+pub(crate) fn wait_for_clock_step(limit: Duration) {
+    let wait = || {
+        let timer = timerfd_create(TimerfdClockId::Realtime, TimerfdFlags::CLOEXEC)?;
+        let due = super::read_clock(ClockId::Realtime) + limit;
+        let setting = Itimerspec { it_interval: Timespec::default(), it_value: timespec(due) };
+        let flags = TimerfdTimerFlags::ABSTIME | TimerfdTimerFlags::CANCEL_ON_SET;
+        timerfd_settime(&timer, flags, &setting)?;
+        poll(&mut [PollFd::new(&timer, PollFlags::IN)], Some(&timespec(limit)))
+    };
+    if wait().is_err() {
+        std::thread::sleep(limit);
     }
 }
 

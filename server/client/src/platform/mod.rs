@@ -6,9 +6,12 @@ mod linux;
 mod portable;
 
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
-pub(crate) use linux::{CLOCK, Timer, sleep_towards};
+pub(crate) use linux::{CLOCK, Timer, sleep_towards, wait_for_clock_step};
 #[cfg(any(not(target_os = "linux"), leasehold_portable))]
-pub(crate) use portable::{CLOCK, Timer, sleep_towards};
+pub(crate) use {
+    portable::{CLOCK, Timer, sleep_towards},
+    std::thread::sleep as wait_for_clock_step,
+};
 
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;

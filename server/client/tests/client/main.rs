@@ -3,6 +3,7 @@
 mod calls;
 mod fence;
 mod holding;
+mod library;
 mod nodes;
 mod retry;
 mod waiting;

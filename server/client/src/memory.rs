@@ -1,0 +1,196 @@
+//! The lock table of [`crate::testing::Fake`]. It answers in place of the network.
+
+use crate::belief::Belief;
+use crate::validity::Lost;
+use crate::wire::{self, AcquireLock, Code, HexId, Mode, OpenLease, Problem, Renew, Time};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+/// A day, so that no pause of a test loses a lock.
+const VALID_FOR_MS: u64 = 86_400_000;
+
+type Answered = Result<Value, Box<Problem<'static>>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Memory {
+    table: Mutex<Table>,
+    freed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    /// By token.
+    grants: BTreeMap<u64, Held>,
+    forced: BTreeSet<u64>,
+    refusals: BTreeMap<String, Problem<'static>>,
+    last_token: u64,
+}
+
+#[derive(Debug)]
+struct Held {
+    resource: String,
+    mode: Mode,
+    lease_id: String,
+    belief: Option<Belief>,
+}
+
+impl Memory {
+    pub(crate) async fn answer(&self, method: &str, path: &str, body: &[u8]) -> Answered {
+        let invalid = |why: wire::Invalid| problem(400, Code::InvalidRequest, why.to_string());
+        match (method, path, path.strip_prefix("/v1/leases/")) {
+            ("POST", "/v1/acquire-lock", _) => {
+                self.acquire(&wire::parse(body).map_err(invalid)?).await
+            }
+            ("POST", "/v1/renew-lock", _) => self.renew(&wire::parse(body).map_err(invalid)?),
+            ("POST", "/v1/release-lock", _) => self.release(&wire::parse(body).map_err(invalid)?),
+            // A wait ends with its future, so nothing is left of it.
+            ("POST", "/v1/cancel-wait", _) => Ok(json!({ "cancelled": true })),
+            ("POST", "/v1/leases", _) => {
+                let OpenLease { client_id, ttl_ms, .. } = wire::parse(body).map_err(invalid)?;
+                Ok(valid(
+                    json!({ "lease_id": new_lease_id(), "client_id": client_id, "ttl_ms": ttl_ms }),
+                ))
+            }
+            ("POST", _, Some(rest)) => Ok(valid(json!({ "lease_id": rest.split('/').next() }))),
+            ("DELETE", _, Some(lease_id)) => {
+                self.table.lock().grants.retain(|_, held| held.lease_id != lease_id);
+                self.freed.notify_waiters();
+                Ok(json!({ "ended": true }))
+            }
+            _ => Err(problem(404, Code::NotFound, format!("the fake has no {method} {path}"))),
+        }
+    }
+
+    async fn acquire(&self, asked: &AcquireLock<'_>) -> Answered {
+        let deadline = Instant::now() + Duration::from_millis(asked.wait_ms);
+        loop {
+            let freed = self.freed.notified();
+            if let Some(answered) = self.table.lock().try_acquire(asked) {
+                return answered;
+            }
+            if timeout_at(deadline, freed).await.is_err() {
+                return Err(problem(409, Code::WaitTimeout, format!("{} is held", asked.resource)));
+            }
+        }
+    }
+
+    fn renew(&self, asked: &Renew<'_>) -> Answered {
+        if !self.table.lock().grants.contains_key(&asked.token) {
+            return Err(ended(asked.token));
+        }
+        Ok(valid(json!({})))
+    }
+
+    fn release(&self, asked: &wire::Release<'_>) -> Answered {
+        let mut table = self.table.lock();
+        if table.forced.contains(&asked.token) {
+            return Err(ended(asked.token));
+        }
+        let released = table.grants.remove(&asked.token).is_some();
+        self.freed.notify_waiters();
+        Ok(json!({ "released": released }))
+    }
+
+    /// Lets [`Memory::force`] reach a guard without a renewal.
+    pub(crate) fn attach(&self, token: u64, belief: &Belief) {
+        match self.table.lock().grants.get_mut(&token) {
+            Some(held) => held.belief = Some(belief.clone()),
+            None => belief.end(forced()),
+        }
+    }
+
+    pub(crate) fn force(&self, resource: &str) -> bool {
+        let table = &mut *self.table.lock();
+        let before = table.grants.len();
+        for (token, held) in table.grants.extract_if(.., |_, held| held.resource == resource) {
+            table.forced.insert(token);
+            if let Some(belief) = held.belief {
+                belief.end(forced());
+            }
+        }
+        self.freed.notify_waiters();
+        table.grants.len() < before
+    }
+
+    pub(crate) fn set_refusal(&self, resource: &str, refusal: Option<Problem<'static>>) {
+        let refusals = &mut self.table.lock().refusals;
+        match refusal {
+            Some(problem) => refusals.insert(resource.to_owned(), problem),
+            None => refusals.remove(resource),
+        };
+    }
+
+    pub(crate) fn held(&self) -> Vec<String> {
+        let table = self.table.lock();
+        let held: BTreeSet<_> = table.grants.values().map(|held| &held.resource).collect();
+        held.into_iter().cloned().collect()
+    }
+}
+
+impl Table {
+    /// `None` means that the request waits.
+    fn try_acquire(&mut self, asked: &AcquireLock<'_>) -> Option<Answered> {
+        if let Some(refusal) = self.refusals.get(&*asked.resource) {
+            return Some(Err(Box::new(refusal.clone())));
+        }
+        let conflicts = |held: &Held| {
+            held.resource == asked.resource && [held.mode, asked.mode].contains(&Mode::Exclusive)
+        };
+        if !self.grants.values().any(conflicts) {
+            return Some(Ok(self.grant(asked)));
+        }
+        let mut declared = asked.holding.iter().filter_map(|it| self.grants.get(&it.token));
+        let code = match asked.wait_ms {
+            0 => Code::Held,
+            _ if declared.any(conflicts) => Code::WouldDeadlock,
+            _ => return None,
+        };
+        Some(Err(problem(409, code, format!("{} is held", asked.resource))))
+    }
+
+    fn grant(&mut self, asked: &AcquireLock<'_>) -> Value {
+        self.last_token += 1;
+        let lease_id = asked.lease_id.as_deref().map_or_else(new_lease_id, str::to_owned);
+        let grant = json!({
+            "resource": asked.resource,
+            "token": self.last_token,
+            "lease_id": lease_id,
+            "client_id": asked.client_id,
+            "mode": asked.mode,
+            "ttl_ms": asked.ttl_ms.unwrap_or(VALID_FOR_MS),
+            "granted_at": Time(0),
+            "waited_ms": 0,
+            "policies": [],
+        });
+        let held =
+            Held { resource: asked.resource.to_string(), mode: asked.mode, lease_id, belief: None };
+        self.grants.insert(self.last_token, held);
+        valid(grant)
+    }
+}
+
+fn valid(mut answer: Value) -> Value {
+    answer["expires_in_ms"] = VALID_FOR_MS.into();
+    answer["valid_for_ms"] = VALID_FOR_MS.into();
+    answer
+}
+
+fn new_lease_id() -> String {
+    HexId(fastrand::u128(..)).to_string()
+}
+
+fn forced() -> Lost {
+    Lost::Ended { code: Code::GrantEnded, how: Some("forced".to_owned()) }
+}
+
+fn ended(token: u64) -> Box<Problem<'static>> {
+    problem(410, Code::GrantEnded, format!("the grant with token {token} has ended"))
+}
+
+fn problem(status: u16, code: Code, detail: String) -> Box<Problem<'static>> {
+    Box::new(Problem::new(status, code, detail))
+}

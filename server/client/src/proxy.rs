@@ -1,0 +1,157 @@
+//! Connections through an HTTP proxy: a tunnel for `https`, and forwarded requests for `http`.
+
+use crate::error::Error;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use hyper::Uri;
+use hyper::header::HeaderValue;
+use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::rt::TokioIo;
+use leasehold_util::dial::Dialer;
+use percent_encoding::percent_decode_str;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use tokio::net::TcpStream;
+use tower_service::Service;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Proxy {
+    address: Uri,
+    pub(crate) authorization: Option<HeaderValue>,
+}
+
+impl Proxy {
+    pub(crate) fn parse(url: &str) -> Result<Self, Error> {
+        let (scheme, rest) = url.trim().split_once("://").unwrap_or(("", url));
+        let (login, host) = rest.rsplit_once('@').map_or((None, rest), |it| (Some(it.0), it.1));
+        let address = format!("http://{host}").parse::<Uri>().ok().filter(is_host_and_port);
+        match address {
+            Some(address) if scheme.eq_ignore_ascii_case("http") => {
+                Ok(Self { address, authorization: login.and_then(basic) })
+            }
+            _ => {
+                let shown = login.map_or_else(|| url.to_owned(), |it| url.replace(it, "..."));
+                let detail = format!("`{shown}` is not a URL like http://proxy.example:3128");
+                Err(Error::invalid("proxy", detail))
+            }
+        }
+    }
+}
+
+fn is_host_and_port(address: &Uri) -> bool {
+    let has_no_port = address.authority().map(|it| it.as_str()) == address.host();
+    (has_no_port || address.port().is_some()) && address.path() == "/" && address.query().is_none()
+}
+
+fn basic(login: &str) -> Option<HeaderValue> {
+    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    let login: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();
+    let mut value =
+        HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(login))).ok()?;
+    value.set_sensitive(true);
+    Some(value)
+}
+
+/// Opens the socket for a URL, through the proxy if there is one.
+#[derive(Debug, Clone)]
+pub(crate) struct Route {
+    pub(crate) dialer: Dialer,
+    pub(crate) proxy: Option<Proxy>,
+}
+
+impl Route {
+    async fn open(mut self, url: Uri) -> Result<Socket, Failure> {
+        let Some(proxy) = self.proxy else {
+            return Ok(Socket { io: self.dialer.call(url).await?, is_forwarded: false });
+        };
+        let address = proxy.address.clone();
+        let failed = |error: &dyn std::fmt::Display| format!("the proxy {address}: {error}");
+        if url.scheme_str() == Some("http") {
+            let io = self.dialer.call(proxy.address).await.map_err(|error| failed(&error))?;
+            return Ok(Socket { io, is_forwarded: true });
+        }
+        let mut tunnel = Tunnel::new(proxy.address, self.dialer);
+        if let Some(authorization) = proxy.authorization {
+            tunnel = tunnel.with_auth(authorization);
+        }
+        let io = tunnel.call(url).await.map_err(|error| failed(&error))?;
+        Ok(Socket { io, is_forwarded: false })
+    }
+}
+
+impl Service<Uri> for Route {
+    type Response = Socket;
+    type Error = Failure;
+    type Future = BoxFuture<'static, Result<Socket, Failure>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Failure>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, url: Uri) -> Self::Future {
+        self.clone().open(url).boxed()
+    }
+}
+
+/// Tells hyper whether a request line must have the whole URL.
+#[derive(Debug)]
+pub(crate) struct Socket {
+    io: TokioIo<TcpStream>,
+    is_forwarded: bool,
+}
+
+impl Connection for Socket {
+    fn connected(&self) -> Connected {
+        self.io.connected().proxy(self.is_forwarded)
+    }
+}
+
+impl Read for Socket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_read(context, buffer)
+    }
+}
+
+impl Write for Socket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_decoded_and_never_shown() {
+        let proxy = Proxy::parse("http://ann:s%40fe@proxy:3128/").expect("a URL");
+        assert_eq!(proxy.address, "http://proxy:3128/");
+        assert_eq!(proxy.authorization.expect("a login"), "Basic YW5uOnNAZmU=");
+        for url in ["https://a:secret@proxy", "a:secret@proxy:1", "http://a:secret@proxy:99999"] {
+            let error = Proxy::parse(url).expect_err(url).to_string();
+            assert!(error.contains("...@proxy") && !error.contains("secret"), "{error}");
+        }
+    }
+}
