@@ -151,6 +151,10 @@ func TestABadConfigurationIsNamedWithoutItsSecrets(t *testing.T) {
 		`"locks:7070"`:  {Servers: []string{"locks:7070"}},
 		"@locks":        {Servers: []string{"http://me:secret,x@locks"}},
 		"@proxy":        {Proxy: "socks5://me:secret@proxy"},
+		"http://:3128":  {Proxy: "http://:3128"},
+		"proxy:99999":   {Proxy: "http://proxy:99999"},
+		"proxy:0":       {Proxy: "http://proxy:0"},
+		"WrapTransport": {WrapTransport: func(http.RoundTripper) http.RoundTripper { return nil }},
 		"not one word":  {Credential: "my secret"},
 		"absent-ca.pem": {CAFile: "absent-ca.pem"},
 	} {

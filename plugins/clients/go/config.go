@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -82,7 +83,7 @@ func (c Config) transport() (*transport.Transport, error) {
 		Proxy:      proxy,
 		Wrap:       c.WrapTransport,
 		Log:        c.logger,
-	}), nil
+	})
 }
 
 func (c Config) servers() ([]*url.URL, error) {
@@ -120,10 +121,15 @@ func (c Config) proxy() (*url.URL, error) {
 		return nil, nil
 	}
 	proxy, ok := parseBaseURL(c.Proxy)
-	if !ok || proxy.Scheme != "http" || proxy.Path != "" {
+	if !ok || proxy.Scheme != "http" || proxy.Path != "" || !hasValidAddress(proxy) {
 		return nil, fmt.Errorf("the proxy %q is not a URL like http://host:3128", redact(c.Proxy))
 	}
 	return proxy, nil
+}
+
+func hasValidAddress(proxy *url.URL) bool {
+	port, err := strconv.ParseUint(cmp.Or(proxy.Port(), "80"), 10, 16)
+	return proxy.Hostname() != "" && err == nil && port != 0
 }
 
 // redact hides what may be a password in a URL that does not parse.

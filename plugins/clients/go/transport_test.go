@@ -95,3 +95,14 @@ func TestAShedRequestHasALastTryAtTheEndOfItsWait(t *testing.T) {
 	expect.Equal(t, expect.As[*leasehold.Error](t, err).Code, "shed")
 	acquire(t, client, "a", leasehold.Options{Wait: 3 * time.Second})
 }
+
+func TestARefusedProxyLoginNeedsNoCleanUp(t *testing.T) {
+	node := startNode(t)
+	node.next(acquirePath, answer(407, ""))
+	client := connect(t, leasehold.Config{Servers: []string{node.URL}, Proxy: node.URL})
+	_, err := client.Acquire(ctx, "a", once)
+	expect.Is(t, err, leasehold.ErrUnavailable)
+	expect.Contains(t, err.Error(), "the proxy refuses the login")
+	expect.NoError(t, client.Close(ctx))
+	expect.Equal(t, len(node.seen("/v1/cancel-wait")), 0)
+}

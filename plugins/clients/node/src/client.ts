@@ -10,7 +10,7 @@ import {
   type ClientOptions,
   type CloseOptions,
   closeTimeoutMs,
-  jobRequest,
+  jobOptions,
   type LockOptions,
   lockRequest,
 } from "./options.js";
@@ -41,8 +41,7 @@ export class Client implements AsyncDisposable {
    */
   async request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T> {
     if (typeof task !== "function") throw new TypeError("write request(resource, options, task)");
-    const hold = await this.#take(lockRequest(resource, options), options.signal);
-    return await this.#run(hold, task);
+    return await this.#run(await this.acquire(resource, options), task, 0);
   }
 
   /**
@@ -55,16 +54,16 @@ export class Client implements AsyncDisposable {
     options: LockOptions & { atLeastMs: number },
     task: Task<unknown>,
   ): Promise<boolean> {
-    const request = jobRequest(resource, options);
+    const { atLeastMs, ...lockOptions } = jobOptions(options);
     if (typeof task !== "function") throw new TypeError("write runIfFree(resource, options, task)");
-    let hold: Hold;
+    let guard: Guard;
     try {
-      hold = await this.#take(request, options.signal);
+      guard = await this.acquire(resource, lockOptions);
     } catch (error) {
       if (error instanceof NotAcquired && saysNotFree(error.problem)) return false;
       throw error;
     }
-    await this.#run(hold, task);
+    await this.#run(guard, task, atLeastMs);
     return true;
   }
 
@@ -144,15 +143,21 @@ export class Client implements AsyncDisposable {
     return new NotAcquired(`${error.message}; ${hint}`, error.problem);
   }
 
-  async #run<T>(hold: Hold, task: Task<T>): Promise<T> {
+  async #run<T>(guard: Guard, task: Task<T>, atLeastMs: number): Promise<T> {
+    // An override of `acquire` may have wrapped the guard, or made one up.
+    const holds = this.#scheduler.holdsOf(guard.resource);
+    const hold = holds.find(({ grant }) => grant.token === guard.token);
+    hold?.keepAtLeast(atLeastMs);
+    const release = async () =>
+      hold && atLeastMs > 0 ? this.#scheduler.release(hold, "afterAtLeast") : guard.release();
     let result: T;
     try {
-      result = await task(new LockGuard(hold, this.#scheduler));
+      result = await task(guard);
     } catch (error) {
-      await this.#scheduler.release(hold, "afterAtLeast").catch(ignoreLoss);
-      throw hold.loss && isAbortBy(hold.loss, error) ? hold.loss : error;
+      await release().catch(ignoreLoss);
+      throw hold?.loss && isAbortBy(hold.loss, error) ? hold.loss : error;
     }
-    await this.#scheduler.release(hold, "afterAtLeast");
+    await release();
     return result;
   }
 

@@ -20,7 +20,7 @@ export interface Step {
 export class Hold {
   readonly grant: Grant;
   readonly renewal: Renewal;
-  readonly #limits: Limits;
+  #limits: Limits;
   readonly #began: Instant;
   readonly #onLoss: (loss: LockLost) => void;
   readonly #abort = new AbortController();
@@ -61,6 +61,10 @@ export class Hold {
 
   atLeastLeftMs(at: Instant): number {
     return this.#limits.atLeastMs - since(this.#began, at);
+  }
+
+  keepAtLeast(atLeastMs: number): void {
+    this.#limits = { ...this.#limits, atLeastMs };
   }
 
   nextStep(at: Instant): Step {

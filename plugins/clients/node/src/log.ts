@@ -21,11 +21,16 @@ export function createLog(logger?: Logger): Logger {
     const line = message.replace(/[\p{Cc}\u2028\u2029]/gu, " ");
     debug("%s: %s", level, line);
     try {
-      logger?.[level](`leasehold: ${line}`);
+      // An async logger fails by rejecting.
+      Promise.resolve(logger?.[level](`leasehold: ${line}`)).catch(noteLoggerFailure);
     } catch (error) {
-      // A broken logger must not stop the renewals.
-      debug("the logger has failed: %s", error);
+      noteLoggerFailure(error);
     }
   };
   return { debug: writer("debug"), info: writer("info"), warn: writer("warn") };
+}
+
+/** A broken logger must not stop the renewals. */
+function noteLoggerFailure(error: unknown): void {
+  debug("the logger has failed: %s", error);
 }

@@ -126,14 +126,11 @@ export function lockRequest(resource: string, options: LockOptions): LockRequest
 }
 
 /** @internal */
-export function jobRequest(
-  resource: string,
-  options: LockOptions & { atLeastMs: number },
-): LockRequest {
+export function jobOptions(options: LockOptions & { atLeastMs: number }): typeof options {
   const { atLeastMs: askedAtLeastMs, ...lockOptions } = options;
   const atLeastMs = coercedDuration("atLeastMs", askedAtLeastMs, 0);
   const ttlMs = Math.max(options.ttlMs ?? DEFAULT_TTL_MS, atLeastMs * AT_LEAST_MARGIN);
-  return { ...lockRequest(resource, { ...lockOptions, ttlMs }), atLeastMs };
+  return { ...lockOptions, ttlMs, atLeastMs };
 }
 
 function heldGuards(holding: readonly Guard[]): Guard[] {

@@ -119,7 +119,7 @@ test("a refused tunnel ends even an endless wait", async (t) => {
   const proxy = await MockNode.start(t);
   proxy.server.on("connect", (_, socket) => socket.end("HTTP/1.1 407 No\r\n\r\n"));
   const client = new Client({ servers: `https://127.0.0.1:${proxy.port}`, proxy: proxy.url });
-  await assert.rejects(client.acquire("r", { waitMs: Infinity }), /CONNECT with 407/);
+  await assert.rejects(client.acquire("r", { waitMs: Infinity }), /the proxy refuses the login/);
 });
 
 test("an abort closes a tunnel that is still being opened", { timeout: 60_000 }, async (t) => {
@@ -152,4 +152,29 @@ test("bad input is named, and nothing is sent", async (t) => {
 test("an application's subclass of an error has its own name", () => {
   class Busy extends NotAcquired {}
   assert.equal(new Busy("busy").name, "Busy");
+});
+
+test("a logger that rejects does no harm", async (t) => {
+  const node = await MockNode.start(t);
+  node.next("acquire-lock", (call) => call.reply(502, ""));
+  const fail = t.mock.fn(() => Promise.reject(new Error("the log is full")));
+  const client = new Client({ servers: node.url, logger: { debug: fail, info: fail, warn: fail } });
+  await client.request("r", {}, () => {});
+  assert.ok(fail.mock.callCount() > 0);
+});
+
+test("request and runIfFree go through acquire", async (t) => {
+  const node = await MockNode.start(t);
+  const client = new Client({ servers: node.url });
+  const acquire = t.mock.method(client, "acquire");
+  await client.request("a", {}, () => {});
+  await client.runIfFree("b", { atLeastMs: HOUR }, () => {});
+  await client.close();
+  assert.equal(acquire.mock.callCount(), 2);
+  assert.equal(node.seen("release-lock").length, 1);
+});
+
+test("a proxy's port 0 is refused, and a password with a comma is hidden", () => {
+  assert.throws(() => new Client({ proxy: "http://proxy:0" }), /proxy:0/);
+  assert.throws(() => new Client({ servers: "http://me:secret,x@locks" }), /\/\.{3}@locks/);
 });

@@ -120,7 +120,7 @@ class Acquisition:
             except NotAcquired:
                 log.debug("the request for %r has left no grant", resource)
             except (Denied, Unavailable, ValueError) as error:
-                log.debug("cannot withdraw the request for %r: %r", resource, str(error))
+                log.warning("cannot withdraw the request for %r: %r", resource, str(error))
 
     def _withdraw(self) -> Steps[None]:
         """Leaves the queue. If the request is not there, a repeat finds its grant."""

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from ._blocks import enclosing_guards
-from ._errors import NotAcquired
+from ._errors import NOT_FREE, NotAcquired
 from ._guard import Guard
 from ._lock import Lock
 from ._process import Process, current_process
@@ -30,7 +30,6 @@ from ._worker import run_async
 
 Self = TypeVar("Self", bound="Client")
 
-NOT_FREE = ("held", "wait_timeout")
 # A validity is a little shorter than its TTL, and has to cover `at_least`.
 AT_LEAST_MARGIN = 1.04
 # These versions start no thread once the main thread has returned.
@@ -61,7 +60,7 @@ class Client:
             credential=Credential(credential, credential_file),
             tls=tls,
             ca=None if tls else read_ca(ca_file),
-            proxy=parse_proxy(proxy) if proxy else None,
+            proxy=parse_proxy(proxy),
         )
         self._client_id = client_id
         self._timeout = seconds("timeout", timeout)

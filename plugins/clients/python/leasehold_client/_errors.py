@@ -4,6 +4,8 @@ from typing import Any
 
 Json = dict[str, Any]
 
+NOT_FREE = ("held", "wait_timeout")
+
 
 class LeaseholdError(Exception):
     """`code` is the service's, if it has answered, and `problem` its whole answer."""
@@ -22,6 +24,10 @@ class NotAcquired(LeaseholdError):
     def holders(self) -> list[str]:
         """The client ids of the first holders."""
         return [holder["client_id"] for holder in self.problem.get("holders", [])]
+
+
+class Reentered(NotAcquired, RuntimeError):
+    """A `Lock` is entered inside its own block."""
 
 
 class Denied(LeaseholdError):

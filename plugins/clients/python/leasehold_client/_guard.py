@@ -80,6 +80,8 @@ class Guard:
 
     def on_lost(self, callback: Callable[[LockLost], object]) -> None:
         """Calls back once, on a new thread, if the lock is lost before its release."""
+        if not callable(callback):
+            raise TypeError(f"on_lost needs a function, not {callback!r}")
         if self._is_inherited:
             current_process().run_in_thread(lambda: callback(self._inherited_loss()))
         else:

@@ -75,6 +75,12 @@ class Keeper:
             self._report([hold])
         return remaining
 
+    def has_work_under(self, resource: str) -> bool:
+        return any(
+            hold.grant.id.resource == resource and not hold.renewal.has_work_ended
+            for hold in self._holds.copy()
+        )
+
     def yield_if_late(self, hold: Hold) -> None:
         """Lets the sender run, which gevent or a long hold of the GIL may have kept from it."""
         at = self._service.now()

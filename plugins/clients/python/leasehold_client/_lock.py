@@ -6,9 +6,10 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar, cast
 
-from ._blocks import enclosing_guards
+from ._blocks import current_task, enclosing_guards
+from ._errors import Reentered
 from ._guard import Guard
-from ._requests import LockOptions
+from ._requests import LockOptions, make_problem
 from ._runtime import Runtime
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -25,6 +26,7 @@ class Lock:
         self._options = options
         self._holding = holding
         self._in_use = threading.Lock()
+        self._user: object = None
         self._guard: Guard | None = None
 
     def acquire(self) -> Guard:
@@ -95,11 +97,17 @@ class Lock:
         return [*self._holding, *enclosing_guards(runtime.keeper)]
 
     def _begin_use(self) -> None:
-        if not self._in_use.acquire(blocking=False):
-            raise RuntimeError(
-                "this request is in use, and locks are not reentrant: call lock() for each block"
-            )
+        user = current_task() or threading.current_thread()
+        if self._in_use.acquire(blocking=False):
+            self._user = user
+            return
+        message = "this request is in use, and locks are not reentrant: call lock() for each block"
+        if user is self._user:
+            code = "would_deadlock" if self._options.wait else "held"
+            raise Reentered(message, make_problem(409, code, message))
+        raise RuntimeError(message)
 
     def _end_use(self) -> None:
         self._guard = None
+        self._user = None
         self._in_use.release()

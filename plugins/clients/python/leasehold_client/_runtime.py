@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from ._acquisition import Acquisition
 from ._clock import boot
-from ._errors import NotAcquired, Unavailable
+from ._errors import NOT_FREE, NotAcquired, Unavailable
 from ._guard import Guard
 from ._keeper import Keeper
 from ._process import CLEAN_UP_WAIT, Process
@@ -61,12 +61,19 @@ class Runtime:
         except NotAcquired as error:
             if is_reentry and error.code == "held":
                 raise NotAcquired(_reentry_message(options), error.problem) from None
+            if self._is_own_holder(error, options.resource):
+                hint = _reentry_message(options, "this client")
+                raise NotAcquired(f"{error}; {hint}", error.problem) from None
             raise
         except BaseException:
             acquisition.abandon()
             raise
         finally:
             self._acquisitions.discard(acquisition)
+
+    def _is_own_holder(self, refusal: NotAcquired, resource: str) -> bool:
+        is_named = refusal.code in NOT_FREE and self._client_id in refusal.holders
+        return is_named and self.keeper.has_work_under(resource)
 
     def close(self) -> None:
         run_blocking(self.keeper.clean_ups.wait(boot() + CLEAN_UP_WAIT))
@@ -90,5 +97,5 @@ def _excludes(guard: Guard, options: LockOptions) -> bool:
     return guard.resource == options.resource and not (guard.shared and options.shared)
 
 
-def _reentry_message(options: LockOptions) -> str:
-    return f"the caller already holds the lock {options.resource!r}, and locks are not reentrant"
+def _reentry_message(options: LockOptions, holder: str = "the caller") -> str:
+    return f"{holder} already holds the lock {options.resource!r}, and locks are not reentrant"

@@ -46,6 +46,9 @@ class Server:
         self._is_probed = False
         self._probe_mutex = threading.RLock()
 
+    def __str__(self) -> str:
+        return f"{self.url} through the proxy {self._proxy.url}" if self._proxy else str(self.url)
+
     def encode(self, method: str, path: str, headers: dict[str, str], body: bytes = b"") -> bytes:
         headers = {"Host": self.url.host_header, "User-Agent": "leasehold-python", **headers}
         if self._proxy and not self._tls:
@@ -120,7 +123,7 @@ class Server:
             self._resolver.note_failure(connection.address)
         if not self._is_failing:
             self._is_failing = True
-            log.warning("the server %s fails: %r", self.url, str(why))
+            log.warning("the server %s fails: %r", self, str(why))
 
     def note_success(self) -> None:
         if self._is_failing:

@@ -71,9 +71,14 @@ def parse_servers(servers: str | Sequence[str] | None) -> list[Url]:
     return urls
 
 
-def parse_proxy(text: str) -> Proxy:
+def parse_proxy(text: object) -> Proxy | None:
+    if text is None or text == "":
+        return None
+    if not isinstance(text, str):
+        # The value may hold a password.
+        raise ValueError(f"proxy must be a URL like http://proxy:3128, not {type(text).__name__}")
     url = _parse_url(text)
-    if url is None or url.is_tls or url.path:
+    if url is None or url.is_tls or url.path or urlsplit(text).port == 0:
         raise ValueError(f"proxy={_redacted(text)!r} is not a URL like http://proxy:3128")
     return Proxy(url, _proxy_headers(urlsplit(text)))
 

@@ -58,6 +58,13 @@ class LastingFailure(ServerFailure):
     """This server will fail in the same way again."""
 
 
+class ProxyLoginRefused(LastingFailure):
+    """The proxy has not passed the request on."""
+
+    def __init__(self, server: Server) -> None:
+        super().__init__(f"{server}: the proxy refuses the login with 407")
+
+
 class Exchange(NamedTuple):
     correlation_id: str
     credential: str
@@ -150,8 +157,10 @@ class Transport:
         try:
             exchange = yield from self._exchange(server, connection, request, call, timeout)
             return self._read(server, request, exchange)
-        except ServerFailure:
+        except ServerFailure as error:
             connection.close()
+            if isinstance(error, ProxyLoginRefused):
+                call.is_in_doubt = was_in_doubt
             raise
         except (LeaseholdError, ValueError) as error:
             # A refusal shows that this attempt has had no effect.
@@ -209,8 +218,8 @@ class Transport:
         except MisdirectedAnswer:
             raise ServerFailure(f"{server.url}: the answer is for another request") from None
         except ForeignAnswer:
-            message = f"{server.url}: the answer, {response.status}, is not from Leasehold"
-            raise _foreign_failure(message, response) from None
+            why = f"the answer, {response.status}, is not from Leasehold"
+            raise _foreign_failure(server, why, response) from None
         if problem["code"] in OTHER_SERVER:
             raise ServerFailure(problem["detail"], problem)
         self._note_answer(server, response)
@@ -266,13 +275,16 @@ def _decode(exchange: Exchange) -> object:
 
 
 def _network_failure(server: Server, error: NetworkError) -> ServerFailure:
-    message = f"{server.url}: {error}"
     if isinstance(error, TunnelRefused):
-        return _foreign_failure(message, error.response)
+        return _foreign_failure(server, str(error), error.response)
+    message = f"{server}: {error}"
     return LastingFailure(message) if error.is_about_certificate else ServerFailure(message)
 
 
-def _foreign_failure(message: str, response: Response) -> ServerFailure:
+def _foreign_failure(server: Server, why: str, response: Response) -> ServerFailure:
+    if response.status == 407:
+        return ProxyLoginRefused(server)
+    message = f"{server}: {why}"
     if response.status < 500 and response.status not in (408, 429):
         return LastingFailure(message)
     retry_after = response.headers.get("retry-after", "")

@@ -33,8 +33,13 @@ class FakeClient(Client):
         super().__init__("http://fake.invalid", client_id=client_id, credential="", tls=tls)
         self._memory = _MemoryService()
 
-    def refuse(self, resource: str, error: Exception | None = None) -> None:
+    def refuse(self, resource: str, error: Exception | type[Exception] | None = None) -> None:
         """Until `allow`, new acquires fail at once: as held by another, or with the error."""
+        if error is NotAcquired:
+            # Without the code `held`, `run_if_free` would raise it.
+            error = None
+        elif isinstance(error, type):
+            error = error(f"the fake refuses {resource!r}")
         self._memory.refusals[resource] = error or _not_free("held", ["another"])
 
     def allow(self, resource: str) -> None:

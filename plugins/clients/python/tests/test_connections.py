@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from leasehold_client import Client, Guard, Unavailable
 from leasehold_client._connection import Address, Connection
-from scripted import HOUR, PATIENCE, Scripted, due_soon, problem
+from scripted import HOUR, PATIENCE, Scripted, due_soon, problem, reply
 
 
 @pytest.fixture
@@ -62,6 +62,9 @@ def test_a_proxy_gets_the_whole_url_and_its_login(server: Scripted, dead_port: i
     [
         ({"proxy": "me:secret@proxy:3128"}, "proxy='...@proxy:3128'"),
         ({"proxy": "http://me:secret/x@proxy"}, "http://...@proxy"),
+        ({"proxy": {"http": "http://me:secret@proxy"}}, "proxy must be a URL .* not dict"),
+        ({"proxy": 3128}, "proxy must be a URL .* not int"),
+        ({"proxy": "http://proxy:0"}, "http://proxy:0"),
         ({"servers": "http://me:secret@node"}, "http://...@node"),
         ({"servers": "http://me:secret,x@node"}, "http://...@node"),
         ({"servers": "http://node:port"}, "http://node:port"),
@@ -133,3 +136,23 @@ def test_a_descriptor_stays_open_while_another_thread_hangs_up(
     monkeypatch.setattr(socket.socket, "shutdown", shut_down_slowly)
     connection.hang_up()
     owner.join()
+
+
+def test_a_proxy_that_is_down_is_named(server: Scripted, dead_port: int) -> None:
+    proxy = f"http://me:secret@127.0.0.1:{dead_port}"
+    with pytest.raises(Unavailable, match=f"the proxy http://127.0.0.1:{dead_port}"):
+        Client(server.url, proxy=proxy, timeout=0.1).lock("a").acquire()
+
+
+@pytest.mark.parametrize("doubts", [0, 1])
+def test_a_refused_proxy_login_needs_no_clean_up_of_its_own(
+    server: Scripted, doubts: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    server.script("acquire", *[reply(502, "")] * doubts, reply(407, ""))
+    server.script("cancel-wait", reply(407, ""))
+    client = Client(server.url, proxy=server.url)
+    with pytest.raises(Unavailable, match="the proxy refuses the login"):
+        client.lock("a").acquire()
+    client.shutdown(PATIENCE)
+    assert len(server.seen["cancel-wait"]) == doubts
+    assert caplog.text.count("cannot withdraw") == doubts

@@ -163,3 +163,34 @@ def test_it_opens_no_socket_and_reads_no_variable(monkeypatch: pytest.MonkeyPatc
     ]
     command = [sys.executable, "-B", "-c", "\n".join(lines)]
     subprocess.run(command, cwd=Path(__file__).parents[1], check=True, timeout=PATIENCE)
+
+
+@pytest.mark.parametrize("wait", [0, 0.01])
+def test_a_refusal_says_that_this_client_is_the_holder(fake: FakeClient, wait: float) -> None:
+    guard = fake.lock("a").acquire()
+    with pytest.raises(NotAcquired, match="this client already holds"):
+        fake.lock("a", wait=wait).acquire()
+    guard.release()
+
+
+def test_a_request_in_use_is_not_acquired_only_for_its_own_thread(fake: FakeClient) -> None:
+    lock = fake.lock("a")
+    with lock as guard, ThreadPoolExecutor() as pool:
+        with pytest.raises(NotAcquired) as raised, lock:
+            pass
+        assert isinstance(raised.value, RuntimeError)
+        assert type(pool.submit(lock.__enter__).exception()) is RuntimeError
+        guard.check()
+
+
+def test_it_refuses_with_an_error_class(fake: FakeClient) -> None:
+    fake.refuse("a", Denied)
+    with pytest.raises(Denied):
+        fake.lock("a").acquire()
+    fake.refuse("a", NotAcquired)
+    assert not fake.run_if_free("a", print, at_least=0)
+
+
+def test_on_lost_needs_a_function(fake: FakeClient) -> None:
+    with fake.lock("a") as guard, pytest.raises(TypeError, match="not None"):
+        guard.on_lost(None)  # type: ignore[arg-type]

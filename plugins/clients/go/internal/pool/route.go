@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -17,12 +18,18 @@ import (
 // It covers the lookup, the dial, the tunnel and the handshake, each with a lost packet.
 const connectTimeout = 7 * time.Second
 
+// ErrProxyLogin stands for a 407, with which a proxy passes nothing on.
+var ErrProxyLogin = errors.New("the proxy refuses the login with 407")
+
 // TunnelError is a proxy's refusal of CONNECT.
 type TunnelError struct {
 	Status int
 }
 
 func (e *TunnelError) Error() string {
+	if e.Status == http.StatusProxyAuthRequired {
+		return ErrProxyLogin.Error()
+	}
 	return fmt.Sprintf("the proxy refuses CONNECT with %d %s", e.Status, http.StatusText(e.Status))
 }
 

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -69,7 +70,8 @@ func (s *server) exchange(
 		c.delivery.InDoubt = c.delivery.InDoubt || problem.Status >= http.StatusInternalServerError
 		return result, problem
 	}
-	c.delivery.InDoubt = c.delivery.InDoubt || connection.mayHaveSent()
+	mayHaveArrived := connection.mayHaveSent() && !errors.Is(err, pool.ErrProxyLogin)
+	c.delivery.InDoubt = c.delivery.InDoubt || mayHaveArrived
 	result.wasStale = header == nil && connection.wasReused() && ctx.Err() == nil
 	cause := cmp.Or(context.Cause(ctx), err)
 	return result, &api.NoAnswerError{Server: s.url, Cause: cause, RetryAfter: retryAfter(header)}
@@ -139,6 +141,9 @@ func (c *call) readAnswer(request *http.Request, response *http.Response, data [
 	echo := response.Header.Get(correlationHeader)
 	if echo != "" && echo != request.Header.Get(correlationHeader) {
 		return errMismatch
+	}
+	if response.StatusCode == http.StatusProxyAuthRequired {
+		return pool.ErrProxyLogin
 	}
 	if response.StatusCode != http.StatusOK {
 		return decodeFailure(data, response.StatusCode)

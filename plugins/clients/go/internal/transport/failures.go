@@ -32,6 +32,9 @@ func (e *foreignError) Error() string {
 
 // isLasting reports whether a failure points to a wrong configuration, which no retry mends.
 func isLasting(err error) bool {
+	if errors.Is(err, pool.ErrProxyLogin) {
+		return true
+	}
 	var foreign *foreignError
 	if errors.As(err, &foreign) {
 		return isLastingStatus(foreign.status)

@@ -4,6 +4,7 @@ package transport
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
@@ -55,16 +56,20 @@ type Transport struct {
 }
 
 // New opens no connection.
-func New(config Config) *Transport {
+func New(config Config) (*Transport, error) {
 	t := &Transport{
 		credential: config.Credential,
 		log:        config.Log,
 		failedAt:   make([]time.Time, len(config.Servers)),
 	}
 	for _, base := range config.Servers {
-		t.servers = append(t.servers, newServer(base, config))
+		server := newServer(base, config)
+		if server.roundTripper == nil {
+			return nil, errors.New("WrapTransport has returned nil")
+		}
+		t.servers = append(t.servers, server)
 	}
-	return t
+	return t, nil
 }
 
 // CloseIdleConnections implements [api.Service].

@@ -39,7 +39,7 @@ export class Acquisition {
   readonly #waitEnds: number;
   #requestId = randomUUID();
   #isLastPart = true;
-  #wasSent = false;
+  #sends = 0;
   #sendsOfPart = 0;
 
   constructor(transport: Transport, log: Logger, clientId: string, request: LockRequest) {
@@ -53,14 +53,15 @@ export class Acquisition {
   async run(timeoutMs: number, signal: AbortSignal): Promise<Grant> {
     const deadline = this.#waitEnds + timeoutMs;
     const request = () => acquireRequest(this.#nextPart());
-    const onSend = () => {
-      this.#wasSent = true;
-      this.#sendsOfPart += 1;
+    const countSends = (change: number) => {
+      this.#sends += change;
+      this.#sendsOfPart += change;
     };
+    const hooks = { onSend: () => countSends(1), onNotForwarded: () => countSends(-1) };
     do {
       this.#sendsOfPart = 0;
       try {
-        const grant = await this.#transport.call({ request, deadline, signal, onSend });
+        const grant = await this.#transport.call({ request, deadline, signal, ...hooks });
         // If the validity has ended on the way, a repeat renews the grant.
         if (validityLeftMs(grant.validity, now()) > 0) return grant;
       } catch (error) {
@@ -75,7 +76,7 @@ export class Acquisition {
   needsCleanUp(error: unknown, signal: AbortSignal): boolean {
     const isRefusal = [NotAcquired, Denied, RangeError].some((kind) => error instanceof kind);
     // An attempt before the refused one may have been granted.
-    return isRefusal && !signal.aborted ? this.#sendsOfPart > 1 : this.#wasSent;
+    return isRefusal && !signal.aborted ? this.#sendsOfPart > 1 : this.#sends > 0;
   }
 
   /** Leaves the queue. If the request is not there, a repeat finds its grant. */

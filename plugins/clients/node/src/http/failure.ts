@@ -24,6 +24,13 @@ export class AttemptFailure extends Error {
   }
 }
 
+/** The proxy has not passed the request on. */
+export class ProxyLoginRefused extends AttemptFailure {
+  constructor() {
+    super("lasting", "the proxy refuses the login with 407");
+  }
+}
+
 /** Judges the status of an answer that is not from Leasehold. */
 export function kindOfStatus(status: number): FailureKind {
   return status === 408 || status === 429 || status >= 500 ? "transient" : "lasting";

@@ -11,7 +11,7 @@ import {
   type Outcome,
 } from "../service.js";
 import type { HttpResponse } from "./exchange.js";
-import { AttemptFailure, kindOfStatus } from "./failure.js";
+import { AttemptFailure, kindOfStatus, ProxyLoginRefused } from "./failure.js";
 
 const PROBLEM_TYPE = "urn:leasehold:problem:";
 
@@ -88,6 +88,7 @@ export function readAnswer<T>(
   if (echo !== undefined && echo !== correlationId) {
     throw new AttemptFailure("transient", "the answer is for another request");
   }
+  if (status === 407) throw new ProxyLoginRefused();
   const json = parse(text);
   if (status === 200) {
     const value = request.read(json, sent);

@@ -17,8 +17,10 @@ export interface HttpProxy {
 
 export function readServers(options: ClientOptions): URL[] {
   const lists = [options.servers ?? (process.env.LEASEHOLD_SERVER || DEFAULT_SERVER)].flat();
-  const urls = lists
-    .join(",")
+  const list = lists.join(",");
+  // This comes before the split, because a password may have a comma.
+  if (list.includes("@")) throw malformedServer(list);
+  const urls = list
     .split(",")
     .map((url) => url.trim())
     .filter(Boolean);
@@ -29,7 +31,11 @@ export function readServers(options: ClientOptions): URL[] {
 function parseServer(url: string): URL {
   const hasOneScheme = url.split("://").length === 2;
   if (hasOneScheme && /^https?:\/\/[^@?#]+$/i.test(url) && URL.canParse(url)) return new URL(url);
-  throw new RangeError(`${redact(url)} is not a URL like ${DEFAULT_SERVER}`);
+  throw malformedServer(url);
+}
+
+function malformedServer(url: string): RangeError {
+  return new RangeError(`${redact(url)} is not a URL like ${DEFAULT_SERVER}`);
 }
 
 export function readCredential(options: ClientOptions, log: Logger): Credential {
@@ -51,7 +57,8 @@ export function readTls(options: ClientOptions): SecureContextOptions {
 export function readProxy({ proxy }: ClientOptions): HttpProxy | undefined {
   if (proxy === undefined || proxy === "") return undefined;
   if (typeof proxy !== "string") throw new TypeError(`proxy must be a string, not ${typeof proxy}`);
-  if (!/^http:\/\/[^/?#]+\/?$/i.test(proxy) || !URL.canParse(proxy)) {
+  const isUrl = /^http:\/\/[^/?#]+\/?$/i.test(proxy) && URL.canParse(proxy);
+  if (!isUrl || new URL(proxy).port === "0") {
     throw new RangeError(`the proxy ${redact(proxy)} is not http://[user:password@]host:port`);
   }
   const { origin, username, password } = new URL(proxy);

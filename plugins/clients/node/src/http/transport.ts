@@ -48,6 +48,8 @@ export interface Call<T> extends Partial<Pick<HttpRequest, "signal" | "onSend" |
   /** On the steady clock. */
   readonly deadline: number;
   readonly attemptMaxMs?: number;
+  /** Takes back the last `onSend`: that request has not got past the proxy. */
+  readonly onNotForwarded?: () => void;
 }
 
 /** The limits of a short call, in which a dead idle connection must not use up all the time. */
@@ -137,6 +139,7 @@ export class Transport {
     if (request.waitMs && this.#failover.servers.length > 1) server.failIfFrozen(exchange);
     try {
       const response = await exchange.response;
+      if (response.status === 407) call.onNotForwarded?.();
       const answer = readAnswer(request, response, correlationId, sent);
       const nodeFailure = nodeFailureIn(request, answer);
       const isForwarded = "leasehold-leader" in response.headers;

@@ -5,7 +5,7 @@ import https from "node:https";
 import type { Duplex } from "node:stream";
 import tls from "node:tls";
 import { urlToHttpOptions } from "node:url";
-import { AttemptFailure, kindOfStatus } from "./failure.js";
+import { AttemptFailure, kindOfStatus, ProxyLoginRefused } from "./failure.js";
 import type { HttpProxy } from "./settings.js";
 
 /** An agent gets the options of the request that it connects for, but not its `signal`. */
@@ -54,7 +54,8 @@ export class TunnelAgent extends https.Agent {
         }
         socket.destroy();
         const message = `the proxy has answered CONNECT with ${statusCode}`;
-        reject(new AttemptFailure(kindOfStatus(statusCode), message));
+        if (statusCode === 407) reject(new ProxyLoginRefused());
+        else reject(new AttemptFailure(kindOfStatus(statusCode), message));
       });
       onTunnel?.(connect);
       connect.end();

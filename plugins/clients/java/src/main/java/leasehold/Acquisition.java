@@ -42,7 +42,7 @@ final class Acquisition implements Service.Source<Grant> {
   private String requestId = UUID.randomUUID().toString();
   private Request.Wait part = Request.Wait.NONE;
   private Runnable cancelStep = () -> {};
-  private boolean wasEverSent;
+  private int sends;
   private int sendsOfPart;
 
   /** The caller's future is completed through {@code delivery}. */
@@ -99,9 +99,15 @@ final class Acquisition implements Service.Source<Grant> {
     if (result.isDone()) {
       return false;
     }
-    wasEverSent = true;
+    sends++;
     sendsOfPart++;
     return true;
+  }
+
+  @Override
+  public void onNotForwarded() {
+    sends--;
+    sendsOfPart--;
   }
 
   private Stream<Grant> stillHeld() {
@@ -165,10 +171,21 @@ final class Acquisition implements Service.Source<Grant> {
           Math.min(problem.shedPauseMs() + Millis.random(JITTER_MS), waitLeftMs), problem.detail());
     } else if (endsOnlyThePart(problem)) {
       askAgain(0, "a part of the wait is over");
+    } else if (isOwnHolder(problem)) {
+      String message = "%s; this client already holds the lock %s, and locks are not reentrant";
+      String resource = Json.write(options.terms().resource());
+      outcome.completeExceptionally(
+          new NotAcquiredException(message.formatted(error.getMessage(), resource), problem));
     } else {
       outcome.completeExceptionally(
           error instanceof Service.FinalRefusal ? error.getCause() : error);
     }
+  }
+
+  private boolean isOwnHolder(Problem problem) {
+    return problem.meansNotFree()
+        && problem.holders().contains(options.terms().clientId())
+        && session.keeper().holds(options.terms().resource());
   }
 
   private boolean isShedForNow(Problem problem) {
@@ -206,7 +223,7 @@ final class Acquisition implements Service.Source<Grant> {
     boolean isUnanswered =
         error instanceof UnavailableException || error instanceof CancellationException;
     // An attempt before a refused one may have been granted.
-    boolean mayHaveLeftSomething = isUnanswered ? wasEverSent : sendsOfPart > 1;
+    boolean mayHaveLeftSomething = isUnanswered ? sends > 0 : sendsOfPart > 1;
     if (mayHaveLeftSomething) {
       session.cleanUp(this::withdraw).thenAccept(finished::complete);
     } else {

@@ -100,6 +100,9 @@ final class Attempt<T> {
     try {
       read(response);
     } catch (Json.Malformed malformed) {
+      if (response.status() == HttpProxy.LOGIN_REFUSED) {
+        source.onNotForwarded();
+      }
       String message = "the answer, " + response.status() + ", is not from Leasehold";
       throw blameServer(AttemptFailure.ofStatus(message, response));
     } catch (AttemptFailure failure) {
@@ -150,7 +153,8 @@ final class Attempt<T> {
   }
 
   private AttemptFailure blameServer(Throwable error) {
-    AttemptFailure failure = AttemptFailure.at(server.pool().server(), error);
+    String viaProxy = network.proxy() == null ? "" : " through the proxy " + network.proxy();
+    AttemptFailure failure = AttemptFailure.at(server.pool().server() + viaProxy, error);
     exchange.distrustRoute();
     server.onFailure(failure.getMessage());
     return failure;

@@ -25,6 +25,10 @@ final class AttemptFailure extends RuntimeException {
   /** For a response that is not from Leasehold. */
   static AttemptFailure ofStatus(String message, Response response) {
     int status = response.status();
+    if (status == HttpProxy.LOGIN_REFUSED) {
+      return new AttemptFailure(
+          Kind.LASTING, "the proxy refuses the login with 407", Problem.NONE, null);
+    }
     Kind kind = status == 408 || status == 429 || status >= 500 ? Kind.TRANSIENT : Kind.LASTING;
     return new AttemptFailure(
         kind, message, Problem.of("", List.of(), response.retryAfterMs()), null);
@@ -36,7 +40,7 @@ final class AttemptFailure extends RuntimeException {
   }
 
   /** Classifies the error, and names the server in the message. */
-  static AttemptFailure at(Endpoint server, Throwable error) {
+  static AttemptFailure at(String server, Throwable error) {
     if (error instanceof AttemptFailure known) {
       return new AttemptFailure(
           known.kind, server + ": " + known.getMessage(), known.problem, null);

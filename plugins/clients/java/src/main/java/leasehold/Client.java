@@ -113,10 +113,11 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * A proxy as {@code http://[user:password@]host:port}. The JVM's proxy settings are ignored.
+     * A proxy as {@code http://[user:password@]host:port}, or "" for none. The JVM's proxy settings
+     * are ignored.
      */
     public Builder proxy(String url) {
-      proxy = HttpProxy.parse(Objects.requireNonNull(url, "url"));
+      proxy = Objects.requireNonNull(url, "url").isEmpty() ? null : HttpProxy.parse(url);
       return this;
     }
 
@@ -133,6 +134,10 @@ public final class Client implements AutoCloseable {
 
     /** Reads the files. It does not call the service. */
     public Client build() {
+      // This comes before the split, because a password may have a comma.
+      if (servers.contains("@")) {
+        throw Endpoint.malformed(servers, Endpoint.SERVER_EXAMPLE);
+      }
       List<Endpoint> endpoints =
           Arrays.stream(servers.split(","))
               .map(String::strip)

@@ -15,6 +15,8 @@ import java.util.regex.Pattern;
  * @param authority the host, and the port if the URL has one
  */
 record Endpoint(boolean isTls, String host, int port, String authority, String basePath) {
+  static final String SERVER_EXAMPLE = "http://127.0.0.1:7070";
+
   private static final String LABEL = "\\w([\\w-]{0,61}\\w)?";
   private static final String NAME = LABEL + "(\\." + LABEL + ")*\\.?";
   private static final String IPV6 = "\\[[\\p{XDigit}:.]+(%[\\w.]+)?]";
@@ -27,7 +29,7 @@ record Endpoint(boolean isTls, String host, int port, String authority, String b
   private static final int PORT_MAX = 65_535;
 
   static Endpoint ofServer(String url) {
-    return parse(url).orElseThrow(() -> malformed(url, "http://127.0.0.1:7070"));
+    return parse(url).orElseThrow(() -> malformed(url, SERVER_EXAMPLE));
   }
 
   static Optional<Endpoint> parse(String url) {

@@ -10,6 +10,8 @@ import java.util.regex.Pattern;
 
 /** A forward proxy, and the headers that it gets. */
 record HttpProxy(Endpoint endpoint, Map<String, String> headers) {
+  static final int LOGIN_REFUSED = 407;
+
   private static final Pattern URL = Pattern.compile("http://((?<login>.*)@)?(?<address>[^/@]+)/?");
   private static final String EXAMPLE = "http://proxy.example:3128";
 

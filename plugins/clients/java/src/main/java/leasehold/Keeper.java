@@ -55,6 +55,12 @@ final class Keeper {
     return Optional.of(hold);
   }
 
+  /** A grant that is lost, or only kept for its at-least time, does not count. */
+  synchronized boolean holds(String resource) {
+    return List.copyOf(holds).stream()
+        .anyMatch(hold -> hold.grant.resource().equals(resource) && remainingMs(hold) > 0);
+  }
+
   synchronized long remainingMs(Hold hold) {
     long remainingMs = hold.renewal.remainingMs(service.now());
     if (remainingMs == 0) {

@@ -27,6 +27,9 @@ interface Service {
     default boolean beginSending() {
       return true;
     }
+
+    /** The request that was sent last has not got past the proxy. */
+    default void onNotForwarded() {}
   }
 
   /**

@@ -86,7 +86,7 @@ final class Session {
               if (cause == null || cause instanceof NotAcquiredException) {
                 return true;
               }
-              loop.log().debug("a clean-up failed: " + cause.getMessage());
+              loop.log().warn("a clean-up failed: " + cause.getMessage());
               return false;
             });
   }

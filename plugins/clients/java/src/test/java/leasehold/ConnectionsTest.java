@@ -214,6 +214,25 @@ class ConnectionsTest extends WithServer {
   }
 
   @Test
+  void aRefusedProxyLoginNamesTheProxyAndNeedsNoCleanUp() throws Exception {
+    Client proxied = named("http", "locks.test").proxy(server.url()).build();
+    var guard = proxied.lock("a").acquireAsync();
+    server.next().answer(407, Map.of());
+    String message = failure(UnavailableException.class, guard).getMessage();
+    assertTrue(message.contains(server.url() + ": the proxy refuses the login"), message);
+    assertTrue(proxied.close(ofHours(1)));
+    assertFalse(server.hasCall());
+  }
+
+  @Test
+  void anEmptyProxyIsNone() throws Exception {
+    try (Client direct = Client.builder().servers(server.url()).proxy("").build()) {
+      held(direct).closeAsync();
+      server.next().confirmRelease();
+    }
+  }
+
+  @Test
   void aClosedClientLeavesNoThread() throws Exception {
     Set<Thread> before = Thread.getAllStackTraces().keySet();
     var closed = held(client).closeAsync();

@@ -67,4 +67,20 @@ class FakeServiceTest {
     guard.close();
     assertThrows(IllegalStateException.class, () -> fake.lose("a"));
   }
+
+  @Test
+  void aRefusalSaysThatThisClientIsTheHolder() throws Exception {
+    Guard guard = client.lock("a").acquire();
+    assertTrue(hasHint(client.lock("a")));
+    assertTrue(hasHint(client.lock("a").waitUpTo(Duration.ofMillis(10))));
+    assertFalse(hasHint(fake.client("other").lock("a")));
+    guard.close();
+    assertTrue(client.lock("a").runIfFree(ofHours(1), Guard::check));
+    assertFalse(hasHint(client.lock("a")));
+  }
+
+  private static boolean hasHint(LockRequest request) {
+    var error = assertThrows(NotAcquiredException.class, request::acquire);
+    return error.getMessage().contains("this client already holds");
+  }
 }

@@ -62,4 +62,11 @@ class SettingsTest {
     assertEquals("mac.local", HostName.find(absent, Map.of(), "echo", "mac.local"));
     assertEquals("java", HostName.find(absent, Map.of(), absent.toString()));
   }
+
+  @Test
+  void aPasswordWithACommaIsHidden() {
+    var builder = Client.builder().servers("http://me:secret,x@locks");
+    var error = assertThrows(IllegalArgumentException.class, builder::build);
+    assertTrue(error.getMessage().startsWith("\"http://...@locks\""));
+  }
 }
