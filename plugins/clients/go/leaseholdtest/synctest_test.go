@@ -30,7 +30,8 @@ func TestATestClockEndsWaitsAndMaxHoldButNoTTL(t *testing.T) {
 
 		_, err = client.Acquire(ctx, "a", leasehold.Options{Wait: 24 * time.Hour})
 		expect.NoError(t, err)
-		expect.Equal(t, time.Since(began), 2*time.Hour+time.Second)
+		// The clock for suspends is the real one, and adds the time that the test takes.
+		expect.Equal(t, time.Since(began).Round(time.Minute), 2*time.Hour)
 		expect.Is(t, hanging.Check(), leasehold.ErrLost)
 	})
 }
