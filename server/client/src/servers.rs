@@ -45,7 +45,7 @@ struct Mark {
     heard: Option<Instant>,
     /// Its present outage is in the log.
     is_logged: bool,
-    /// Its last request succeeded, so the next one probably reuses a connection.
+    /// Its last request was answered, so the next one probably reuses a connection.
     has_served: bool,
     /// Its node id, once fetched.
     node: Option<u64>,
@@ -130,7 +130,9 @@ impl Servers {
 
     /// Records any response.
     pub(crate) fn heard(&self, choice: Choice) {
-        self.known.lock().marks[choice.server].heard = Some(Instant::now());
+        let mark = &mut self.known.lock().marks[choice.server];
+        mark.heard = Some(Instant::now());
+        mark.has_served = true;
     }
 
     /// Logs the first failure of each outage of a server, and the end of that outage.
@@ -157,7 +159,6 @@ impl Servers {
         self.end_outage();
         let mark = &mut self.known.lock().marks[choice.server];
         mark.failed = None;
-        mark.has_served = true;
         mark.heard = Some(Instant::now());
     }
 
