@@ -18,7 +18,7 @@ use crate::wire::{self, Code, Grant, Holding, Metadata, Mode};
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
@@ -323,7 +323,7 @@ impl Acquire {
     async fn ask(
         &self,
         request_id: &str,
-        sent: &Arc<AtomicU32>,
+        sent: &Arc<AtomicI32>,
         left: Duration,
         last: bool,
         deadline: Instant,
@@ -397,7 +397,7 @@ fn held((resource, token): &(String, u64)) -> Holding<'_> {
 struct Cleanup<'a> {
     armed: bool,
     /// How many requests may have taken effect.
-    sent: Arc<AtomicU32>,
+    sent: Arc<AtomicI32>,
     pending: Pending,
     acquire: &'a Acquire,
     request_id: &'a str,

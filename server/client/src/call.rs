@@ -15,11 +15,12 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Request};
+use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -51,8 +52,22 @@ pub(crate) struct Call {
     request_id: Option<String>,
     /// The time that a live server gets on top of every limit.
     work: Duration,
-    /// Counts the attempts that may have taken effect, the running one included.
-    pub(crate) sent: Arc<AtomicU32>,
+    /// Counts the attempts that may have taken effect.
+    pub(crate) sent: Arc<AtomicI32>,
+}
+
+/// Counts an attempt when it ends or is dropped, if it has had a connection.
+struct Counted<'a> {
+    call: &'a Call,
+    connection: CaptureConnection,
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        if self.connection.connection_metadata().is_some() {
+            self.call.sent.fetch_add(1, Ordering::Relaxed);
+        }
+    }
 }
 
 /// A successful response.
@@ -219,7 +234,6 @@ impl Client {
         read: Reader<'_, T>,
     ) -> Result<T, Failure> {
         let begun = Instant::now();
-        call.sent.fetch_add(1, Ordering::Relaxed);
         let outcome = self.attempt(call, choice, patience, limit).await.and_then(read);
         let outcome = outcome.map_err(|failure| self.blame_dns(choice, failure));
         if outcome.as_ref().is_err_and(Failure::leaves_nothing) {
@@ -287,7 +301,8 @@ impl Client {
         if within.is_zero() {
             return Err(Failure::NotSent("no time was left".to_owned()));
         }
-        let request = call.request(self.inner.servers.base(choice), announced)?;
+        let mut request = call.request(self.inner.servers.base(choice), announced)?;
+        let _counted = Counted { call, connection: capture_connection(&mut request) };
         // Taken before connecting: an earlier start of the validity is safe, a later one is not.
         let sent = BootInstant::now();
         let in_line = async {

@@ -52,12 +52,9 @@ impl Failure {
         Self::Foreign { detail, retry_after: None }
     }
 
-    /// Neither a grant nor a place in the queue can have come of it.
+    /// Neither a grant nor a place in the queue can have come of this refusal.
     pub(crate) fn leaves_nothing(&self) -> bool {
-        match self {
-            Self::Refused(problem) => matches!(problem.status, 401 | 403 | 429),
-            other => other.was_not_sent(),
-        }
+        matches!(self, Self::Refused(problem) if matches!(problem.status, 401 | 403 | 429))
     }
 
     fn was_not_sent(&self) -> bool {
