@@ -1,8 +1,9 @@
 //! `leasehold generate`: cluster keys, secrets, certificates for development, and man pages.
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use leasehold_cli::args::{all, group, option, positional, value};
+use leasehold_cli::args::{all, group, option, positional, switch, value};
 use leasehold_cli::{Failure, complain, output};
+use leasehold_http::Tls;
 use leasehold_node::ClusterKeys;
 use leasehold_util::{durable, file, secret};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
@@ -10,7 +11,9 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
+use std::collections::HashSet;
 use std::io;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -23,7 +26,8 @@ Examples:
 const CERTIFICATES: &str = "\
 DIR gets the authority (ca.pem, ca.key) and the nodes' certificate (node.pem, node.key), which is
 valid for a year and for localhost too. A later run keeps the authority. It renews the nodes'
-certificate, or with --client makes only that of a client.
+certificate, or with --client makes only that of a client. A renewal keeps the names in node.pem,
+and --host adds to them. To drop a name, remove node.pem first.
 
 Example:
   leasehold generate certificates tls --host locks.internal";
@@ -49,6 +53,7 @@ pub(crate) fn command() -> Command {
             option("client", "NAME", "Make client-NAME.pem and client-NAME.key instead")
                 .conflicts_with("host"),
         );
+    let replace = switch("replace", "Replace FILE if it exists, and keep its owner and mode");
     group("generate", "Make a cluster key, a secret, certificates or man pages, without a server")
         .after_help(AFTER)
         .subcommand(
@@ -57,7 +62,8 @@ pub(crate) fn command() -> Command {
         .subcommand(
             Command::new("credential")
                 .about("Make a secret for --admin-credential-file or --secret-file")
-                .arg(file),
+                .arg(file)
+                .arg(replace.requires("file")),
         )
         .subcommand(certificates)
         .subcommand(Command::new("man").about("Write a man page for each command").arg(dir))
@@ -77,12 +83,30 @@ pub fn run(given: &ArgMatches, whole: Command) -> Result<(), Failure> {
     let Some(path) = given.get_one::<PathBuf>("file").filter(|path| *path != "-") else {
         return output::line(&text);
     };
+    // A cluster key has no such flag: replacing it in one step would cut the node off.
+    let may_replace = given.try_get_one::<bool>("replace").ok().flatten().copied();
+    if may_replace == Some(true) && path.is_file() {
+        return replace_secret(path, &text).map_err(|error| failed(path, error));
+    }
+    let hint = if may_replace == Some(false) { " without --replace" } else { "" };
     file::create_private(path, &text).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => {
-            Failure::Usage(file::wrong(path, "it exists, and is not replaced"))
+            Failure::Usage(file::wrong(path, format!("it exists, and is not replaced{hint}")))
         }
         _ => failed(path, error),
     })
+}
+
+/// Keeps the owner and the mode, so that the node can read a file that root has replaced.
+fn replace_secret(path: &Path, text: &str) -> io::Result<()> {
+    let path = path.canonicalize()?;
+    let old = path.metadata()?;
+    let temporary = temporary_for(&path);
+    file::create_private(&temporary, text)?;
+    chown(&temporary, Some(old.uid()), Some(old.gid()))
+        .and_then(|()| std::fs::set_permissions(&temporary, old.permissions()))
+        .and_then(|()| durable::rename(&temporary, &path))
+        .inspect_err(|_| drop(std::fs::remove_file(&temporary)))
 }
 
 fn man_pages(whole: Command, dir: &Path) -> Result<(), Failure> {
@@ -92,9 +116,10 @@ fn man_pages(whole: Command, dir: &Path) -> Result<(), Failure> {
 
 fn certificates(given: &ArgMatches) -> Result<(), Failure> {
     let (dir, client) = (value::<PathBuf>(given, "dir"), given.get_one::<String>("client"));
-    let local = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-    let names = client
-        .map_or_else(|| [all(given, "host"), local.into()].concat(), |name| vec![name.clone()]);
+    let names = match client {
+        Some(name) => vec![name.clone()],
+        None => node_names(all(given, "host"), &dir.join("node.pem"))?,
+    };
     if let Some(name) = names.iter().find(|name| {
         rustls::pki_types::ServerName::try_from(name.trim_start_matches("*.")).is_err()
     }) {
@@ -124,11 +149,25 @@ fn certificates(given: &ArgMatches) -> Result<(), Failure> {
             "the client takes --client-cert {pem} --client-key {key}; its --certificate-name is {name}"
         ),
         None => format!(
-            "nodes take --tls-cert {pem} --tls-key {key}, and clients --server-ca {}",
-            ca.display()
+            "nodes take --tls-cert {pem} --tls-key {key}, and clients --server-ca {}; the names are {}",
+            ca.display(),
+            names.join(", ")
         ),
     });
     Ok(())
+}
+
+/// Clients may use any name of the `previous` certificate, so the new one has them all.
+fn node_names(mut names: Vec<String>, previous: &Path) -> Result<Vec<String>, Failure> {
+    if previous.exists() {
+        let cure = "Its names cannot be kept: remove it, and give each name with --host";
+        let kept = Tls::host_names(previous);
+        names.extend(kept.map_err(|why| Failure::Usage(format!("{why}. {cure}")))?);
+    }
+    names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+    let mut seen = HashSet::new();
+    names.retain(|name| seen.insert(name.clone()));
+    Ok(names)
 }
 
 /// The authority's name follows from its key, so the key is all that a later run needs.
@@ -179,7 +218,7 @@ fn parameters(name: &str, life: Duration, mut params: CertificateParams) -> Cert
 
 /// A node that follows the file never sees half of it.
 fn replace(path: &Path, text: &str, is_private: bool) -> Result<(), Failure> {
-    let temporary = path.with_added_extension(format!("{}.new", std::process::id()));
+    let temporary = temporary_for(path);
     let written = match is_private {
         true => {
             file::create_private(&temporary, text).and_then(|()| durable::rename(&temporary, path))
@@ -187,6 +226,10 @@ fn replace(path: &Path, text: &str, is_private: bool) -> Result<(), Failure> {
         false => durable::write_line(path, &temporary, text.trim_end()),
     };
     written.map_err(|error| failed(path, error))
+}
+
+fn temporary_for(path: &Path) -> PathBuf {
+    path.with_added_extension(format!("{}.new", std::process::id()))
 }
 
 fn failed(path: &Path, error: impl std::fmt::Display) -> Failure {

@@ -144,6 +144,7 @@ async fn serve(
     let end = tokio::select! {
         end = take_part(&settings, &node, &server, started) => end,
         _ = stop => End::Signal,
+        () = peer_port_exposed(&settings, &node) => End::Exposed,
         removed = node.removed() => End::Removed(removed),
         outdated = node.outdated() => End::Outdated(outdated),
         fault = node.storage_failed() => End::Disk(fault),
@@ -151,6 +152,13 @@ async fn serve(
     };
     let code = match end {
         End::Signal => ExitCode::SUCCESS,
+        End::Exposed => {
+            complain(
+                "the cluster is closed, and anybody could speak to this node as a member: give it \
+                 --auth required, and a --cluster-key-file without the line `none`",
+            );
+            ExitCode::from(exit::USAGE)
+        }
         End::NotAMember(error) => failed(&error),
         End::JoinRefused(error) => failed(&error),
         End::Removed(removed) => {
@@ -194,6 +202,40 @@ async fn serve(
     }
 }
 
+/// Longer than an election. A member whom the others refuse never catches up.
+const CATCH_UP_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// Ends if this member of a closed cluster takes peers without a key. Its API closes by itself.
+async fn peer_port_exposed(Settings { node: config, http, .. }: &Settings, node: &Node) {
+    if http.access.auth == AuthMode::Required {
+        return std::future::pending().await;
+    }
+    let began = std::time::Instant::now();
+    let mut has_warned = false;
+    loop {
+        let is_exposed = match &http.access.cluster_keys {
+            None => true,
+            // Until the node has caught up, its state may be from before the cluster was reopened.
+            Some(keys) => {
+                keys.get().accepts_plain()
+                    && (node.waits_for().is_none() || began.elapsed() > CATCH_UP_WITHIN)
+            }
+        };
+        if is_closed(node) && config.peers.is_some() && is_exposed {
+            return;
+        }
+        if is_closed(node) && !std::mem::replace(&mut has_warned, true) {
+            tracing::warn!("{}", AccessSettings::OVERRIDDEN);
+        }
+        // The key file is reloaded at about this pace.
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+}
+
+fn is_closed(node: &Node) -> bool {
+    node.catalog().get(leasehold_node::CLOSED_KEY).is_some()
+}
+
 /// Without a file of the operator's, the node keeps the secret of an admin in its directory.
 fn first_admin(Settings { node, http, .. }: &mut Settings) -> Result<(), String> {
     if http.access.auth == AuthMode::Off || http.access.admin.is_some() {
@@ -213,6 +255,7 @@ fn first_admin(Settings { node, http, .. }: &mut Settings) -> Result<(), String>
 /// Why a node ends.
 enum End {
     Signal,
+    Exposed,
     NotAMember(StartError),
     JoinRefused(leasehold_client::Error),
     Removed(Removed),
@@ -257,7 +300,7 @@ fn listen(
     }
     let dir = &settings.node.dir;
     say(&format!("data in {}", std::path::absolute(dir).as_ref().unwrap_or(dir).display()));
-    if access.is_open {
+    if access.is_open && !is_closed(node) {
         tracing::warn!("{}", AccessSettings::OPEN);
     } else if access.auth != AuthMode::Off
         && access.tls.is_none()

@@ -185,6 +185,8 @@ fn a_cut_off_node_stops_honouring_credentials_but_serves_metrics_and_its_admin()
     let mut cluster = files.nodes().flag("--credential-staleness-max-ms", 2_000).start(3);
     let (left, viewer) =
         (cluster.follower(), Credential::of(cluster.node(1), "viewer", "prometheus", ""));
+    cluster.client(left).acquire(&ask("payroll", "w", HOUR_MS)).ok();
+    let on_call = Credential::of(cluster.node(1), "operator", "on-call", "");
     cluster.others(left).into_iter().for_each(|id| cluster.kill9(id));
     let node = cluster.node(left);
     within(PATIENCE, "it stops", || {
@@ -193,12 +195,20 @@ fn a_cut_off_node_stops_honouring_credentials_but_serves_metrics_and_its_admin()
     });
     assert_eq!(viewer.at(node).get("/metrics").status, 200);
     node.client().get("/v1/cluster").ok();
+    on_call.at(node).get("/v1/cluster").ok();
+    on_call.at(node).get("/v1/attention").ok();
+    let session = crate::sign_in(node, &on_call.secret);
+    let page =
+        |name| leasehold_harness::process::text(&crate::open_page(node, name, &session).body);
+    assert!(page("cluster").contains("1 of 3 voters"));
+    assert!(!page("locks").contains("payroll"));
 }
 
 #[test]
 fn guesses_are_summed_and_slowed_and_write_nothing() {
     let files = Files::new();
     let server = files.node().flag("--log-format", "json").start();
+    crate::closed::wait_until_closed(&server);
     let good = Credential::of(&server, "client", "worker", "");
     let (revision, mut guesser, mut guesses) =
         (server.client().revision(), server.client().bearing(Some("guess")), 0);

@@ -1,12 +1,20 @@
 //! Who gets in: credentials, scopes, sessions, TLS and cluster keys, on real nodes.
 
 mod bindings;
+mod closed;
+mod commands;
 mod credentials;
+mod expiry;
+mod issuer;
+mod issuers;
 mod peers;
 mod sessions;
+mod sso;
+mod teams;
 mod tls;
 mod tokens;
 mod walk;
+mod withdrawal;
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -137,6 +145,10 @@ fn stream(
     let mut lines = BufReader::new(socket).lines().map(|line| line.expect("it does not hang"));
     let status = lines.next().and_then(|line| line.split(' ').nth(1)?.parse().ok());
     (status.expect("a status"), lines)
+}
+
+fn open_page(server: &Server, page: &str, cookie: &str) -> leasehold_harness::Response {
+    server.client().bearing(None).call("GET", &format!("/ui/{page}"), &[("Cookie", cookie)], b"")
 }
 
 /// The `name=value` of a session.

@@ -7,7 +7,7 @@ use leasehold_harness::{Cluster, Nodes, Server, ask, eventually, free_ports, jso
 
 use crate::{Credential, Files, HOUR_MS, LEASEHOLD, PATIENCE};
 
-fn joiner(id: u64, cluster: &Cluster, to: u64) -> leasehold_harness::Builder {
+pub(crate) fn joiner(id: u64, cluster: &Cluster, to: u64) -> leasehold_harness::Builder {
     let address = cluster
         .peers()
         .split(',')
@@ -34,7 +34,7 @@ fn a_node_joins_with_the_key_alone_and_not_without_it() {
         cluster.node(1).read_log().contains("a peer without the cluster key")
     });
 
-    // It has the key, and checks no credentials: it calls its clients anonymous admins.
+    // It has the key, and no --auth.
     let lax = joiner(4, &cluster, cluster.follower())
         .flag("--cluster-key-file", files.flag("key"))
         .start();

@@ -7,13 +7,13 @@ use leasehold_harness::{Builder, Server, eventually};
 
 use crate::{Files, LEASEHOLD};
 
-fn secured(files: &Files, builder: Builder) -> Builder {
+pub(crate) fn secured(files: &Files, builder: Builder) -> Builder {
     builder
         .flag("--tls-cert", files.flag("tls/node.pem"))
         .flag("--tls-key", files.flag("tls/node.key"))
 }
 
-fn url(server: &Server) -> String {
+pub(crate) fn url(server: &Server) -> String {
     format!("https://localhost:{}", server.addr().port())
 }
 

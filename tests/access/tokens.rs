@@ -14,7 +14,7 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, Ke
 
 use crate::{Credential, Files, HOUR_MS, PATIENCE};
 
-fn encode(bytes: impl AsRef<[u8]>) -> String {
+pub(crate) fn encode(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
@@ -22,10 +22,10 @@ fn unsigned(header: &Value, claims: &Value) -> String {
     format!("{}.{}", encode(header.to_string()), encode(claims.to_string()))
 }
 
-struct Key(&'static str, EcdsaKeyPair);
+pub(crate) struct Key(&'static str, EcdsaKeyPair);
 
 impl Key {
-    fn new(id: &'static str) -> Self {
+    pub(crate) fn new(id: &'static str) -> Self {
         let document = EcdsaKeyPair::generate_pkcs8(&ES256, &SystemRandom::new()).expect("a key");
         Self(
             id,
@@ -34,12 +34,12 @@ impl Key {
         )
     }
 
-    fn set(&self) -> Value {
+    pub(crate) fn set(&self) -> Value {
         let (x, y) = self.1.public_key().as_ref()[1..].split_at(32);
         json!({"keys": [{"kty": "future"}, {"kid": self.0, "kty": "EC", "crv": "P-256", "x": encode(x), "y": encode(y)}]})
     }
 
-    fn sign(&self, claims: &Value) -> String {
+    pub(crate) fn sign(&self, claims: &Value) -> String {
         let text = unsigned(&json!({"alg": "ES256", "kid": self.0}), claims);
         format!(
             "{text}.{}",
@@ -52,12 +52,12 @@ fn now() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs()
 }
 
-fn claims(issuer: &str) -> Value {
+pub(crate) fn claims(issuer: &str) -> Value {
     json!({"iss": issuer, "aud": ["other", "leasehold"], "sub": "job", "exp": now() + 3_600})
 }
 
 /// Asks again while the node fetches keys.
-fn whoami(server: &Server, token: &str) -> Response {
+pub(crate) fn whoami(server: &Server, token: &str) -> Response {
     within(PATIENCE, "the keys are there", || {
         Some(server.client().bearing(Some(token)).get("/v1/whoami")).filter(|it| it.status != 503)
     })

@@ -1,4 +1,5 @@
-//! Every route and page, for every role, in and out of scope, at the leader and at a follower.
+//! Every route and page, for every role, in and out of scope, at the leader and at a member
+//! that was started without `--auth`.
 //!
 //! All that belongs to the other team has `zz` in its name, and no answer to this team may have it.
 
@@ -84,9 +85,11 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
             ("operator", Closed, none, no)
         }
         "transfer-leadership" => ("operator", Closed, none, json!({"to": 99})),
-        "found-cluster" | "add-node" | "promote-node" | "remove-node" | "lift-hold"
-        | "set-domain" | "reset-domain" | "upload-policy" | "delete-policy" | "credentials"
-        | "create-credential" | "revoke-credential" => ("admin", Closed, none, json!({"odd": 1})),
+        "found-cluster" | "reopen-cluster" | "end-sessions" | "add-node" | "promote-node"
+        | "remove-node" | "lift-hold" | "set-domain" | "reset-domain" | "upload-policy"
+        | "delete-policy" | "credentials" | "create-credential" | "revoke-credential" => {
+            ("admin", Closed, none, json!({"odd": 1}))
+        }
         other => panic!("say here who may use the route `{other}`"),
     }
 }
@@ -120,7 +123,7 @@ fn furnish(server: &Server, name: &'static str) -> Team {
 /// A role, whether it has a scope, and its secret.
 type Visitor = (&'static str, bool, Option<String>);
 
-fn set_up(files: &Files) -> (Cluster, [Team; 2], Vec<Visitor>) {
+fn set_up(files: &Files) -> (Cluster, Server, [Team; 2], Vec<Visitor>) {
     let cluster = files.nodes().start(3);
     let leader = cluster.node(cluster.leader());
     let mut visitors =
@@ -135,7 +138,9 @@ fn set_up(files: &Files) -> (Cluster, [Team; 2], Vec<Visitor>) {
     }
     leader.client().push("ttl-limits");
     let teams = [furnish(leader, "pay"), furnish(leader, "zz")];
-    (cluster, teams, visitors)
+    let lax =
+        crate::peers::joiner(4, &cluster, 1).flag("--cluster-key-file", files.flag("key")).start();
+    (cluster, lax, teams, visitors)
 }
 
 fn rank(role: &str) -> Option<usize> {
@@ -145,7 +150,7 @@ fn rank(role: &str) -> Option<usize> {
 #[test]
 fn every_route_keeps_to_role_and_scope() {
     let files = Files::new();
-    let (cluster, teams, visitors) = set_up(&files);
+    let (cluster, lax, teams, visitors) = set_up(&files);
     let routes = ROUTES.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let routes: Vec<_> = routes.filter(|words| words[2] != "dashboard").collect();
     let walk = |node: &Server, (role, has_scope, secret): &Visitor, team: &Team, words: &[&str]| {
@@ -193,13 +198,13 @@ fn every_route_keeps_to_role_and_scope() {
         let shows = answer.split("},{").filter(|part| !own(part)).any(|part| part.contains("zz"));
         assert!(named || !*has_scope || words[2] == "openapi" || !shows, "{story}");
     };
-    for node in [cluster.leader(), cluster.follower()] {
+    for node in [cluster.node(cluster.leader()), &lax] {
         // The guesses are answered slowly, so they come side by side.
         std::thread::scope(|scope| {
             for (visitor, words) in
                 visitors.iter().flat_map(|visitor| routes.iter().map(move |words| (visitor, words)))
             {
-                let (node, teams) = (cluster.node(node), &teams);
+                let teams = &teams;
                 let both = move || teams.iter().for_each(|team| walk(node, visitor, team, words));
                 if visitor.0 == "stranger" { drop(scope.spawn(both)) } else { both() }
             }
@@ -232,7 +237,7 @@ fn lists_show_all_of_a_scope_and_nothing_else() {
         ("grants", "&client_id=zz-client", 0),
         ("leases", "", 2),
         ("clients", "", 2),
-        ("audit", "", 2),
+        ("audit", "", 3),
         ("domains", "", 1),
         ("bindings", "", 1),
     ] {
@@ -294,14 +299,14 @@ fn links(html: &str) -> Vec<String> {
 #[test]
 fn every_page_keeps_to_role_and_scope_and_links_to_none_that_is_closed() {
     let files = Files::new();
-    let (cluster, _, visitors) = set_up(&files);
+    let (cluster, lax, _, visitors) = set_up(&files);
     let rows = PAGES.lines().filter(|line| line.starts_with("    \"") && line.ends_with(';'));
     let pages: Vec<Vec<_>> =
         rows.map(|row| row.split_whitespace().map(|it| it.trim_matches('"')).collect()).collect();
     assert!(pages.len() > 35, "{pages:?}");
-    for (node, (role, has_scope, secret)) in [cluster.leader(), cluster.follower()]
+    for (node, (role, has_scope, secret)) in [cluster.node(cluster.leader()), &lax]
         .iter()
-        .flat_map(|id| visitors.iter().map(|it| (cluster.node(*id), it)))
+        .flat_map(|node| visitors.iter().map(|it| (*node, it)))
     {
         let cookie = secret
             .as_ref()
@@ -335,6 +340,9 @@ fn every_page_keeps_to_role_and_scope_and_links_to_none_that_is_closed() {
                     "{method} {page:?} as {role}"
                 );
             }
+        }
+        for page in pages.iter().filter(|page| page[0].starts_with("sign-in")) {
+            assert!(open("GET", page[0]).1.contains("Secret or token"), "{page:?} as {role}");
         }
         // Two links of each kind, from the overview on.
         let (mut seen, mut todo, mut kinds) =

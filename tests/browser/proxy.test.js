@@ -1,7 +1,6 @@
 // The dashboard behind nginx: below a prefix, under a host name, on plain HTTP.
 
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
 import { after, test } from "node:test";
 import {
   HOST,
@@ -13,34 +12,15 @@ import {
   startCluster,
   type,
 } from "./harness/index.js";
-import { findProgram, startProcess, temporaryDirectory } from "./harness/process.js";
+import { startNginx } from "./harness/nginx.js";
 
 const cluster = await startCluster(1, { flags: [`--hosts=${HOST}`] });
 after(cluster.stop);
 const [node] = cluster.nodes;
 
-const [home, port] = [temporaryDirectory(), await freePort()];
-const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-writeFileSync(
-  `${home}/nginx.conf`,
-  `daemon off; master_process off; pid nginx.pid; events {}
-  http {
-    access_log off;
-    ${temporary.map((name) => `${name}_temp_path ${name};`).join(" ")}
-    server {
-      listen 127.0.0.1:${port};
-      location / { return 410; }
-      location /tools/locks/ {
-        proxy_pass ${node.url}/;
-        proxy_http_version 1.1;
-        proxy_set_header Host $http_host;
-      }
-    }
-  }`,
-);
-const nginx = startProcess(findProgram("nginx"), ["-p", home, "-c", "nginx.conf", "-e", "stderr"]);
+const port = await freePort();
+const nginx = await startNginx(port, [node]);
 after(() => nginx.stop());
-await nginx.serves(`http://127.0.0.1:${port}/tools/locks/readyz`);
 const base = `http://${HOST}:${port}/tools/locks/`;
 
 for (const js of [true, false]) {

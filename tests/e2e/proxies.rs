@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use leasehold_harness::haproxy::Haproxy;
 use leasehold_harness::nginx::Nginx;
-use leasehold_harness::process::client_of;
-use leasehold_harness::{Client, Server, Watcher, ask, eventually, json, with};
+use leasehold_harness::process::{clean_command, client_of};
+use leasehold_harness::{Client, Server, Watcher, ask, certificate, eventually, json, with};
 
 use crate::{LEASEHOLD, server};
 
@@ -90,6 +90,36 @@ fn nginx_works_as_documented() {
     let proxy = Nginx::serving(|at| documented("nginx", &server, at));
     everything_works(&server, proxy.addr(), true);
     a_waiter_that_hangs_up_leaves(&server, proxy.addr());
+}
+
+#[test]
+#[ignore = "needs nginx, openssl"]
+fn nginx_passes_a_large_token_over_tls_as_documented() {
+    let home = tempfile::tempdir().expect("a directory");
+    let dir = home.path().display().to_string();
+    certificate::make(home.path(), "IP:127.0.0.1");
+    let generate = ["generate", "certificates", dir.as_str(), "--host", "locks.example"];
+    assert!(clean_command(LEASEHOLD).args(generate).output().expect("it runs").status.success());
+    let server = Server::builder(LEASEHOLD)
+        .flag("--tls-cert", format!("{dir}/node.pem"))
+        .flag("--tls-key", format!("{dir}/node.key"))
+        .start();
+    let blocks = include_str!("../../docs/proxy.md").split("```");
+    let blocks: Vec<_> = blocks.filter_map(|block| block.strip_prefix("nginx")).collect();
+    let proxy = Nginx::serving(|at| {
+        documented("nginx", &server, at)
+            .replace(&format!("listen {at};"), &blocks[1].replace("443", &at.to_string()))
+            .replace("proxy_pass http://leasehold;", blocks[2])
+            .replace("/etc/nginx/tls", &dir)
+    });
+    let done = clean_command(LEASEHOLD)
+        .env("LEASEHOLD_SERVER", format!("https://{}", proxy.addr()))
+        .env("LEASEHOLD_SERVER_CA", home.path().join(certificate::CERTIFICATE))
+        .env("LEASEHOLD_CREDENTIAL", "x".repeat(27_000))
+        .arg("locks")
+        .output()
+        .expect("it runs");
+    assert!(done.status.success(), "{done:?}");
 }
 
 #[test]

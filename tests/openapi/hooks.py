@@ -93,7 +93,10 @@ def fit_credential(body, turn):
     """Leaves one proof, and gives it the names and scopes that a person would."""
     names = {"principal": "somebody", "sha256": f"{turn:064x}"}
     names |= {"jwt_subject": f"job-{turn}", "certificate_name": f"host-{turn}"}
+    names |= {"replace": "cred-0", "claims": []}
     body.update({key: name for key, name in names.items() if key in body})
+    # Only the node's settings say which issuers there are, and this one has none.
+    body.pop("issuer", None)
     proofs = [key for key in ("jwt_subject", "certificate_name", "sha256") if key in body]
     for proof in proofs[1:]:
         del body[proof]

@@ -31,6 +31,7 @@ pub(crate) struct Context<'a> {
     pub(crate) stats: Block<Stats<'static>>,
     pub(crate) who: Block<Caller>,
     pub(crate) client: Client<'a>,
+    pub(crate) sso: Option<&'a dyn crate::message::SingleSignOn>,
     pub(crate) input: Input,
     pub(crate) request: &'a Request,
     pub(crate) live: bool,

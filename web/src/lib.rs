@@ -31,7 +31,7 @@ mod text;
 mod zone;
 
 use leasehold_wire::{Problem, Time};
-pub use message::{Api, Request, Response};
+pub use message::{Api, Request, Response, SignInStep, SingleSignOn};
 
 /// The security headers of every response.
 pub const HEADERS: &[(&str, &str)] = &[

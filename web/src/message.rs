@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use leasehold_wire::Time;
+use leasehold_wire::{Problem, Time};
 
 /// The API, as the person at the browser may use it.
 pub trait Api {
@@ -14,6 +14,27 @@ pub trait Api {
     fn other_nodes(&self) -> Vec<(u64, String)>;
     /// The wall clock.
     fn now(&self) -> Time;
+    /// `None` unless the node has an OIDC provider.
+    fn single_sign_on(&self) -> Option<&dyn SingleSignOn> {
+        None
+    }
+}
+
+/// Where the browser goes on to, and the `Set-Cookie` values that it gets.
+pub type SignInStep = Result<(String, Vec<String>), Box<Problem<'static>>>;
+
+/// A sign-in through an OIDC provider, for the person at the browser.
+pub trait SingleSignOn {
+    /// The address that the provider must have on record.
+    fn redirect_url(&self) -> String;
+    /// Leads to the provider.
+    fn begin<'a>(&'a self, next: &'a str) -> LocalBoxFuture<'a, SignInStep>;
+    /// Takes the provider's code or its error, and leads to the `next` of the beginning.
+    fn finish<'a>(
+        &'a self,
+        state: &'a str,
+        code: Result<&'a str, &'a str>,
+    ) -> LocalBoxFuture<'a, SignInStep>;
 }
 
 /// A whole request.

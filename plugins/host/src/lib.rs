@@ -22,7 +22,7 @@ mod platform;
 mod refusal;
 pub mod sandbox;
 
-pub use catalog::{Author, Catalog, Change, Writes};
+pub use catalog::{Author, Catalog, Change, Rank, Writes};
 pub use engine::{
     Chain, Lacks, Occasion, Options, Policies, Question, Redaction, Ruling, Terms, add_states,
 };

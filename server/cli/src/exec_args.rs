@@ -15,7 +15,7 @@ CMD gets these variables:
   FENCING_MODE      exclusive or shared
   FENCING_HELD      this lock, for exec and acquire inside CMD
 LEASEHOLD_CREDENTIAL is not passed on: a CMD that calls the service itself needs a credential file.
-Nor is LEASEHOLD_CREDENTIAL_FILE, if --credential-file overrides it.
+Nor are LEASEHOLD_CREDENTIAL_FILE and LEASEHOLD_CREDENTIAL_COMMAND, if a flag overrides them.
 
 The lock is renewed at a third of the TTL. If a renewal is not confirmed, exec warns once. If none
 is confirmed before the validity ends, CMD is stopped: SIGTERM at the end less the margin, SIGKILL at the end

@@ -5,6 +5,14 @@ use crate::output::escape;
 use crate::when;
 use leasehold_wire::{Holder, Metadata, Mode, PolicyVerdict};
 
+/// The label that a client chose, and its principal if it has one.
+pub(crate) fn label(client_id: &str, principal: Option<&String>) -> String {
+    match principal {
+        Some(principal) => format!("{client_id} ({principal})"),
+        None => client_id.to_owned(),
+    }
+}
+
 /// A remark, and then `name=value` for each pair.
 pub(crate) fn note(remark: Option<&str>, attached: &[&Option<Metadata<'_>>]) -> String {
     let word = |text: &str| {

@@ -15,6 +15,7 @@ use std::time::Duration;
 const DEFAULT_SERVER: &str = "http://127.0.0.1:7070";
 pub(crate) const SERVER: &str = "LEASEHOLD_SERVER";
 pub(crate) const CREDENTIAL: &str = "LEASEHOLD_CREDENTIAL";
+pub(crate) const CREDENTIAL_COMMAND: &str = "LEASEHOLD_CREDENTIAL_COMMAND";
 /// The flags that name a file, their variables and their help.
 pub const FILES: [(&str, &str, &str); 4] = [
     (
@@ -48,13 +49,57 @@ pub fn flags() -> impl Iterator<Item = Arg> {
     )
     .action(ArgAction::Append)
     .global(true)];
-    all.into_iter().chain(files).chain([output::flag()]).map(|flag| flag.help_heading("Service"))
+    let help = format!(
+        "A shell command that prints the credential; it runs again before a token expires, and \
+         after a 401 [env: {CREDENTIAL_COMMAND}]"
+    );
+    let command = args::option("credential-command", "COMMAND", help).global(true);
+    let flags = all.into_iter().chain([command]).chain(files).chain([output::flag()]);
+    flags.map(|flag| flag.help_heading("Service"))
 }
 
 /// The limit of one attempt, excluding the wait in the queue.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 /// How long a read tries unreachable servers: enough for one that a script has just started.
 pub(crate) const FAIL_FAST: Duration = Duration::from_millis(750);
+
+/// Where the credential comes from.
+pub(crate) enum Credential {
+    None,
+    Text(String),
+    File(PathBuf),
+    Command(String),
+}
+
+impl Credential {
+    /// A flag overrides every variable.
+    pub(crate) fn of(given: &ArgMatches) -> Result<Self, Failure> {
+        let file = given.get_one::<PathBuf>("credential-file");
+        match (file, args::text(given, "credential-command")) {
+            (Some(_), Some(_)) => Err(Failure::Usage(
+                "give --credential-file or --credential-command, not both".to_owned(),
+            )),
+            (Some(path), None) => Ok(Self::File(path.clone())),
+            (None, Some(command)) => Ok(Self::Command(command.to_owned())),
+            (None, None) => Self::of_environment(),
+        }
+    }
+
+    fn of_environment() -> Result<Self, Failure> {
+        if let Some(text) = variable(CREDENTIAL)?.and_then(|text| trimmed(&text)) {
+            return Ok(Self::Text(text));
+        }
+        if let Some(path) = path_in(FILES[0].1) {
+            return Ok(Self::File(path));
+        }
+        let command = variable(CREDENTIAL_COMMAND)?.and_then(|command| trimmed(&command));
+        Ok(command.map_or(Self::None, Self::Command))
+    }
+}
+
+fn path_in(variable: &str) -> Option<PathBuf> {
+    std::env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
 
 /// A client of the service, and the output format.
 #[derive(Debug)]
@@ -94,16 +139,15 @@ impl Service {
         if notice::is_set_up() {
             builder = builder.on_warning(notice::warning);
         }
-        let [credential_file, ca_file, certificate, key] = FILES.map(|(flag, variable, _)| {
-            let named = std::env::var_os(variable).filter(|path| !path.is_empty());
-            given.get_one::<PathBuf>(flag).cloned().or(named.map(PathBuf::from))
-        });
-        let text = variable(CREDENTIAL)?.and_then(|text| trimmed(&text));
-        builder = match (text.filter(|_| !given.contains_id("credential-file")), credential_file) {
-            (Some(text), _) => builder.credential(text),
-            (None, Some(path)) => builder.credential_file(path),
-            (None, None) => builder,
+        builder = match Credential::of(given)? {
+            Credential::None => builder,
+            Credential::Text(text) => builder.credential(text),
+            Credential::File(path) => builder.credential_file(path),
+            Credential::Command(command) => builder.credential_command(command),
         };
+        let [_, ca_file, certificate, key] = FILES.map(|(flag, variable, _)| {
+            given.get_one::<PathBuf>(flag).cloned().or_else(|| path_in(variable))
+        });
         if let Some(path) = ca_file {
             builder = builder.ca_file(path);
         }

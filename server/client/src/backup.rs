@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use crate::transport;
 use bytes::Bytes;
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, HeaderValue, USER_AGENT};
+use hyper::header::{ACCEPT, HeaderValue};
 use std::fmt;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -69,8 +69,6 @@ impl Client {
         let choice = self.inner.servers.choice();
         let mut request = transport::request(self.inner.servers.base(choice), "/v1/backup")?;
         request.headers_mut().insert(ACCEPT, HeaderValue::from_static("application/octet-stream"));
-        // Without it a node leaves out what the first release cannot read.
-        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("leasehold"));
         let (headers, body) = self.open_stream(choice, request, self.inner.times.attempt).await?;
         let revision = transport::header(&headers, "leasehold-revision").map(str::to_owned);
         Ok(Backup { body, silence: self.inner.times.silence, revision })

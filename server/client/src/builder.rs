@@ -116,6 +116,17 @@ impl Builder {
         self
     }
 
+    /// A command for `/bin/sh` that prints the credential, within 30 s and 64 KiB.
+    ///
+    /// [`Builder::build`] blocks for its first run. A thread runs it again when half of the time
+    /// until a JSON web token's `exp` is over, and after a 401. Only refused requests wait for
+    /// that. After a failure the last credential stays in use, with a warning.
+    #[must_use]
+    pub fn credential_command(mut self, command: impl Into<String>) -> Self {
+        self.credential = Some(Source::Command(command.into()));
+        self
+    }
+
     /// A PEM file with the authorities to trust for `https`. Default: those of the machine.
     #[must_use]
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
@@ -180,10 +191,26 @@ impl Builder {
         builder.build().expect("the defaults are valid")
     }
 
+    /// Whoever names a CA or a client certificate expects TLS.
+    fn warn_of_plain_text(&self, servers: &Servers) {
+        let expects_tls = self.ca_file.is_some() || self.certificate.is_some();
+        if !expects_tls || self.credential.is_none() {
+            return;
+        }
+        if let Some(url) = servers.bases().iter().find(|base| base.starts_with("http://")) {
+            (self.on_warning)(&format!(
+                "the credential goes to {url} unencrypted, although TLS is set up: write https://"
+            ));
+        }
+    }
+
     /// Builds the client without connecting. [`Error::Invalid`] names a wrong setting.
     pub fn build(self) -> Result<Client, Error> {
         let servers = Servers::parse(&self.servers)?;
-        let credential = self.credential.map(Credential::new).transpose()?;
+        self.warn_of_plain_text(&servers);
+        let on_warning = self.on_warning;
+        let credential =
+            self.credential.map(|source| Credential::new(source, on_warning)).transpose()?;
         let roots = self.ca_file.as_deref().map(pem::authorities).transpose();
         let roots = roots.map_err(|why| Error::invalid("ca_file", why))?;
         let own = self

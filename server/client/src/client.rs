@@ -115,6 +115,11 @@ impl Client {
         self.inner.transport.was_served()
     }
 
+    /// The time that the credential has left by this machine's clock, if it is a JSON web token.
+    pub async fn credential_expires_in(&self) -> Option<Duration> {
+        self.inner.transport.credential.as_ref()?.expires_in().await
+    }
+
     /// The label under which the service knows this client.
     #[must_use]
     pub fn client_id(&self) -> &str {

@@ -77,6 +77,7 @@ mod call;
 mod client;
 mod clock;
 mod credential;
+mod credential_command;
 mod encode;
 mod error;
 mod failure;

@@ -10,10 +10,10 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::pages::Pages;
 use crate::wire::{
-    AddNode, ChangeNode, Cluster, ClusterFounded, CreateCredential, CredentialCreated,
-    CredentialRevoked, Domain, DomainReset, DomainSettings, Empty, ForceRelease, ForceReleased,
-    HoldLifted, LeadershipTransferred, LiftHold, NodeChanged, SetDomain, SetDomainSettings,
-    TransferLeadership,
+    AddNode, ChangeNode, Cluster, ClusterAccess, ClusterFounded, CreateCredential,
+    CredentialCreated, CredentialRequest, CredentialRevoked, Domain, DomainReset, DomainSettings,
+    Empty, ForceRelease, ForceReleased, HoldLifted, LeadershipTransferred, LiftHold, NodeChanged,
+    SetDomain, SetDomainSettings, TransferLeadership, WithRule,
 };
 use hyper::Method;
 
@@ -99,6 +99,30 @@ impl Client {
         request: &CreateCredential,
     ) -> Result<Answer<CredentialCreated>, Error> {
         self.post_once("/v1/credentials", request).await
+    }
+
+    /// Like [`Client::create_credential`], also for a rule, a further issuer or a replacement.
+    pub async fn request_credential(
+        &self,
+        request: &CredentialRequest,
+    ) -> Result<Answer<WithRule<CredentialCreated>>, Error> {
+        self.post_once("/v1/credentials", request).await
+    }
+
+    /// Ends the dashboard sessions that a person has under rules.
+    pub async fn end_sessions(
+        &self,
+        principal: &str,
+        reason: Option<&str>,
+    ) -> Result<Answer<crate::wire::Empty>, Error> {
+        let query =
+            reason.map(|reason| ("reason", reason)).into_iter().chain([("principal", principal)]);
+        self.run(Call::change(Method::DELETE, "/v1/sessions", query)).await
+    }
+
+    /// Lets each member of a closed cluster follow its own `--auth` again.
+    pub async fn reopen_cluster(&self, reason: &str) -> Result<Answer<ClusterAccess>, Error> {
+        self.post("/v1/cluster/reopen", &serde_json::json!({ "reason": reason })).await
     }
 
     /// Revokes a credential. `reason` goes into the audit record.

@@ -7,7 +7,9 @@ use crate::proxy::{Proxy, Route};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHORIZATION};
+use hyper::header::{
+    AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHORIZATION, USER_AGENT,
+};
 use hyper::http::uri::Authority;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::client::legacy;
@@ -35,6 +37,8 @@ const PROBES: u32 = 3;
 const WARNINGS_MAX: usize = 16;
 
 const CORRELATION_ID: HeaderName = HeaderName::from_static("leasehold-correlation-id");
+/// The `User-Agent`. Without one, a node leaves out of a backup what the first release cannot read.
+const AGENT: &str = concat!("leasehold/", env!("CARGO_PKG_VERSION"));
 
 type Pool = legacy::Client<tls::Connector<Route>, Full<Bytes>>;
 
@@ -50,7 +54,7 @@ pub(crate) struct Transport {
     /// Answers in place of all servers.
     pub(crate) memory: Option<Arc<Memory>>,
     resolver: Resolver,
-    credential: Option<Credential>,
+    pub(crate) credential: Option<Credential>,
     on_warning: OnWarning,
     warned: Mutex<Vec<String>>,
     served: AtomicBool,
@@ -141,19 +145,26 @@ impl Transport {
     /// Sends a request and reads the head of the answer.
     async fn open(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Failure> {
         let Some(credential) = &self.credential else { return self.open_as_is(request).await };
-        let sent = credential.header(false).await;
-        request.headers_mut().insert(AUTHORIZATION, sent.clone());
-        let answer = self.open_as_is(request.clone()).await?;
-        if answer.status() != StatusCode::UNAUTHORIZED {
-            return Ok(answer);
+        let mut sent = credential.header().await;
+        let mut is_repeat = false;
+        loop {
+            request.headers_mut().insert(AUTHORIZATION, sent.clone());
+            let answer = self.open_as_is(request.clone()).await?;
+            if answer.status() != StatusCode::UNAUTHORIZED {
+                return Ok(answer);
+            }
+            // Nothing was done. A command prints a new token each time, so it is asked only once.
+            // A wait that outlasts that token too goes on with one from the background.
+            let newest = match is_repeat {
+                false => credential.instead_of(&sent).await,
+                true => credential.header().await,
+            };
+            if newest == sent {
+                return Ok(answer);
+            }
+            sent = newest;
+            is_repeat = true;
         }
-        // Nothing was done, and the file may have a newer credential.
-        let newest = credential.header(true).await;
-        if newest == sent {
-            return Ok(answer);
-        }
-        request.headers_mut().insert(AUTHORIZATION, newest);
-        self.open_as_is(request).await
     }
 
     async fn open_as_is(
@@ -164,6 +175,7 @@ impl Transport {
         // From the system, since a fork or a seed would repeat the numbers of a generator.
         let id = HeaderValue::from(getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)));
         request.headers_mut().insert(CORRELATION_ID, id.clone());
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
         let answer = self.start(request).await.map_err(|error| classify(&server, &error))?;
         // A node of release 0.3.0 does not repeat the id, and warns of it.
         if answer.headers().get(CORRELATION_ID).is_some_and(|echo| echo != id) {
@@ -261,6 +273,7 @@ fn is_of_certificate(error: &rustls::Error) -> bool {
                 | CertificateRequired
                 | CertificateRevoked
                 | CertificateUnknown
+                | DecryptError
         )
     )
 }
@@ -274,7 +287,11 @@ fn explain(error: &rustls::Error) -> String {
             "its certificate is from an authority that is not trusted here: name the authority's file \
              (--server-ca, or `ca_file` in Rust)".to_owned()
         }
-        _ if is_of_certificate(error) => format!("it refuses this client's certificate ({error}): check its --tls-client-ca"),
+        rustls::Error::InvalidCertificate(why) => tls::explain(why),
+        _ if is_of_certificate(error) => format!(
+            "it refuses this client's certificate ({error}): check its --tls-client-ca, and that \
+             the certificate is neither marked as a CA nor signed by ECDSA with SHA-512"
+        ),
         _ => error.to_string(),
     }
 }

@@ -5,6 +5,7 @@ use crate::ids::{LeaseId, TicketId, Token};
 use crate::machine::Step;
 use crate::name::Owner;
 use crate::outcome::{Blockers, Bound, EventKind, Grant, Outcome, Refusal};
+use crate::principals::{Used, metadata_bytes};
 use crate::requests::fingerprint;
 use crate::row::{Got, Ticket};
 use crate::state::{Content, Item, Lease, Lock, RequestKey, State};
@@ -165,6 +166,7 @@ impl Step<'_> {
     ) -> Outcome {
         let token = self.next_token();
         self.count_metadata(request.metadata.as_ref());
+        self.state.principals.count(&owner, Used::grant(request.metadata.as_ref()));
         let (lease, ttl_ms, single) = self.put_on_lease(request, &owner, Item::Grant(token));
         let grant = Arc::new(Grant {
             token,
@@ -201,6 +203,7 @@ impl Step<'_> {
     fn enqueue(&mut self, request: &Acquire, owner: Arc<Owner>, fingerprint: u64) -> Outcome {
         let id = self.next_ticket();
         self.count_metadata(request.metadata.as_ref());
+        self.state.principals.count(&owner, Used::ticket(request.metadata.as_ref()));
         let (lease, _, _) = self.put_on_lease(request, &owner, Item::Ticket(id));
         let behalf = self.behalf_of(request);
         let ticket = Arc::new(Ticket {
@@ -257,6 +260,7 @@ impl Step<'_> {
                 };
                 self.state.leases.insert(lease, new);
                 self.count_lease(owner, Some(item));
+                self.state.principals.count(owner, Used::lease(None));
                 self.state.index.put(owner, item, true);
                 (lease, ttl_ms, true)
             }
@@ -302,6 +306,7 @@ impl Step<'_> {
             address: ticket.address,
             draining: false,
         });
+        self.state.principals.uncount(&ticket.owner, Used { tickets: 1, ..Used::default() });
         self.update_request(&ticket.owner, ticket.request_id.as_ref(), Got::Grant(token));
         self.place_grant(grant, ttl_ms);
     }
@@ -336,9 +341,4 @@ impl State {
         let bytes = metadata_bytes(metadata);
         bytes == 0 || self.metadata_bytes + bytes <= self.limits.metadata_bytes_max
     }
-}
-
-/// The size that counts against `metadata_bytes_max`.
-pub(crate) fn metadata_bytes(metadata: Option<&crate::command::Metadata>) -> u64 {
-    metadata.map_or(0, |pairs| pairs.iter().map(|(k, v)| (k.len() + v.len()) as u64).sum())
 }

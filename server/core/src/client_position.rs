@@ -7,6 +7,7 @@ use crate::machine::LockTable;
 use crate::name::{ClientId, Owner, RequestId, ResourceName};
 use crate::outcome::{Bound, CycleStep, Grant, Refusal};
 use crate::row::{Got, Ticket};
+use crate::scope::Scope;
 use crate::state::{Item, Lock};
 use std::sync::Arc;
 
@@ -14,6 +15,8 @@ use std::sync::Arc;
 const SHOWN: usize = 8;
 /// The most principals of one client id that are searched for a request id.
 const OWNERS_MAX: usize = 1_000;
+/// The most principals of one client id that are held against a scope. Each takes a scan.
+const SCOPED_OWNERS_MAX: usize = 16;
 
 /// The subject of a query. Request ids are scoped by owner, so a query without a client scans the
 /// resource's holders and waiters.
@@ -94,9 +97,20 @@ impl LockTable {
     /// The position of `subject` on a resource.
     #[must_use]
     pub fn client_position(&self, resource: &ResourceName, subject: &Subject) -> ClientPosition {
+        self.client_position_within(resource, subject, &Scope::default())
+    }
+
+    /// The same for a caller that sees only `scope`. Another team may use the same client id.
+    #[must_use]
+    pub fn client_position_within(
+        &self,
+        resource: &ResourceName,
+        subject: &Subject,
+        scope: &Scope,
+    ) -> ClientPosition {
         let lock = self.state.locks.get(resource);
         let found = self.find(resource, lock, subject);
-        let owner = self.owner_of(&found, subject);
+        let owner = self.owner_of(&found, subject, scope);
         let before = found.ticket.as_ref().and_then(|ticket| self.position(ticket));
         let holders = self.holders(resource).take(SHOWN).cloned().collect();
         let queue = lock.and_then(|lock| lock.queue.as_ref()).into_iter();
@@ -185,12 +199,14 @@ impl LockTable {
         }
     }
 
-    fn owner_of(&self, found: &Holdings, subject: &Subject) -> Option<Arc<Owner>> {
+    fn owner_of(&self, found: &Holdings, subject: &Subject, scope: &Scope) -> Option<Arc<Owner>> {
         let holder = found.grants.first().map(|grant| &grant.owner);
         let here = holder.or(found.ticket.as_ref().map(|ticket| &ticket.owner));
-        let label = subject.client.as_ref();
-        let elsewhere =
-            || label.and_then(|label| self.state.index.owners_from(Some(label), None).next());
+        let elsewhere = || {
+            let owners = self.state.index.owners_from(Some(subject.client.as_ref()?), None);
+            let mut owners = owners.take(SCOPED_OWNERS_MAX);
+            owners.find(|owner| scope.is_whole() || self.is_owner_within(owner, scope))
+        };
         here.or_else(elsewhere).cloned()
     }
 

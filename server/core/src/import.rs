@@ -1,13 +1,13 @@
 //! Rebuilds the state from rows. Any contradiction fails the whole import, because a node would
 //! replicate a broken state.
 
-use crate::acquire::metadata_bytes;
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::{ByLabel, Piece};
 use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::Grant;
+use crate::principals::{Used, metadata_bytes};
 use crate::row::{EndedRow, EndedWhat, Got, LeaseRow, LiveRequest, Row, Ticket};
 use crate::state::{Content, Item, Lease, LeaseExtra, Request, RequestKey, State};
 use std::fmt;
@@ -155,6 +155,7 @@ impl Import {
             self.state.index.put_lease(&owner, row.id);
         }
         self.state.metadata_bytes += metadata_bytes(row.metadata.as_ref());
+        self.state.principals.count(&row.owner, Used::lease(row.metadata.as_ref()));
         if row.ending.is_some() {
             self.state.ending.insert(row.id);
         }
@@ -196,6 +197,7 @@ impl Import {
         let (lease, single, item) = (grant.lease, Some(grant.single), Item::Grant(grant.token));
         self.items.push(Unplaced { lease, single, owner: owner.clone(), item });
         self.state.metadata_bytes += metadata_bytes(grant.metadata.as_ref());
+        self.state.principals.count(&grant.owner, Used::grant(grant.metadata.as_ref()));
         self.unclaimed += usize::from(grant.request_id.is_some());
         let (_, lock) = self.state.locks.get_or_default(&grant.resource);
         if !lock.admits(grant.mode) {
@@ -217,6 +219,7 @@ impl Import {
         let ticket = Arc::new(Ticket { owner: owner.clone(), ..(**ticket).clone() });
         self.state.change_client(&owner, |client| client.tickets += 1);
         self.state.metadata_bytes += metadata_bytes(ticket.metadata.as_ref());
+        self.state.principals.count(&ticket.owner, Used::ticket(ticket.metadata.as_ref()));
         self.unclaimed += usize::from(ticket.request_id.is_some());
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {
             self.state.on_behalf.insert((*lease, ticket.id), ());

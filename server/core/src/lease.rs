@@ -1,12 +1,12 @@
 //! Opens and ends leases, and tracks their grants and tickets.
 
-use crate::acquire::metadata_bytes;
 use crate::command::{Caller, EndedHow, LeftHow, OpenLease};
 use crate::ids::LeaseId;
 use crate::index::ByLabel;
 use crate::machine::Step;
 use crate::name::{Owner, ResourceName};
 use crate::outcome::{Bound, EventKind, Outcome, Refusal};
+use crate::principals::{Used, metadata_bytes};
 use crate::row::{EndedWhat, LostGrant};
 use crate::state::{Content, Item, Lease};
 use std::sync::Arc;
@@ -30,6 +30,7 @@ impl Step<'_> {
             lease.extra_mut().metadata = request.metadata.clone();
         }
         self.state.metadata_bytes += metadata_bytes(request.metadata.as_ref());
+        self.state.principals.count(&owner, Used::lease(request.metadata.as_ref()));
         self.state.leases.insert(request.lease, lease);
         self.count_lease(&owner, None);
         self.state.index.put_lease(&owner, request.lease);
@@ -166,6 +167,7 @@ impl Step<'_> {
         let lease = self.state.leases.remove(&id)?;
         let metadata = lease.extra.as_ref().and_then(|extra| extra.metadata.as_ref());
         self.state.metadata_bytes -= metadata_bytes(metadata);
+        self.state.principals.uncount(&lease.owner, Used::lease(metadata));
         self.uncount_lease(&lease.owner, lease.content);
         match lease.content {
             Content::Single(item) => self.state.index.take(&lease.owner, item, true),

@@ -3,12 +3,12 @@
 //! Each list uses the most selective index and filters the rest. A page scans a bounded number of
 //! entries and then ends early with a cursor, so it never holds the table's lock for long.
 
-use crate::ids::LeaseId;
+use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::Piece;
 use crate::machine::LockTable;
 use crate::name::{ClientId, DEFAULT_DOMAIN, Owner, ResourceName};
 use crate::scope::Scope;
-use crate::state::{Item, Lock, State};
+use crate::state::{Content, Item, Lock, State};
 use crate::view::{LeaseView, LockView};
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -221,13 +221,22 @@ impl LockTable {
         })
     }
 
-    /// Whether a lease is anonymous, and has something outside of `scope`.
+    /// Whether a lease has something outside of `scope`. The caller vouches for the grants up to the
+    /// token `checked`.
     #[must_use]
-    pub fn is_lease_beyond(&self, id: LeaseId, scope: &Scope) -> bool {
-        self.lease_view(id, 0).is_some_and(|lease| {
-            let is_empty = lease.grants_total + lease.tickets_total == 0;
-            lease.owner.principal.is_anonymous() && !is_empty && !self.is_lease_within(id, scope)
-        })
+    pub fn is_lease_beyond(&self, id: LeaseId, scope: &Scope, checked: Token) -> bool {
+        let Some(lease) = self.state.leases.get(&id) else { return false };
+        let is_beyond = |item: Item| {
+            let found = self.item_of(Piece::new(item, lease.single()));
+            found.is_some_and(|(name, _)| !scope.covers(name.as_str()))
+        };
+        if let Content::Single(item) = lease.content {
+            return is_beyond(item);
+        }
+        let tickets = (id, Item::Ticket(TicketId(0)))..=(id, Item::Ticket(TicketId(u64::MAX)));
+        let grants = (id, Item::Grant(Token(checked.0 + 1)))..=(id, Item::Grant(Token(u64::MAX)));
+        let mut items = self.state.on_lease.range(tickets).chain(self.state.on_lease.range(grants));
+        items.any(|((_, item), ())| is_beyond(*item))
     }
 
     /// As [`LockTable::is_lease_within`] for an owner, by the first items of its client id.

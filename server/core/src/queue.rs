@@ -5,6 +5,7 @@ use crate::ids::TicketId;
 use crate::machine::Step;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{EventKind, Outcome, Refusal};
+use crate::principals::{Used, metadata_bytes};
 use crate::row::{Got, Ticket};
 use crate::state::{Item, Lock, Queue, QueueKey, Request, RequestKey};
 use std::cmp::Reverse;
@@ -130,7 +131,8 @@ impl Step<'_> {
     /// Ends a ticket. The caller must call `grant_waiters`.
     pub(crate) fn end_ticket(&mut self, ticket: &Arc<Ticket>, how: LeftHow) {
         self.leave_queue(ticket);
-        self.state.metadata_bytes -= crate::acquire::metadata_bytes(ticket.metadata.as_ref());
+        self.state.metadata_bytes -= metadata_bytes(ticket.metadata.as_ref());
+        self.state.principals.uncount(&ticket.owner, Used::ticket(ticket.metadata.as_ref()));
         self.take_off_lease(ticket.lease, Item::Ticket(ticket.id));
         if how == LeftHow::Cancelled {
             // A late copy of the cancelled request must not queue again.

@@ -1,11 +1,11 @@
 //! Release, and the steps common to every end of a grant.
 
-use crate::acquire::metadata_bytes;
 use crate::command::{Command, EndedHow, GrantRef};
 use crate::ids::Token;
 use crate::machine::Step;
 use crate::name::ResourceName;
 use crate::outcome::{EventKind, Grant, GrantRecord, Outcome, Refusal};
+use crate::principals::{Used, metadata_bytes};
 use crate::row::{EndedWhat, LostGrant};
 use crate::state::{Item, Lease};
 use std::sync::Arc;
@@ -55,6 +55,7 @@ impl Step<'_> {
     pub(crate) fn end_grant(&mut self, grant: &Arc<Grant>, how: EndedHow) {
         self.state.grants.remove(&grant.token);
         self.state.metadata_bytes -= metadata_bytes(grant.metadata.as_ref());
+        self.state.principals.uncount(&grant.owner, Used::grant(grant.metadata.as_ref()));
         if let Some(lock) = self.state.locks.get_mut(&grant.resource) {
             lock.holders.remove(grant.token);
         }

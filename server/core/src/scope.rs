@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// All resources, or those of some parts. A part that ends with a slash has all names that start
 /// with it. Any other is the name of one resource.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Scope(Option<Arc<[String]>>);
 
 impl Scope {
@@ -39,6 +39,12 @@ impl Scope {
     #[must_use]
     pub fn covers_prefix(&self, prefix: &str) -> bool {
         self.is_whole() || self.parts().any(|part| part.ends_with('/') && prefix.starts_with(part))
+    }
+
+    /// Whether it has every resource of `other`.
+    #[must_use]
+    pub fn includes(&self, other: &Self) -> bool {
+        self.is_whole() || !other.is_whole() && other.parts().all(|part| self.covers(part))
     }
 
     /// Whether it has any resource that starts with `prefix`.

@@ -1,11 +1,11 @@
 //! The invariants as a function. Property tests, fault tests and debug builds all call it.
 
-use crate::acquire::metadata_bytes;
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::ByLabel;
 use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
+use crate::principals::{Principals, Used, metadata_bytes};
 use crate::queue::queue_key;
 use crate::row::Got;
 use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
@@ -273,6 +273,20 @@ impl LockTable {
         }
     }
 
+    fn recount_principals(&self) -> Principals {
+        let mut counted = Principals::default();
+        for grant in self.grants() {
+            counted.count(&grant.owner, Used::grant(grant.metadata.as_ref()));
+        }
+        for ticket in self.tickets() {
+            counted.count(&ticket.owner, Used::ticket(ticket.metadata.as_ref()));
+        }
+        for (_, lease) in self.state.leases.iter() {
+            counted.count(&lease.owner, Used::lease(lease.metadata().as_ref()));
+        }
+        counted
+    }
+
     fn check_bounds(&self, found: &mut Vec<Breach>) {
         let state = &self.state;
         let metadata = state.grants.iter().map(|(_, g)| metadata_bytes(g.metadata.as_ref()));
@@ -281,6 +295,9 @@ impl LockTable {
         let leases = leases.map(|extra| metadata_bytes(extra.metadata.as_ref()));
         if metadata.chain(waiting).chain(leases).sum::<u64>() != state.metadata_bytes {
             found.push(Breach::Metadata);
+        }
+        if self.recount_principals() != state.principals {
+            found.push(Breach::Counter("principals"));
         }
         if !state.catalog.is_sound() {
             found.push(Breach::Counter("catalog"));

@@ -9,6 +9,7 @@ use crate::index::Index;
 use crate::limits::{DomainSettings, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{Blockers, Grant};
+use crate::principals::Principals;
 use crate::row::{EndedRow, Got, Head, LostGrant, Ticket};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,7 @@ pub(crate) struct State {
     /// Tickets whose owner declared a grant on this lease.
     pub(crate) on_behalf: CowMap<(LeaseId, TicketId), ()>,
     pub(crate) clients: Clients,
+    pub(crate) principals: Principals,
     pub(crate) requests: CowMap<RequestKey, Request>,
     /// Ended requests and leases in eviction order.
     pub(crate) ended: CowMap<u64, Arc<EndedRow>>,

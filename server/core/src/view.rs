@@ -6,8 +6,9 @@ use crate::ids::{ClusterId, LeaseId, TicketId, Token};
 use crate::limits::{DomainSettings, Limits};
 use crate::list::Slice;
 use crate::machine::LockTable;
-use crate::name::{Owner, RequestId, ResourceName};
+use crate::name::{Owner, Principal, RequestId, ResourceName};
 use crate::outcome::{Bound as BoundOf, Grant, Refusal};
+use crate::principals::Used;
 use crate::row::{Got, LostGrant, Ticket};
 use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
 use std::cmp::Reverse;
@@ -141,6 +142,23 @@ impl LockTable {
         self.state.clients.get(owner).map_or((0, 0), |client| {
             (u64::from(client.grants) + u64::from(client.tickets), u64::from(client.leases))
         })
+    }
+
+    /// What all clients of a principal use. Anonymous clients are not counted.
+    #[must_use]
+    pub fn used_by_principal(&self, principal: &Principal) -> Used {
+        self.state.principals.of(principal)
+    }
+
+    /// What all clients use.
+    #[must_use]
+    pub fn used_in_all(&self) -> Used {
+        Used {
+            grants: self.state.grants_used(),
+            tickets: self.state.tickets.len() as u64,
+            leases: self.state.leases.len() as u64,
+            metadata_bytes: self.state.metadata_bytes,
+        }
     }
 
     /// An owner's grants and tickets.

@@ -12,6 +12,7 @@ use crate::request::{Request, accept};
 use crate::route::{self, Found, Route, Serves};
 use crate::settings::Settings;
 use crate::span::{SpanSink, Spans};
+use crate::teams::Teams;
 use crate::telemetry::Telemetry;
 use crate::watchdog::Watchdog;
 use actix_http::RequestHead;
@@ -48,6 +49,7 @@ pub(crate) struct App {
     pub(crate) node: Node,
     pub(crate) gate: Gate,
     pub(crate) access: Arc<Access>,
+    pub(crate) teams: Teams,
     pub(crate) judge: Judge,
     pub(crate) policies: Arc<Host>,
     pub(crate) telemetry: Telemetry,
@@ -67,10 +69,13 @@ impl App {
         let metrics = Metrics::new(&registry)?;
         let telemetry = Telemetry::new(node.clone(), Operations::new(&registry)?);
         let policies = Arc::new(Host::new(node.clone(), &settings, &registry)?);
+        let gate = Gate::new(node.clone(), &settings, &metrics);
+        let access = Arc::new(Access::new(node.clone(), &settings.access, &registry)?);
         Ok(Self {
             table,
-            gate: Gate::new(node.clone(), &settings, &metrics),
-            access: Arc::new(Access::new(node.clone(), &settings.access, &registry)?),
+            teams: Teams::new(node.clone(), Arc::clone(&access), &gate, &settings),
+            gate,
+            access,
             judge: Judge::new(node.clone(), &policies, &telemetry.recorder, &metrics),
             spans: Spans::new(spans, &settings),
             forwarder: Arc::new(node.clone()),

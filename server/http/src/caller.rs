@@ -104,6 +104,16 @@ impl Identity {
         }
     }
 
+    /// A stream keeps the rights that it was opened with, so its client has to open it again.
+    pub(crate) fn has_rights_of(&self, before: &Self) -> Result<(), Denied> {
+        if (self.role, &self.scope, &self.read_scope)
+            == (before.role, &before.scope, &before.read_scope)
+        {
+            return Ok(());
+        }
+        Err(forbidden("scope", "the credential was replaced: send the request again".to_owned()))
+    }
+
     /// Whether it may take or end the lock of a resource, as far as its role allows that.
     pub(crate) fn may_change(&self, resource: &str) -> Result<(), Denied> {
         self.within(&self.scope, self.scope.covers(resource), || quoted(resource))
@@ -163,6 +173,17 @@ pub(crate) struct Caller {
     pub(crate) source: Option<SocketAddr>,
     /// When its credential ends, or the token, certificate or session that proved it.
     pub(crate) until_ms: Option<u64>,
+    /// Only the node that has checked the certificate or the token knows it.
+    pub(crate) anchor: Option<Anchor>,
+}
+
+/// The trust anchor of a proof, by its fingerprint. All that rests on it ends when it is taken away.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Anchor {
+    /// A CA of `--tls-client-ca`.
+    Ca([u8; 32]),
+    /// A key of an issuer.
+    Key([u8; 32]),
 }
 
 impl Deref for Caller {
@@ -175,7 +196,7 @@ impl Deref for Caller {
 
 impl From<Identity> for Caller {
     fn from(identity: Identity) -> Self {
-        Self { identity: Arc::new(identity), source: None, until_ms: None }
+        Self { identity: Arc::new(identity), source: None, until_ms: None, anchor: None }
     }
 }
 
@@ -189,6 +210,11 @@ impl Caller {
         let (scope, read_scope, basis) = (Scope::of([]), Scope::of([]), Basis::Stranger(why));
         Identity { principal: Principal::anonymous(), role: Role::Viewer, scope, read_scope, basis }
             .into()
+    }
+
+    /// One of the callers that a rule stands for.
+    pub(crate) fn named(&self, principal: Principal) -> Self {
+        Self { identity: Arc::new(Identity { principal, ..Identity::clone(self) }), ..self.clone() }
     }
 
     /// Ends at `until_ms` at the latest.

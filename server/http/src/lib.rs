@@ -8,6 +8,7 @@
 //! | `table`, `handlers`, `openapi` | declares, serves and describes each route |
 //! | `app` | holds the parts below, which do not know it |
 //! | `forward` | sends a request to the leader |
+//! | `teams` | keeps each team to its quota of the bounds |
 //! | `judge` | asks the policies; the only way to a grant |
 //! | `policies`, `catalog` | runs, follows and changes the policies; writes to the catalog |
 //! | `access` | finds the caller of a request by its credential |
@@ -51,6 +52,7 @@ mod server;
 mod settings;
 mod span;
 mod table;
+mod teams;
 mod telemetry;
 #[cfg(test)]
 mod testing;
@@ -58,8 +60,9 @@ mod tls;
 mod to_wire;
 mod trace;
 mod watchdog;
+mod x509;
 
-pub use access::{AccessSettings, AdminCredential, Issuer};
+pub use access::{AccessSettings, AdminCredential, Issuer, Oidc};
 pub use app::{ListSettings, Parts};
 pub use connection::starting::Starting;
 pub use gate::SURPLUS_CONNECTIONS;

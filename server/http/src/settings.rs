@@ -45,6 +45,8 @@ pub struct Settings {
     pub stuck_after: Duration,
     /// Open watch streams on this node.
     pub watch_streams_max: usize,
+    /// How much of each shared bound is reserved for the teams in equal parts; 0 means no quotas.
+    pub team_reserve_percent: u32,
     /// How long a connection may be idle between requests.
     pub idle_timeout: Duration,
     /// How long a stopping server goes on listening, so that load balancers see that it is not
@@ -83,6 +85,7 @@ impl Default for Settings {
             proxied_wait_ms_max: 58_000,
             stuck_after: Duration::from_secs(10),
             watch_streams_max: 1_000,
+            team_reserve_percent: 50,
             idle_timeout: Duration::from_secs(75),
             linger: Duration::from_millis(500),
             trusted_proxies: Vec::new(),

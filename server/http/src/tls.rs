@@ -1,27 +1,24 @@
 //! The certificate of the listeners, and those of clients.
 
 use crate::caller::{Denied, unauthenticated};
+use crate::x509::{self, Link};
 use leasehold_util::reload::Reloaded;
 use leasehold_util::tls::{self, Stream};
-use leasehold_util::{file, pem};
+use leasehold_util::{file, pem, secret};
 use leasehold_wire::{Concern, Severity, Time};
-use rustls::ServerConfig;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
+use rustls::{RootCertStore, ServerConfig};
+use std::cell::RefCell;
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use tokio::net::TcpStream;
-use x509_cert::Certificate;
-use x509_cert::der::Decode as _;
-use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
-use x509_cert::ext::pkix::SubjectAltName;
-use x509_cert::ext::pkix::name::GeneralName;
 
 /// A certificate needs attention in the last fifth of its life, and for this long at most.
 const WARNING_MS: u64 = 14 * 86_400_000;
@@ -31,13 +28,20 @@ pub(crate) fn now_ms() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
 }
 
+type Chain = Vec<CertificateDer<'static>>;
+
 /// What the TLS files of a node say.
 #[derive(Debug)]
 pub struct Tls {
     config: Arc<ServerConfig>,
-    clients: Arc<dyn ClientCertVerifier>,
+    client_cas: Vec<ClientCa>,
     certificate: PathBuf,
-    /// In milliseconds.
+    /// The one that expires first comes first.
+    links: Vec<Link>,
+    chain: Chain,
+    /// Why some clients refuse the chain, though not all.
+    flaw: Option<String>,
+    /// When the whole chain is valid, in milliseconds.
     pub(crate) validity: Range<u64>,
 }
 
@@ -49,62 +53,115 @@ impl Tls {
         client_ca: Option<PathBuf>,
     ) -> Result<Arc<Reloaded<Self>>, String> {
         let paths = [&certificate, &key].into_iter().chain(&client_ca).cloned().collect();
+        let in_force = RefCell::new(None);
         Reloaded::start(paths, move || {
-            let pair = pem::certified_key(&certificate, &key)?;
-            let parsed = Certificate::from_der(&pair.cert[0]);
-            let validity = validity(&parsed.map_err(|error| file::wrong(&certificate, error))?);
-            if !validity.contains(&now_ms()) {
-                let [from, to, now] = [validity.start, validity.end, now_ms()].map(Time);
-                let how = if now < from { "is not valid yet" } else { "has expired" };
-                let cure = "renew it, or set this machine's clock";
-                let why = format!(
-                    "the certificate {how}: it is from {from} to {to}, and now it is {now}; {cure}"
-                );
-                return Err(file::wrong(&certificate, why));
-            }
-            let clients = match &client_ca {
-                None => WebPkiClientVerifier::no_client_auth(),
-                Some(path) => WebPkiClientVerifier::builder_with_provider(
-                    pem::authorities(path)?.into(),
-                    tls::provider(),
-                )
-                .allow_unauthenticated()
-                .build()
-                .map_err(|error| file::wrong(path, error))?,
-            };
-            let config = tls::server_builder()
-                .with_client_cert_verifier(Arc::clone(&clients))
-                .with_cert_resolver(Arc::new(SingleCertAndKey::from(pair)));
-            Ok(Self {
-                config: Arc::new(config),
-                clients,
-                certificate: certificate.clone(),
-                validity,
-            })
+            let tls = Self::load(&certificate, &key, client_ca.as_deref())?;
+            tls.check_flaw(in_force.borrow().as_ref())?;
+            in_force.replace(Some((tls.chain.clone(), tls.flaw.clone())));
+            Ok(tls)
         })
     }
 
+    /// The DNS names and IP addresses of the first certificate in a file.
+    pub fn host_names(certificate: &Path) -> Result<Vec<String>, String> {
+        let chain = pem::certificates(certificate)?;
+        let leaf = x509::parse(&chain[0]).map_err(|why| file::wrong(certificate, why))?;
+        Ok(x509::host_names(&leaf))
+    }
+
+    fn load(certificate: &Path, key: &Path, client_ca: Option<&Path>) -> Result<Self, String> {
+        let pair = pem::certified_key(certificate, key)?;
+        let chain = pair.cert.clone();
+        let (links, flaw) = x509::check_server_chain(&pair.cert, now_ms())
+            .map_err(|why| file::wrong(certificate, why))?;
+        let start = links.iter().map(|link| link.validity.start).max().unwrap_or_default();
+        let validity = start..links[0].validity.end;
+        let mut client_cas = Vec::new();
+        let mut clients = WebPkiClientVerifier::no_client_auth();
+        if let Some(path) = client_ca {
+            let all = pem::authorities(path)?;
+            for root in &all.roots {
+                client_cas.push(ClientCa::new(root, path)?);
+            }
+            clients = verifier(all, path)?;
+        }
+        let config = tls::server_builder()
+            .with_client_cert_verifier(clients)
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(pair)));
+        let certificate = certificate.to_owned();
+        Ok(Self { config: Arc::new(config), client_cas, certificate, links, chain, flaw, validity })
+    }
+
+    /// A node starts with a flaw, since its clients may not mind. But a new chain must bring no new one.
+    fn check_flaw(&self, in_force: Option<&(Chain, Option<String>)>) -> Result<(), String> {
+        let Some(why) = self.flaw.as_ref().map(|why| file::wrong(&self.certificate, why)) else {
+            return Ok(());
+        };
+        if in_force.is_some_and(|(chain, flaw)| *chain != self.chain && flaw.is_none()) {
+            return Err(why);
+        }
+        tracing::warn!(why, "some clients refuse the certificate");
+        Ok(())
+    }
+
+    pub(crate) fn has_client_ca(&self) -> bool {
+        !self.client_cas.is_empty()
+    }
+
+    /// Whether `--tls-client-ca` lists the CA of a [`ClientCertificate::anchor`].
+    pub(crate) fn trusts(&self, anchor: &[u8; 32]) -> bool {
+        self.client_cas.iter().any(|ca| ca.anchor == *anchor)
+    }
+
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {
-        let Range { start, end } = self.validity;
+        self.links.iter().find_map(|link| self.concern_for(link))
+    }
+
+    fn concern_for(&self, link: &Link) -> Option<Concern<'static>> {
+        let Range { start, end } = link.validity;
         let (value, threshold) = (end.saturating_sub(now_ms()), WARNING_MS.min((end - start) / 5));
         let (severity, verb) = if value == 0 {
             (Severity::Critical, "expired")
         } else {
             (Severity::Warning, "expires")
         };
-        let (path, end) = (self.certificate.display(), Time(end));
+        let (label, path, end) = (&link.label, self.certificate.display(), Time(end));
         let message = format!(
-            "The certificate in {path} {verb} at {end}. Replace the file: the node reloads it."
+            "The {label} in {path} {verb} at {end}. Replace the file: the node reloads it."
         );
         (value < threshold)
             .then(|| Concern::new(severity, "certificate_expires", message, value, threshold))
     }
 }
 
-fn validity(certificate: &Certificate) -> Range<u64> {
-    let validity = &certificate.tbs_certificate.validity;
-    let ms = |time: x509_cert::time::Time| time.to_unix_duration().as_millis() as u64;
-    ms(validity.not_before)..ms(validity.not_after)
+/// One CA of `--tls-client-ca`. It has its own verifier, because a handshake does not tell which
+/// CA accepted the chain.
+#[derive(Debug)]
+struct ClientCa {
+    anchor: [u8; 32],
+    verifier: Arc<dyn ClientCertVerifier>,
+}
+
+impl ClientCa {
+    fn new(root: &TrustAnchor<'static>, path: &Path) -> Result<Self, String> {
+        let subject = secret::sha256(&root.subject);
+        let key = secret::sha256(&root.subject_public_key_info);
+        let anchor = secret::sha256(&[subject, key].concat());
+        let alone = RootCertStore { roots: vec![root.clone()] };
+        Ok(Self { anchor, verifier: verifier(alone, path)? })
+    }
+
+    fn accepts(&self, chain: &[CertificateDer<'_>], at_ms: u64) -> bool {
+        let at = UnixTime::since_unix_epoch(Duration::from_millis(at_ms));
+        self.verifier.verify_client_cert(&chain[0], &chain[1..], at).is_ok()
+    }
+}
+
+fn verifier(roots: RootCertStore, path: &Path) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    WebPkiClientVerifier::builder_with_provider(roots.into(), tls::provider())
+        .allow_unauthenticated()
+        .build()
+        .map_err(|error| file::wrong(path, error))
 }
 
 /// How a connection is protected.
@@ -120,10 +177,10 @@ pub(crate) async fn accept(
     tls: Option<&Reloaded<Tls>>,
 ) -> io::Result<(Stream, Channel)> {
     let Some(tls) = tls else { return Ok((Stream::Plain(socket), Channel::default())) };
-    let (version, config) = (tls.version(), Arc::clone(&tls.get().config));
-    let stream = Stream::accept(socket, config).await?;
+    let (version, files) = (tls.version(), tls.get());
+    let stream = Stream::accept(socket, Arc::clone(&files.config)).await?;
     let chain = stream.tls().and_then(|tls| tls.peer_certificates());
-    let certificate = chain.and_then(|chain| ClientCertificate::read(chain, version));
+    let certificate = chain.and_then(|chain| ClientCertificate::read(chain, &files, version));
     let channel = Channel { is_tls: stream.tls().is_some(), certificate };
     Ok((stream, channel))
 }
@@ -131,50 +188,68 @@ pub(crate) async fn accept(
 #[derive(Debug)]
 pub(crate) struct ClientCertificate {
     pub(crate) names: Vec<String>,
+    /// Those of `names` in which the case means nothing.
+    pub(crate) dns_names: Vec<String>,
+    /// The earliest expiry in its chain.
     pub(crate) until_ms: u64,
+    /// The SHA-256 that identifies its CA by subject and key, so a renewal of the CA keeps it.
+    pub(crate) anchor: [u8; 32],
     chain: Vec<CertificateDer<'static>>,
     /// The version of the files that have accepted it.
     accepted_by: AtomicU64,
 }
 
 impl ClientCertificate {
-    fn read(chain: &[CertificateDer<'static>], version: u64) -> Option<Self> {
-        let parsed = Certificate::from_der(chain.first()?).ok()?;
-        let alternative = parsed.tbs_certificate.get::<SubjectAltName>().ok()?;
-        let mut names: Vec<_> = (alternative.iter().flat_map(|(_, SubjectAltName(names))| names))
-            .filter_map(|name| match name {
-                GeneralName::DnsName(name) | GeneralName::UniformResourceIdentifier(name) => {
-                    Some(name.to_string())
-                }
-                _ => None,
-            })
-            .collect();
-        if names.is_empty() {
-            let parts = parsed.tbs_certificate.subject.0.iter().flat_map(|part| part.0.iter());
-            let common = parts.filter(|part| part.oid == COMMON_NAME);
-            names.extend(
-                common.filter_map(|part| String::from_utf8(part.value.value().to_vec()).ok()),
-            );
-        }
-        let until_ms = validity(&parsed).end;
-        Some(Self { names, until_ms, chain: chain.to_vec(), accepted_by: version.into() })
+    /// Reads a chain that a handshake with `tls` has accepted.
+    fn read(chain: &[CertificateDer<'static>], tls: &Tls, version: u64) -> Option<Self> {
+        let leaf = x509::parse(chain.first()?).ok()?;
+        let names = x509::client_names(&leaf)?;
+        let dns_names =
+            x509::host_names(&leaf).into_iter().filter(|it| names.contains(it)).collect();
+        let issuers = chain[1..].iter().filter_map(|der| x509::parse(der).ok());
+        let ends: Vec<u64> = issuers.chain([leaf]).map(|one| x509::validity(&one).end).collect();
+        let earliest = ends.iter().copied().min()?;
+        // A verifier counts in whole seconds.
+        let now = now_ms() / 1_000 * 1_000;
+        let ca = match tls.client_cas.as_slice() {
+            [only] if earliest >= now => Some(only),
+            all => all.iter().find(|ca| ca.accepts(chain, now)),
+        };
+        let (anchor, until_ms) = match ca {
+            // The chain is valid without the certificates that have expired already.
+            Some(ca) => (ca.anchor, ends.into_iter().filter(|end| *end >= now).min()?),
+            // A resumed TLS session is not verified again, so its chain may have expired.
+            None => ([0; 32], earliest.min(now)),
+        };
+        Some(Self {
+            names,
+            dns_names,
+            until_ms,
+            anchor,
+            chain: chain.to_vec(),
+            accepted_by: version.into(),
+        })
     }
 
-    /// A connection may outlive the authority that signed its certificate.
+    /// A connection may outlive the CA that signed its certificate.
     pub(crate) fn check(&self, tls: &Reloaded<Tls>) -> Result<(), Denied> {
         let version = tls.version();
-        if self.accepted_by.load(Relaxed) != version {
-            let clients = &tls.get().clients;
-            let verified =
-                clients.verify_client_cert(&self.chain[0], &self.chain[1..], UnixTime::now());
-            verified.map_err(|error| {
-                unauthenticated(
-                    "certificate",
-                    format!("--tls-client-ca no longer accepts the certificate: {error}"),
-                )
-            })?;
-            self.accepted_by.store(version, Relaxed);
+        if self.accepted_by.load(Relaxed) == version {
+            return Ok(());
         }
+        let files = tls.get();
+        // The same CA may now have name constraints.
+        let mut same = files.client_cas.iter().filter(|ca| ca.anchor == self.anchor);
+        if !same.any(|ca| ca.accepts(&self.chain, now_ms())) {
+            let why = "--tls-client-ca no longer accepts the certificate: its CA was removed or \
+                       changed, or its chain has expired";
+            return Err(unauthenticated("certificate", why));
+        }
+        self.accepted_by.store(version, Relaxed);
         Ok(())
     }
 }
+
+#[cfg(test)]
+#[path = "tls_tests.rs"]
+mod tests;

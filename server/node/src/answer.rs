@@ -1,10 +1,11 @@
 //! The results and failures that the node returns to the HTTP layer.
 
 use crate::runtime;
+use crate::team::Team;
 use leasehold_core::command::{Holding, Metadata, Mode};
 use leasehold_core::outcome::{Grant, GrantRecord, Refusal};
 use leasehold_core::row::LostGrant;
-use leasehold_core::{LeaseId, RequestId, ResourceName, Token};
+use leasehold_core::{LeaseId, Principal, RequestId, ResourceName, Token};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,18 +20,31 @@ pub struct Call {
     pub received: Instant,
     /// No work starts after this.
     pub deadline: Option<Instant>,
+    /// The team whose quota a new grant or lease counts against.
+    pub team: Option<Team>,
 }
 
 impl Call {
     /// A call received now, without a deadline.
     #[must_use]
     pub fn now() -> Self {
-        Self { received: runtime::now(), deadline: None }
+        Self { received: runtime::now(), deadline: None, team: None }
     }
 
     pub(crate) fn give_up_at(self) -> Instant {
         self.deadline.unwrap_or(self.received + ANSWER_WITHIN)
     }
+}
+
+/// A request for which its team has no room.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OverQuota {
+    /// Who asked.
+    pub principal: Principal,
+    /// The setting of the bound, or what it counts.
+    pub bound: &'static str,
+    /// The part of the bound that is reserved for the team.
+    pub reserve: u64,
 }
 
 /// How an acquire waits for its lock.
@@ -248,6 +262,8 @@ pub enum Failure {
         /// The bound.
         max: u64,
     },
+    /// The caller's team has used its quota of a bound.
+    TeamFull(Box<OverQuota>),
     /// The entry may or may not take effect.
     OutcomeUnknown {
         /// A retry with this id reveals the outcome.
@@ -330,6 +346,8 @@ pub struct LeaseStatus {
     pub id: LeaseId,
     /// The owner's label.
     pub client_id: String,
+    /// The owner's principal.
+    pub principal: Principal,
     /// Its TTL, in milliseconds.
     pub ttl_ms: u64,
     /// When it was opened, by the proposer's wall clock.

@@ -175,12 +175,14 @@ impl Change {
         }
     }
 
-    /// Whether a reader with this scope may see it. A change of credentials shows only as
+    /// Whether a reader with this scope may see it. A change of access shows only as
     /// its audit record.
     #[must_use]
     pub fn is_within(&self, scope: &leasehold_core::Scope) -> bool {
         match (&self.kind, self.resource(), self.domain()) {
-            (ChangeKind::CatalogChanged { action, .. }, ..) if action.ends_with("_credential") => {
+            (ChangeKind::CatalogChanged { action, .. }, ..)
+                if action.ends_with("_credential") || action.ends_with("_cluster") =>
+            {
                 false
             }
             (_, Some(resource), _) => scope.covers(resource.as_str()),

@@ -38,6 +38,7 @@ pub struct ClusterKeys {
     accepted: Arc<Accepted>,
     accepts_plain: bool,
     cookies: Vec<hmac::Key>,
+    fingerprints: Vec<String>,
 }
 
 impl ClusterKeys {
@@ -45,7 +46,7 @@ impl ClusterKeys {
     #[must_use]
     pub fn generate() -> String {
         let key = secret::random::<32>();
-        format!("{PREFIX}{}{}", secret::to_hex(&key), secret::to_hex(&secret::sha256(&key)[..4]))
+        format!("{PREFIX}{}{}", secret::to_hex(&key), fingerprint(&key))
     }
 
     /// Reads the file, and follows its changes. Unless `may_be_plain`, it must not have `none`.
@@ -94,6 +95,10 @@ impl ClusterKeys {
             accepted,
             accepts_plain: lines.contains(&None),
             cookies: keys.iter().map(cookie).collect(),
+            fingerprints: lines
+                .iter()
+                .map(|line| line.as_ref().map_or(NONE.to_owned(), fingerprint))
+                .collect(),
         })
     }
 
@@ -101,6 +106,12 @@ impl ClusterKeys {
     #[must_use]
     pub fn accepts_plain(&self) -> bool {
         self.accepts_plain
+    }
+
+    /// One for each line of the file, in its order.
+    #[must_use]
+    pub fn fingerprints(&self) -> &[String] {
+        &self.fingerprints
     }
 
     /// The keys for the dashboard's cookies. The first signs.
@@ -129,6 +140,11 @@ fn read_key(line: &str) -> Result<[u8; 32], &'static str> {
         secret::sha256(key).starts_with(sum).then_some(*key)
     });
     key.ok_or("is a key that was cut or changed: copy it again")
+}
+
+/// The checksum that ends the key's line, so that an operator can compare it with the file.
+fn fingerprint(key: &[u8; 32]) -> String {
+    secret::to_hex(&secret::sha256(key)[..4])
 }
 
 fn derive(key: &[u8; 32], purpose: &str) -> [u8; 32] {

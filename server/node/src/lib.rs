@@ -32,6 +32,7 @@ mod platform;
 mod runtime;
 mod status;
 mod storage;
+mod team;
 mod token_floor;
 mod types;
 mod verbs;
@@ -55,12 +56,13 @@ pub use runtime::record_clock::{ClockJump, JumpEffect};
 pub use status::{NetworkStatus, NodeStatus, RaftState};
 pub use storage::fatal::StorageFault;
 pub use storage::open::{DATA_FORMAT, OpenError};
+pub use team::Team;
 pub use token_floor::TokenFloor;
 pub use types::Outdated;
 pub use verbs::acquire::{Stop, Warden};
 pub use verbs::administer::{AuditEntry, ForceReleased, Operator};
 pub use verbs::batch::{Operated, Operation};
-pub use verbs::catalog::{CREDENTIAL_KEYS, CatalogAudit};
+pub use verbs::catalog::{CLOSED_KEY, CREDENTIAL_KEYS, CatalogAudit};
 pub use verbs::grants::{GrantSeen, GrantsFilter, NoGrant};
 pub use verbs::lists::{
     ClientStatus, ClientsFilter, LeasesFilter, LockState, LockSummary, LocksFilter,

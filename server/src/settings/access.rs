@@ -1,14 +1,18 @@
 //! Reads the files of credentials, keys and certificates, and refuses what would leave a door open.
 
 use super::resolve::{Reader, Settings};
-use leasehold_http::{AdminCredential, Issuer, Tls};
+use leasehold_http::{AdminCredential, Tls};
 use leasehold_node::ClusterKeys;
 use leasehold_wire::AuthMode;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Each setting, and the one without which it has no effect.
-const NEEDS: [(&str, &str); 5] = [
+const NEEDS: [(&str, &str); 9] = [
+    ("oidc_client_id", "oidc_issuer"),
+    ("oidc_client_secret_file", "oidc_issuer"),
+    ("oidc_redirect_url", "oidc_issuer"),
+    ("oidc_ca_file", "oidc_issuer"),
     ("tls_key", "tls_cert"),
     ("tls_client_ca", "tls_cert"),
     ("jwt_keys", "jwt_issuer"),
@@ -28,12 +32,15 @@ impl Reader<'_> {
                 self.wrong(name, &format!("it is for {needed}, and there is none"));
             }
         }
-        for name in ["admin_credential_file", "tls_client_ca", "jwt_issuer"] {
+        for name in [
+            "admin_credential_file",
+            "tls_client_ca",
+            "jwt_issuer",
+            "jwt_issuers_file",
+            "oidc_issuer",
+        ] {
             if auth == Some(AuthMode::Off) && self.optional(name).is_some() {
-                self.wrong(
-                    name,
-                    "without --auth required everybody is an admin all the same: add that",
-                );
+                self.wrong(name, "it has no effect without --auth required: add that");
             }
         }
         let is_required = access.auth == AuthMode::Required;
@@ -45,16 +52,8 @@ impl Reader<'_> {
         let (key, client_ca) = (self.path("tls_key"), self.path("tls_client_ca"));
         access.tls =
             self.file("tls_cert", |path| Tls::follow(path.clone(), key.unwrap_or(path), client_ca));
-        access.issuer = self.optional("jwt_issuer").and_then(|name| {
-            let issuer = Issuer {
-                name,
-                audience: self.text("jwt_audience"),
-                keys: self.optional("jwt_keys"),
-                ca_file: self.path("jwt_ca_file"),
-                bearer_file: self.path("jwt_bearer_file"),
-            };
-            self.check("jwt_issuer", issuer.check().map(|()| issuer))
-        });
+        self.issuers(access);
+        access.data_dir = Some(node.dir.clone());
 
         let has_keys = self.optional("cluster_key_file").is_some();
         if is_required && node.peers.is_some() && !has_keys {
@@ -81,11 +80,11 @@ impl Reader<'_> {
         access.is_open = !is_required && addresses.any(|at| !at.is_some_and(is_local));
     }
 
-    fn path(&self, name: &str) -> Option<PathBuf> {
+    pub(super) fn path(&self, name: &str) -> Option<PathBuf> {
         self.optional(name).map(PathBuf::from)
     }
 
-    fn file<T>(
+    pub(super) fn file<T>(
         &mut self,
         name: &str,
         read: impl FnOnce(PathBuf) -> Result<T, String>,
@@ -94,7 +93,7 @@ impl Reader<'_> {
         self.check(name, read)
     }
 
-    fn check<T>(&mut self, name: &str, result: Result<T, String>) -> Option<T> {
+    pub(super) fn check<T>(&mut self, name: &str, result: Result<T, String>) -> Option<T> {
         result.map_err(|why| self.wrong(name, &why)).ok()
     }
 }

@@ -28,6 +28,7 @@ pub(super) fn check(name: &str, text: &str) -> Result<(), String> {
             at_most(text.rsplit(':').next().unwrap_or_default(), 65_535, "it is no port")
         }
         "head_max_bytes" => at_most(text, 128 << 10, "the HTTP parser reads no longer head"),
+        "team_reserve_percent" => at_most(text, 100, "it is a percentage"),
         "http_workers" => at_most(text, 512, "there are no more workers"),
         "policy_recording_max" => at_most(text, 1_000_000, "they are all kept in memory"),
         _ => Ok(()),

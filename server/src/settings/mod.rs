@@ -10,6 +10,7 @@
 
 mod access;
 mod check;
+mod issuers;
 mod keys;
 mod raw;
 mod resolve;

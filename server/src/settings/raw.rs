@@ -25,6 +25,7 @@ impl Raw {
                 "SERVER"
                     | "CREDENTIAL"
                     | "CREDENTIAL_FILE"
+                    | "CREDENTIAL_COMMAND"
                     | "SERVER_CA"
                     | "CLIENT_CERT"
                     | "CLIENT_KEY"

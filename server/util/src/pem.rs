@@ -114,5 +114,11 @@ fn read(path: &Path) -> Result<(Vec<u8>, String), String> {
     }
     // A byte order mark hides the BEGIN line after it, and files that were joined have several.
     let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+    // The parser would drop the second block in silence.
+    let joins_blocks = |line: &str| line.starts_with("-----END ") && line.contains("-----BEGIN ");
+    if text.split(['\r', '\n']).any(joins_blocks) {
+        let why = "two PEM blocks are joined on one line; put a line break before -----BEGIN";
+        return Err(wrong(path, why));
+    }
     Ok((bytes, text))
 }

@@ -8,7 +8,9 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::CryptoProvider;
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
+use rustls::{
+    CertificateError, ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier,
+};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -102,6 +104,33 @@ pub fn error_in<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a 
     match error.downcast_ref::<io::Error>() {
         Some(io) => error_in(io.get_ref()?),
         None => error.downcast_ref().or_else(|| error_in(error.source()?)),
+    }
+}
+
+/// Says why a server's certificate is refused, and what to do about it.
+#[must_use]
+pub fn explain(error: &CertificateError) -> String {
+    match error {
+        // rustls has no variant for this error of its verifier.
+        CertificateError::Other(other) if other.to_string() == "CaUsedAsEndEntity" => {
+            "its certificate is marked as a CA, as `openssl req -x509` does by default: make it \
+             again with `-addext basicConstraints=critical,CA:FALSE`, or with `leasehold generate \
+             certificates`"
+                .to_owned()
+        }
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "its chain has a signature that is not supported, such as ECDSA with SHA-512 or P-521, \
+             or SHA-1: have it signed with SHA-256 or SHA-384, by an RSA, P-256 or P-384 key"
+                .to_owned()
+        }
+        CertificateError::NotValidForNameContext { .. } => {
+            format!("{error}: use one of its names, or have this one added to its subjectAltName")
+        }
+        CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => {
+            format!("{error}: renew the server's chain, or set this machine's clock")
+        }
+        _ => format!("invalid peer certificate: {error}"),
     }
 }
 

@@ -87,6 +87,47 @@ impl CreateCredential {
 }
 
 impl Shape<'_> for CreateCredential {
+    /// All but the four that [`CredentialRequest`] adds.
+    const FIELDS: &'static [Field] =
+        CredentialRequest::FIELDS.split_at(CredentialRequest::FIELDS.len() - 4).0;
+}
+
+/// `POST /v1/credentials`. Without a proof and without `replace`, the answer has a new secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "CreateCredential")]
+#[non_exhaustive]
+pub struct CredentialRequest {
+    /// Its role, scope and proof.
+    #[serde(flatten)]
+    pub base: CreateCredential,
+    /// The name or the URL of the issuer of `jwt_subject` or `claims`. Left out: the only one.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+    /// Makes it a rule for every token that meets all of these, each written `NAME=VALUE`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = CredentialRequest::CLAIMS_MAX))]
+    pub claims: Vec<String>,
+    /// The id of a credential that gets this role, scope and expiry in one step. It keeps its proof.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub replace: Option<String>,
+    /// Confirms that a replacement without `scopes` is to be for all resources.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unscoped: bool,
+}
+
+impl CredentialRequest {
+    /// The longest list in `claims`.
+    pub const CLAIMS_MAX: usize = 8;
+}
+
+impl From<CreateCredential> for CredentialRequest {
+    fn from(base: CreateCredential) -> Self {
+        Self { base, issuer: None, claims: Vec::new(), replace: None, unscoped: false }
+    }
+}
+
+impl Shape<'_> for CredentialRequest {
     const FIELDS: &'static [Field] = &[
         Field::required("role", Kind::Choice(Role::WORDS)),
         Field::optional("scopes", Kind::Texts),
@@ -97,7 +138,47 @@ impl Shape<'_> for CreateCredential {
         Field::optional("certificate_name", Kind::Text),
         Field::optional("sha256", Kind::Text),
         Field::optional("reason", Kind::Text),
+        Field::optional("issuer", Kind::Text),
+        Field::optional("claims", Kind::Texts),
+        Field::optional("replace", Kind::Text),
+        Field::optional("unscoped", Kind::Flag),
     ];
+}
+
+/// A credential or its caller, and which tokens it is for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "{T}")]
+#[non_exhaustive]
+pub struct WithRule<T> {
+    /// The credential or the caller.
+    #[serde(flatten)]
+    pub base: T,
+    /// The `iss` of the tokens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+    /// The conditions of a rule, each written `NAME=VALUE`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub claims: Vec<String>,
+}
+
+impl<T> WithRule<T> {
+    /// Without `claims` it is no rule.
+    pub fn new(base: T, issuer: Option<String>, claims: Vec<String>) -> Self {
+        Self { base, issuer, claims }
+    }
+
+    /// The conditions as words, if it is a rule.
+    pub fn rule(&self) -> Option<String> {
+        (!self.claims.is_empty()).then(|| self.claims.join(" and "))
+    }
+}
+
+impl<T> std::ops::Deref for WithRule<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.base
+    }
 }
 
 /// One item of `GET /v1/credentials`.

@@ -95,13 +95,16 @@ pub struct ClusterReport<'a> {
     /// What each member that answered measures of the network.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub network: Vec<MemberNetwork>,
+    /// Who gets in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<crate::closed::ClusterAccess>,
 }
 
 impl<'a> ClusterReport<'a> {
     /// A report of these parts.
     #[must_use]
     pub fn new(status: ClusterStatus<'a>, network: Vec<MemberNetwork>) -> Self {
-        Self { status, network }
+        Self { status, network, access: None }
     }
 
     /// A member's round trip to the nearest quorum, in milliseconds.

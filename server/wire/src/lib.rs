@@ -34,6 +34,7 @@ pub mod batch;
 pub mod binding;
 pub mod cancel_wait;
 pub mod client;
+pub mod closed;
 pub mod cluster;
 pub mod code;
 mod diagnose;
@@ -55,6 +56,7 @@ pub mod pattern;
 pub mod performance;
 pub mod policy;
 pub mod policy_version;
+pub mod principals;
 pub mod problem;
 pub mod refusals;
 pub mod rehearsal;
@@ -67,7 +69,7 @@ pub mod why;
 
 pub use access::{
     Access, AuthMode, Caller, CreateCredential, Credential, CredentialCreated, CredentialKind,
-    CredentialRevoked, Denial, Role, Straggler,
+    CredentialRequest, CredentialRevoked, Denial, Role, Straggler, WithRule,
 };
 pub use acquire::{Acquire, AcquireLock, Grant, Holding, PolicyVerdict};
 pub use audit::AuditRecord;
@@ -78,6 +80,7 @@ pub use binding::{
 };
 pub use cancel_wait::{CancelWait, WaitCancelled};
 pub use client::ClientSummary;
+pub use closed::{ClusterAccess, MemberAccess, Reopen};
 pub use cluster::{
     AddNode, BackupSaved, ChangeNode, Cluster, ClusterFounded, ClusterNode, ClusterReport,
     ClusterStatus, Empty, HoldLifted, LeadershipTransferred, LiftHold, MemberNetwork, NodeChanged,
@@ -112,6 +115,7 @@ pub use policy_version::{
     Policy, PolicyCheck, PolicyDeleted, PolicyOnNode, PolicyState, PolicyUploaded, PolicyVersion,
     Tier,
 };
+pub use principals::{LeaseWithPrincipal, WithPrincipals};
 pub use problem::{CycleStep, Problem};
 pub use refusals::{DomainRefusals, Refusal, RefusalKind, RefusalReason, Refusals};
 pub use rehearsal::{

@@ -1,7 +1,7 @@
 // Real nodes on loopback, with their API and commands.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { request } from "node:http";
@@ -14,6 +14,13 @@ export const FULL = Boolean(process.env.LEASEHOLD_FULL);
 
 /** The file of a policy that `plugins/build` has made. @param {string} name */
 export const guest = (name) => join(ROOT, "target/policies", `${name}.wasm`);
+
+/** Returns its file. */
+export function generateClusterKey() {
+  const file = join(temporaryDirectory(), "key");
+  execFileSync(BINARY, ["generate", "cluster-key", file], { stdio: "ignore" });
+  return file;
+}
 
 /** @typedef {{dataDir?: string, env?: NodeJS.ProcessEnv}} Host */
 

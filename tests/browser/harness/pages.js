@@ -50,6 +50,8 @@ export async function scenePages(node) {
     "create-credential": {},
     "revoke-credential": { id: "cred-1" },
     "sign-in": {},
+    "sign-in-sso": {},
+    "sign-in-callback": {},
     "sign-out": {},
     api: {},
   };

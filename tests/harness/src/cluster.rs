@@ -308,7 +308,7 @@ impl Cluster {
                 return Some(());
             }
             // The outcome may be unknown; the next probe decides.
-            let client = Client::try_new(self.node(leader).addr());
+            let client = self.node(leader).try_client();
             let _ = client.and_then(|mut to| to.try_post("/v1/cluster/transfer", &body));
             None
         });

@@ -1,8 +1,9 @@
 //! Signing in and out, the credentials, and who was denied.
 
 use super::prelude::*;
-use crate::message::Response;
+use crate::message::{Response, SignInStep};
 use serde::de::IgnoredAny;
+use wire::WithRule;
 
 const DAY_MS: u64 = 86_400_000;
 /// As many as the service keeps.
@@ -12,13 +13,13 @@ const CREDENTIALS_MAX: usize = 4_096;
 #[template(path = "access/page.html")]
 struct Page<'a> {
     cx: &'a Context<'a>,
-    who: &'a wire::Caller,
-    credentials: Block<List<wire::Credential>>,
+    who: WithRule<wire::Caller>,
+    credentials: Block<List<WithRule<wire::Credential>>>,
     visitors: Block<wire::Access>,
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
-    let who = cx.who.as_ref().map_err(Clone::clone)?;
+    let who = cx.client.read("/v1/whoami").await?;
     let (credentials, visitors) =
         join!(cx.get("/v1/credentials").list(), cx.get("/v1/access").send());
     cx.page(Page { cx, who, credentials, visitors })
@@ -28,7 +29,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 #[template(path = "access/create.html")]
 struct Create<'a> {
     cx: &'a Context<'a>,
-    made: Option<wire::CredentialCreated>,
+    made: Option<WithRule<wire::CredentialCreated>>,
 }
 
 /// The answer is a page and no redirect, so that the secret is in no URL.
@@ -43,6 +44,7 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
             "scopes": list("scopes"),
             "read_scopes": list("read_scopes"),
             "principal": text("principal"),
+            "issuer": text("issuer"),
             "expires_in_ms": cx.number("days")?.map(|days| days.saturating_mul(DAY_MS)),
             "reason": cx.required("reason")?,
         });
@@ -53,6 +55,9 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
                     "subject",
                     "A secret has no subject. Choose another proof.",
                 ));
+            }
+            ("claims", _) => {
+                body["claims"] = cx.required("subject")?.split(';').map(str::trim).collect()
             }
             (field, _) => body[field] = cx.required("subject")?.trim().into(),
         }
@@ -65,7 +70,7 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
 #[template(path = "access/revoke.html")]
 struct Revoke<'a> {
     cx: &'a Context<'a>,
-    credential: Block<wire::Credential>,
+    credential: Block<WithRule<wire::Credential>>,
 }
 
 pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
@@ -77,8 +82,11 @@ pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
     if cx.attempt(revoke).await.is_some() {
         return cx.done(link("access"), Notice::CredentialRevoked);
     }
-    let credential =
-        cx.get("/v1/credentials").all::<wire::Credential>(CREDENTIALS_MAX).await.and_then(|all| {
+    let credential = cx
+        .get("/v1/credentials")
+        .all::<WithRule<wire::Credential>>(CREDENTIALS_MAX)
+        .await
+        .and_then(|all| {
             let missing = || Failure::not_found(format!("There is no credential `{id:.64}`."));
             all.into_iter().find(|it| it.id == id).ok_or_else(missing)
         });
@@ -107,17 +115,44 @@ pub(super) async fn sign_in(cx: &Context<'_>) -> Reply {
             return Err(Failure::invalid("secret", "A secret is one word of visible ASCII."));
         }
         // The browser knows best, also behind a proxy.
-        let is_secure = cx.header("origin").is_some_and(|origin| origin.starts_with("https://"));
-        let call = cx.post("/v1/sign-in").header("authorization", format!("Bearer {secret}"));
-        call.header("x-forwarded-proto", if is_secure { "https" } else { "http" })
-            .harmless()
-            .send::<IgnoredAny>()
-            .await
+        let origin = cx.header("origin").and_then(|origin| origin.split_once("://"));
+        let mut call = cx.post("/v1/sign-in").header("authorization", format!("Bearer {secret}"));
+        if let Some(scheme) = origin.map(|(scheme, _)| scheme).or(cx.header("x-forwarded-proto")) {
+            call = call.header("x-forwarded-proto", scheme);
+        }
+        call.harmless().send::<IgnoredAny>().await
     };
     if cx.attempt(sign_in).await.is_none() {
         return cx.page(SignIn { cx, next: cx.value("next").to_owned() });
     }
     Ok(with_cookie(cx, Response::redirect(super::next_page(cx))))
+}
+
+/// A link and no form, because the content security policy keeps a form from leading to another site.
+pub(super) async fn begin_sso(cx: &Context<'_>) -> Reply {
+    let Some(sso) = cx.sso else { return sign_in(cx).await };
+    go_on(cx, sso.begin(cx.value("next")).await)
+}
+
+pub(super) async fn finish_sso(cx: &Context<'_>) -> Reply {
+    let Some(sso) = cx.sso else { return sign_in(cx).await };
+    let error = format!("{} {}", cx.value("error"), cx.value("error_description"));
+    let code = if cx.has_any(&["error"]) { Err(error.trim()) } else { Ok(cx.value("code")) };
+    let step = sso.finish(cx.value("state"), code).await;
+    go_on(cx, step.map(|(next, cookies)| (super::own_page(&next).to_string(), cookies)))
+}
+
+fn go_on(cx: &Context<'_>, step: SignInStep) -> Reply {
+    match step {
+        Ok((to, cookies)) => Ok(cookies
+            .iter()
+            .fold(Response::redirect(to), |it, cookie| it.with("set-cookie", cookie))),
+        Err(problem) => {
+            cx.failure
+                .get_or_init(|| Failure { title: "Single sign-on failed", ..(*problem).into() });
+            cx.page(SignIn { cx, next: cx.value("next").to_owned() })
+        }
+    }
 }
 
 #[derive(Template)]

@@ -28,7 +28,7 @@ struct Client<'a> {
     /// One for each principal that uses the name.
     summaries: Block<wire::Page<'a, wire::ClientSummary<'a>>>,
     locks: Block<List<wire::LockSummary<'a>>>,
-    leases: Block<wire::Page<'a, wire::Lease<'a>>>,
+    leases: Block<wire::Page<'a, wire::LeaseWithPrincipal<'a>>>,
     refusals: Block<Vec<wire::Refusal>>,
 }
 

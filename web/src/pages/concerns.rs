@@ -50,9 +50,12 @@ impl Concern {
             "shedding" | "connections_refused" | "answers_refused" => {
                 page("Shedding", link("shedding"))
             }
-            "node_open" | "reload_failed" | "issuer_unreachable" | "certificate_expires" => {
-                page("Access", link("access"))
-            }
+            "node_open"
+            | "auth_overridden"
+            | "credential_expires"
+            | "reload_failed"
+            | "issuer_unreachable"
+            | "certificate_expires" => page("Access", link("access")),
             code if code.starts_with("policy_") => page("Policies", link("policies")),
             code if code.contains("_max") || code == "tokens" => page("Bounds", link("cluster")),
             _ => None,

@@ -8,7 +8,7 @@ const LOCKS_SHOWN: usize = 20;
 #[template(path = "locks/leases.html")]
 struct Leases<'a> {
     cx: &'a Context<'a>,
-    leases: Block<List<wire::Lease<'a>>>,
+    leases: Block<List<wire::LeaseWithPrincipal<'a>>>,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
@@ -19,7 +19,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 #[template(path = "locks/revoke.html")]
 struct Revoke<'a> {
     cx: &'a Context<'a>,
-    lease: Block<wire::Lease<'a>>,
+    lease: Block<wire::LeaseWithPrincipal<'a>>,
     /// Whether the lease may still exist.
     revocable: bool,
 }

@@ -17,6 +17,8 @@ struct Lock<'a> {
     cx: &'a Context<'a>,
     resource: &'a str,
     lock: Block<wire::Lock<'a>>,
+    /// Those of its holders, in their order.
+    principals: Vec<String>,
     /// For the client that was asked about, or else the first in the queue.
     why: Option<Block<wire::Why<'a>>>,
     /// What is left of that client's wait.
@@ -34,14 +36,15 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let resource = cx.required("resource")?;
     let get = |path| cx.get(path).query("resource", resource);
     let (lock, timeline, refusals, bindings) = join!(
-        get("/v1/lock").send::<wire::LockWithWait<'_>>(),
+        get("/v1/lock").send::<wire::WithPrincipals<wire::LockWithWait<'_>>>(),
         get("/v1/grants").query("limit", TIMELINE_ROWS).send(),
         shedding::recent(cx, None),
         policies::covering(cx, resource),
     );
     let prediction_ms =
         lock.as_ref().ok().and_then(|it| it.predicted_wait_ms.zip(it.typical_hold_ms));
-    let lock = lock.map(|it| it.lock);
+    let principals = lock.as_ref().map(|it| it.holder_principals.clone()).unwrap_or_default();
+    let lock = lock.map(|it| it.inner.lock);
     let client = match (&lock, cx.value("client_id")) {
         (Err(failure), _) if failure.status == 400 => return Err(failure.clone()),
         (Ok(lock), "") => lock.queue.first().map_or("", |waiter| &waiter.client_id),
@@ -63,6 +66,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         cx,
         resource,
         lock,
+        principals,
         why,
         wait_left_ms,
         prediction_ms,

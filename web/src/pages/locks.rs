@@ -10,7 +10,7 @@ const FILTERS: &[&str] = &["search", "prefix", "domain", "client_id", "state"];
 #[template(path = "locks/locks.html")]
 struct Locks<'a> {
     cx: &'a Context<'a>,
-    locks: Block<List<wire::LockSummary<'a>>>,
+    locks: Block<List<wire::WithPrincipals<wire::LockSummary<'a>>>>,
     filtered: bool,
     /// The API's order without `sort`.
     order: &'static str,

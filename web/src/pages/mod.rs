@@ -139,6 +139,8 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "create-credential" Form   Admin    access      access::create;
     "revoke-credential" Form   Admin    access      access::revoke;
     "sign-in"           Form   Viewer   access      access::sign_in;
+    "sign-in-sso"       Fixed  Viewer   access      access::begin_sso;
+    "sign-in-callback"  Fixed  Viewer   access      access::finish_sso;
     "sign-out"          Form   Viewer   access      access::sign_out;
     "api"               Fixed  Viewer   api         api::page;
 };
@@ -156,7 +158,11 @@ fn find(name: &str) -> Option<&'static Route> {
 
 /// The page in the field `next`. Only a page of ours can follow.
 fn next_page(cx: &Context<'_>) -> Link {
-    let (name, query) = cx.value("next").split_once('?').unwrap_or_default();
+    own_page(cx.value("next"))
+}
+
+fn own_page(address: &str) -> Link {
+    let (name, query) = address.split_once('?').unwrap_or_default();
     let page = find(name).map_or("", |route| route.name);
     let pairs = crate::input::decode(query.as_bytes()).unwrap_or_default();
     if page.starts_with("sign-") { link("") } else { Link { pairs, ..link(page) } }
@@ -180,6 +186,7 @@ fn context<'a>(
         stats,
         who,
         client,
+        sso: None,
         input: Input::default(),
         request,
         live: route.is_some_and(|route| route.kind == Kind::View) && request.method != "POST",
@@ -211,7 +218,8 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
     let client = Client::new(Ok(api));
     let about = (client.stats().await, client.read("/v1/whoami").await);
     let mut cx = context(request, client, about, api.cluster_name(), api.now());
-    if cx.is_signed_out() && name != "sign-in" {
+    cx.sso = api.single_sign_on();
+    if cx.is_signed_out() && !cx.name.starts_with("sign-in") {
         cx.live = false;
         return access::ask_to_sign_in(&cx).unwrap_or_else(|failure| error_page(&cx, failure));
     }

@@ -1,7 +1,7 @@
 //! Reading, changing, rolling back and deleting bindings.
 
-use super::stored::{BINDING, TEAM};
-use super::{Author, Bound, Catalog, Change, LARGE, STANDARD, Writes, key, set};
+use super::stored::{BINDING, OF_OPERATOR, TEAM};
+use super::{Author, Bound, Catalog, Change, LARGE, Rank, STANDARD, Writes, key, set};
 use crate::refusal::{Refusal, at_most, conflict, invalid, listed, not_found, quoted, wrong};
 use crate::sandbox::Prepared;
 use leasehold_wire::pattern::Pattern;
@@ -12,12 +12,29 @@ use std::sync::Arc;
 
 /// How many revisions of a binding are kept, the current one included.
 const REVISIONS_MAX: usize = 10;
-/// How many bindings of one mode may match a resource.
+/// How many bindings of one mode may match a resource, besides those of [`Rank::Operator`].
 const CHAIN_MAX: usize = 4;
 /// How many bindings of teams one domain may have, so that one team leaves room for the others.
 const TEAM_DOMAIN_MAX: usize = 32;
 /// How many pairs of patterns are compared to prove that.
 const COMPARISONS_MAX: usize = 4 << 20;
+
+/// Bindings that count against the limits together.
+struct Pool {
+    ranks: &'static [Rank],
+    whose: &'static str,
+    /// The pool gets each limit divided by this.
+    divisor: usize,
+}
+
+/// Teams leave half of the room to admins. Operators without a scope have room of their own, so
+/// that a freeze fits whatever else is bound.
+const POOLS: [Pool; 3] = [
+    Pool { ranks: &[Rank::Admin, Rank::Team], whose: "bindings", divisor: 1 },
+    TEAMS,
+    Pool { ranks: &[Rank::Operator], whose: "bindings of operators without a scope", divisor: 2 },
+];
+const TEAMS: Pool = Pool { ranks: &[Rank::Team], whose: "bindings of teams", divisor: 2 };
 
 impl Catalog {
     /// All bindings, by name.
@@ -42,7 +59,7 @@ impl Catalog {
         wanted: BindingRule,
         author: &Author,
     ) -> Result<Change<Binding>, Refusal> {
-        let (key, mark) = (key(BINDING, name)?, self.mark(name, author, !author.is_admin)?);
+        let (key, mark) = (key(BINDING, name)?, self.mark(name, author, author.rank)?);
         let pattern = Pattern::parse(&wanted.pattern).map_err(wrong)?;
         prepare(&wanted.settings)?;
         let old = self.binding(name).ok();
@@ -73,32 +90,7 @@ impl Catalog {
             changed_at: Time(author.now_ms),
             changed_by: author.name.clone(),
         };
-        let same_reach =
-            before.is_some_and(|b| b.mode == current.mode && b.pattern == current.pattern);
-        // All teams together get half of the room.
-        for (of_teams, whose) in [(false, "bindings"), (true, "bindings of teams")] {
-            let counts = |b: &&Bound| {
-                b.binding.name != name && (!of_teams || self.is_of_team(&b.binding.name))
-            };
-            let others: Vec<_> = self.bound().map(Arc::as_ref).filter(counts).collect();
-            let room = |max: usize| if of_teams { max / 2 } else { max };
-            self.check_count(&others, &current, whose, room)?;
-            if current.mode != BindingMode::Off && !same_reach {
-                check_chain(&others, &pattern, current.mode, whose, room(CHAIN_MAX))?;
-            }
-            if author.is_admin {
-                break;
-            }
-            let near = others
-                .iter()
-                .filter(|b| of_teams && b.pattern.first_segment() == pattern.first_segment());
-            at_most(
-                near.count() + 1,
-                TEAM_DOMAIN_MAX,
-                "bindings of teams in one domain",
-                "delete one",
-            )?;
-        }
+        self.check_pools(name, &current, &pattern, author.rank)?;
         let earlier =
             old.into_iter().flat_map(revisions).take(REVISIONS_MAX - 1).cloned().collect();
         let value = Binding::new(name.to_owned(), current, earlier);
@@ -149,28 +141,89 @@ impl Catalog {
         let last = self.binding(name)?.current.revision;
         self.change(
             (),
-            [self.retire(&key(BINDING, name)?, last), self.mark(name, author, false)?].concat(),
+            [self.retire(&key(BINDING, name)?, last), self.mark(name, author, Rank::Admin)?]
+                .concat(),
         )
     }
 
-    /// Whether somebody who is no admin made the current revision.
+    /// The rank of whoever made the current revision.
     #[must_use]
-    pub fn is_of_team(&self, name: &str) -> bool {
-        self.entries.contains_key(format!("{TEAM}{name}").as_str())
+    pub fn rank(&self, name: &str) -> Rank {
+        match self.entries.get(format!("{TEAM}{name}").as_str()) {
+            None => Rank::Admin,
+            Some(mark) if mark.is_empty() => Rank::Team,
+            Some(_) => Rank::Operator,
+        }
     }
 
-    /// The write that says whose a binding is from now on, if the author may change it.
-    fn mark(&self, name: &str, author: &Author, of_team: bool) -> Result<Writes, Refusal> {
-        let was_of_team = self.is_of_team(name);
-        if !author.is_admin && !was_of_team && self.bindings.contains_key(name) {
-            let detail = format!(
-                "an admin made the binding `{name}`, and only the role admin can change it"
-            );
-            let problem = Problem::new(403, Code::Forbidden, detail);
-            return Err(Box::new(Problem { reason: Some("role".into()), ..problem }));
+    /// The write that gives a binding its rank, if the author may change it.
+    fn mark(&self, name: &str, author: &Author, rank: Rank) -> Result<Writes, Refusal> {
+        let before = self.rank(name);
+        if author.rank < before && self.bindings.contains_key(name) {
+            return Err(outranked(name, before));
         }
-        let write = (format!("{TEAM}{name}").into(), of_team.then(|| Arc::from([])));
-        Ok((of_team != was_of_team).then_some(write).into_iter().collect())
+        let mark: Option<Arc<[u8]>> = match rank {
+            Rank::Team => Some(Arc::from([])),
+            Rank::Operator => Some(Arc::from(OF_OPERATOR)),
+            Rank::Admin => None,
+        };
+        let write = (format!("{TEAM}{name}").into(), mark);
+        Ok((rank != before).then_some(write).into_iter().collect())
+    }
+
+    /// The limits that all teams share and that `new` adds to, each with the patterns that it counts now.
+    #[must_use]
+    pub fn limits_of_teams(&self, new: &Binding) -> Vec<(usize, Vec<&str>)> {
+        let before = self.binding(&new.name).ok();
+        let others = self.others_in(&TEAMS, &new.name);
+        let others = others.into_iter().map(|bound| &bound.binding.current);
+        let mut limits = Vec::new();
+        if before.is_none() {
+            let patterns = others.clone().map(|it| it.pattern.as_str());
+            limits.push((STANDARD.bindings / TEAMS.divisor, patterns.collect()));
+        }
+        if self.is_large(&new.current) && before.is_none_or(|it| !self.is_large(&it.current)) {
+            let patterns = others.filter(|it| self.is_large(it)).map(|it| it.pattern.as_str());
+            limits.push((LARGE.bindings / TEAMS.divisor, patterns.collect()));
+        }
+        limits
+    }
+
+    fn is_large(&self, revision: &BindingRevision) -> bool {
+        let version = self.stored_version(&revision.policy, Some(revision.version));
+        version.is_ok_and(|version| version.tier == Tier::Large)
+    }
+
+    /// The bindings of a pool, but for the one with this name.
+    fn others_in(&self, pool: &Pool, name: &str) -> Vec<&Bound> {
+        let counts =
+            |b: &&Bound| b.binding.name != name && pool.ranks.contains(&self.rank(&b.binding.name));
+        self.bound().map(Arc::as_ref).filter(counts).collect()
+    }
+
+    fn check_pools(
+        &self,
+        name: &str,
+        new: &BindingRevision,
+        pattern: &Pattern,
+        rank: Rank,
+    ) -> Result<(), Refusal> {
+        let before = self.binding(name).ok().map(|old| &old.current);
+        let same_reach = before.is_some_and(|b| b.mode == new.mode && b.pattern == new.pattern);
+        for pool in POOLS.iter().filter(|pool| pool.ranks.contains(&rank)) {
+            let others = self.others_in(pool, name);
+            self.check_count(&others, new, pool.whose, |max| max / pool.divisor)?;
+            let has_its_place = same_reach && pool.ranks.contains(&self.rank(name));
+            if new.mode != BindingMode::Off && !has_its_place {
+                check_chain(&others, pattern, new.mode, pool.whose, CHAIN_MAX / pool.divisor)?;
+            }
+        }
+        if rank != Rank::Team {
+            return Ok(());
+        }
+        let others = self.others_in(&TEAMS, name);
+        let near = others.iter().filter(|b| b.pattern.first_segment() == pattern.first_segment());
+        at_most(near.count() + 1, TEAM_DOMAIN_MAX, "bindings of teams in one domain", "delete one")
     }
 
     fn check_count(
@@ -182,10 +235,19 @@ impl Catalog {
     ) -> Result<(), Refusal> {
         at_most(others.len() + 1, room(STANDARD.bindings), whose, "delete one")?;
         let all = others.iter().map(|b| &b.binding.current).chain([new]);
-        let versions = all.flat_map(|b| self.stored_version(&b.policy, Some(b.version)));
-        let large = versions.filter(|version| version.tier == Tier::Large).count();
+        let large = all.filter(|revision| self.is_large(revision)).count();
         at_most(large, room(LARGE.bindings), &format!("{whose} of large policies"), "delete one")
     }
+}
+
+fn outranked(name: &str, by: Rank) -> Refusal {
+    let (reason, who, rule) = match by {
+        Rank::Admin => ("role", "an admin", "only the role admin can change it"),
+        _ => ("scope", "an operator without a scope", "nobody with a scope can change it"),
+    };
+    let detail = format!("{who} made the binding `{name}`, and {rule}");
+    let problem = Problem::new(403, Code::Forbidden, detail);
+    Box::new(Problem { reason: Some(reason.into()), ..problem })
 }
 
 /// Bounds the chain here, so that no binding is ever skipped when a request is judged.

@@ -40,13 +40,24 @@ pub struct Change<T> {
     pub commit: Writes,
 }
 
+/// Whose a binding is. Nobody can change one of a higher rank.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rank {
+    /// An operator with a scope.
+    Team,
+    /// An operator without a scope.
+    Operator,
+    /// An admin.
+    Admin,
+}
+
 /// Who makes a change, and when.
 #[derive(Debug, Clone)]
 pub struct Author {
     /// The principal.
     pub name: String,
-    /// Any other author is of a team, which has less room and cannot change an admin's binding.
-    pub is_admin: bool,
+    /// It decides which bindings the author can change, and how many it can make.
+    pub rank: Rank,
     /// Milliseconds since 1970.
     pub now_ms: u64,
 }

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `policy/NAME` | [`StoredPolicy`] as JSON |
 //! | `binding/NAME` | [`leasehold_wire::Binding`] as JSON |
-//! | `team/NAME` | empty; there while no admin made the binding's current revision |
+//! | `team/NAME` | who made the binding's current revision: empty for a team, [`OF_OPERATOR`], or absent for an admin |
 //! | `wasm/SHA256/N` | chunk N of an upload, from 0 |
 //! | `retired` | [`Retired`] as JSON |
 
@@ -18,6 +18,9 @@ pub(super) const BINDING: &str = "binding/";
 pub(super) const TEAM: &str = "team/";
 pub(super) const WASM: &str = "wasm/";
 pub(super) const RETIRED: &str = "retired";
+
+/// Marks the binding of an operator without a scope. Release 0.3.0 takes it for a team's.
+pub(super) const OF_OPERATOR: &[u8] = b"operator";
 
 /// The largest value that the replicated map takes.
 pub(super) const CHUNK_BYTES: usize = 128 << 10;

@@ -1,12 +1,12 @@
 //! A replicated map for tests, with the bounds of the real one.
 
-use super::{Author, Catalog, Change, Writes};
+use super::{Author, Catalog, Change, Rank, Writes};
 use crate::refusal::Refusal;
 use leasehold_wire::{Binding, PolicyAbout};
 use serde_json::{Value, json};
 
 pub(crate) fn author() -> Author {
-    Author { name: "ana".into(), is_admin: true, now_ms: 1_700_000_000_123 }
+    Author { name: "ana".into(), rank: Rank::Admin, now_ms: 1_700_000_000_123 }
 }
 
 #[derive(Default)]

@@ -74,10 +74,10 @@ impl Snapshot {
                 )),
             });
         }
-        // Those of teams run last, so that no admin's policy sees a priority that they have set. The
+        // Higher ranks run first, so that no policy sees a priority that a lower rank has set. The
         // sort is stable, so ties stay in the order of their names.
         links.sort_by_cached_key(|link| {
-            (self.catalog.is_of_team(&link.name), link.rule().role, link.rule().order)
+            (std::cmp::Reverse(self.catalog.rank(&link.name)), link.rule().role, link.rule().order)
         });
         links
     }

@@ -32,7 +32,8 @@ impl ExecOptions {
             ));
         }
         Ok(Self {
-            has_own_credential: given.contains_id("credential-file"),
+            has_own_credential: given.contains_id("credential-file")
+                || given.contains_id("credential-command"),
             margin: given.get_one("lease-margin").copied(),
             hold_at_least: span("hold-at-least"),
             request: LockRequest {

@@ -12,6 +12,7 @@
 //! | --- | --- |
 //! | `args` | what the command line asks for |
 //! | `request`, `renewal` | acquire and renew the lock |
+//! | `expiry` | checks a credential that expires |
 //! | `supervisor` | watches job, lock and signals, and decides the outcome |
 //! | `guardian`, `starter` | the other two processes |
 //! | `link`, `message` | their socket and messages |
@@ -26,6 +27,7 @@
 //! - No signal goes to a group id that may have been reused.
 
 mod args;
+mod expiry;
 mod group;
 mod guardian;
 mod link;
@@ -39,7 +41,7 @@ mod terminal;
 
 use crate::exec_args::{GUARDIAN, STARTER};
 use crate::failure::Failure;
-use crate::service::{Service, own_label};
+use crate::service::{Credential, Service, own_label};
 use crate::{exit, nesting, notice, waiting};
 use args::ExecOptions;
 use clap::ArgMatches;
@@ -117,8 +119,13 @@ async fn lock_and_run(mut options: ExecOptions, given: &ArgMatches) -> Result<Ex
     let patience = renewal::timeout(options.request.ttl);
     let own = || format!("{}/{}", own_label(), std::process::id());
     let label = options.client_id.clone().unwrap_or_else(own);
-    let mut client = Service::new(given, Some(label), patience)?.client;
+    let credential = Credential::of(given)?;
+    // The client may start threads, and they must inherit the blocked signals.
     let mut signals = Signals::catch().map_err(|error| Failure::Local(error.to_string()))?;
+    let mut client = tokio::select! {
+        client = build_client(given.clone(), label, patience) => client?,
+        () = signals.end() => return Ok(interrupted(&options.request.resource)),
+    };
     let outers = nesting::check(&client, &options.request.resource, options.request.mode).await?;
     if let (None, Some(outer)) = (&options.client_id, outers.last()) {
         // The service sees a deadlock through the outer locks only under their label.
@@ -137,26 +144,59 @@ async fn lock_and_run(mut options: ExecOptions, given: &ArgMatches) -> Result<Ex
         !request.wait.is_zero(),
         request.get(&client, &mut signals),
     );
-    let grant = match waiting::announce(asking, line).await {
+    let outcome = tokio::select! {
+        outcome = waiting::announce(asking, line) => outcome,
+        // A later grant could be neither renewed nor released.
+        () = expiry::passes(&client, patience) => return Ok(expired(&request.resource)),
+    };
+    let grant = match outcome {
         Ok(WaitOutcome::Lock(grant)) => *grant,
-        Ok(WaitOutcome::Interrupted) => {
-            notice::plain(
-                "interrupted",
-                &format!("interrupted while waiting for {}", request.resource),
-            );
-            return Ok(ExitCode::from(exit::NOT_GOT));
-        }
+        Ok(WaitOutcome::Interrupted) => return Ok(interrupted(&request.resource)),
         Err(error) => {
             let code = conflict_exit_code.filter(|_| is_conflict(&error));
             return code.map(ExitCode::from).ok_or_else(|| error.into());
         }
     };
+    // The check must be over before the first renewal is due.
+    if expiry::has_passed(&client, patience.min(grant.valid_until().remaining() / 4)).await {
+        return Ok(expired(&request.resource));
+    }
+    expiry::warn(&client, &credential).await;
+    if matches!(credential, Credential::Command(_)) {
+        // A warning must not hold up the command's next run, even if the job has filled the pipe.
+        crate::log::STDERR.start();
+    }
     let end = BootInstant::now().saturating_add(options.hold_at_least);
     let verdict = match Supervisor::start(options, &client, &grant, &mut signals) {
         Ok(supervisor) => supervisor.run().await,
         Err(error) => Verdict::NotStarted(error.to_string()),
     };
     Ok(conclude(options, &client, &grant, end, &mut signals, verdict).await)
+}
+
+/// Uses another thread, so that a signal ends the wait for a credential command.
+async fn build_client(
+    given: ArgMatches,
+    label: String,
+    patience: Duration,
+) -> Result<Client, Failure> {
+    let built = tokio::task::spawn_blocking(move || Service::new(&given, Some(label), patience));
+    let service = built.await.map_err(|error| Failure::Local(error.to_string()))??;
+    Ok(service.client)
+}
+
+fn interrupted(resource: &str) -> ExitCode {
+    notice::plain("interrupted", &format!("interrupted while waiting for {resource}"));
+    ExitCode::from(exit::NOT_GOT)
+}
+
+fn expired(resource: &str) -> ExitCode {
+    let detail = format!(
+        "the credential expired in the wait for {resource}, so the job was not started; \
+         --credential-command can fetch new tokens"
+    );
+    notice::coded("unauthenticated", &detail);
+    ExitCode::from(exit::NOT_GOT)
 }
 
 /// Whether the only obstacle is another holder or a full queue.

@@ -122,6 +122,7 @@ impl<'a> Supervisor<'a> {
         let mut guardian = myself(GUARDIAN);
         if options.has_own_credential {
             guardian.env_remove(service::FILES[0].1);
+            guardian.env_remove(service::CREDENTIAL_COMMAND);
         }
         let guardian = guardian
             .arg("--")

@@ -2,7 +2,7 @@
 
 use super::args::command;
 use crate::failure::Failure;
-use crate::service::{CREDENTIAL, SERVER};
+use crate::service::{CREDENTIAL, CREDENTIAL_COMMAND, SERVER};
 use crate::settings::{Environment, Origin, Sources, keys};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use std::ffi::OsString;
@@ -12,7 +12,12 @@ const PREFIX: &str = "LEASEHOLD_FENCE_PROXY_";
 /// Separates values in one variable. A protected path may contain a comma, but not this.
 const SEPARATOR: char = ';';
 /// Keys with a variable of the client, which overrides the file.
-const CLIENT_VARIABLES: [(&str, &str); 2] = [("server", SERVER), ("credential_file", CREDENTIAL)];
+const CLIENT_VARIABLES: [(&str, &str); 4] = [
+    ("server", SERVER),
+    ("credential_file", CREDENTIAL),
+    ("credential_command", CREDENTIAL),
+    ("credential_command", CREDENTIAL_COMMAND),
+];
 /// Flags that have no variable with our prefix, and what to use. These stay errors: a proxy that
 /// ignored them would ask another service, or run without its rules.
 const MISPLACED: [(&str, &str); 3] =

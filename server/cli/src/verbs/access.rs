@@ -7,7 +7,8 @@ use clap::{ArgMatches, Command};
 use leasehold_wire::Access;
 
 const AFTER: &str = "\
-It covers the last hour. Once it lists no stragglers, `--auth transitional` can become `required`.
+It covers the last hour. Once no straggler is newer than your last change of a client,
+`--auth transitional` can become `required`.
 
 Example:
   leasehold access --output json | jq -e '.stragglers == []'";

@@ -9,8 +9,8 @@ use crate::service::Service;
 use crate::table::Table;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use leasehold_wire::{
-    AddNode, ClusterReport, ClusterStatus, LiftHold, NodeChanged, NodeRole, NodeStanding,
-    NodeStatus, TransferLeadership,
+    AddNode, ClusterAccess, ClusterReport, ClusterStatus, LiftHold, NodeChanged, NodeRole,
+    NodeStanding, NodeStatus, TransferLeadership,
 };
 
 const AFTER: &str = "\
@@ -33,6 +33,10 @@ give the nodes --token-floor.";
 const REPLACE: &str = "\
 It removes the voter, and promotes the learner. Without arguments it replaces each voter at whose
 peer address a learner has joined, as a node with --node-id auto does when it has lost its data.";
+
+const REOPEN: &str = "\
+A cluster closes once all its members have --auth required. After this command, restart a first
+member with another --auth within an hour. Otherwise the cluster closes again.";
 
 pub(crate) fn command() -> Command {
     args::group("cluster", "Show node status, change the membership, transfer leadership")
@@ -109,6 +113,12 @@ pub(crate) fn command() -> Command {
                 .arg(args::reason()),
         )
         .subcommand(
+            Command::new("reopen")
+                .about("Let the members of a closed cluster run without credentials again")
+                .after_help(REOPEN)
+                .arg(args::reason().required(true)),
+        )
+        .subcommand(
             Command::new("lift-hold")
                 .about("Grant again before the hold after a restore or a damaged log is over")
                 .after_help(
@@ -148,9 +158,17 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
             client.remove_node(&change(given, args::value(given, "id"))).await?
         }
         Some(("transfer", given)) => return transfer(given, service).await,
+        Some(("reopen", given)) => {
+            let now = client.reopen_cluster(&given_reason(given).unwrap_or_default()).await?;
+            crate::complain(
+                "it closes again in an hour, unless a member runs with another --auth by then",
+            );
+            return service.output.show(&now.value, render_access);
+        }
         Some(("lift-hold", given)) => return lift_hold(given, service).await,
         _ => {
-            let choice = "status, found, replace, add, promote, remove, transfer or lift-hold?";
+            let choice =
+                "status, found, replace, add, promote, remove, transfer, reopen or lift-hold?";
             return Err(Failure::Usage(choice.to_owned()));
         }
     };
@@ -189,6 +207,18 @@ fn render_report(report: &ClusterReport<'_>) -> String {
         paragraphs.extend(member.warnings.iter().map(named));
     }
     paragraphs.push(details(report).to_string());
+    paragraphs.extend(report.access.as_ref().map(render_access));
+    paragraphs.join("\n\n")
+}
+
+fn render_access(access: &ClusterAccess) -> String {
+    let table = Table::of(&access.members)
+        .column("NODE", |member| member.id)
+        .column("AUTH", |member| member.auth)
+        .column("CLUSTER KEYS", |member| member.cluster_keys.join(", "))
+        .table();
+    let mut paragraphs = vec![access.summary().to_owned(), table.to_string()];
+    paragraphs.extend(access.warnings().iter().map(|warning| escape(warning)));
     paragraphs.join("\n\n")
 }
 

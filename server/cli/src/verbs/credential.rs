@@ -10,7 +10,9 @@ use crate::{args, complain, pages};
 use clap::builder::PossibleValuesParser;
 use clap::{ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use leasehold_util::{file, secret};
-use leasehold_wire::{CreateCredential, Credential, CredentialCreated, Role};
+use leasehold_wire::{
+    CreateCredential, Credential, CredentialCreated, CredentialRequest, Page, Role, WithRule,
+};
 use std::path::PathBuf;
 
 const AFTER: &str = "\
@@ -20,7 +22,9 @@ replace the client's file, and revoke the old one.
 
 Examples:
   leasehold credential create --role client --scope payments/ --principal worker > worker.secret
-  leasehold credential create --role client --scope jobs/ --jwt-subject system:serviceaccount:jobs:cron";
+  leasehold credential create --role client --scope jobs/ --jwt-subject system:serviceaccount:jobs:cron
+  leasehold credential create --role operator --scope payments/ --issuer sso --claim groups=payments
+  leasehold credential create --role client --scope jobs/ --scope mail/ --replace cred-0123456789ab";
 
 pub(crate) fn command() -> Command {
     let several = |name, help| args::option(name, "SCOPE", help).action(ArgAction::Append);
@@ -47,7 +51,28 @@ pub(crate) fn command() -> Command {
             )
             .value_parser(duration),
         )
-        .arg(args::option("jwt-subject", "SUB", "It is for the JSON web tokens with this subject"))
+        .arg(
+            args::option("jwt-subject", "SUB", "It is for the JSON web tokens with this subject")
+                .allow_hyphen_values(true),
+        )
+        .arg(
+            args::option(
+                "claim",
+                "NAME=VALUE",
+                "It is a rule for all tokens with this claim; repeat it to ask for more",
+            )
+            .action(ArgAction::Append),
+        )
+        .arg(args::option(
+            "issuer",
+            "NAME",
+            "The issuer of those tokens: sso, jwt, or a name in --jwt-issuers-file",
+        ))
+        .arg(args::option(
+            "replace",
+            "ID",
+            "Give this credential the new role, scope and expiry; it keeps its proof",
+        ))
         .arg(args::option(
             "certificate-name",
             "NAME",
@@ -61,11 +86,33 @@ pub(crate) fn command() -> Command {
             )
             .value_parser(value_parser!(PathBuf)),
         )
-        .group(ArgGroup::new("proof").args(["jwt-subject", "certificate-name", "secret-file"]))
+        .arg(
+            clap::Arg::new("unscoped")
+                .long("unscoped")
+                .action(ArgAction::SetTrue)
+                .conflicts_with("scope")
+                .help("With --replace: take all its scopes away, so that it is for everything"),
+        )
+        .group(ArgGroup::new("proof").args([
+            "jwt-subject",
+            "claim",
+            "certificate-name",
+            "secret-file",
+        ]))
         .arg(args::reason());
     args::group("credential", "Make, list and revoke credentials")
         .after_help(AFTER)
         .subcommand(create)
+        .subcommand(
+            Command::new("sign-out")
+                .about("End the dashboard sessions that one person has under rules")
+                .arg(args::positional(
+                    "principal",
+                    "PRINCIPAL",
+                    "The person, such as sso:lead@example.com",
+                ))
+                .arg(args::reason()),
+        )
         .subcommand(
             Command::new("list")
                 .about("List the credentials, without their secrets")
@@ -74,7 +121,12 @@ pub(crate) fn command() -> Command {
         .subcommand(
             Command::new("revoke")
                 .about("End a credential with its waits, watches and sessions")
-                .arg(args::positional("id", "ID", "Its id, as `list` and `whoami` show it"))
+                .arg(
+                    args::positional("id", "ID", "Its id, as `list` and `whoami` show it")
+                        .required(false),
+                )
+                .arg(args::option("principal", "NAME", "Revoke all credentials of this principal"))
+                .group(ArgGroup::new("which").args(["id", "principal"]).required(true))
                 .arg(args::reason()),
         )
 }
@@ -83,7 +135,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     match given.subcommand() {
         Some(("create", given)) => create(given, service).await,
         Some(("list", given)) => {
-            pages::show::<Credential>(
+            pages::show::<WithRule<Credential>>(
                 service,
                 given,
                 "/v1/credentials",
@@ -93,18 +145,60 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
             )
             .await
         }
-        Some((_, given)) => {
-            let id = args::text(given, "id").unwrap_or_default();
-            let done = service.client.revoke_credential(id, args::text(given, "reason")).await?;
-            for node in &done.missing_nodes {
-                complain(&format!(
-                    "node {node} has not confirmed it: see --credential-staleness-max-ms"
-                ));
-            }
-            service.output.show(&done.value, |done| format!("{} is revoked", escape(&done.id)))
+        Some(("sign-out", given)) => {
+            let principal = args::text(given, "principal").unwrap_or_default();
+            let done = service.client.end_sessions(principal, args::text(given, "reason")).await?;
+            service
+                .output
+                .show(&done.value, |_| format!("any session of {} has ended; check the name, since nodes keep no list of sessions", escape(principal)))
         }
-        None => Err(Failure::Usage("create, list or revoke?".to_owned())),
+        Some((_, given)) => revoke(given, service).await,
+        None => Err(Failure::Usage("create, list, revoke or sign-out?".to_owned())),
     }
+}
+
+async fn revoke(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let ids = match args::text(given, "principal") {
+        Some(principal) => ids_of(principal, service).await?,
+        None => args::all(given, "id"),
+    };
+    for id in ids {
+        let done = service.client.revoke_credential(&id, args::text(given, "reason")).await?;
+        for node in &done.missing_nodes {
+            complain(&format!(
+                "node {node} has not confirmed it: see --credential-staleness-max-ms"
+            ));
+        }
+        service.output.show(&done.value, |done| format!("{} is revoked", escape(&done.id)))?;
+    }
+    Ok(())
+}
+
+/// The caller's own credential comes last, so that it can revoke the others.
+async fn ids_of(principal: &str, service: &Service) -> Result<Vec<String>, Failure> {
+    let mut ids = Vec::new();
+    let mut cursor = None;
+    loop {
+        let query = cursor.as_deref().map(|cursor| ("cursor", cursor));
+        let page: Page<'_, Credential> =
+            service.client.get("/v1/credentials", query.as_slice()).await?.value;
+        ids.extend(page.items.into_iter().filter(|it| it.principal == principal).map(|it| it.id));
+        cursor = page.next_cursor;
+        if cursor.is_none() {
+            break;
+        }
+    }
+    if ids.is_empty() {
+        let advice =
+            "`credential list` shows them, and `credential sign-out` is for a person under a rule";
+        return Err(Failure::Usage(format!(
+            "no credential has the principal {principal:?}: {advice}"
+        )));
+    }
+    let own =
+        service.client.get::<leasehold_wire::Caller>("/v1/whoami", &[]).await?.value.credential;
+    ids.sort_by_key(|id| Some(id) == own.as_ref());
+    Ok(ids)
 }
 
 async fn create(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
@@ -125,17 +219,20 @@ async fn create(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
         sha256: own.map(|text| secret::to_hex(&secret::sha256(text.as_bytes()))),
         reason: text("reason"),
     };
-    let made = service.client.create_credential(&wanted).await?.value;
+    let mut wanted = CredentialRequest::from(wanted);
+    wanted.issuer = text("issuer");
+    wanted.claims = args::all(given, "claim");
+    wanted.unscoped = given.get_flag("unscoped");
+    wanted.replace = text("replace");
+    let made = service.client.request_credential(&wanted).await?.value;
     let CredentialCreated {
         credential: Credential { id, principal, role, scopes, read_scopes, .. },
         secret,
-    } = &made;
-    let line = format!(
-        "{} makes {} {role} of {}",
-        escape(id),
-        escape(principal),
-        reach(scopes, read_scopes)
-    );
+    } = &made.base;
+    let who =
+        made.rule().map_or_else(|| principal.clone(), |rule| format!("{principal} with {rule}"));
+    let line =
+        format!("{} makes {} {role} of {}", escape(id), escape(&who), reach(scopes, read_scopes));
     // Only the secret goes to standard output, so that it can be saved.
     if secret.is_some() && service.output == Output::Human {
         complain(&format!("{line}; its secret is shown only this once"));
@@ -143,15 +240,16 @@ async fn create(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     service.output.show(&made, |_| secret.clone().unwrap_or(line))
 }
 
-fn table(all: &[Credential]) -> Table {
+fn table(all: &[WithRule<Credential>]) -> Table {
     Table::of(all)
         .column("ID", |one| &one.id)
         .column("PRINCIPAL", |one| &one.principal)
         .column("ROLE", |one| one.role)
         .column("SCOPE", |one| reach(&one.scopes, &one.read_scopes))
         .column("KIND", |one| one.kind)
-        .optional("SUBJECT", |one| one.subject.as_ref())
+        .optional("SUBJECT", |one| one.rule().or(one.subject.clone()))
         .column("CREATED", |one| one.created_at)
         .optional("EXPIRES", |one| one.expires_at)
+        .optional("ISSUER", |one| one.issuer.as_ref())
         .table()
 }

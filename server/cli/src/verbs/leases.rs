@@ -8,7 +8,7 @@ use crate::table::Table;
 use crate::{args, holder, pages, when};
 use clap::{ArgMatches, Command};
 use leasehold_wire::{
-    DrainingGrant, EndedGrant, HexId, KeepAlive, KeptAlive, Lease, Metadata, OpenLease,
+    DrainingGrant, EndedGrant, HexId, KeepAlive, KeptAlive, LeaseWithPrincipal, Metadata, OpenLease,
 };
 use std::time::Duration;
 
@@ -68,7 +68,8 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 async fn list(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let query = [("client_id", args::text(given, "client-id"))];
     let empty = "No lease is open.";
-    pages::show::<Lease<'static>>(service, given, "/v1/leases", &query, empty, table).await
+    pages::show::<LeaseWithPrincipal<'static>>(service, given, "/v1/leases", &query, empty, table)
+        .await
 }
 
 async fn open(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
@@ -131,11 +132,12 @@ async fn end(id: HexId, given: &ArgMatches, service: &Service) -> Result<(), Fai
 }
 
 async fn show(id: HexId, service: &Service) -> Result<(), Failure> {
-    let lease = service.get::<Lease<'static>>(&format!("/v1/leases/{id}"), &[]).await?;
+    let lease =
+        service.get::<LeaseWithPrincipal<'static>>(&format!("/v1/leases/{id}"), &[]).await?;
     service.show(&lease, render)
 }
 
-fn render(lease: &Lease<'_>) -> String {
+fn render(lease: &LeaseWithPrincipal<'_>) -> String {
     let table = Table::of(lease.grants.iter().flatten())
         .column("LOCK", |one| &one.resource)
         .column("TOKEN", |one| one.token)
@@ -156,10 +158,10 @@ fn render(lease: &Lease<'_>) -> String {
     }
 }
 
-fn table(leases: &[Lease<'_>]) -> Table {
+fn table(leases: &[LeaseWithPrincipal<'_>]) -> Table {
     Table::of(leases)
         .column("LEASE", |one| one.lease_id)
-        .column("CLIENT", |one| &one.client_id)
+        .column("CLIENT", |one| holder::label(&one.client_id, one.principal.as_ref()))
         .column("TTL", |one| human(one.ttl_ms))
         .column("OPENED", |one| when::ago(one.opened_at))
         .column("ENDS IN", |one| human(one.earliest_end_in_ms))

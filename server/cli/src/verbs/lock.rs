@@ -7,7 +7,7 @@ use crate::service::Service;
 use crate::table::Table;
 use crate::{args, holder, when};
 use clap::{ArgMatches, Command};
-use leasehold_wire::{Holder, LockWithWait, Waiter};
+use leasehold_wire::{Holder, LockWithWait, Waiter, WithPrincipals};
 
 const AFTER: &str = "\
 Example:
@@ -22,10 +22,14 @@ pub(crate) fn command() -> Command {
 
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let query = [("resource", args::text(given, "resource"))];
-    service.show(&service.get::<LockWithWait<'static>>("/v1/lock", &query).await?, render)
+    service.show(
+        &service.get::<WithPrincipals<LockWithWait<'static>>>("/v1/lock", &query).await?,
+        render,
+    )
 }
 
-fn render(LockWithWait { lock, predicted_wait_ms, typical_hold_ms }: &LockWithWait<'_>) -> String {
+fn render(answer: &WithPrincipals<LockWithWait<'_>>) -> String {
+    let LockWithWait { lock, predicted_wait_ms, typical_hold_ms } = &answer.inner;
     let token = lock.last_token.map(|token| format!(" The last token was {token}."));
     let token = token.unwrap_or_default();
     let name = escape(&lock.resource);
@@ -34,7 +38,7 @@ fn render(LockWithWait { lock, predicted_wait_ms, typical_hold_ms }: &LockWithWa
     }
     let mut text = match lock.holders.len() {
         0 => format!("{name} is free.{token}\n"),
-        _ => format!("{name} is held.\n\n{}\n", holders(&lock.holders)),
+        _ => format!("{name} is held.\n\n{}\n", holders(&lock.holders, &answer.holder_principals)),
     };
     text.push('\n');
     match lock.queue_length {
@@ -55,16 +59,16 @@ fn render(LockWithWait { lock, predicted_wait_ms, typical_hold_ms }: &LockWithWa
     text
 }
 
-pub(crate) fn holders(holders: &[Holder<'_>]) -> Table {
-    Table::of(holders)
-        .column("HOLDER", |one| &one.client_id)
-        .column("TOKEN", |one| one.token)
-        .column("MODE", |one| holder::mode(one.mode))
-        .column("SINCE", |one| when::both(one.granted_at))
-        .optional("ENDS IN", |one| one.expires_in_ms.map(human))
-        .optional("FROM", |one| one.address.as_deref())
-        .optional("RENEWED", |one| one.renewed_at.map(when::ago))
-        .column("NOTE", holder::note_of)
+pub(crate) fn holders(holders: &[Holder<'_>], principals: &[String]) -> Table {
+    Table::of(holders.iter().enumerate())
+        .column("HOLDER", |(at, one)| holder::label(&one.client_id, principals.get(at)))
+        .column("TOKEN", |(_, one)| one.token)
+        .column("MODE", |(_, one)| holder::mode(one.mode))
+        .column("SINCE", |(_, one)| when::both(one.granted_at))
+        .optional("ENDS IN", |(_, one)| one.expires_in_ms.map(human))
+        .optional("FROM", |(_, one)| one.address.as_deref())
+        .optional("RENEWED", |(_, one)| one.renewed_at.map(when::ago))
+        .column("NOTE", |(_, one)| holder::note_of(one))
         .table()
 }
 

@@ -6,7 +6,7 @@ use crate::service::Service;
 use crate::table::Table;
 use crate::{args, holder, pages, when};
 use clap::{ArgMatches, Command};
-use leasehold_wire::LockSummary;
+use leasehold_wire::{LockSummary, WithPrincipals};
 
 const AFTER: &str = "\
 Example:
@@ -57,15 +57,18 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     } else {
         "No lock is held or waited for."
     };
-    pages::show::<LockSummary<'static>>(service, given, "/v1/locks", &query, empty, table).await
+    pages::show(service, given, "/v1/locks", &query, empty, table).await
 }
 
-fn table(locks: &[LockSummary<'static>]) -> Table {
+fn table(locks: &[WithPrincipals<LockSummary<'static>>]) -> Table {
     Table::of(locks.iter().map(|lock| (lock, lock.holders.first())))
         .column("LOCK", |(lock, _)| &lock.resource)
-        .optional("HOLDER", |(lock, first)| match lock.holders_total.saturating_sub(1) {
-            0 => Some(first?.client_id.to_string()),
-            more => Some(format!("{} and {more} more", first?.client_id)),
+        .optional("HOLDER", |(lock, first)| {
+            let label = holder::label(&first?.client_id, lock.holder_principals.first());
+            match lock.holders_total.saturating_sub(1) {
+                0 => Some(label),
+                more => Some(format!("{label} and {more} more")),
+            }
         })
         .optional("TOKEN", |(_, first)| Some(first?.token))
         .optional("SINCE", |(_, first)| Some(when::ago(first?.granted_at)))

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
 use clap::{ArgMatches, Command};
-use leasehold_wire::{AuthMode, Caller};
+use leasehold_wire::{AuthMode, Caller, WithRule};
 
 const AFTER: &str = "\
 Example:
@@ -17,18 +17,20 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) async fn run(_given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    service.show(&service.get::<Caller>("/v1/whoami", &[]).await?, render)
+    service.show(&service.get::<WithRule<Caller>>("/v1/whoami", &[]).await?, render)
 }
 
-fn render(caller: &Caller) -> String {
-    let Caller { principal, role, scopes, read_scopes, .. } = caller;
+fn render(caller: &WithRule<Caller>) -> String {
+    let Caller { principal, role, scopes, read_scopes, .. } = &caller.base;
     let basis = match (&caller.credential, caller.auth) {
         (Some(id), _) => format!("credential {}", escape(id)),
         (None, AuthMode::Off) => "this node checks no credentials".to_owned(),
         (None, _) => "no credential was sent, which `--auth required` will refuse".to_owned(),
     };
+    let rule =
+        caller.rule().map(|rule| format!(", by the rule {}", escape(&rule))).unwrap_or_default();
     let end = caller.expires_at.map(|at| format!(", until {at}")).unwrap_or_default();
-    format!("{}: {role} of {} ({basis}{end})", escape(principal), reach(scopes, read_scopes))
+    format!("{}: {role} of {} ({basis}{rule}{end})", escape(principal), reach(scopes, read_scopes))
 }
 
 pub(super) fn reach(scopes: &[String], read_scopes: &[String]) -> String {

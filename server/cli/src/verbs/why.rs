@@ -7,7 +7,7 @@ use crate::output::escape;
 use crate::service::Service;
 use crate::{args, holder};
 use clap::{ArgGroup, ArgMatches, Command};
-use leasehold_wire::{Why, WhyWithWait};
+use leasehold_wire::{Why, WhyWithWait, WithPrincipals};
 
 const AFTER: &str = "\
 Example:
@@ -29,12 +29,12 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         ("client_id", args::text(given, "client-id")),
         ("request_id", args::text(given, "request-id")),
     ];
-    service.show(&service.get::<WhyWithWait<'static>>("/v1/lock/why", &query).await?, |it| {
-        render(&it.why)
-    })
+    let answer =
+        service.get::<WithPrincipals<WhyWithWait<'static>>>("/v1/lock/why", &query).await?;
+    service.show(&answer, |it| render(&it.why, &it.holder_principals))
 }
 
-fn render(why: &Why<'_>) -> String {
+fn render(why: &Why<'_>, principals: &[String]) -> String {
     let mut parts = vec![escape(&why.explanation)];
     if let Some(waiter) = &why.waiter {
         parts.push(format!(
@@ -44,7 +44,7 @@ fn render(why: &Why<'_>) -> String {
         ));
     }
     if !why.holders.is_empty() {
-        parts.push(holders(&why.holders).to_string());
+        parts.push(holders(&why.holders, principals).to_string());
     }
     if why.holders_total > why.holders.len() {
         parts.push(format!("{} hold it in all.", why.holders_total));

@@ -1,53 +1,99 @@
-//! The issuer of JSON web tokens: where its keys are, and how they are fetched.
+//! An issuer of JSON web tokens: its settings, its discovery document and where its keys are.
 
+use super::fetch::{self, blocking, https_url};
 use super::jwk::read_keys;
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::header::{ACCEPT, AUTHORIZATION};
-use hyper::{Request, Uri};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
-use leasehold_util::{error_chain, file, pem, tls};
+use hyper::Uri;
+use leasehold_util::{file, pem};
 use serde::Deserialize;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-const WITHIN: Duration = Duration::from_secs(5);
-const BYTES_MAX: usize = 1 << 20;
-
-/// Whose JSON web tokens are accepted.
-#[derive(Debug, Clone)]
+/// Whose JSON web tokens are accepted. It is also a table of `--jwt-issuers-file`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Issuer {
-    /// The `iss` of a token.
+    /// A short word that credentials are created with, and that its principals begin with.
     pub name: String,
+    /// The `iss` of a token.
+    pub url: String,
     /// What its `aud` must have.
+    #[serde(default = "default_audience")]
     pub audience: String,
-    /// The URL or the file of the keys. Without it, the issuer's discovery document names the URL.
+    /// The claim that names the caller under a rule.
+    #[serde(default = "default_principal_claim")]
+    pub principal_claim: String,
+    /// The URL or the file of the keys. Without it, the discovery document names the URL.
     pub keys: Option<String>,
-    /// The authorities to trust, instead of the machine's.
+    /// The CAs to trust, instead of the machine's.
     pub ca_file: Option<PathBuf>,
-    /// A credential for the issuer. Kubernetes asks for one.
+    /// A credential for the origin of `keys`, or else of `url`. Kubernetes asks for one.
     pub bearer_file: Option<PathBuf>,
 }
 
-/// Kubernetes serves little more than these fields.
-#[derive(Deserialize)]
-struct Discovery {
+fn default_audience() -> String {
+    "leasehold".to_owned()
+}
+
+fn default_principal_claim() -> String {
+    "sub".to_owned()
+}
+
+/// Kubernetes and CI services have only the first two fields.
+#[derive(Debug, Clone, Deserialize)]
+pub(super) struct Discovery {
     issuer: String,
     jwks_uri: String,
+    pub(super) authorization_endpoint: Option<String>,
+    pub(super) token_endpoint: Option<String>,
+    pub(super) userinfo_endpoint: Option<String>,
+    pub(super) token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
 impl Issuer {
+    /// The name of `--jwt-issuer`.
+    pub const JWT: &str = "jwt";
+    /// The name of `--oidc-issuer`.
+    pub const SSO: &str = "sso";
+
+    /// An issuer with the default settings.
+    #[must_use]
+    pub fn new(name: &str, url: String) -> Self {
+        Self {
+            name: name.to_owned(),
+            url,
+            audience: default_audience(),
+            principal_claim: default_principal_claim(),
+            keys: None,
+            ca_file: None,
+            bearer_file: None,
+        }
+    }
+
     /// Checks all that needs no network.
     pub fn check(&self) -> Result<(), String> {
         self.ca_file.as_deref().map(pem::authorities).transpose()?;
         self.bearer_file.as_deref().map(file::credential).transpose()?;
-        match self.keys_file() {
-            Some(path) => {
-                read_keys(&file::text(path)?).map(drop).map_err(|why| file::wrong(path, why))
-            }
-            None => url(self.keys.as_ref().unwrap_or(&self.name)).map(drop),
+        let Some(path) = self.keys_file() else {
+            return https_url(self.keys.as_ref().unwrap_or(&self.url)).map(drop);
+        };
+        let keys =
+            read_keys(&self.url, &file::text(path)?).map_err(|why| file::wrong(path, why))?;
+        if keys.is_empty() {
+            return Err(file::wrong(path, "the set has no key for signatures"));
+        }
+        Ok(())
+    }
+
+    /// What the operator has written to set a field of this issuer.
+    pub(super) fn setting(&self, field: &str) -> String {
+        match (self.name.as_str(), field) {
+            (Self::JWT, "url") => "--jwt-issuer".to_owned(),
+            (Self::SSO, "url") => "--oidc-issuer".to_owned(),
+            (Self::SSO, "audience") => "--oidc-client-id".to_owned(),
+            (Self::JWT, _) => format!("--jwt-{}", field.replace('_', "-")),
+            (Self::SSO, _) => format!("--oidc-{}", field.replace('_', "-")),
+            (name, "url") => format!("the issuer {name}"),
+            (name, _) => format!("`{field}` of the issuer {name}"),
         }
     }
 
@@ -56,84 +102,59 @@ impl Issuer {
     }
 
     /// The text of the key set.
-    pub(super) async fn fetch(&self) -> Result<String, String> {
+    pub(super) async fn fetch_keys(&self) -> Result<String, String> {
+        if let Some(path) = self.keys_file().map(Path::to_owned) {
+            return blocking(move || file::text(&path)).await;
+        }
         if let Some(keys) = &self.keys {
-            return self.get(keys).await;
+            return self.get_configured(keys).await;
         }
-        let at = format!("{}/.well-known/openid-configuration", self.name.trim_end_matches('/'));
-        let found: Discovery = serde_json::from_str(&self.get(&at).await?).map_err(|error| {
-            format!("{at} is no discovery document ({error}): name the keys with --jwt-keys")
-        })?;
-        if found.issuer != self.name {
-            return Err(format!(
-                "{at} is of the issuer {:?}: give that as --jwt-issuer",
-                found.issuer
-            ));
+        let named = self.discover().await?.jwks_uri;
+        let (theirs, ours) = (https_url(&named)?, https_url(&self.url)?);
+        if origin(&theirs) == origin(&ours) {
+            return self.get_configured(&named).await;
         }
-        self.get(url(&found.jwks_uri).map(|_| &found.jwks_uri)?).await
-    }
-
-    async fn get(&self, place: &str) -> Result<String, String> {
-        let (issuer, is_file) = (self.clone(), !place.contains("://"));
-        let place_of_file = PathBuf::from(place);
-        if is_file {
-            return blocking(move || file::text(&place_of_file)).await;
-        }
-        // Both files are read each time, because they are rotated.
-        let (config, bearer) = blocking(move || {
-            let roots = issuer.ca_file.as_deref().map(pem::authorities).transpose()?;
-            Ok((
-                tls::client(roots),
-                issuer.bearer_file.as_deref().map(file::credential).transpose()?,
-            ))
-        })
-        .await?;
-        let mut request =
-            Request::get(url(place)?).header(ACCEPT, "application/jwk-set+json, application/json");
-        if let Some(bearer) = bearer {
-            request = request.header(AUTHORIZATION, format!("Bearer {bearer}"));
-        }
-        let client =
-            Client::builder(TokioExecutor::new()).build(tls::connector(config, WITHIN, |_| {}));
-        let exchange = async {
-            let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
-            let (head, body) =
-                client.request(request).await.map_err(|error| error_chain(&error))?.into_parts();
-            match head.status.as_u16() {
-                200 => {}
-                401 | 403 => return Err(format!("{}; check --jwt-bearer-file", head.status)),
-                _ => return Err(head.status.to_string()),
+        match fetch::get(self.ca_file.clone(), &named, None).await {
+            // Kubernetes names its API server by another address, which must not get the credential.
+            Err(why) if self.bearer_file.is_some() => {
+                let same_path = format!("{}{}", origin(&ours), theirs.path());
+                self.get_configured(&same_path).await.map_err(|_| {
+                    format!(
+                        "{why}; it gets the node's credential only if {} names it",
+                        self.setting("keys")
+                    )
+                })
             }
-            let body =
-                Limited::new(body, BYTES_MAX).collect().await.map_err(|error| error.to_string())?;
-            Ok(String::from_utf8_lossy(&body.to_bytes()).into_owned())
-        };
-        let answer = tokio::time::timeout(WITHIN, exchange).await;
-        answer
-            .unwrap_or_else(|_| Err(format!("no answer within {WITHIN:?}")))
-            .map_err(|why| format!("{place}: {why}"))
+            fetched => fetched,
+        }
+    }
+
+    pub(super) async fn discover(&self) -> Result<Discovery, String> {
+        let at = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
+        let setting = self.setting("url");
+        let found: Discovery = serde_json::from_str(&self.get_configured(&at).await?)
+            .map_err(|error| format!("{at} is no discovery document ({error}): check {setting}"))?;
+        if found.issuer == self.url {
+            return Ok(found);
+        }
+        let mut why = format!("{at} is of the issuer {:?}: give that as {setting}", found.issuer);
+        if self.bearer_file.is_some() {
+            let keys = self.setting("keys");
+            why += &format!(", and for Kubernetes {}/openid/v1/jwks as {keys}", self.url);
+        }
+        Err(why)
+    }
+
+    /// Reads from an origin that the operator has named, and that may therefore get the credential.
+    async fn get_configured(&self, url: &str) -> Result<String, String> {
+        // The file is read each time, because it is rotated.
+        let path = self.bearer_file.clone();
+        let bearer = blocking(move || path.as_deref().map(file::credential).transpose()).await?;
+        fetch::get(self.ca_file.clone(), url, bearer.as_deref()).await
     }
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
-}
-
-/// Whoever can change the keys on their way can make any token, so they need TLS.
-fn url(text: &str) -> Result<Uri, String> {
-    let is_local = |host: &str| {
-        host == "localhost"
-            || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-    };
-    let is_safe = |uri: &Uri| match uri.scheme_str() {
-        Some("https") => true,
-        Some("http") => uri.host().is_some_and(is_local),
-        _ => false,
-    };
-    let uri = text.parse().ok().filter(is_safe);
-    uri.ok_or_else(|| {
-        format!("{text:?} is no https URL: name the keys' URL or file with --jwt-keys")
-    })
+fn origin(url: &Uri) -> String {
+    let authority = url.authority().map_or("", |it| it.as_str());
+    format!("{}://{authority}", url.scheme_str().unwrap_or_default())
 }

@@ -1,70 +1,66 @@
 //! An issuer's public keys, and `ring` as the verifier of `jsonwebtoken`.
 
+use jsonwebtoken::Algorithm::{
+    self, ES256, ES384, EdDSA, PS256, PS384, PS512, RS256, RS384, RS512,
+};
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
-use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
-};
+use jsonwebtoken::{DecodingKey, DecodingKeyKind};
+use leasehold_util::secret;
+use ring::signature::{self as schemes, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde::Deserialize;
-
-/// A token without a key id is tried against each.
-const KEYS_MAX: usize = 32;
+use serde_json::{Value, json};
 
 #[derive(Debug)]
 pub(super) struct Key {
     pub(super) id: Option<String>,
-    /// The key fixes it, whatever a token says.
-    pub(super) algorithm: Algorithm,
+    /// The key fixes them, whatever a token says.
+    pub(super) algorithms: Vec<Algorithm>,
     pub(super) key: DecodingKey,
-}
-
-#[derive(Deserialize)]
-struct Set {
-    keys: Vec<Jwk>,
+    /// Of the issuer and the key's numbers, since an id can be used again.
+    pub(super) fingerprint: [u8; 32],
 }
 
 /// The type of `jsonwebtoken` refuses a whole set for one key of an unknown kind.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Jwk {
-    kid: Option<String>,
-    alg: Option<String>,
-    r#use: Option<String>,
-    kty: String,
-    crv: String,
-    n: String,
-    e: String,
-    x: String,
-    y: String,
+#[derive(Deserialize)]
+struct Set {
+    keys: Vec<Value>,
 }
 
-/// The signing keys for RS256 and ES256 in a key set, at least one.
-pub(super) fn read_keys(text: &str) -> Result<Vec<Key>, String> {
+/// The keys for signatures in a key set. There may be none.
+pub(super) fn read_keys(issuer: &str, text: &str) -> Result<Vec<Key>, String> {
     let _ = RING.install_default();
     let set: Set = serde_json::from_str(text)
         .map_err(|_| r#"this is no JSON web key set, like {"keys": [...]}"#.to_owned())?;
-    let signing =
-        set.keys.into_iter().filter(|jwk| jwk.r#use.as_deref().is_none_or(|it| it == "sig"));
-    let keys = signing.filter_map(|Jwk { kid, alg, kty, crv, n, e, x, y, .. }| {
-        let (algorithm, key) = match (&*kty, &*crv, alg.as_deref()) {
-            ("RSA", _, None | Some("RS256")) => {
-                (Algorithm::RS256, DecodingKey::from_rsa_components(&n, &e))
-            }
-            ("EC", "P-256", None | Some("ES256")) => {
-                (Algorithm::ES256, DecodingKey::from_ec_components(&x, &y))
-            }
-            _ => return None,
-        };
-        Some(Key { id: kid, algorithm, key: key.ok()? })
-    });
-    match keys.collect::<Vec<_>>() {
-        keys if (1..=KEYS_MAX).contains(&keys.len()) => Ok(keys),
-        keys => Err(format!(
-            "the set has {} keys for RS256 or ES256, and needs 1 to {KEYS_MAX}",
-            keys.len()
-        )),
+    Ok(set.keys.iter().filter_map(|jwk| read_key(issuer, jwk)).collect())
+}
+
+fn read_key(issuer: &str, jwk: &Value) -> Option<Key> {
+    // SPIFFE has a word of its own.
+    if !matches!(jwk["use"].as_str(), None | Some("sig" | "jwt-svid")) {
+        return None;
     }
+    // Some issuers pad their Base64.
+    let number = |name| jwk[name].as_str().unwrap_or_default().trim_end_matches('=');
+    let [n, e, x, y] = ["n", "e", "x", "y"].map(number);
+    let (mut algorithms, key) = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
+        ("RSA", _) => {
+            (vec![RS256, RS384, RS512, PS256, PS384, PS512], DecodingKey::from_rsa_components(n, e))
+        }
+        ("EC", Some("P-256")) => (vec![ES256], DecodingKey::from_ec_components(x, y)),
+        ("EC", Some("P-384")) => (vec![ES384], DecodingKey::from_ec_components(x, y)),
+        ("OKP", Some("Ed25519")) => (vec![EdDSA], DecodingKey::from_ed_components(x)),
+        _ => return None,
+    };
+    if let Some(named) = jwk["alg"].as_str() {
+        algorithms = vec![named.parse().ok().filter(|it| algorithms.contains(it))?];
+    }
+    Some(Key {
+        id: jwk["kid"].as_str().map(str::to_owned),
+        algorithms,
+        key: key.ok()?,
+        fingerprint: secret::sha256(json!([issuer, n, e, x, y]).to_string().as_bytes()),
+    })
 }
 
 static RING: CryptoProvider = CryptoProvider {
@@ -83,21 +79,56 @@ impl JwtVerifier for Verifier {
 
 impl signature::Verifier<Vec<u8>> for Verifier {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
-        let verified = match (self.0, self.1.kind()) {
-            (Algorithm::RS256, DecodingKeyKind::RsaModulusExponent { n, e }) => {
+        let verified = match self.1.kind() {
+            DecodingKeyKind::RsaModulusExponent { n, e } => {
                 // Some issuers write the modulus with a leading zero.
-                let n = n.strip_prefix(&[0]).unwrap_or(n);
-                RsaPublicKeyComponents { n, e: &**e }.verify(
-                    &RSA_PKCS1_2048_8192_SHA256,
-                    message,
-                    signature,
-                )
+                let key = RsaPublicKeyComponents { n: n.strip_prefix(&[0]).unwrap_or(n), e: &**e };
+                key.verify(rsa_scheme(self.0)?, message, signature)
             }
-            (Algorithm::ES256, DecodingKeyKind::SecretOrDer(point)) => {
-                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signature)
+            DecodingKeyKind::SecretOrDer(point) => {
+                UnparsedPublicKey::new(curve_scheme(self.0)?, point).verify(message, signature)
             }
-            _ => Err(ring::error::Unspecified),
         };
         verified.map_err(|_| signature::Error::new())
+    }
+}
+
+fn rsa_scheme(algorithm: Algorithm) -> signature::Result<&'static schemes::RsaParameters> {
+    match algorithm {
+        RS256 => Ok(&schemes::RSA_PKCS1_2048_8192_SHA256),
+        RS384 => Ok(&schemes::RSA_PKCS1_2048_8192_SHA384),
+        RS512 => Ok(&schemes::RSA_PKCS1_2048_8192_SHA512),
+        PS256 => Ok(&schemes::RSA_PSS_2048_8192_SHA256),
+        PS384 => Ok(&schemes::RSA_PSS_2048_8192_SHA384),
+        PS512 => Ok(&schemes::RSA_PSS_2048_8192_SHA512),
+        _ => Err(signature::Error::new()),
+    }
+}
+
+fn curve_scheme(
+    algorithm: Algorithm,
+) -> signature::Result<&'static dyn schemes::VerificationAlgorithm> {
+    match algorithm {
+        ES256 => Ok(&schemes::ECDSA_P256_SHA256_FIXED),
+        ES384 => Ok(&schemes::ECDSA_P384_SHA384_FIXED),
+        EdDSA => Ok(&schemes::ED25519),
+        _ => Err(signature::Error::new()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unusual_sets_are_read() {
+        let count =
+            |keys: Value| read_keys("i", &json!({ "keys": keys }).to_string()).map(|it| it.len());
+        let odd = json!({"kty": "RSA", "n": "AQ==", "e": "AQAB", "crv": null, "kid": null, "use": "jwt-svid"});
+        assert_eq!(count(json!(vec![odd; 33])), Ok(33));
+        let for_encryption = json!({"kty": "RSA", "n": "AQ", "e": "AQAB", "use": "enc"});
+        let symmetric = json!({"kty": "RSA", "n": "AQ", "e": "AQAB", "alg": "HS256"});
+        assert_eq!(count(json!([for_encryption, symmetric, null])), Ok(0));
+        assert!(count(json!(null)).is_err());
     }
 }

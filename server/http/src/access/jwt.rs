@@ -1,155 +1,111 @@
-//! Verifies JSON web tokens with the issuer's last known keys.
+//! Verifies JSON web tokens with their issuer's last known keys.
 
 use super::issuer::Issuer;
-use super::jwk::{Key, read_keys};
+use super::jwk::Key;
+use super::key_set::KeySet;
 use crate::caller::{Denied, quoted, unauthenticated};
-use crate::failure::Fault;
 use jsonwebtoken::Validation;
+use jsonwebtoken::dangerous::insecure_decode_claims;
 use jsonwebtoken::errors::ErrorKind;
-use parking_lot::RwLock;
-use serde::Deserialize;
+use leasehold_util::secret;
 use serde_json::Value;
-use std::collections::HashMap;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::sync::Notify;
 
-/// How long a key that the issuer has withdrawn stays in use.
-const FETCH_EVERY: Duration = Duration::from_secs(60);
-/// Neither a failure nor a stranger's key id makes a node ask more often.
-const FETCH_PAUSE: Duration = Duration::from_secs(2);
-const VERIFIED_MAX: usize = 16_384;
+/// Bounds the work for a token without a key id.
+const KEYS_TRIED_MAX: usize = 64;
 
-#[derive(Debug)]
-pub(super) struct Tokens {
-    pub(super) issuer: Issuer,
-    known: RwLock<Known>,
-    fetch_now: Notify,
+/// A token whose signature, issuer and audience are right.
+pub(super) struct Verified<'a> {
+    pub(super) issuer: &'a Issuer,
+    pub(super) claims: Value,
+    /// The fingerprint of the key that has signed it.
+    pub(super) key: [u8; 32],
 }
 
-#[derive(Debug, Default)]
-struct Known {
-    text: String,
-    keys: Arc<[Key]>,
-    /// The tokens that these keys have verified, by their hash.
-    verified: HashMap<[u8; 32], Claims>,
-    asked_at: Option<Instant>,
-    failure: Option<String>,
+impl Verified<'_> {
+    pub(super) fn until_ms(&self) -> u64 {
+        (self.claims["exp"].as_f64().unwrap_or_default() * 1e3) as u64
+    }
 }
 
-#[derive(Debug, Clone, Deserialize)]
-pub(super) struct Claims {
-    pub(super) sub: String,
-    /// In seconds.
-    pub(super) exp: f64,
+/// The keys of the issuer that a token claims to be from.
+pub(super) fn choose<'a>(all: &'a [KeySet], token: &str) -> Result<&'a KeySet, Denied> {
+    let claims: Value = insecure_decode_claims(token).unwrap_or_default();
+    let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), |it| it);
+    // One provider may be configured twice, for people and for services.
+    let named = all.iter().filter(|set| claims["iss"] == set.issuer.url);
+    let best = named.min_by_key(|set| !audiences.iter().any(|it| *it == set.issuer.audience));
+    match (best, all) {
+        (Some(set), _) | (None, [set]) => Ok(set),
+        (None, []) => Err(refuse("this is a JSON web token, and the node has no --jwt-issuer")),
+        (None, _) => Err(refuse(format!(
+            "the token has the `iss` {}, which is none of this node's issuers",
+            shown(&claims["iss"])
+        ))),
+    }
 }
 
-impl Tokens {
-    pub(super) fn new(issuer: Issuer) -> Self {
-        Self { issuer, known: RwLock::default(), fetch_now: Notify::new() }
+pub(super) fn verify<'a>(set: &'a KeySet, token: &str) -> Result<Verified<'a>, Denied> {
+    let header = jsonwebtoken::decode_header(token).map_err(|_| {
+        refuse("the token is no JSON web token with a signature such as RS256 or ES256")
+    })?;
+    let (issuer, keys) = (&set.issuer, set.keys());
+    let unverified: Value = insecure_decode_claims(token).unwrap_or_default();
+    if unverified["iss"].as_str().is_some_and(|url| url != issuer.url) {
+        return Err(explain(issuer, &unverified, &ErrorKind::InvalidIssuer));
     }
+    // A provider may list several applications as the audience of one token.
+    if issuer.name == Issuer::SSO
+        && unverified["azp"].as_str().is_some_and(|it| it != issuer.audience)
+    {
+        let party = shown(&unverified["azp"]);
+        return Err(refuse(format!(
+            "the token was issued to {party}, and not to --oidc-client-id"
+        )));
+    }
+    let mut rules = Validation::new(header.alg);
+    rules.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
+    rules.set_issuer(&[&issuer.url]);
+    rules.set_audience(&[&issuer.audience]);
+    rules.validate_nbf = true;
+    let fits = |key: &&Key| {
+        let is_named = key.id.is_none() || header.kid.is_none() || key.id == header.kid;
+        is_named && key.algorithms.contains(&header.alg)
+    };
+    for key in keys.iter().filter(fits).take(KEYS_TRIED_MAX) {
+        match jsonwebtoken::decode(token, &key.key, &rules).map_err(|it| it.into_kind()) {
+            Ok(data) => return Ok(Verified { issuer, claims: data.claims, key: key.fingerprint }),
+            Err(ErrorKind::InvalidSignature) => {}
+            Err(other) => return Err(explain(issuer, &unverified, &other)),
+        }
+    }
+    if header.kid.is_none() || keys.iter().all(|key| key.id != header.kid) {
+        let name = header.kid.as_deref().unwrap_or(token);
+        set.confirm_missing(&keys, secret::sha256(name.as_bytes()))?;
+    }
+    Err(refuse(format!("no key of {} has signed the token", issuer.setting("url"))))
+}
 
-    /// Follows the issuer's keys. It never returns.
-    pub(super) async fn follow(&self) {
-        loop {
-            let fetched = self.issuer.fetch().await.and_then(|text| Ok((read_keys(&text)?, text)));
-            let is_soon = fetched.is_err() || self.issuer.keys_file().is_some();
-            self.learn(fetched);
-            tokio::time::sleep(FETCH_PAUSE).await;
-            if !is_soon {
-                let _ = tokio::time::timeout(FETCH_EVERY, self.fetch_now.notified()).await;
-            }
-        }
+fn explain(issuer: &Issuer, claims: &Value, failure: &ErrorKind) -> Denied {
+    let differs = |claim: &str, field: &str, ours: &str| {
+        let (theirs, setting) = (shown(&claims[claim]), issuer.setting(field));
+        refuse(format!(
+            "the token has the `{claim}` {theirs}, and {setting} is `{ours}`: get a token for that"
+        ))
+    };
+    match failure {
+        ErrorKind::InvalidAudience => differs("aud", "audience", &issuer.audience),
+        ErrorKind::InvalidIssuer => differs("iss", "url", &issuer.url),
+        ErrorKind::ExpiredSignature => refuse("the token has expired: get a new one"),
+        ErrorKind::ImmatureSignature => refuse("the token is not valid yet: check the clocks"),
+        _ => refuse("the token needs the claims `iss`, `aud`, `sub` and `exp`"),
     }
+}
 
-    fn learn(&self, fetched: Result<(Vec<Key>, String), String>) {
-        let mut known = self.known.write();
-        match fetched {
-            Ok((keys, text)) if text != known.text => {
-                tracing::info!(keys = keys.len(), "the keys of the JWT issuer are loaded");
-                *known = Known { text, keys: keys.into(), ..Known::default() };
-            }
-            Ok(_) => known.failure = None,
-            Err(why) if known.failure.as_ref() == Some(&why) => {}
-            Err(why) => {
-                tracing::warn!(why, "the keys of the JWT issuer cannot be fetched");
-                known.failure = Some(why);
-            }
-        }
-        known.asked_at = Some(Instant::now());
-    }
+/// A claim's value in a message.
+pub(super) fn shown(value: &Value) -> String {
+    quoted(&value.to_string().replace('"', ""))
+}
 
-    pub(super) fn failure(&self) -> Option<String> {
-        self.known.read().failure.clone()
-    }
-
-    /// The caller checks `exp`, because a result is kept.
-    pub(super) fn verify(&self, token: &str, hash: [u8; 32]) -> Result<Claims, Denied> {
-        let known = self.known.read();
-        if let Some(claims) = known.verified.get(&hash) {
-            return Ok(claims.clone());
-        }
-        let (keys, asked_at) = (Arc::clone(&known.keys), known.asked_at);
-        drop(known);
-        let header = jsonwebtoken::decode_header(token).map_err(|_| {
-            unauthenticated("jwt", "the token is no JSON web token with RS256 or ES256")
-        })?;
-        let mut named =
-            keys.iter().filter(|key| header.kid.is_none() || key.id == header.kid).peekable();
-        if named.peek().is_none() {
-            self.fetch_now.notify_one();
-            // The issuer may have a new key.
-            if keys.is_empty() || asked_at.is_none_or(|at| at.elapsed() > 2 * FETCH_PAUSE) {
-                return Err(Fault::not_ready("the keys of the JWT issuer").problem);
-            }
-        }
-        let mut failure = ErrorKind::InvalidSignature;
-        for Key { algorithm, key, .. } in named.filter(|key| key.algorithm == header.alg) {
-            let mut rules = Validation::new(*algorithm);
-            rules.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
-            rules.set_issuer(&[&self.issuer.name]);
-            rules.set_audience(&[&self.issuer.audience]);
-            rules.validate_nbf = true;
-            match jsonwebtoken::decode::<Claims>(token, key, &rules).map_err(|it| it.into_kind()) {
-                Ok(data) => return Ok(self.remember(&keys, hash, data.claims)),
-                Err(ErrorKind::InvalidSignature) => {}
-                Err(other) => failure = other,
-            }
-        }
-        Err(unauthenticated("jwt", self.explain(token, &failure)))
-    }
-
-    fn remember(&self, keys: &Arc<[Key]>, hash: [u8; 32], claims: Claims) -> Claims {
-        let mut known = self.known.write();
-        if known.verified.len() >= VERIFIED_MAX {
-            known.verified.clear();
-        }
-        if Arc::ptr_eq(keys, &known.keys) {
-            known.verified.insert(hash, claims.clone());
-        }
-        claims
-    }
-
-    fn explain(&self, token: &str, failure: &ErrorKind) -> String {
-        let differs = |claim: &str, flag: &str, ours: &str| {
-            let claims: Value =
-                jsonwebtoken::dangerous::insecure_decode_claims(token).unwrap_or_default();
-            let theirs = quoted(&claims[claim].to_string().replace('"', ""));
-            format!(
-                "the token has the `{claim}` {theirs}, and {flag} is `{ours}`: get a token for that"
-            )
-        };
-        match failure {
-            ErrorKind::InvalidAudience => differs("aud", "--jwt-audience", &self.issuer.audience),
-            ErrorKind::InvalidIssuer => differs("iss", "--jwt-issuer", &self.issuer.name),
-            ErrorKind::ExpiredSignature => "the token has expired: get a new one".to_owned(),
-            ErrorKind::ImmatureSignature => {
-                "the token is not valid yet: check the clocks".to_owned()
-            }
-            ErrorKind::InvalidSignature => {
-                "no key of --jwt-issuer has signed the token with RS256 or ES256".to_owned()
-            }
-            _ => "the token needs the claims `iss`, `aud`, `sub` and `exp`".to_owned(),
-        }
-    }
+fn refuse(detail: impl Into<String>) -> Denied {
+    unauthenticated("jwt", detail)
 }

@@ -3,56 +3,67 @@
 //! | file | holds |
 //! | --- | --- |
 //! | `credentials` | the replicated credentials, and the admin's file |
-//! | `jwt`, `jwk`, `issuer` | JSON web tokens, their keys, and where those come from |
-//! | `session` | the dashboard's cookies |
+//! | `tokens`, `claims` | the credential or the rule of a JSON web token |
+//! | `jwt`, `jwk`, `key_set`, `issuer`, `fetch` | the check of a token, its keys, and where those come from |
+//! | `session`, `cookie` | the dashboard's sessions |
+//! | `sso`, `provider` | single sign-on with OIDC |
+//! | `concerns` | what `attention` says |
 //! | `visitors` | denials, and who still comes without a credential |
 //! | `counts` | the statistics of a scope |
 //!
 //! The node of a client finds its credential. The leader looks that up again by its id, so that a
 //! revocation holds at once for every change and every consistent read.
 
+pub(crate) mod claims;
+mod concerns;
+mod cookie;
 mod counts;
 pub(crate) mod credentials;
+mod fetch;
 mod issuer;
 mod jwk;
 mod jwt;
+mod key_set;
+mod provider;
 mod session;
 mod settings;
+pub(crate) mod sso;
+mod tokens;
 mod visitors;
 
 pub use credentials::AdminCredential;
 pub use issuer::Issuer;
+pub use provider::Oidc;
 pub use settings::AccessSettings;
 
-use crate::caller::{Basis, Caller, Denied, Identity, quoted, unauthenticated};
-use crate::tls::{Channel, now_ms};
+use crate::caller::{Anchor, Basis, Caller, Denied, Identity, quoted, unauthenticated};
+use crate::tls::{Channel, ClientCertificate, now_ms};
 use crate::trace::TraceId;
-use actix_web::http::header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT};
+use actix_web::http::header::{AUTHORIZATION, HeaderMap, USER_AGENT};
 use credentials::{Credentials, Proof};
+use key_set::KeySet;
 use leasehold_core::{Command, Principal};
 use leasehold_node::{Failure, Node};
 use leasehold_util::metrics::Maker;
 use leasehold_util::secret;
-use leasehold_wire::{
-    self as wire, AuthMode, Code, Concern, CredentialKind, Problem, Severity, Time,
-};
+use leasehold_wire::{self as wire, AuthMode, Code, Problem, Time};
 use parking_lot::RwLock;
 use prometheus::{IntCounterVec, IntGaugeVec, Registry};
 use ring::hmac;
-use session::Session;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// The values of the label `reason`.
-const REASONS: [&str; 10] = [
+const REASONS: [&str; 11] = [
     "missing",
     "unknown",
     "expired",
     "jwt",
     "certificate",
     "session",
+    "sso",
     "role",
     "scope",
     "other",
@@ -63,6 +74,8 @@ const CURRENT_WITHIN: Duration = Duration::from_secs(5);
 /// The denials of a source in a minute that are logged and answered at once.
 const FREE_DENIALS: u64 = 20;
 const GUESS_PAUSE: Duration = Duration::from_secs(1);
+/// How soon a wait or a watch notices that a CA or a key is gone, or that its time is over.
+const RECHECK_EVERY: Duration = Duration::from_secs(1);
 /// What stands before the id of a credential where another node expects a role.
 const BY_ID: &str = "credential:";
 const BY_FILE: &str = "admin:";
@@ -76,8 +89,9 @@ pub(crate) struct Access {
     started: Instant,
     has_level: AtomicBool,
     pub(crate) anonymous: Caller,
-    tokens: Option<jwt::Tokens>,
-    own_cookie_key: [hmac::Key; 1],
+    key_sets: Vec<KeySet>,
+    sso: Option<sso::Sso>,
+    own_cookie_key: hmac::Key,
     visitors: visitors::Visitors,
     pub(crate) counts: counts::Counts,
     pub(crate) next_sign_out: tokio::sync::Mutex<tokio::time::Instant>,
@@ -106,14 +120,17 @@ impl Access {
         if settings.auth != AuthMode::Off || settings.tls.is_some() {
             REASONS.iter().for_each(|reason| drop(denied.with_label_values(&[reason])));
         }
+        let open_keys =
+            |issuer: &Issuer| KeySet::open(issuer.clone(), settings.data_dir.as_deref());
         Ok(Self {
             credentials: RwLock::default(),
             current_at: AtomicI64::new(i64::MIN / 2),
             started: Instant::now(),
             has_level: AtomicBool::new(false),
             anonymous: Caller::anonymous(),
-            tokens: settings.issuer.clone().map(jwt::Tokens::new),
-            own_cookie_key: [hmac::Key::new(hmac::HMAC_SHA256, &secret::random::<32>())],
+            key_sets: settings.issuers.iter().map(open_keys).collect(),
+            sso: settings.oidc.clone().map(sso::Sso::new),
+            own_cookie_key: hmac::Key::new(hmac::HMAC_SHA256, &secret::random::<32>()),
             visitors: visitors::Visitors::new(node.id()),
             counts: counts::Counts::default(),
             next_sign_out: tokio::time::Instant::now().into(),
@@ -129,12 +146,25 @@ impl Access {
         })
     }
 
-    /// Follows the keys of the issuer. It never returns.
+    /// Follows the keys of the issuers. It never returns.
     pub(crate) async fn run(&self) {
-        match &self.tokens {
-            Some(tokens) => tokens.follow().await,
-            None => std::future::pending().await,
+        futures_util::future::join_all(self.key_sets.iter().map(KeySet::follow)).await;
+        std::future::pending().await
+    }
+
+    /// The mode in force. A closed cluster outranks the node's flag.
+    pub(crate) fn mode(&self) -> AuthMode {
+        let own = self.settings.auth;
+        if own != AuthMode::Required && self.credentials().is_closed {
+            AuthMode::Required
+        } else {
+            own
         }
+    }
+
+    /// Whether strangers get in from other machines.
+    pub(crate) fn is_open(&self) -> bool {
+        self.settings.is_open && self.mode() != AuthMode::Required
     }
 
     /// The credentials that this node has applied.
@@ -145,7 +175,7 @@ impl Access {
         }
         let mut known = self.credentials.write();
         if known.version < version {
-            *known = Arc::new(Credentials::read(&self.node.catalog()));
+            *known = Arc::new(Credentials::read(&self.node.catalog(), self.settings.jwt_issuer()));
         }
         Arc::clone(&known)
     }
@@ -157,14 +187,15 @@ impl Access {
         channel: &Channel,
         is_page: bool,
     ) -> Result<Caller, Denied> {
-        if self.settings.auth == AuthMode::Off {
+        let mode = self.mode();
+        if mode == AuthMode::Off {
             return Ok(self.anonymous.clone());
         }
         if let Some(bearer) = bearer(headers) {
             // A client or a proxy may always have sent something, which the node has ignored.
             let is_ours =
-                bearer.starts_with("lhs_") || bearer.starts_with("ey") && self.tokens.is_some();
-            let is_ignored = self.settings.auth == AuthMode::Transitional && !is_ours;
+                bearer.starts_with("lhs_") || bearer.starts_with("ey") && !self.key_sets.is_empty();
+            let is_ignored = mode == AuthMode::Transitional && !is_ours;
             return self.by_bearer(bearer).or_else(|why| {
                 if is_ignored && why.status == 401 { self.without_credential() } else { Err(why) }
             });
@@ -174,17 +205,16 @@ impl Access {
             (Some(Ok((_, caller))), ..) => Ok(caller),
             (_, Some(certificate), Some(tls)) => {
                 certificate.check(tls)?;
-                Ok(self
-                    .by_subject(CredentialKind::Certificate, &certificate.names)?
-                    .until(certificate.until_ms))
+                let caller = self.by_certificate(certificate)?.until(certificate.until_ms);
+                Ok(Caller { anchor: Some(Anchor::Ca(certificate.anchor)), ..caller })
             }
-            (Some(Err(why)), ..) if self.settings.auth == AuthMode::Required => Err(why),
+            (Some(Err(why)), ..) if mode == AuthMode::Required => Err(why),
             _ => self.without_credential(),
         }
     }
 
     fn without_credential(&self) -> Result<Caller, Denied> {
-        if self.settings.auth != AuthMode::Required {
+        if self.mode() != AuthMode::Required {
             return Ok(self.anonymous.clone());
         }
         Err(unauthenticated(
@@ -204,42 +234,44 @@ impl Access {
         {
             return Ok(admin.caller.clone());
         }
-        match (&self.tokens, bearer.starts_with("ey") && bearer.matches('.').count() == 2) {
-            (Some(tokens), true) => {
-                let jwt::Claims { sub, exp } = tokens.verify(bearer, hash)?;
-                Ok(self.by_subject(CredentialKind::Jwt, &[sub])?.until((exp * 1e3) as u64))
-            }
-            (None, true) => Err(unauthenticated(
-                "jwt",
-                "this is a JSON web token, and the node has no --jwt-issuer",
-            )),
-            _ if bearer.starts_with("cred-") => {
-                Err(unauthenticated("unknown", "this is the id of a credential: send its secret"))
-            }
-            _ => Err(self.unknown(
-                "no credential has this secret: it is mistyped, revoked or of another cluster",
-            )),
+        if bearer.starts_with("ey") && bearer.matches('.').count() == 2 {
+            return self.by_token(bearer, hash);
         }
+        if bearer.starts_with("cred-") {
+            return Err(unauthenticated(
+                "unknown",
+                "this is the id of a credential: send its secret",
+            ));
+        }
+        let mut detail =
+            "no credential has this secret: it is mistyped, revoked or of another cluster"
+                .to_owned();
+        if self.settings.admin.is_none() {
+            detail += ". The first admin's secret works only at a node with --auth required";
+        }
+        Err(self.unknown(detail))
     }
 
-    fn by_subject(&self, kind: CredentialKind, names: &[String]) -> Result<Caller, Denied> {
-        let all = self.credentials();
-        let found =
-            names.iter().find_map(|name| all.by_proof.get(&Proof::Subject(kind, name.clone())));
-        found.cloned().ok_or_else(|| {
-            let flag =
-                if kind == CredentialKind::Jwt { "--jwt-subject" } else { "--certificate-name" };
-            let names = quoted(&names.join(", "));
+    fn by_certificate(&self, certificate: &ClientCertificate) -> Result<Caller, Denied> {
+        self.credentials().of_certificate(certificate).cloned().ok_or_else(|| {
+            let cure = "make one with `leasehold credential create --certificate-name`";
             self.unknown(format!(
-                "no credential is for {names}: make one with `leasehold credential create {flag}`"
+                "no credential is for {}: {cure}",
+                quoted(&certificate.names.join(", "))
             ))
         })
     }
 
-    fn by_id(&self, id: &str) -> Result<Caller, Denied> {
-        let admin = self.settings.admin.as_ref().map(|admin| admin.get().caller.clone());
-        let stored = self.credentials().by_id.get(id).map(|(_, caller)| caller.clone());
-        let found = stored.or(admin.filter(|admin| admin.credential() == Some(id)));
+    /// A rule stands for many, so it needs the principal that the token gave.
+    fn by_id(&self, id: &str, principal: Option<&Principal>) -> Result<Caller, Denied> {
+        let found = match self.credentials().by_id.get(id) {
+            Some((credential, caller)) if credential.claims.is_empty() => Some(caller.clone()),
+            Some((_, rule)) => principal.map(|principal| rule.named(principal.clone())),
+            None => {
+                let admin = self.settings.admin.as_ref().map(|admin| admin.get().caller.clone());
+                admin.filter(|admin| admin.credential() == Some(id))
+            }
+        };
         found.ok_or_else(|| self.unknown(format!("the credential {id} is revoked")))
     }
 
@@ -250,10 +282,10 @@ impl Access {
     /// The caller of a forwarded request. A node that checks no credentials calls every caller an
     /// anonymous admin, so this node's own mode decides on those.
     pub(crate) fn of_peer(&self, principal: &str, role: &str) -> Option<Result<Caller, Denied>> {
-        if let Some(id) = role.strip_prefix(BY_ID) {
-            return Some(self.by_id(id));
-        }
         let principal = Principal::parse(principal).ok()?;
+        if let Some(id) = role.strip_prefix(BY_ID) {
+            return Some(self.by_id(id, Some(&principal)));
+        }
         if let Some(id) = role.strip_prefix(BY_FILE) {
             return Some(Ok(Identity::new(principal, Basis::File(id.to_owned())).into()));
         }
@@ -273,17 +305,40 @@ impl Access {
         }
     }
 
-    /// Whether a caller that was identified may be believed now. Metrics are served to the last
-    /// known credentials: they are needed most when the node is cut off.
-    pub(crate) fn check_valid(&self, caller: &Caller, is_ops: bool) -> Result<(), Denied> {
-        if let Some(end) = caller.until_ms.filter(|end| *end <= now_ms()) {
-            return Err(unauthenticated(
-                "expired",
-                format!("the credential or its proof expired at {}", Time(end)),
-            ));
-        }
-        let is_stale = || !is_ops && !self.is_current(self.settings.staleness_max);
+    /// Whether a caller that was identified may be believed now. With `may_be_stale`, the last known
+    /// credentials count however long the node has been cut off.
+    pub(crate) fn check_valid(&self, caller: &Caller, may_be_stale: bool) -> Result<(), Denied> {
+        self.check_proof(caller)?;
+        let is_stale = || !may_be_stale && !self.is_current(self.settings.staleness_max);
         if matches!(caller.basis, Basis::Stored(_)) && is_stale() { Err(cut_off()) } else { Ok(()) }
+    }
+
+    fn check_proof(&self, caller: &Caller) -> Result<(), Denied> {
+        if let Some(end) = caller.until_ms.filter(|end| *end <= now_ms()) {
+            let detail = format!("the credential or its proof expired at {}", Time(end));
+            return Err(unauthenticated("expired", detail));
+        }
+        caller.anchor.map_or(Ok(()), |anchor| self.check_anchor(&anchor))
+    }
+
+    fn check_anchor(&self, anchor: &Anchor) -> Result<(), Denied> {
+        match anchor {
+            Anchor::Ca(ca)
+                if !self.settings.tls.as_ref().is_some_and(|tls| tls.get().trusts(ca)) =>
+            {
+                Err(unauthenticated(
+                    "certificate",
+                    "the CA of the certificate is no longer in --tls-client-ca",
+                ))
+            }
+            Anchor::Key(key) if !self.key_sets.iter().any(|set| set.has(key)) => {
+                Err(unauthenticated(
+                    "jwt",
+                    "the key that signed the token is no longer among the issuer's",
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Members of an earlier release would refuse what a principal does with an anonymous grant.
@@ -308,62 +363,45 @@ impl Access {
         is_current()
     }
 
-    /// Ends when the caller's credential no longer holds.
-    pub(crate) async fn ended(self: Arc<Self>, caller: Caller) -> Denied {
+    /// Ends when the caller's credential no longer holds, or is replaced by one that does not `permit`.
+    pub(crate) async fn ended(
+        self: Arc<Self>,
+        caller: Caller,
+        permit: impl Fn(&Caller) -> Result<(), Denied>,
+    ) -> Denied {
         let Some(id) = caller.credential() else { return std::future::pending().await };
+        let check = || {
+            let now = self.by_id(id, Some(&caller.principal))?;
+            self.check_proof(&caller)?;
+            self.check_valid(&now, false)?;
+            if now.principal != caller.principal {
+                return Err(unauthenticated(
+                    "unknown",
+                    format!("the credential {id} has another principal now"),
+                ));
+            }
+            permit(&now)
+        };
         loop {
             let seen = self.node.catalog_version();
-            let found =
-                self.by_id(id).map(|found| found.until(caller.until_ms.unwrap_or(u64::MAX)));
-            if let Err(why) = found.and_then(|found| self.check_valid(&found, false)) {
+            if let Err(why) = check() {
                 return why;
             }
             tokio::select! {
                 Some(_) = self.node.catalog_changed(seen) => {}
-                () = tokio::time::sleep(Duration::from_secs(1)) => {}
+                () = tokio::time::sleep(RECHECK_EVERY) => {}
             }
         }
     }
 
-    fn with_cookie_keys<T>(&self, work: impl FnOnce(&str, &[hmac::Key]) -> T) -> T {
-        let shared = self.settings.cluster_keys.as_ref().map(|keys| keys.get());
-        let keys = shared.as_ref().map_or(&self.own_cookie_key[..], |keys| keys.cookie_keys());
-        work(&session::cookie_name(self.node.cluster()), keys)
-    }
-
-    /// `None` if there is no cookie.
-    fn session(&self, headers: &HeaderMap) -> Option<Result<(Session, Caller), Denied>> {
-        let read = self.with_cookie_keys(|name, keys| {
-            Some(Session::read(name, session::find(headers, name)?, keys))
-        })?;
-        let (now, idle_ms) = (now_ms(), self.settings.session_idle.as_millis() as u64);
-        let live = read.filter(|it| {
-            now < it.until_ms.min(it.used_ms.saturating_add(idle_ms))
-                && it.sign_outs >= self.credentials().sign_outs(&it.credential)
-        });
-        let live =
-            live.ok_or_else(|| unauthenticated("session", "the session has ended: sign in again"));
-        Some(live.and_then(|it| Ok((it.clone(), self.by_id(&it.credential)?.until(it.until_ms)))))
-    }
-
-    /// The `Set-Cookie` of a new session.
-    pub(crate) fn begin_session(&self, caller: &Caller, id: &str, is_secure: bool) -> HeaderValue {
-        let (used_ms, sign_outs) = (now_ms(), self.credentials().sign_outs(id));
-        let until_ms = used_ms.saturating_add(self.settings.session_max.as_millis() as u64);
-        let until_ms = until_ms.min(caller.until_ms.unwrap_or(u64::MAX));
-        let session =
-            Session { credential: id.to_owned(), sign_outs, used_ms, until_ms, is_secure };
-        self.with_cookie_keys(|name, keys| session.write(name, &keys[0]))
-    }
-
-    /// The `Set-Cookie` that starts the idle time of a live session anew.
-    pub(crate) fn use_session(&self, headers: &HeaderMap) -> Option<HeaderValue> {
-        let session = Session { used_ms: now_ms(), ..self.session(headers)?.ok()?.0 };
-        Some(self.with_cookie_keys(|name, keys| session.write(name, &keys[0])))
-    }
-
-    pub(crate) fn drop_cookie(&self) -> HeaderValue {
-        self.with_cookie_keys(|name, _| session::set_cookie(name, "", "; Max-Age=0"))
+    /// Ends when this node no longer trusts a CA or a key.
+    pub(crate) async fn withdrawn(&self, anchor: Anchor) -> Denied {
+        loop {
+            tokio::time::sleep(RECHECK_EVERY).await;
+            if let Err(why) = self.check_anchor(&anchor) {
+                return why;
+            }
+        }
     }
 
     /// Counts a denial. Returns how long its answer must wait, so that guessing is slow.
@@ -395,7 +433,7 @@ impl Access {
     ) -> Result<(), Denied> {
         let (anonymous, plain) =
             (caller.principal.is_anonymous(), !channel.is_tls && self.settings.tls.is_some());
-        if self.settings.auth != AuthMode::Transitional {
+        if self.mode() != AuthMode::Transitional {
             let detail = "this port speaks TLS: write https:// instead of http://";
             let problem = || Problem {
                 reason: Some("tls".into()),
@@ -417,34 +455,10 @@ impl Access {
         self.visitors.report()
     }
 
-    /// Also updates the gauge of the certificate.
-    pub(crate) fn concerns(&self) -> Vec<Concern<'static>> {
-        let AccessSettings { is_open, tls, admin, cluster_keys, .. } = &self.settings;
-        let warning = |code: &'static str, message: String| {
-            Concern::new(Severity::Warning, code, message, 1, 0)
-        };
-        let files = [
-            tls.as_ref().and_then(|it| it.failure()),
-            admin.as_ref().and_then(|it| it.failure()),
-            cluster_keys.as_ref().and_then(|it| it.failure()),
-        ];
-        let reloads = files.into_iter().flatten().map(|why| {
-            warning(
-                "reload_failed",
-                format!("A changed file is not used, and the next start would fail. {why}."),
-            )
-        });
-        let issuer = self.tokens.as_ref().and_then(jwt::Tokens::failure).map(|why| {
-            warning("issuer_unreachable", format!("The keys of the JWT issuer cannot be fetched; the last ones stay in use. {why}."))
-        });
-        let open = is_open.then(|| warning("node_open", format!("{}.", AccessSettings::OPEN)));
-        let tls = tls.as_ref().map(|tls| tls.get());
-        if let Some(tls) = &tls {
-            self.certificate_end
-                .with_label_values::<&str>(&[])
-                .set((tls.validity.end / 1_000) as i64);
-        }
-        reloads.chain(issuer).chain(open).chain(tls.and_then(|tls| tls.concern())).collect()
+    pub(crate) fn as_member(&self) -> wire::MemberAccess {
+        let keys =
+            self.settings.cluster_keys.as_ref().map(|keys| keys.get().fingerprints().to_vec());
+        wire::MemberAccess::new(self.node.id(), self.settings.auth, keys.unwrap_or_default())
     }
 }
 

@@ -1,54 +1,123 @@
 //! The sessions of the dashboard. A signed cookie holds all of one, so every node can read it.
 
-use actix_web::http::header::{COOKIE, HeaderMap, HeaderValue};
-use leasehold_core::ClusterId;
+use super::Access;
+use super::cookie::Cookie;
+use crate::caller::{Anchor, Caller, Denied, unauthenticated};
+use crate::tls::now_ms;
+use actix_web::http::header::{HeaderMap, HeaderValue};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
+use leasehold_core::Principal;
 use leasehold_util::secret;
-use ring::hmac;
+use leasehold_wire::CredentialKind;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Session {
-    pub(super) credential: String,
-    /// The sign-outs of the credential when the session began. The next one ends it.
-    pub(super) sign_outs: u64,
-    pub(super) used_ms: u64,
-    pub(super) until_ms: u64,
+pub(super) struct Session {
+    credential: String,
+    /// The count of sign-outs when the session began. The next one ends it.
+    sign_outs: u64,
+    used_ms: u64,
+    until_ms: u64,
     /// The browser reaches the dashboard by https.
-    pub(super) is_secure: bool,
+    is_secure: bool,
+    /// This and the principal are absent in a cookie of release 0.3.0.
+    anchor: Option<Anchor>,
+    principal: Option<Principal>,
 }
 
-/// Browsers share cookies among the ports of a host, so each cluster has a name of its own.
-pub(super) fn cookie_name(cluster: Option<ClusterId>) -> String {
-    format!("leasehold-{:.8}", cluster.map(|id| id.to_string()).unwrap_or_default())
+impl Access {
+    pub(super) fn cookie(&self, suffix: &str) -> Cookie<'_> {
+        let shared = self.settings.cluster_keys.as_ref().map(|keys| keys.get());
+        Cookie::new(self.node.cluster(), suffix, shared, &self.own_cookie_key)
+    }
+
+    /// `None` if there is no cookie.
+    pub(super) fn session(&self, headers: &HeaderMap) -> Option<Result<(Session, Caller), Denied>> {
+        let cookie = self.cookie("");
+        let session =
+            cookie.verify(cookie.find(headers)?).and_then(Session::read).ok_or_else(ended);
+        Some(session.and_then(|session| self.resume(&session).map(|caller| (session, caller))))
+    }
+
+    fn resume(&self, session: &Session) -> Result<Caller, Denied> {
+        let idle_ms = self.settings.session_idle.as_millis() as u64;
+        if now_ms() >= session.until_ms.min(session.used_ms.saturating_add(idle_ms)) {
+            return Err(ended());
+        }
+        let caller = self.by_id(&session.credential, session.principal.as_ref())?;
+        let all = self.credentials();
+        if session.sign_outs < all.sign_outs(&caller) {
+            return Err(ended());
+        }
+        match (all.by_id.get(&session.credential), session.anchor) {
+            (Some((credential, _)), None) if credential.kind != CredentialKind::Secret => {
+                return Err(ended());
+            }
+            (Some((credential, _)), Some(Anchor::Key(key))) => {
+                // The node that began the session may have fetched a new key before this one.
+                let issuer = credential.issuer.as_ref();
+                let set = self.key_sets.iter().find(|set| Some(&set.issuer.url) == issuer);
+                if let Some(set) = set.filter(|set| !set.has(&key)) {
+                    set.confirm_missing(&set.keys(), key)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(Caller { anchor: session.anchor, ..caller.until(session.until_ms) })
+    }
+
+    /// The `Set-Cookie` of a new session.
+    pub(crate) fn begin_session(&self, caller: &Caller, is_secure: bool) -> HeaderValue {
+        let used_ms = now_ms();
+        let until_ms = used_ms.saturating_add(self.settings.session_max.as_millis() as u64);
+        let session = Session {
+            credential: caller.credential().unwrap_or_default().to_owned(),
+            sign_outs: self.credentials().sign_outs(caller),
+            used_ms,
+            until_ms: until_ms.min(caller.until_ms.unwrap_or(u64::MAX)),
+            is_secure,
+            anchor: caller.anchor,
+            principal: Some(caller.principal.clone()),
+        };
+        self.cookie("").set(&session.write(), is_secure)
+    }
+
+    /// The `Set-Cookie` that starts the idle time of a live session anew.
+    pub(crate) fn use_session(&self, headers: &HeaderMap) -> Option<HeaderValue> {
+        let session = Session { used_ms: now_ms(), ..self.session(headers)?.ok()?.0 };
+        Some(self.cookie("").set(&session.write(), session.is_secure))
+    }
+
+    pub(crate) fn drop_cookie(&self) -> HeaderValue {
+        self.cookie("").remove()
+    }
+
+    /// Whether the browser has come by https. A proxy knows that better than the node.
+    pub(crate) fn is_https(&self, headers: &HeaderMap) -> bool {
+        match headers.get("x-forwarded-proto") {
+            Some(schemes) => schemes.as_bytes().to_ascii_lowercase().starts_with(b"https"),
+            None => self.settings.tls.is_some(),
+        }
+    }
 }
 
-/// Without a `Path` it is for the folder of the pages, below any prefix of a proxy.
-pub(super) fn set_cookie(name: &str, value: &str, more: &str) -> HeaderValue {
-    let mut header = HeaderValue::try_from(format!("{name}={value}; HttpOnly; SameSite=Lax{more}"))
-        .expect("an id has only visible ASCII");
-    header.set_sensitive(true);
-    header
-}
-
-pub(super) fn find<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let pairs =
-        headers.get_all(COOKIE).flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    let mut pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
-    pairs.find(|(other, _)| *other == name).map(|(_, value)| value)
+fn ended() -> Denied {
+    unauthenticated("session", "the session has ended: sign in again")
 }
 
 impl Session {
-    pub(super) fn write(&self, name: &str, key: &hmac::Key) -> HeaderValue {
-        let Self { credential, sign_outs, used_ms, until_ms, is_secure } = self;
-        let text = format!("{credential}.{sign_outs}.{used_ms}.{until_ms}.{is_secure}");
-        let tag = secret::to_hex(hmac::sign(key, format!("{name}={text}").as_bytes()).as_ref());
-        set_cookie(name, &format!("{text}.{tag}"), if *is_secure { "; Secure" } else { "" })
+    fn write(&self) -> String {
+        let Self { credential, sign_outs, used_ms, until_ms, is_secure, .. } = self;
+        let anchor = match &self.anchor {
+            Some(Anchor::Ca(hash)) => format!("ca-{}", secret::to_hex(hash)),
+            Some(Anchor::Key(hash)) => format!("key-{}", secret::to_hex(hash)),
+            None => String::new(),
+        };
+        let principal = BASE64.encode(self.principal.as_ref().map_or("", Principal::as_str));
+        format!("{credential}.{sign_outs}.{used_ms}.{until_ms}.{is_secure}.{anchor}.{principal}")
     }
 
-    /// `None` unless one of `keys` has signed it.
-    pub(super) fn read(name: &str, value: &str, keys: &[hmac::Key]) -> Option<Self> {
-        let (text, tag) = value.rsplit_once('.')?;
-        let (signed, tag) = (format!("{name}={text}"), secret::from_hex::<32>(tag)?);
-        keys.iter().find(|key| hmac::verify(key, signed.as_bytes(), &tag).is_ok())?;
+    fn read(text: &str) -> Option<Self> {
+        let read_principal =
+            |text| Principal::parse(str::from_utf8(&BASE64.decode(text).ok()?).ok()?).ok();
         let mut fields = text.split('.');
         Some(Self {
             credential: fields.next()?.to_owned(),
@@ -56,6 +125,12 @@ impl Session {
             used_ms: fields.next()?.parse().ok()?,
             until_ms: fields.next()?.parse().ok()?,
             is_secure: fields.next()?.parse().ok()?,
+            anchor: match fields.next().and_then(|field| field.split_once('-')) {
+                Some(("ca", hash)) => Some(Anchor::Ca(secret::from_hex(hash)?)),
+                Some((_, hash)) => Some(Anchor::Key(secret::from_hex(hash)?)),
+                None => None,
+            },
+            principal: fields.next().and_then(read_principal),
         })
     }
 }

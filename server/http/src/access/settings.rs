@@ -2,17 +2,19 @@
 
 use super::credentials::AdminCredential;
 use super::issuer::Issuer;
+use super::provider::Oidc;
 use crate::tls::Tls;
 use leasehold_node::ClusterKeys;
 use leasehold_util::reload::Reloaded;
 use leasehold_wire::AuthMode;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Who gets in, and how. By default everybody does.
 #[derive(Debug, Clone)]
 pub struct AccessSettings {
-    /// Whether credentials count.
+    /// Whether credentials count, unless the cluster is closed.
     pub auth: AuthMode,
     /// Whether strangers get in from other machines.
     pub is_open: bool,
@@ -23,7 +25,11 @@ pub struct AccessSettings {
     /// They sign the dashboard's cookies. Without them a cookie is valid in one process.
     pub cluster_keys: Option<Arc<Reloaded<ClusterKeys>>>,
     /// Whose JSON web tokens are accepted.
-    pub issuer: Option<Issuer>,
+    pub issuers: Vec<Issuer>,
+    /// Single sign-on. Its provider is among `issuers` too.
+    pub oidc: Option<Oidc>,
+    /// Where the issuers' keys are kept over a restart.
+    pub data_dir: Option<PathBuf>,
     /// How long a node that is cut off from the leader honours its copy of the credentials.
     pub staleness_max: Duration,
     /// How long a session of the dashboard lasts without a click.
@@ -42,7 +48,9 @@ impl Default for AccessSettings {
             tls: None,
             admin: None,
             cluster_keys: None,
-            issuer: None,
+            issuers: Vec::new(),
+            oidc: None,
+            data_dir: None,
             staleness_max: Duration::from_secs(60),
             session_idle: Duration::from_secs(30 * 60),
             session_max: Duration::from_secs(12 * 60 * 60),
@@ -55,4 +63,13 @@ impl AccessSettings {
     /// What an open node says of itself.
     pub const OPEN: &str = "This node is open: whoever reaches it can take or force any lock and \
         change any policy. docs/security.md says how to get to `--auth required`";
+    /// What a member of a closed cluster says if it was started without the flag.
+    pub const OVERRIDDEN: &str = "The cluster is closed, so this node requires credentials although \
+        it was started without `--auth required`. Add that flag, or have an admin run `leasehold \
+        cluster reopen`";
+
+    /// The URL of `--jwt-issuer`.
+    pub(crate) fn jwt_issuer(&self) -> Option<&str> {
+        self.issuers.iter().find(|it| it.name == Issuer::JWT).map(|it| it.url.as_str())
+    }
 }

@@ -3,8 +3,9 @@
 //! Actix neither times every head nor bounds the input that arrives while a request is served. The
 //! connection does both with this state.
 
+use crate::gate::Portion;
 use crate::tls::Channel;
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::time::Instant;
 
 /// Shared by a connection and its requests, which live on the same thread.
@@ -14,6 +15,8 @@ pub(crate) struct Progress {
     /// The connection is beyond `connections_max`: it gets one answer.
     pub(crate) surplus: bool,
     pub(crate) channel: Channel,
+    /// The connection counts for the first team that uses it.
+    pub(crate) portion: OnceCell<Portion>,
     /// The client has closed the connection. Requests that it sent before may still be parsed.
     pub(crate) hung_up: Cell<bool>,
     /// The body of an answer is being sent.
@@ -45,6 +48,7 @@ impl Progress {
             stage: Cell::new(Stage::Head { since: Instant::now() }),
             surplus,
             channel,
+            portion: OnceCell::new(),
             hung_up: Cell::new(false),
             sending: Cell::new(false),
             over_bound: Cell::new(false),

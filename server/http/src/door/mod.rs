@@ -18,10 +18,14 @@ use futures_util::FutureExt as _;
 use leasehold_node::{Call, Failure};
 use leasehold_wire::{AuthMode, Code};
 use std::panic::AssertUnwindSafe;
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Room for a long JSON web token.
 const SIGN_IN_BYTES_MAX: usize = 16 << 10;
+
+/// Far shorter than the reload of a CA or a key, and longer than an ordinary body takes.
+const SLOW_BODY: Duration = Duration::from_millis(50);
 
 /// A request whose route is known, before any check.
 pub(crate) struct Arrival<'a> {
@@ -59,12 +63,19 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     let surplus = matches!(origin, Origin::Socket { surplus: true, .. });
     let _surplus_seat = if surplus { app.gate.on_surplus(route)? } else { None };
     app.gate.on_head(route, forwarded)?;
-    let caller = authenticate(app, origin, route, head)?;
+    let catalog_version = app.node.catalog_version();
+    let mut caller = authenticate(app, origin, route, head)?;
     if forwarded && needs_leader && !app.forwarder.leads() {
         // A request takes one hop at most.
         return Err(Failure::NoLeader.into());
     }
     let body = read_body(app, origin, &caller, route, head, chunks).await?;
+    if caller.credential().is_some()
+        && (app.node.catalog_version() != catalog_version || call.received.elapsed() > SLOW_BODY)
+    {
+        // The caller may have lost its rights while the body arrived.
+        caller = authenticate(app, origin, route, head)?;
+    }
     let request = &Request::new(route, head, segments, body, caller, call, trace);
     if !complete(request) && request.class() == Class::Acquire {
         // The connection drops this future. A grant would reach nobody.
@@ -73,14 +84,21 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     if surplus && request.class() == Class::Acquire {
         return Err(app.gate.refuse_surplus());
     }
+    let _portion = match origin {
+        Origin::Socket { .. } => app.teams.on_request(request)?,
+        _ => None,
+    };
     let seat = app.gate.on_body(route, head.uri.path(), needs_leader, forwarded);
     let _seat = deadline::keep(request, seat).await?;
     let handled = async {
         match row.handler {
             Handler::Api(handler) => {
-                let answer = handle(app, handler, request, needs_leader && !forwarded).await?;
-                let ended = || std::sync::Arc::clone(&app.access).ended(request.caller.clone());
-                Ok(if route.gives == Gives::Events { answer.until(ended()) } else { answer })
+                let answer = tokio::select! {
+                    biased;
+                    answer = handle(app, handler, request, needs_leader && !forwarded) => answer?,
+                    why = anchor_withdrawn(app, request) => return Err(why.into()),
+                };
+                Ok(end_with_credential(app, request, answer))
             }
             Handler::Page => render(request).await,
         }
@@ -90,6 +108,25 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
         app.metrics.panics.inc();
         Err(Fault::panicked(&*panic))
     })
+}
+
+/// Ends a wait at the client's own node, since the leader has not seen its certificate or token.
+async fn anchor_withdrawn(app: &App, request: &Request<'_>) -> Denied {
+    match request.caller.anchor {
+        Some(anchor) if request.route.class == Class::Acquire => {
+            Box::pin(app.access.withdrawn(anchor)).await
+        }
+        _ => std::future::pending().await,
+    }
+}
+
+fn end_with_credential(app: &App, request: &Request<'_>, answer: Answer) -> Answer {
+    if request.route.gives != Gives::Events {
+        return answer;
+    }
+    let before = Arc::clone(&request.caller.identity);
+    let permit = move |now: &Caller| now.has_rights_of(&before);
+    answer.until(Arc::clone(&app.access).ended(request.caller.clone(), permit))
 }
 
 /// Runs the handler within the client's deadline, or leaves the request to the leader.
@@ -134,7 +171,7 @@ fn check_head(
     // Probes and scrapers reach a node by any name, and learn nothing about locks.
     if !route.is_ops() {
         // A page under a rebound name has no credential.
-        if app.settings.access.auth != AuthMode::Required {
+        if app.access.mode() != AuthMode::Required {
             browser::check_host(&head.method, &head.headers, &app.settings.hosts)?;
         }
         ignored::check_query(route, head::query(head))?;
@@ -153,8 +190,11 @@ fn authenticate(
     head: &RequestHead,
 ) -> Result<Caller, Fault> {
     let access = &app.access;
+    // These are needed most when the node is cut off. A page shows only what its calls may read.
+    let may_be_stale =
+        route.is_ops() || route.is(Mark::Diagnosis) || route.permission == Permission::None;
     let valid = |found: Result<Caller, Denied>, source| {
-        let found = found.and_then(|it| access.check_valid(&it, route.is_ops()).map(|()| it));
+        let found = found.and_then(|it| access.check_valid(&it, may_be_stale).map(|()| it));
         Caller { source, ..found.unwrap_or_else(Caller::stranger) }
     };
     let caller = match origin {
@@ -175,7 +215,7 @@ fn authenticate(
         // The page that signs in passes on what was typed.
         Origin::Dashboard(caller) => match access::bearer(&head.headers) {
             Some(typed) => valid(access.by_bearer(typed), caller.source),
-            None => caller.clone(),
+            None => valid(Ok(caller.clone()), caller.source),
         },
         Origin::Peer { caller, .. } => valid(Ok(caller.clone()), caller.source),
     };

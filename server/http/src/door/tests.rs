@@ -97,9 +97,12 @@ async fn every_head_passes_the_gate() {
 #[actix_web::test]
 async fn every_caller_needs_the_permission_of_its_route() {
     let viewer = probed(|app| {
-        let anonymous =
-            &mut std::sync::Arc::get_mut(&mut app.access).expect("not shared yet").anonymous;
-        *anonymous = Identity { role: Role::Viewer, ..Identity::clone(anonymous) }.into();
+        let access =
+            crate::access::Access::new(app.node.clone(), &app.settings.access, &Default::default());
+        let mut access = access.expect("new metrics");
+        access.anonymous =
+            Identity { role: Role::Viewer, ..Identity::clone(&access.anonymous) }.into();
+        app.access = access.into();
     })
     .await;
     check(&viewer, 403, |_, route| {

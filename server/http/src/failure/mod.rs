@@ -10,7 +10,7 @@ pub(crate) use overload::out_of_time;
 use crate::to_wire;
 use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, CycleStep, Grant, Refusal};
-use leasehold_node::{Failure, Gone, Holder, WaitTimeout};
+use leasehold_node::{Failure, Gone, Holder, OverQuota, WaitTimeout};
 use leasehold_wire::{self as wire, Code, Problem, Time};
 
 /// Retry delay for a short-lived cause.
@@ -66,6 +66,7 @@ fn unspread(failure: Failure) -> Problem<'static> {
         Failure::Gone(gone) => self::gone(gone),
         Failure::NotHolding { named, grant } => not_holding(&named, grant.as_deref()),
         Failure::ClientFull { max } => client_full(max),
+        Failure::TeamFull(over) => team_full(&over),
         Failure::NoLeader => no_leader("the cluster has no leader; try again shortly"),
         Failure::NotReady => soon(Code::NotReady, "the node has not applied its log yet"),
         Failure::AboveLevel { needs, level } => retry(
@@ -274,6 +275,17 @@ fn client_full(max: u64) -> Problem<'static> {
     Problem {
         reason: Some("client".into()),
         max: Some(max),
+        ..retry(ROOM_MS, Problem::new(429, Code::Shed, detail))
+    }
+}
+
+fn team_full(OverQuota { principal, bound, reserve }: &OverQuota) -> Problem<'static> {
+    let detail = format!(
+        "the team of `{principal}` has used its quota of {bound}; its reserve is {reserve}"
+    );
+    Problem {
+        reason: Some("capacity".into()),
+        max: Some(*reserve),
         ..retry(ROOM_MS, Problem::new(429, Code::Shed, detail))
     }
 }

@@ -1,8 +1,10 @@
 //! Decides whether the node takes a request now: once on its head, and once on its body. It also
 //! bounds connections and unread answers. The leader's log has a gate of its own, `leasehold_gate`.
 
+mod quota;
 mod seats;
 
+pub(crate) use quota::{Portion, Quota};
 pub(crate) use seats::{Seat, Seats};
 
 use crate::failure::Fault;
@@ -29,7 +31,7 @@ const LISTS_MAX: usize = 16;
 /// Uploads that a node has in memory, whether it compiles or forwards them.
 const UPLOADS_MAX: usize = 4;
 /// How long a refusal needs attention.
-const RECENT: Duration = Duration::from_secs(300);
+pub(crate) const RECENT: Duration = Duration::from_secs(300);
 
 pub(crate) struct Gate {
     node: Node,
@@ -45,7 +47,7 @@ pub(crate) struct Gate {
     pub(crate) pages: Seats,
     /// Apart from the pages, so that open tabs never keep an operator from acting.
     pub(crate) actions: Seats,
-    exports: Seats,
+    pub(crate) exports: Seats,
     pub(crate) ticks: Seats,
     pub(crate) watches: Seats,
     /// Fewer than the surplus connections, so that probes always find one.
@@ -170,7 +172,7 @@ impl Gate {
             let before = self.unread.0.fetch_add(bytes, Relaxed);
             self.unread.1.add(bytes as i64);
             let fits = before == 0 || before + bytes <= self.answers_max;
-            Charge { unread: Arc::clone(&self.unread), bytes, fits }
+            Charge { unread: Arc::clone(&self.unread), bytes, fits, portion: None }
         })
     }
 
@@ -206,7 +208,9 @@ impl Gate {
 #[derive(Debug)]
 pub(crate) struct Charge {
     unread: Arc<(AtomicUsize, IntGauge)>,
-    bytes: usize,
+    pub(crate) bytes: usize,
+    /// The same bytes in the quota of the caller's team.
+    pub(crate) portion: Option<Portion>,
     /// The only large answer always fits, or it could never be read.
     pub(crate) fits: bool,
 }

@@ -35,15 +35,18 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
         ));
         wait_ms = max;
     }
+    let resource = command.resource.clone();
     let wait = Wait { ms: wait_ms, shed_early };
-    let acquiring = app.judge.acquire(request.call, command, wait);
+    let acquiring = app.judge.acquire(app.teams.call(request), command, wait);
     let mut acquired = if wait_ms > 0 && matches!(request.caller.basis, Basis::Stored(_)) {
         // A token may run out meanwhile. The grant is its principal's.
         let caller = Caller { until_ms: None, ..request.caller.clone() };
+        let permit =
+            |now: &Caller| now.may(request.route.permission).and(now.may_change(resource.as_str()));
         tokio::select! {
             biased;
             acquired = acquiring => acquired,
-            why = Box::pin(Arc::clone(&app.access).ended(caller)) => Err(why.into()),
+            why = Box::pin(Arc::clone(&app.access).ended(caller, permit)) => Err(why.into()),
         }
     } else {
         acquiring.await

@@ -1,14 +1,17 @@
 //! `GET /v1/audit`: who did what.
 
+use super::bindings::pattern_in;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::caller::Caller;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
 use crate::to_wire;
+use leasehold_core::Scope;
 use leasehold_core::command::Action;
-use leasehold_node::AuditEntry;
+use leasehold_node::{AuditEntry, Failure};
 use leasehold_wire as wire;
+use leasehold_wire::pattern::Pattern;
 
 const SKIPPED_AT_ONCE: usize = 1_000;
 
@@ -19,7 +22,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let limit = query.limit()?;
     let mut page = app.node.audit(before, limit).await?;
     loop {
-        page.value.items.retain(|entry| is_within(entry, &request.caller));
+        page.value.items =
+            shown(app, &request.caller, std::mem::take(&mut page.value.items)).await?;
         // An empty page is the last.
         let next = page.value.next.as_deref().and_then(|text| text.parse().ok());
         let Some(before) = next.filter(|_| page.value.items.is_empty()) else { break };
@@ -37,12 +41,49 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&shape).at(page.revision).no_store())
 }
 
-/// A caller with a scope sees what was done to its locks and domains, and its own changes.
-fn is_within(entry: &AuditEntry, caller: &Caller) -> bool {
-    let (order, scope) = (&entry.record.order, &caller.read_scope);
-    match &order.action {
-        Action::ForceRelease { resource, .. } => scope.covers(resource.as_str()),
-        Action::SetDomain { domain, .. } => scope.covers_domain(domain),
-        _ => scope.is_whole() || order.by == caller.principal,
+/// A caller with a scope sees what anybody did to its locks and domains. Where a record names no
+/// resource, it sees its own.
+async fn shown(
+    app: &App,
+    caller: &Caller,
+    entries: Vec<AuditEntry>,
+) -> Result<Vec<AuditEntry>, Failure> {
+    let scope = &caller.read_scope;
+    if scope.is_whole() {
+        return Ok(entries);
     }
+    let has_own_name = app.teams.has_own_name(caller);
+    let mut shown = Vec::new();
+    for entry in entries {
+        let order = &entry.record.order;
+        let is_own = has_own_name && order.by == caller.principal;
+        let is_shown = match &order.action {
+            Action::ForceRelease { resource, .. } => scope.covers(resource.as_str()),
+            Action::SetDomain { domain, .. } => scope.covers_domain(domain),
+            Action::RevokeLease { lease } => {
+                is_own || app.node.has_revoked_grant(*lease, entry.at_ms, scope).await?
+            }
+            Action::ChangeCatalog { action, target } if action.ends_with("_binding") => {
+                pattern_in(target).is_some_and(|pattern| meets(scope, pattern))
+            }
+            Action::RefuseCatalog { action, .. } => is_own && action.ends_with("_binding"),
+            _ => false,
+        };
+        if is_shown {
+            shown.push(entry);
+        }
+    }
+    Ok(shown)
+}
+
+/// Whether a pattern matches some resource of a scope.
+fn meets(scope: &Scope, pattern: &str) -> bool {
+    let Ok(pattern) = Pattern::parse(pattern) else { return false };
+    scope.parts().any(|part| {
+        if part.ends_with('/') {
+            Pattern::parse(&format!("{part}**")).is_ok_and(|all| all.overlaps(&pattern))
+        } else {
+            pattern.matches(part)
+        }
+    })
 }

@@ -31,7 +31,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let subjects: Vec<_> = operations.iter().map(Subject::of).collect();
     let mut resources = subjects.iter().filter_map(|it| it.resource.as_ref());
     resources.try_for_each(|it| request.caller.may_change(it.as_str()))?;
-    let operated = app.judge.batch(request.call, operations).await?;
+    let operated = app.judge.batch(app.teams.call(request), operations).await?;
     let took = request.call.received.elapsed();
     for (subject, result) in subjects.iter().zip(&operated.value) {
         app.telemetry.operated(subject, result, measure, took);

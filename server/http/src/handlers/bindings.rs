@@ -1,6 +1,6 @@
 //! `/v1/bindings`: which policy judges which resources.
 
-use super::policies::{checked_name, is_within, operator, page};
+use super::policies::{checked_name, is_within, operator, page, rank};
 use crate::answer::{Answer, Answered, with_warnings};
 use crate::app::App;
 use crate::caller::{Caller, Denied, Role, quoted};
@@ -9,6 +9,7 @@ use crate::request::{Request, precondition};
 use actix_web::http::header::HeaderMap;
 use leasehold_core::command::Expected;
 use leasehold_core::{Command, Revision};
+use leasehold_node::Team;
 use leasehold_policy_host::{Catalog, Change, Policies};
 use leasehold_wire::{self as wire, Binding, Code, Problem};
 use std::time::Instant;
@@ -24,8 +25,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     for binding in &mut page.items {
         let activity = app.policies.engine.activity(binding, Instant::now());
         binding.activity = activity.map(|it| wire::BindingActivity { refused: Vec::new(), ..it });
-        let may_change = caller.role == Role::Admin
-            || (caller.role == Role::Operator && catalog.value.is_of_team(&binding.name));
+        let may_change =
+            caller.role >= Role::Operator && rank(caller) >= catalog.value.rank(&binding.name);
         binding.read_only = !may_change || !is_within(&caller.scope, &binding.current.pattern);
     }
     Ok(Answer::json(&page).at(catalog.revision).no_store())
@@ -67,6 +68,28 @@ fn may_bind(pattern: &str, caller: &Caller) -> Result<(), Denied> {
     })
 }
 
+/// Keeps a team to its quota of the bindings that all teams share.
+fn check_quota(
+    catalog: &Catalog,
+    new: &Binding,
+    caller: &Caller,
+    team: Option<Team>,
+) -> Result<(), Fault> {
+    let Some(team) = team else { return Ok(()) };
+    for (max, patterns) in catalog.limits_of_teams(new) {
+        let own = patterns.iter().filter(|it| is_within(&caller.scope, it)).count() as u64;
+        if !team.may_have(|| own + 1, patterns.len() as u64 + 1, max as u64) {
+            let detail = format!(
+                "`{}` is beyond the team's quota: it has {own} of the {max} such bindings that all \
+                 teams share; delete one",
+                new.name
+            );
+            return Err(Problem::new(409, Code::Conflict, detail).into());
+        }
+    }
+    Ok(())
+}
+
 /// `PUT /v1/bindings/{name}`
 pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
@@ -82,23 +105,28 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let warnings = patterns.filter_map(|pattern| wire::pattern::doubt(pattern)).collect();
     let (headers, caller, by) =
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
-    let done = app
-        .policies
-        .change(by, ("set_binding", name.clone()), move |catalog, all, author| {
+    let _portion = app.teams.take(&app.teams.changes, &request.caller)?;
+    let team = app.teams.of(&caller);
+    let change =
+        app.policies.change(by, ("set_binding", name.clone()), move |catalog, all, author| {
             may_bind(&wanted.pattern, &caller)?;
             may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
             let change = catalog.bind(&name, wanted, author)?;
             all.check_settings(&change.value.current)?;
+            check_quota(catalog, &change.value, &caller, team)?;
             Ok(with_target(change))
-        })
-        .await?;
+        });
+    let done = app.teams.audited(&request.caller, change).await?;
     let (node, name) = (app.node.clone(), done.value.name.clone());
     app.telemetry.recorder.changed(wire::ChangeKind::Binding, &name);
     let count =
         move |all: &Policies| Ok(all.matches(&name, |matches| node.count_matching(matches)));
     // The change is made, also if the node is too busy to count.
-    let matches = app.policies.rehearse(count).await.ok().and_then(|counted| counted.value);
+    let matches = match app.teams.take(&app.teams.rehearsals, &request.caller) {
+        Ok(_portion) => app.policies.rehearse(count).await.ok().and_then(|counted| counted.value),
+        Err(_) => None,
+    };
     with_warnings(
         Ok(tagged(Binding { matches, ..done.value }, &request.caller, done.revision)),
         warnings,
@@ -111,18 +139,20 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
     let wanted: wire::Rollback = request.body_or_default()?;
     let (headers, caller, by) =
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
-    let done = app
-        .policies
-        .change(by, ("rollback_binding", name.clone()), move |catalog, _, author| {
+    let _portion = app.teams.take(&app.teams.changes, &request.caller)?;
+    let team = app.teams.of(&caller);
+    let change =
+        app.policies.change(by, ("rollback_binding", name.clone()), move |catalog, _, author| {
             catalog.binding(&name)?;
             may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
             let change = catalog.rollback(&name, wanted.revision, author)?;
             let is_own = is_within(&caller.scope, &change.value.current.pattern);
             caller.within(&caller.scope, is_own, || "the pattern of that revision".to_owned())?;
+            check_quota(catalog, &change.value, &caller, team)?;
             Ok(with_target(change))
-        })
-        .await?;
+        });
+    let done = app.teams.audited(&request.caller, change).await?;
     app.telemetry.recorder.changed(wire::ChangeKind::Binding, &done.value.name);
     Ok(tagged(done.value, &request.caller, done.revision))
 }
@@ -133,15 +163,15 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
     let shape = wire::BindingDeleted { name: name.clone(), deleted: true };
     let (headers, caller, by) =
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
-    let done = app
-        .policies
-        .change(by, ("delete_binding", name.clone()), move |catalog, _, author| {
+    let _portion = app.teams.take(&app.teams.changes, &request.caller)?;
+    let change =
+        app.policies.change(by, ("delete_binding", name.clone()), move |catalog, _, author| {
             let target = target(catalog.binding(&name)?);
             may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
             Ok((catalog.unbind(&name, author)?, target))
-        })
-        .await?;
+        });
+    let done = app.teams.audited(&request.caller, change).await?;
     app.telemetry.recorder.changed(wire::ChangeKind::Binding, &shape.name);
     Ok(Answer::json(&shape).at(done.revision).no_store())
 }
@@ -167,6 +197,12 @@ fn check_precondition(headers: &HeaderMap, catalog: &Catalog, name: &str) -> Res
 fn target(Binding { name, current, .. }: &Binding) -> String {
     let wire::BindingRevision { revision, policy, version, pattern, mode, .. } = current;
     format!("{name} (revision {revision}: {mode} {policy}@{version} on {pattern})")
+}
+
+/// The pattern in a [`target`]. No name has a space.
+pub(super) fn pattern_in(target: &str) -> Option<&str> {
+    let (_, version_and_pattern) = target.split_once('@')?;
+    version_and_pattern.split_once(" on ")?.1.strip_suffix(')')
 }
 
 fn with_target(change: Change<Binding>) -> (Change<Binding>, String) {

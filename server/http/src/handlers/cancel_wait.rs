@@ -9,6 +9,11 @@ use leasehold_wire as wire;
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::CancelWait<'_> = wire::parse(&request.body)?;
     let (owner, request_id) = from_wire::cancel_wait(&shape, &request.caller)?;
+    if let Some(resource) = app.node.resource_of_request(&owner, &request_id) {
+        let caller = &request.caller;
+        let is_within = caller.scope.covers(resource.as_str());
+        caller.within(&caller.scope, is_within, || "the lock of that request".to_owned())?;
+    }
     let cancelled = app.node.cancel_wait(request.call, owner, request_id).await?;
     app.telemetry.recorder.served(None, &[]);
     Ok(Answer::json(&wire::WaitCancelled { cancelled: cancelled.value }).at(cancelled.revision))

@@ -17,8 +17,10 @@ use std::future::Future;
 /// `GET /v1/cluster`. Asks every member for its status, and works without a leader.
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let view = app.node.cluster_view().await;
-    Ok(Answer::json(&to_wire::cluster::cluster(&view)).no_store())
+    let (view, access) = tokio::join!(app.node.cluster_view(), super::closed::describe(app));
+    let mut report = to_wire::cluster::cluster(&view);
+    report.access = Some(access);
+    Ok(Answer::json(&report).no_store())
 }
 
 /// `POST /v1/cluster/found`. There is no audit yet to write to.
@@ -34,6 +36,8 @@ pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::AddNode<'_> = wire::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
     let address = from_wire::peer_addr(&shape.peer_addr)?;
+    // A new member without --auth must not keep a young cluster from closing.
+    super::closed::close_if_due(app).await?;
     let adding = app.node.add_learner(node, address);
     change(app, request, shape.reason.as_deref(), ClusterChange::Add { node }, adding).await?;
     // An existing member keeps its role.

@@ -1,27 +1,28 @@
 //! `/v1/credentials`: who may do what.
 
+use super::new_credential;
 use super::policies::{checked_name, operator, page};
 use crate::access::credentials::{Credentials, SIGN_OUT_KEYS, Stored};
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
-use crate::caller::{Basis, Caller, Role, quoted, unauthenticated};
+use crate::caller::{Basis, Caller, quoted, unauthenticated};
 use crate::failure::Fault;
 use crate::request::Request;
-use crate::{catalog, from_wire, tls};
-use leasehold_core::{Principal, Scope};
+use crate::{catalog, from_wire};
+use leasehold_core::Scope;
 use leasehold_node::{CREDENTIAL_KEYS, CatalogAudit, Operator, Topic};
-use leasehold_util::secret;
 use leasehold_wire::{
-    self as wire, AuthMode, Code, CreateCredential, Credential, CredentialKind, Invalid, Problem,
-    Time,
+    self as wire, AuthMode, Code, CreateCredential, Credential, CredentialKind, CredentialRequest,
+    Invalid, Problem, WithRule,
 };
 use std::time::{Duration, Instant};
 
 const CREDENTIALS_MAX: usize = 4_096;
-/// A hundred years.
-const LIFE_MAX_MS: u64 = 3_155_760_000_000;
 /// How long a change waits for members that answer and lag.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
+
+/// Keys of the catalog with their new values. `None` removes a key.
+pub(super) type Writes = Vec<(String, Option<Vec<u8>>)>;
 
 /// `GET /v1/credentials`
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
@@ -34,58 +35,154 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 
 /// `POST /v1/credentials`. A repeat with the same subject or hash returns what the first has made.
 pub(crate) async fn create(app: &App, request: &Request<'_>) -> Answered {
-    let wanted: CreateCredential = wire::parse(&request.body)?;
+    let wanted: CredentialRequest = wire::parse(&request.body)?;
     own_credential(app, &request.caller)?;
-    let operator = request.caller.operator(from_wire::reason_or_none(wanted.reason.as_deref())?);
-    let (stored, secret) = read(&wanted, &request.caller)?;
-    let (mut credential, proof) = (stored.credential.clone(), stored.proof());
-    let audit = audit(operator, "create_credential", &credential);
+    let reason = from_wire::reason_or_none(wanted.base.reason.as_deref())?;
+    let settings = &app.settings.access;
+    let (mut stored, mut secret) =
+        new_credential::read(&wanted, &settings.issuers, &request.caller)?;
+    let mut action = "create_credential";
+    if let Some(id) = &wanted.replace {
+        let names_proof = secret.take().is_none();
+        stored = replacement(stored_as(app, id).await?, stored, &wanted, names_proof)?;
+        action = "replace_credential";
+    }
+    let is_of_further_issuer =
+        stored.credential.issuer.as_deref().is_some_and(|it| Some(it) != settings.jwt_issuer());
+    if is_of_further_issuer || wanted.replace.is_some() || !wanted.claims.is_empty() {
+        check_upgraded(app).await?;
+    }
+    let mut credential = stored.credential.clone();
+    let audit = audit(request.caller.operator(reason), action, &credential);
     let changed = change(app, &request.caller, Some(audit), |all| {
-        let same = proof.and_then(|proof| all.by_id.get(all.by_proof.get(&proof)?.credential()?));
-        match same {
-            Some((old, _)) if is_repeat(old, &stored.credential, &wanted) => {
-                credential = old.clone();
-                Ok(Vec::new())
-            }
-            Some((old, _)) => Err(conflict(format!(
-                "the credential {} has the same proof: revoke it first",
-                old.id
-            ))),
-            None if all.by_id.len() >= CREDENTIALS_MAX => Err(conflict(format!(
-                "there are {CREDENTIALS_MAX} credentials, which is the limit: revoke one"
-            ))),
-            None => Ok(vec![(
-                format!("{CREDENTIAL_KEYS}{}", credential.id),
-                serde_json::to_vec(&stored).ok(),
-            )]),
+        if let Some(id) = &wanted.replace {
+            all.by_id.get(id).ok_or_else(|| not_stored(id))?;
+        } else if let Some(earlier) = check_new(all, &stored, &wanted.base)? {
+            credential = earlier.clone();
+            return Ok(Vec::new());
         }
+        let key = format!("{CREDENTIAL_KEYS}{}", credential.id);
+        Ok(vec![(key, Some(stored.write(settings.jwt_issuer())))])
     });
     let (revision, _) = changed.await?;
     let warnings = warnings(app, &credential);
-    answer::with_warnings(
-        Ok(Answer::json(&wire::CredentialCreated { credential, secret }).at(revision).no_store()),
-        warnings,
-    )
+    let WithRule { base, issuer, claims, .. } = credential;
+    let created =
+        WithRule::new(wire::CredentialCreated { credential: base, secret }, issuer, claims);
+    answer::with_warnings(Ok(Answer::json(&created).at(revision).no_store()), warnings)
+}
+
+/// A member of release 0.3.0 has the same command version, but it does not report its mode.
+async fn check_upgraded(app: &App) -> Result<(), Fault> {
+    let answering = app.node.reports(Topic::Catalog, Vec::new()).await;
+    let modes = app.node.reports(Topic::Auth, Vec::new()).await;
+    let old =
+        answering.into_iter().find(|(id, report)| report.is_some() && modes.contains(&(*id, None)));
+    old.map_or(Ok(()), |(id, _)| {
+        Err(conflict(format!(
+            "node {id} knows no rules, further issuers or replacements: upgrade it first"
+        )))
+    })
+}
+
+/// Returns the credential that an earlier, equal request has made.
+fn check_new<'a>(
+    all: &'a Credentials,
+    stored: &Stored,
+    wanted: &CreateCredential,
+) -> Result<Option<&'a WithRule<Credential>>, Fault> {
+    let mut stored = stored.clone();
+    stored.default_issuer(all.first_issuer.as_deref());
+    let new = &stored.credential;
+    let same =
+        stored.proof().and_then(|proof| all.by_id.get(all.by_proof.get(&proof)?.credential()?));
+    if let Some((old, _)) = same {
+        let id = &old.id;
+        let differs = || {
+            conflict(format!(
+                "the credential {id} has the same proof: change it with --replace {id}"
+            ))
+        };
+        return is_repeat(old, new, wanted).then_some(Some(old)).ok_or_else(differs);
+    }
+    let is_namesake = |old: &WithRule<Credential>| {
+        old.principal == new.principal
+            && old.issuer.as_ref().zip(new.issuer.as_ref()).is_some_and(|(a, b)| a != b)
+    };
+    if wanted.principal.is_none()
+        && let Some((old, _)) = all.by_id.values().find(|(old, _)| is_namesake(old))
+    {
+        let (id, principal) = (&old.id, quoted(&old.principal));
+        return Err(conflict(format!(
+            "the credential {id} of another issuer has the principal {principal}: revoke it, or choose another name"
+        )));
+    }
+    if all.by_id.len() >= CREDENTIALS_MAX {
+        return Err(conflict(format!(
+            "there are {CREDENTIALS_MAX} credentials, which is the limit: revoke one"
+        )));
+    }
+    Ok(None)
+}
+
+async fn stored_as(app: &App, id: &str) -> Result<Stored, Fault> {
+    let id = checked_id("replace", id)?;
+    let catalog = app.node.read_catalog().await?.value;
+    let bytes = catalog.get(&format!("{CREDENTIAL_KEYS}{id}"));
+    let mut stored = bytes.and_then(|bytes| Stored::read(bytes)).ok_or_else(|| not_stored(&id))?;
+    stored.default_issuer(app.access.credentials().first_issuer.as_deref());
+    Ok(stored)
+}
+
+/// It keeps the id and the proof, so that sessions and waits go on as far as the new rights allow.
+fn replacement(
+    mut old: Stored,
+    new: Stored,
+    CredentialRequest { base: wanted, unscoped, .. }: &CredentialRequest,
+    names_proof: bool,
+) -> Result<Stored, Fault> {
+    if names_proof && new.proof() != old.proof() {
+        let id = &old.credential.id;
+        return Err(conflict(format!(
+            "the credential {id} has another proof: create a new one, and then revoke it"
+        )));
+    }
+    if wanted.principal.is_some() && !old.credential.claims.is_empty() {
+        return Err(new_credential::principal_of_rule().into());
+    }
+    if wanted.scopes.is_empty() && !old.credential.scopes.is_empty() && !unscoped {
+        let scopes = quoted(&old.credential.scopes.join(", "));
+        let problem = format!(
+            "is missing, and the credential has {scopes}: repeat that, or ask for everything with `unscoped`"
+        );
+        return Err(Invalid::field("scopes", problem, "the whole new scope").into());
+    }
+    // Its age decides between equal rules, so that stays too.
+    let Credential { id, kind, subject, principal, created_at, .. } = old.credential.base;
+    let principal = wanted.principal.clone().unwrap_or(principal);
+    old.credential.base =
+        Credential { id, kind, subject, principal, created_at, ..new.credential.base };
+    Ok(old)
+}
+
+fn checked_id(field: &'static str, text: &str) -> Result<String, Invalid> {
+    if text.starts_with("lhs_") {
+        return Err(Invalid::field(field, "is a secret", "an id, as `whoami` shows it"));
+    }
+    checked_name(field, text)
+}
+
+fn not_stored(id: &str) -> Fault {
+    let is_file = id.starts_with("file-");
+    let advice = if is_file { ": change the node's --admin-credential-file" } else { "" };
+    Problem::new(404, Code::NotFound, format!("there is no stored credential {id}{advice}")).into()
 }
 
 /// `DELETE /v1/credentials/{id}`
 pub(crate) async fn revoke(app: &App, request: &Request<'_>) -> Answered {
     own_credential(app, &request.caller)?;
-    let id = match request.segment(0) {
-        secret if secret.starts_with("lhs_") => {
-            Err(Invalid::field("id", "is a secret", "an id, as `whoami` shows it"))
-        }
-        id => checked_name("id", id),
-    }?;
-    let unknown = || {
-        let is_file = id.starts_with("file-");
-        let advice = if is_file { ": change the node's --admin-credential-file" } else { "" };
-        Fault::from(Problem::new(
-            404,
-            Code::NotFound,
-            format!("there is no stored credential {id}{advice}"),
-        ))
-    };
+    let id = checked_id("id", request.segment(0))?;
+    let unknown = || not_stored(&id);
     app.node.read_catalog().await?;
     let known = app.access.credentials();
     let audit = audit(
@@ -98,13 +195,22 @@ pub(crate) async fn revoke(app: &App, request: &Request<'_>) -> Answered {
         all.by_id.get(&id).map(|_| keys.into()).ok_or_else(unknown)
     });
     let (revision, missing_nodes) = changed.await?;
-    Ok(Answer::json(&wire::CredentialRevoked { id, missing_nodes }).at(revision).no_store())
+    let (gone, _) = &known.by_id[&id];
+    let has_rules = known
+        .by_id
+        .values()
+        .any(|(it, _)| it.id != id && !it.claims.is_empty() && it.issuer == gone.issuer);
+    let warning = has_rules.then(|| {
+        "its tokens may still meet a rule of their issuer: see `credential list`".to_owned()
+    });
+    let answer = Answer::json(&wire::CredentialRevoked { id, missing_nodes });
+    answer::with_warnings(Ok(answer.at(revision).no_store()), Vec::from_iter(warning))
 }
 
 /// The id of the caller's credential. An anonymous caller must not make one that outlasts its mode.
 pub(super) fn own_credential<'a>(app: &App, caller: &'a Caller) -> Result<&'a str, Fault> {
     caller.credential().ok_or_else(|| {
-        let detail = match app.settings.access.auth {
+        let detail = match app.access.mode() {
             AuthMode::Off => "this node checks no credentials: start it with --auth required or --auth transitional",
             _ => "this needs a credential, such as that in the node's --admin-credential-file",
         };
@@ -118,7 +224,7 @@ pub(super) async fn change(
     app: &App,
     caller: &Caller,
     audit: Option<CatalogAudit>,
-    rule: impl FnOnce(&Credentials) -> Result<Vec<(String, Option<Vec<u8>>)>, Fault>,
+    rule: impl FnOnce(&Credentials) -> Result<Writes, Fault>,
 ) -> Result<(u64, Vec<u64>), Fault> {
     app.access.check_level()?;
     let turn = app.policies.turn().await?;
@@ -127,6 +233,9 @@ pub(super) async fn change(
     // It may have been revoked while its request was on the way.
     if matches!(&caller.basis, Basis::Stored(id) if !all.by_id.contains_key(id)) {
         return Err(unauthenticated("unknown", "the credential is revoked").into());
+    }
+    if let Some((_, now)) = caller.credential().and_then(|id| all.by_id.get(id)) {
+        now.has_rights_of(caller)?;
     }
     let writes: Vec<_> =
         rule(&all)?.into_iter().map(|(key, value)| (key.into(), value.map(Into::into))).collect();
@@ -148,14 +257,15 @@ pub(super) async fn change(
 }
 
 /// The audit outlives the credential, so it says what that permitted.
-fn audit(
-    operator: Operator,
-    action: &str,
-    Credential { id, principal, role, scopes, .. }: &Credential,
-) -> CatalogAudit {
+fn audit(operator: Operator, action: &str, credential: &WithRule<Credential>) -> CatalogAudit {
+    let Credential { id, principal, role, scopes, .. } = &credential.base;
+    let who = match &credential.claims[..] {
+        [] => principal.clone(),
+        claims => format!("{principal} with {:.200}", claims.join(" and ")),
+    };
     let scope =
         if scopes.is_empty() { Scope::default() } else { Scope::of(scopes.iter().cloned()) };
-    let target = format!("{id} ({principal}: {role} of {:.400})", scope.to_string());
+    let target = format!("{id} ({who}: {role} of {:.400})", scope.to_string());
     CatalogAudit { operator, action: action.into(), target: target.into() }
 }
 
@@ -164,7 +274,7 @@ fn conflict(detail: String) -> Fault {
 }
 
 fn is_repeat(old: &Credential, new: &Credential, wanted: &CreateCredential) -> bool {
-    let life = |it: &Credential| it.expires_at.map(|end| end.0 - it.created_at.0);
+    let life = |it: &Credential| it.expires_at.map(|end| end.0.saturating_sub(it.created_at.0));
     (old.role, &old.scopes, &old.read_scopes, life(old))
         == (new.role, &new.scopes, &new.read_scopes, life(new))
         && wanted.principal.as_ref().is_none_or(|principal| *principal == old.principal)
@@ -174,8 +284,12 @@ fn is_repeat(old: &Credential, new: &Credential, wanted: &CreateCredential) -> b
 fn warnings(app: &App, credential: &Credential) -> Vec<String> {
     let settings = &app.settings.access;
     let lacks = match credential.kind {
-        CredentialKind::Jwt if settings.issuer.is_none() => Some("--jwt-issuer"),
-        CredentialKind::Certificate if settings.tls.is_none() => Some("--tls-client-ca"),
+        CredentialKind::Jwt if settings.issuers.is_empty() => Some("--jwt-issuer"),
+        CredentialKind::Certificate
+            if !settings.tls.as_ref().is_some_and(|tls| tls.get().has_client_ca()) =>
+        {
+            Some("--tls-client-ca")
+        }
         _ => None,
     };
     let bare = credential
@@ -190,104 +304,4 @@ fn warnings(app: &App, credential: &Credential) -> Vec<String> {
         .into_iter()
         .chain(bare)
         .collect()
-}
-
-/// The credential, and its secret if the service makes one.
-fn read(wanted: &CreateCredential, by: &Caller) -> Result<(Stored, Option<String>), Invalid> {
-    let CreateCredential { role, scopes, read_scopes, expires_in_ms, .. } = wanted;
-    let (kind, subject, sha256) =
-        match (&wanted.jwt_subject, &wanted.certificate_name, &wanted.sha256) {
-            (None, None, sha256) => (CredentialKind::Secret, None, sha256.as_deref()),
-            (Some(subject), None, None) => {
-                (CredentialKind::Jwt, Some(name("jwt_subject", subject)?), None)
-            }
-            (None, Some(subject), None) => {
-                (CredentialKind::Certificate, Some(name("certificate_name", subject)?), None)
-            }
-            (subject, ..) => {
-                let field = if subject.is_some() { "jwt_subject" } else { "certificate_name" };
-                let allowed = "at most one of jwt_subject, certificate_name and sha256";
-                return Err(Invalid::field(field, "stands beside another proof", allowed));
-            }
-        };
-    let secret = (kind == CredentialKind::Secret && sha256.is_none()).then(secret::new_bearer);
-    let sha256 = sha256.map(|text| {
-        // `sha256sum` of a variable that is not set.
-        let hash = secret::from_hex::<32>(text).filter(|hash| *hash != secret::sha256(b""));
-        hash.ok_or_else(|| {
-            Invalid::field("sha256", "is not the hash of a secret", "64 hexadecimal digits")
-        })
-    });
-    let sha256 = sha256.transpose()?.or(secret.as_ref().map(|it| secret::sha256(it.as_bytes())));
-    if *role == Role::Admin && !scopes.is_empty() {
-        let problem = "cannot limit an admin, who can make any credential: take the role operator";
-        return Err(Invalid::field("scopes", problem, "none for the role admin"));
-    }
-    if scopes.is_empty() && !read_scopes.is_empty() {
-        let problem = "adds to `scopes`, and without those the credential is for everything";
-        return Err(Invalid::field("read_scopes", problem, "only beside scopes"));
-    }
-    let life = expires_in_ms
-        .map(|ms| from_wire::number_within("expires_in_ms", ms, 1, LIFE_MAX_MS))
-        .transpose()?;
-    let (id, now) = (format!("cred-{}", secret::to_hex(&secret::random::<6>())), tls::now_ms());
-    let credential = Credential {
-        principal: name(
-            "principal",
-            wanted.principal.as_ref().or(subject.as_ref()).unwrap_or(&id),
-        )?,
-        id,
-        role: *role,
-        scopes: checked_scopes("scopes", scopes)?,
-        read_scopes: checked_scopes("read_scopes", read_scopes)?,
-        kind,
-        subject,
-        created_at: Time(now),
-        created_by: by.principal.to_string(),
-        expires_at: life.map(|ms| Time(now + ms)),
-    };
-    Ok((Stored { credential, sha256: sha256.map(|hash| secret::to_hex(&hash)) }, secret))
-}
-
-fn name(field: &'static str, text: &str) -> Result<String, Invalid> {
-    let problem = match Principal::parse(text) {
-        Err(cause) => cause.to_string(),
-        Ok(name) if name.is_anonymous() || name == Principal::service() => {
-            format!("is `{text}`, which the service uses itself")
-        }
-        Ok(_) if has_slip(text) || text.contains('*') => {
-            format!(
-                "is {}, and must be one whole name, without `*` or spaces around it",
-                quoted(text)
-            )
-        }
-        Ok(_) => return Ok(text.to_owned()),
-    };
-    Err(Invalid::field(field, problem, "1 to 256 bytes of UTF-8 without control characters"))
-}
-
-fn has_slip(text: &str) -> bool {
-    text.trim() != text || text.contains('\u{feff}')
-}
-
-fn checked_scopes(field: &'static str, scopes: &[String]) -> Result<Vec<String>, Invalid> {
-    const ALLOWED: &str =
-        "up to 16 of: a prefix that ends with a slash, or the name of one resource";
-    from_wire::bounded(field, scopes.len(), CreateCredential::SCOPES_MAX)?;
-    for scope in scopes {
-        let why = match from_wire::resource(scope) {
-            Err(invalid) => invalid.problem,
-            Ok(_) if scope == "/" || scope.trim_matches('*').is_empty() => {
-                "is no way to say everything: give no scope".into()
-            }
-            Ok(_) if scope.contains('*') => {
-                "is a pattern: end it at a slash, like `payments/`".into()
-            }
-            Ok(_) if scope.contains(',') => "has a comma: give each scope by itself".into(),
-            Ok(_) if has_slip(scope) => "has a space or a byte order mark around it".into(),
-            Ok(_) => continue,
-        };
-        return Err(Invalid::field(field, format!("has {}, which {why}", quoted(scope)), ALLOWED));
-    }
-    Ok(Scope::of(scopes.iter().cloned()).parts().map(str::to_owned).collect())
 }

@@ -11,7 +11,8 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let (resource, token, when) = from_wire::force_release(&shape)?;
     request.caller.may_change(resource.as_str())?;
     let operator = request.caller.operator(from_wire::reason(&shape.reason)?);
-    let done = app.node.force_release(request.call, operator, resource, token, when).await?;
+    let change = app.node.force_release(request.call, operator, resource, token, when);
+    let done = app.teams.audited(&request.caller, change).await?;
     let shape = wire::ForceReleased {
         ended: done.value.ended,
         expires_in_ms: done.value.expires_in_ms,

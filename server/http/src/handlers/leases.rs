@@ -19,7 +19,8 @@ pub(crate) async fn open(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::OpenLease<'_> = wire::parse(&request.body)?;
     let command = from_wire::open_lease(shape, &request.rules(&app.node))?;
     let (lease, client) = (command.lease, command.owner.client.clone());
-    let opened = app.node.open_lease(request.call, command).await?;
+    let opened = app.node.open_lease(app.teams.call(request), command).await?;
+    app.teams.note_lease(&request.caller);
     app.telemetry.recorder.served(None, &[]);
     let Opened { validity, ttl_ms } = opened.value;
     let shape = wire::LeaseOpened {
@@ -109,10 +110,9 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let stale = query.stale()?;
     let mut filter = LeasesFilter {
-        scope: request.caller.scope.clone(),
         client: query.client()?,
         limit: query.limit()?,
-        ..LeasesFilter::default()
+        ..in_scope(app, &request.caller)
     };
     if let Some(cursor) = query.text("cursor") {
         filter = filter.go_on(cursor).ok_or_else(bad_cursor)?;
@@ -136,27 +136,38 @@ pub(crate) async fn end(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&wire::LeaseEnded { ended: true }).at(ended.revision))
 }
 
-/// Any principal may act for an anonymous lease, if all of that is in its scope.
+/// The leases that an operator may see and end.
+fn in_scope(app: &App, caller: &Caller) -> LeasesFilter {
+    if caller.scope.is_whole() {
+        return LeasesFilter::default();
+    }
+    let principals = app.teams.principals_within(&caller.scope);
+    LeasesFilter { scope: caller.scope.clone(), principals, ..LeasesFilter::default() }
+}
+
+/// A principal acts for its own lease, or an anonymous one, only while all of that is in its scope.
 pub(super) fn may_use(
     app: &App,
     caller: &Caller,
     lease: impl FnOnce() -> Option<LeaseId>,
 ) -> Result<(), Denied> {
     let is_beyond = !caller.scope.is_whole()
-        && lease().is_some_and(|it| app.node.is_lease_beyond(it, &caller.scope));
+        && lease().is_some_and(|it| app.node.is_lease_beyond(it, &caller.principal, &caller.scope));
     caller.within(&caller.scope, !is_beyond, || "all locks of the lease".to_owned())
 }
 
 /// Whether the caller may see or end the lease of another principal.
 fn may_operate(app: &App, caller: &Caller, lease: LeaseId) -> Result<(), Denied> {
     caller.may(Permission::Operate)?;
-    let is_within = caller.scope.is_whole() || app.node.is_lease_within(lease, &caller.scope);
+    let is_within =
+        caller.scope.is_whole() || app.node.is_lease_within(lease, &in_scope(app, caller));
     caller.within(&caller.scope, is_within, || "all locks of the lease".to_owned())
 }
 
 async fn revoke(app: &App, request: &Request<'_>, lease: LeaseId, reason: &str) -> Answered {
     may_operate(app, &request.caller, lease)?;
     let operator = request.caller.operator(from_wire::reason(reason)?);
-    let revoked = app.node.revoke_lease(request.call, operator, lease).await?;
+    let change = app.node.revoke_lease(request.call, operator, lease);
+    let revoked = app.teams.audited(&request.caller, change).await?;
     Ok(Answer::json(&wire::LeaseEnded { ended: true }).at(revoked.revision))
 }

@@ -13,7 +13,7 @@ use leasehold_core::Scope;
 use leasehold_node::Operator;
 use leasehold_node::Topic;
 use leasehold_policy_host::sandbox::{Policy, Rejection, Step};
-use leasehold_policy_host::{Catalog, Change, add_states};
+use leasehold_policy_host::{Catalog, Change, Rank, add_states};
 use leasehold_wire::parse::without_bom;
 use leasehold_wire::policy::HOLDERS_MAX;
 use leasehold_wire::policy_version::{NAME_ALLOWED, is_name};
@@ -23,14 +23,16 @@ use leasehold_wire::{self as wire, Code, Invalid, Problem};
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let catalog = app.policies.read().await?;
     let mut page = page(request, catalog.value.policies(), |policy| &policy.name)?;
-    page.items.iter_mut().for_each(|policy| hide_bindings(policy, &catalog.value, &request.caller));
+    page.items.iter_mut().for_each(|policy| hide_foreign(policy, &catalog.value, &request.caller));
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
 
 /// `GET /v1/ready-policies`
 pub(crate) async fn list_ready(app: &App, request: &Request<'_>) -> Answered {
     let catalog = app.policies.read().await?;
-    let page = page(request, catalog.value.ready_policies().into_iter(), |policy| &policy.name)?;
+    let mut page =
+        page(request, catalog.value.ready_policies().into_iter(), |policy| &policy.name)?;
+    page.items.iter_mut().for_each(|policy| hide_foreign(policy, &catalog.value, &request.caller));
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
 
@@ -49,18 +51,26 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
     let catalog = app.policies.read().await?;
     let mut policy = catalog.value.policy(&name)?;
-    hide_bindings(&mut policy, &catalog.value, &request.caller);
+    hide_foreign(&mut policy, &catalog.value, &request.caller);
     if !policy.ready {
         add_states(&mut policy, &app.node.reports(Topic::Policies, Vec::new()).await);
     }
     Ok(Answer::json(&policy).at(catalog.revision).no_store())
 }
 
-fn hide_bindings(policy: &mut wire::Policy, catalog: &Catalog, caller: &Caller) {
+fn hide_foreign(policy: &mut wire::Policy, catalog: &Catalog, caller: &Caller) {
     let is_shown = |name: &String| {
         catalog.binding(name).is_ok_and(|it| is_within(&caller.read_scope, &it.current.pattern))
     };
-    policy.versions.iter_mut().for_each(|version| version.bindings.retain(is_shown));
+    for version in &mut policy.versions {
+        version.bindings.retain(is_shown);
+        // The first team that binds a ready policy is on record as its uploader.
+        let is_other =
+            !version.uploaded_by.is_empty() && version.uploaded_by != caller.principal.as_str();
+        if is_other && !caller.read_scope.is_whole() {
+            version.uploaded_by = "(hidden)".to_owned();
+        }
+    }
 }
 
 /// Whether a scope has all that a pattern can match.
@@ -152,6 +162,7 @@ pub(crate) async fn test(app: &App, request: &Request<'_>) -> Answered {
         )
         .into());
     }
+    let _portion = app.teams.take(&app.teams.rehearsals, &request.caller)?;
     let tested = app.policies.rehearse(move |all| all.test(&name, version, asked)).await?;
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())
 }
@@ -165,6 +176,7 @@ pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
         super::bindings::shown(&app.policies.read().await?.value, binding, &request.caller)?;
     }
     let scope = request.caller.read_scope.clone();
+    let _portion = app.teams.take(&app.teams.rehearsals, &request.caller)?;
     let tested = app
         .policies
         .rehearse(move |all| all.backtest(&name, version, asked, |it| scope.covers(it)))
@@ -197,10 +209,19 @@ fn name_and_version(request: &Request<'_>) -> Result<(String, u64), Invalid> {
     Ok((checked_name("name", request.segment(0))?, version))
 }
 
-/// Who makes a change and why, for the audit; and whether that is an admin.
-pub(super) fn operator(request: &Request<'_>) -> Result<(Operator, bool), Invalid> {
+/// Who makes a change and why, for the audit; and with which rank.
+pub(super) fn operator(request: &Request<'_>) -> Result<(Operator, Rank), Invalid> {
     let reason = from_wire::reason_or_none(request.query()?.text("reason"))?;
-    Ok((request.caller.operator(reason), request.caller.role == Role::Admin))
+    Ok((request.caller.operator(reason), rank(&request.caller)))
+}
+
+/// The rank of a caller that may bind policies.
+pub(super) fn rank(caller: &Caller) -> Rank {
+    match caller.role {
+        Role::Admin => Rank::Admin,
+        _ if caller.scope.is_whole() => Rank::Operator,
+        _ => Rank::Team,
+    }
 }
 
 /// The page that the query asks for, of items that are in the order of their names.

@@ -15,10 +15,11 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     if request.head.method == Method::HEAD {
         return Ok(Answer::events(stream::empty()));
     }
+    let portion = app.teams.take(&app.teams.ticks, &request.caller)?;
     let (seat, node) = (app.gate.ticks.take()?, app.node.clone());
     let ticks = stream::iter([Duration::ZERO]).chain(stream::repeat(TICK)).then(tokio::time::sleep);
     let events = ticks.map(move |()| {
-        let _seat = &seat;
+        let _counted = (&seat, &portion);
         Ok(Bytes::from(format!("data: {}\n\n", node.revision())))
     });
     Ok(Answer::events(events.take_until(app.gate.draining())))

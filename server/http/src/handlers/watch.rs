@@ -5,7 +5,7 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::gate::Seat;
+use crate::gate::{Portion, Seat};
 use crate::request::Request;
 use crate::request::head::LAST_EVENT_ID;
 use crate::request::query::digits;
@@ -39,8 +39,9 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     if request.head.method == Method::HEAD {
         return Ok(Answer::events(stream::empty()));
     }
+    let portion = app.teams.take(&app.teams.watches, caller)?;
     let seat = app.gate.watches.try_take().ok_or_else(|| too_many(app.gate.watches.max))?;
-    let counted = (seat, GaugeGuard::new(&app.metrics.streams));
+    let counted = (seat, portion, GaugeGuard::new(&app.metrics.streams));
     let watch = app.node.watch(filter, from).await?.within(caller.read_scope.clone());
     let at = watch.at();
     let (events, gaps) = (app.metrics.events.clone(), app.metrics.gaps.clone());
@@ -102,7 +103,7 @@ struct Streaming {
     watch: Watch,
     stopping: BoxFuture<'static, ()>,
     begun: bool,
-    _counted: (Seat, GaugeGuard),
+    _counted: (Seat, Option<Portion>, GaugeGuard),
 }
 
 impl Streaming {

@@ -23,13 +23,14 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         let allowed = "`client_id`, `request_id` or both";
         return Err(Invalid::field("client_id", "is missing, and so is request_id", allowed).into());
     }
-    let status = app.node.why(resource, subject).await?;
+    let status = app.node.why(resource, subject, &request.caller.read_scope).await?;
     let predicted_wait_ms = status.value.prediction.map(|it| it.wait.as_millis() as u64);
     let mut shape = wire::WhyWithWait { why: shape(&status.value), predicted_wait_ms };
     request.caller.hide_foreign(shape.why.cycle.as_mut());
     if !request.caller.scope.is_whole() {
         shape.why.limits.retain(|it| matches!(&*it.name, "queue_max" | "client_waiters_max"));
     }
+    let shape = to_wire::with_principals(shape, &status.value.holders);
     Ok(Answer::json(&shape).at(status.revision).no_store())
 }
 
@@ -180,7 +181,9 @@ fn describe_holders(status: &WhyStatus) -> String {
         (Some(grant), 1) => {
             let (client, token) = (&grant.owner.client, grant.token);
             let since = wire::Time(grant.granted_at_ms);
-            format!("client {client} holds the lock since {since} under token {token}")
+            let of = to_wire::principal(&grant.owner.principal).map(|name| format!(" of {name}"));
+            let of = of.unwrap_or_default();
+            format!("client {client}{of} holds the lock since {since} under token {token}")
         }
         (Some(_), total) => format!("{total} grants hold the lock"),
     }

@@ -190,7 +190,7 @@ impl Judge {
             let counts_for: Vec<_> = input::counted(&chain, acquire).filter(|_| many).collect();
             let earlier = |who| allowed.get(&who).copied().unwrap_or(0);
             let question = self.of_acquire((call, &chain), acquire, wait_ms, earlier);
-            *verdict = self.terms(chain, question, acquire).await;
+            *verdict = self.terms(call, chain, question, acquire).await;
             for (who, _) in counts_for.into_iter().filter(|_| verdict.is_ok()) {
                 *allowed.entry(who).or_default() += 1;
             }

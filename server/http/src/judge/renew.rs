@@ -148,7 +148,7 @@ impl Renewals<'_> {
         // Other requests of this thread wait for one chain at most.
         tokio::task::yield_now().await;
         let question = judge.of_renewal((self.call, &chain), grant, ttl_ms, new_ttl_ms);
-        match timeout_at(self.until, judge.run(chain, question)).await {
+        match timeout_at(self.until, judge.run(self.call, chain, question)).await {
             Ok(judged) => judged.map(drop),
             Err(_) => self.pass_unjudged(),
         }

@@ -4,7 +4,7 @@ use super::{Judge, Verdict};
 use crate::failure::Fault;
 use leasehold_core::command::{Acquire, PolicyVerdict};
 use leasehold_core::{Command, Token};
-use leasehold_node::Failure;
+use leasehold_node::{Call, Failure};
 use leasehold_policy_host::{Chain, Question, Ruling, Terms};
 use leasehold_wire::{Code, Problem, Stage};
 use std::time::Instant;
@@ -12,12 +12,13 @@ use std::time::Instant;
 impl Judge {
     pub(super) async fn terms(
         &self,
+        call: Call,
         chain: Chain,
         question: Question,
         acquire: &mut Acquire,
     ) -> Verdict<Terms> {
         let judged_ttl_ms = question.input.request.ttl_ms;
-        let mut terms = self.run(chain, question).await?;
+        let mut terms = self.run(call, chain, question).await?;
         if !terms.verdicts.is_empty() {
             // Otherwise a renewal could raise the TTL to one that a policy would have denied.
             terms.ttl_cap_ms.get_or_insert(judged_ttl_ms);
@@ -44,9 +45,9 @@ impl Judge {
     }
 
     /// Runs a chain, and times it if it has a policy.
-    pub(super) async fn run(&self, chain: Chain, question: Question) -> Verdict<Terms> {
+    pub(super) async fn run(&self, call: Call, chain: Chain, question: Question) -> Verdict<Terms> {
         let began = (!chain.is_empty()).then(Instant::now);
-        let verdict = self.policies.judge(chain, question).await;
+        let verdict = self.policies.judge(call.team, chain, question).await;
         if let Some(began) = began {
             self.recorder.stage(Stage::Policy, began.elapsed());
         }

@@ -33,7 +33,7 @@ impl Judge {
         let mut question = self.of_acquire((call, &chain), acquire, wait_ms, |_| 0);
         question.occasion = Occasion::Waiting;
         input::without_itself(&mut question);
-        self.run(chain, question).await
+        self.run(call, chain, question).await
     }
 
     /// Runs an acquire that was judged by the catalog's version `seen`, with the result `terms`. The

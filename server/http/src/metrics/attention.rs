@@ -23,14 +23,17 @@ const WARNING: &[&str] = &[
     "handler_panicked",
     "connections_refused",
     "answers_refused",
+    "team_quota",
     "expiries",
     "policy_denies",
     "policy_failing",
     "node_open",
     "reload_failed",
-    "issuer_unreachable",
+    "auth_overridden",
+    "credential_expires",
 ];
 const EITHER: &[&str] = &[
+    "issuer_unreachable",
     "certificate_expires",
     "policy_not_compiled",
     "policy_quarantined",

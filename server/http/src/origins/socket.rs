@@ -79,6 +79,8 @@ impl Listener {
 
         let mut charge =
             answered.as_ref().ok().and_then(|answer| app.gate.charge(answer.whole().len()));
+        app.teams.on_answer(caller.as_deref(), charge.as_mut());
+        let is_kept = app.teams.keeps(caller.as_deref(), &progress);
         // Only a read can be refused after it has run, and metrics are always served.
         let may_refuse = route.is_some_and(|route| route.is_read() && !route.is_ops());
         if charge.take_if(|charge| !charge.fits && may_refuse).is_some() {
@@ -119,7 +121,7 @@ impl Listener {
             if is_dashboard { dashboard::show_problem(app, path, answer) } else { answer }
         });
         if let Some(route) = route.filter(|_| !is_dashboard) {
-            answer.warn(&ignored::in_head(route, head, &app.settings));
+            answer.warn(&ignored::in_head(route, head, &app.settings, app.access.mode()));
         }
         span.end(&answer, problem);
         if let (true, Content::Whole(problem)) = (count_later, &answer.body) {
@@ -134,7 +136,7 @@ impl Listener {
         }
         let answer = answer.correlated(head::correlation_id(head).cloned());
         let mut response = respond(answer, head.version, progress, charge);
-        if problem == Some(leasehold_wire::Code::NoLeader) {
+        if problem == Some(leasehold_wire::Code::NoLeader) || !is_kept {
             // Behind one address for all nodes, only a new connection leads to another.
             response.head_mut().set_connection_type(ConnectionType::Close);
         }

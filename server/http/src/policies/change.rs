@@ -7,7 +7,7 @@ use super::Host;
 use crate::catalog;
 use crate::failure::Fault;
 use leasehold_node::{AtRevision, CatalogAudit, Operator};
-use leasehold_policy_host::{Author, Catalog, Change, Policies};
+use leasehold_policy_host::{Author, Catalog, Change, Policies, Rank};
 use std::sync::Arc;
 
 /// A change, and the target of its audit record.
@@ -22,7 +22,7 @@ impl Host {
     /// Audits a change that was refused for its content. A node that is in trouble has refused nothing.
     pub(crate) async fn audited<T>(
         &self,
-        (operator, _): (Operator, bool),
+        (operator, _): (Operator, Rank),
         action: &'static str,
         name: &str,
         result: Result<T, Fault>,
@@ -43,7 +43,7 @@ impl Host {
     /// Applies `rule` to the newest catalog and writes its change. The rule may block.
     pub(crate) async fn change<T: Send + 'static>(
         self: &Arc<Self>,
-        by: (Operator, bool),
+        by: (Operator, Rank),
         (action, name): (&'static str, String),
         rule: impl FnOnce(&Catalog, &Policies, &Author) -> Ruled<T> + Send + 'static,
     ) -> Result<AtRevision<T>, Fault> {
@@ -53,7 +53,7 @@ impl Host {
 
     async fn try_change<T: Send + 'static>(
         self: &Arc<Self>,
-        (operator, is_admin): (Operator, bool),
+        (operator, rank): (Operator, Rank),
         action: &'static str,
         rule: impl FnOnce(&Catalog, &Policies, &Author) -> Ruled<T> + Send + 'static,
     ) -> Result<AtRevision<T>, Fault> {
@@ -61,7 +61,7 @@ impl Host {
         let AtRevision { value: catalog, mut revision } = self.read().await?;
         let version = catalog.version();
         let author =
-            Author { name: operator.by.to_string(), is_admin, now_ms: self.node.wall_clock_ms() };
+            Author { name: operator.by.to_string(), rank, now_ms: self.node.wall_clock_ms() };
         let (ruled, pass) = pass.run(move || rule(&catalog, &host.engine, &author)).await?;
         let (Change { value, prepare, commit }, target) = ruled?;
         if !commit.is_empty() {
@@ -85,7 +85,7 @@ mod tests {
 
     /// Writes chunks and then the key `name`. Returns how many keys there are after the change.
     async fn store(alone: &Alone, name: &'static str) -> usize {
-        let operator = (alone.app.access.anonymous.operator("a test".into()), true);
+        let operator = (alone.app.access.anonymous.operator("a test".into()), Rank::Admin);
         let changed =
             alone.app.policies.change(operator, ("store", name.into()), move |_, _, _| {
                 let put = |key: &str| vec![(key.into(), Some(Arc::from([0])))];

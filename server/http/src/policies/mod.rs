@@ -8,10 +8,11 @@ mod lane;
 mod lead;
 
 use crate::failure::Fault;
+use crate::gate::Quota;
 use crate::settings::Settings;
 use bytes::Bytes;
 use lane::Lane;
-use leasehold_node::{AtRevision, Failure, Node};
+use leasehold_node::{AtRevision, Failure, Node, Team};
 use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox};
 use leasehold_policy_host::{Catalog, Chain, Options, Policies, Question, Refusal, Terms};
 use prometheus::Registry;
@@ -20,6 +21,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 use tokio::sync::Mutex;
 use tokio::task::{JoinError, spawn_blocking};
+
+/// Changes that wait for their turn. Those of credentials are among them.
+pub(crate) const CHANGES_WAITING: usize = 32;
+/// Tests and back-tests that wait for a thread.
+pub(crate) const REHEARSALS_WAITING: usize = 16;
+/// Calls of large policies that wait for a thread.
+const LARGE_CALLS_WAITING: usize = 64;
 
 /// The engine of this node, and the lanes that lead to it.
 pub(crate) struct Host {
@@ -33,6 +41,7 @@ pub(crate) struct Host {
     uploads: Lane,
     rehearsals: Lane,
     large_calls: Lane,
+    large_calls_of_teams: Quota,
     /// Apart, so that a shadow binding cannot make an enforced one shed.
     large_shadow_calls: Lane,
 }
@@ -51,10 +60,11 @@ impl Host {
             syncing: Mutex::new(()),
             started: AtomicBool::new(false),
             // Eight run at once: that is the large tier's pool.
-            changes: Lane::new("changes of policies", 1, 32),
+            changes: Lane::new("changes of policies", 1, CHANGES_WAITING),
             uploads: Lane::new("uploads of policies", 1, 16),
-            rehearsals: Lane::new("tests of policies", 2, 16),
-            large_calls: Lane::new("calls of large policies", 3, 64),
+            rehearsals: Lane::new("tests of policies", 2, REHEARSALS_WAITING),
+            large_calls: Lane::new("calls of large policies", 3, LARGE_CALLS_WAITING),
+            large_calls_of_teams: Quota::new("the calls of large policies", LARGE_CALLS_WAITING),
             large_shadow_calls: Lane::new("shadow calls of large policies", 1, 2),
         })
     }
@@ -119,12 +129,21 @@ impl Host {
     }
 
     /// Runs a chain: a standard one here, a large one on another thread.
-    pub(crate) async fn judge(&self, chain: Chain, question: Question) -> Result<Terms, Refusal> {
+    pub(crate) async fn judge(
+        &self,
+        team: Option<Team>,
+        chain: Chain,
+        question: Question,
+    ) -> Result<Terms, Refusal> {
         if !chain.is_large() {
             return chain.judge(question, Instant::now());
         }
         let lane =
             if chain.enforces_large() { &self.large_calls } else { &self.large_shadow_calls };
+        let portion = team.map(|team| self.large_calls_of_teams.try_take(team, 1));
+        if matches!(portion, Some(None)) {
+            return chain.busy(question, Instant::now());
+        }
         let Ok(pass) = lane.enter().await else {
             return chain.busy(question, Instant::now());
         };

@@ -29,12 +29,17 @@ pub(crate) fn check_query(route: &Route, text: &str) -> Result<(), Invalid> {
 }
 
 /// Warnings about the headers and the query of a request.
-pub(crate) fn in_head(route: &Route, head: &RequestHead, settings: &Settings) -> Vec<String> {
+pub(crate) fn in_head(
+    route: &Route,
+    head: &RequestHead,
+    settings: &Settings,
+    mode: leasehold_wire::AuthMode,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     for name in head.headers.keys() {
         let repeated = || head.headers.get_all(name).count() > 1;
         match name.as_str() {
-            "authorization" if settings.access.auth == leasehold_wire::AuthMode::Off => {
+            "authorization" if mode == leasehold_wire::AuthMode::Off => {
                 static LOGGED: Once = Once::new();
                 let client = head.peer_addr.map(tracing::field::display);
                 LOGGED.call_once(|| tracing::warn!(client, "{NO_CREDENTIALS} (logged once)"));

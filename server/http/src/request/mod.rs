@@ -113,11 +113,11 @@ pub(crate) const TIMEOUT_MS_MAX: u64 = 86_400_000;
 /// Reads the client's deadline, counted from `received`.
 pub(crate) fn call(headers: &HeaderMap, received: Instant) -> Result<Call, Invalid> {
     let Some(value) = headers.get(head::TIMEOUT_MS) else {
-        return Ok(Call { received, deadline: None });
+        return Ok(Call { received, deadline: None, team: None });
     };
     match value.to_str().ok().filter(|text| text.len() <= 20).and_then(query::digits) {
         Some(ms @ 1..=TIMEOUT_MS_MAX) => {
-            Ok(Call { received, deadline: Some(received + Duration::from_millis(ms)) })
+            Ok(Call { received, deadline: Some(received + Duration::from_millis(ms)), team: None })
         }
         _ => Err(Invalid::field(TIMEOUT, "is not a number of milliseconds", "1 to 86400000")),
     }

@@ -207,6 +207,7 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
         tokio::select! {
             () = app.telemetry.run() => {}
             () = app.access.run() => {}
+            () = crate::handlers::closed::keep_on_record(&app) => {}
             () = about::export(&app) => {}
             () = app.gate.draining() => {}
         }

@@ -47,7 +47,7 @@ pub(super) fn rows() -> Vec<Row> {
             .scoped()
             .about("Get a lease", "With its grants and what it waits for.")
             .with([lease_id()])
-            .gives::<wire::Lease<'_>>()
+            .gives::<wire::LeaseWithPrincipal<'_>>()
             .fails([(404, Code::NotFound), (410, Code::LeaseEnded)])
             .to(leases::get),
         Route::new("GET /v1/leases", "leases", Permission::Operate, Class::Read)
@@ -55,7 +55,7 @@ pub(super) fn rows() -> Vec<Row> {
             .mark(Mark::Paged)
             .about("List leases", "Everybody's; for operators.")
             .with([client_filter(), limit(), cursor(), consistency()])
-            .gives::<wire::Page<'_, wire::Lease<'_>>>()
+            .gives::<wire::Page<'_, wire::LeaseWithPrincipal<'_>>>()
             .to(leases::list),
         Route::new("DELETE /v1/leases/{id}", "end-lease", Permission::Lock, Class::Release)
             .scoped()

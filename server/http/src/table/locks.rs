@@ -103,7 +103,7 @@ pub(super) fn rows() -> Vec<Row> {
             .scoped()
             .about("Get a lock", "Who holds it and who stands in line.")
             .with([resource("Which lock.").required(), consistency()])
-            .gives::<wire::LockWithWait<'_>>()
+            .gives::<wire::WithPrincipals<wire::LockWithWait<'_>>>()
             .to(locks::one),
         Route::new("GET /v1/lock/why", "why", Permission::Read, Class::Read)
             .scoped()
@@ -117,7 +117,7 @@ pub(super) fn rows() -> Vec<Row> {
                 client_id("Which client."),
                 query("request_id", "Which request.", schema::name(REQUEST_ID_MAX).to_value()),
             ])
-            .gives::<wire::WhyWithWait<'_>>()
+            .gives::<wire::WithPrincipals<wire::WhyWithWait<'_>>>()
             .to(why::get),
         Route::new("GET /v1/locks", "locks", Permission::Read, Class::Read)
             .scoped()
@@ -149,7 +149,7 @@ pub(super) fn rows() -> Vec<Row> {
                 cursor(),
                 consistency(),
             ])
-            .gives::<wire::Page<'_, wire::LockSummary<'_>>>()
+            .gives::<wire::Page<'_, wire::WithPrincipals<wire::LockSummary<'_>>>>()
             .to(locks::list),
         Route::new("POST /v1/fence/check", "fence-check", Permission::Read, Class::Read)
             .scoped()

@@ -4,10 +4,10 @@ pub(crate) mod cluster;
 pub(crate) mod history;
 pub(crate) mod network;
 
-use leasehold_core::LeaseId;
 use leasehold_core::command::{EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};
 use leasehold_core::outcome::{CycleStep, Grant};
 use leasehold_core::row::LostGrant;
+use leasehold_core::{LeaseId, Principal};
 use leasehold_node::{
     ClientStatus, DrainingGrant, FenceStatus, Granted, Holder, LeaseStatus, LockStatus,
     LockSummary, Page, Released, Renewed, WaiterStatus,
@@ -92,7 +92,7 @@ pub(crate) fn released(released: &Released) -> wire::Released {
     }
 }
 
-pub(crate) fn lock(status: &LockStatus) -> wire::LockWithWait<'_> {
+pub(crate) fn lock(status: &LockStatus) -> wire::WithPrincipals<wire::LockWithWait<'_>> {
     let lock = wire::Lock {
         resource: status.resource.as_str().into(),
         state: state(&status.holders),
@@ -101,14 +101,30 @@ pub(crate) fn lock(status: &LockStatus) -> wire::LockWithWait<'_> {
         queue_length: status.queue_length,
         last_token: status.last_token.map(|token| token.0),
     };
-    wire::LockWithWait {
+    let shape = wire::LockWithWait {
         lock,
         predicted_wait_ms: status.prediction.map(|it| it.wait.as_millis() as u64),
         typical_hold_ms: status.prediction.map(|it| it.hold.as_millis() as u64),
-    }
+    };
+    with_principals(shape, &status.holders)
 }
 
-pub(crate) fn locks(page: &Page<LockSummary>) -> wire::Page<'_, wire::LockSummary<'_>> {
+pub(crate) fn with_principals<T>(shape: T, holders: &[Holder]) -> wire::WithPrincipals<T> {
+    let principals = || holders.iter().map(|holder| &holder.grant.owner.principal);
+    if principals().all(Principal::is_anonymous) {
+        return wire::WithPrincipals::new(shape, Vec::new());
+    }
+    wire::WithPrincipals::new(shape, principals().map(Principal::to_string).collect())
+}
+
+/// The name of a principal, unless it is the anonymous one.
+pub(crate) fn principal(principal: &Principal) -> Option<String> {
+    (!principal.is_anonymous()).then(|| principal.to_string())
+}
+
+pub(crate) fn locks(
+    page: &Page<LockSummary>,
+) -> wire::Page<'_, wire::WithPrincipals<wire::LockSummary<'_>>> {
     let item = |summary: &LockSummary| wire::LockSummary {
         resource: owned(summary.resource.as_str()),
         state: state(&summary.holders),
@@ -117,7 +133,7 @@ pub(crate) fn locks(page: &Page<LockSummary>) -> wire::Page<'_, wire::LockSummar
         queue_length: summary.queue_length,
         waiting_since: summary.waiting_since_ms.map(Time),
     };
-    self::page(page, item)
+    self::page(page, |summary| with_principals(item(summary), &summary.holders))
 }
 
 fn state(holders: &[Holder]) -> wire::LockState {
@@ -172,7 +188,7 @@ pub(crate) fn metadata(pairs: &Metadata) -> wire::Metadata<'static> {
 }
 
 /// A lease with its grants and tickets.
-pub(crate) fn lease(status: &LeaseStatus) -> wire::Lease<'_> {
+pub(crate) fn lease(status: &LeaseStatus) -> wire::LeaseWithPrincipal<'_> {
     let grant = |grant: &Arc<Grant>| wire::LeaseGrant {
         resource: owned(grant.resource.as_str()),
         token: grant.token.0,
@@ -180,15 +196,14 @@ pub(crate) fn lease(status: &LeaseStatus) -> wire::Lease<'_> {
         granted_at: Time(grant.granted_at_ms),
     };
     let waiting_for = status.waiting_for.iter().map(|resource| resource.as_str().into());
-    wire::Lease {
-        grants: Some(status.grants.iter().map(grant).collect()),
-        waiting_for: Some(waiting_for.collect()),
-        ..lease_summary(status)
-    }
+    let mut shape = lease_summary(status);
+    shape.lease.grants = Some(status.grants.iter().map(grant).collect());
+    shape.lease.waiting_for = Some(waiting_for.collect());
+    shape
 }
 
-pub(crate) fn lease_summary(status: &LeaseStatus) -> wire::Lease<'_> {
-    wire::Lease {
+pub(crate) fn lease_summary(status: &LeaseStatus) -> wire::LeaseWithPrincipal<'_> {
+    let lease = wire::Lease {
         lease_id: hex(status.id),
         client_id: status.client_id.as_str().into(),
         ttl_ms: status.ttl_ms,
@@ -203,7 +218,8 @@ pub(crate) fn lease_summary(status: &LeaseStatus) -> wire::Lease<'_> {
         address: address(status.address),
         renewed_at: status.renewed_at_ms.map(Time),
         metadata: status.metadata.as_ref().map(metadata),
-    }
+    };
+    wire::LeaseWithPrincipal::new(lease, principal(&status.principal))
 }
 
 pub(crate) fn page<'a, T, W>(page: &'a Page<T>, item: impl Fn(&'a T) -> W) -> wire::Page<'a, W> {

@@ -64,6 +64,9 @@ fn fill(settings: &RestoreSettings, digest: u128) -> Result<Restored, RestoreFai
                 .to_owned(),
         );
     }
+    if table.catalog().get(crate::CLOSED_KEY).is_some() {
+        warnings.push("the cluster is closed: start the node with --auth required".to_owned());
+    }
     let (term, index) = (reader.head.term, reader.head.index);
     let history = open_history(&unfinished(dir, history::FILE))?;
     let (mut intake, _) = history.begin_intake(index)?;

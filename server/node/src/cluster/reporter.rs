@@ -103,13 +103,15 @@ pub enum Topic {
     Access = 3,
     /// The version of the catalog.
     Catalog = 4,
+    /// Its `--auth` and its cluster keys.
+    Auth = 5,
 }
 
 type Source = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
 /// The source of this node's reports on each topic.
 #[derive(Clone, Default)]
-pub(crate) struct Sources(Arc<[OnceLock<Source>; 5]>);
+pub(crate) struct Sources(Arc<[OnceLock<Source>; 6]>);
 
 impl Sources {
     pub(crate) fn set(&self, topic: Topic, source: Source) {

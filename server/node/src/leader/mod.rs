@@ -8,6 +8,8 @@ pub(crate) mod leadership;
 pub(crate) mod lease_timer;
 pub(crate) mod propose;
 pub(crate) mod quota;
+pub(crate) mod refusals;
 pub(crate) mod stall;
 pub(crate) mod takeover;
+pub(crate) mod teams;
 pub(crate) mod transfer;

@@ -6,9 +6,12 @@
 //! may be a repeat of one of them.
 
 use super::groups::Groups;
-use leasehold_core::command::{Acquire, Basis, Mode};
+use super::teams::{Booking, Teams};
+use crate::answer::OverQuota;
+use crate::team::Team;
+use leasehold_core::command::{Acquire, Basis, Mode, OpenLease};
 use leasehold_core::outcome::{Bound, Refusal};
-use leasehold_core::{LockTable, Owner};
+use leasehold_core::{LockTable, Owner, Used};
 use leasehold_util::group::Grouping;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -29,6 +32,7 @@ pub(crate) struct Quota {
     hasher: RandomState,
     in_flight: Counts,
     groups: Arc<Groups>,
+    pub(crate) teams: Teams,
 }
 
 /// The result of an attempt to count a request against its client's bound.
@@ -37,6 +41,7 @@ pub(crate) enum QuotaCheck {
     Full {
         max: u64,
     },
+    TeamFull(OverQuota),
     /// There would be too many waiters.
     Crowded(Refusal),
     /// Requests in flight use up the room. The receiver wakes when one of them settles.
@@ -65,6 +70,7 @@ pub(crate) struct Counted {
     resource: Option<(u64, u32)>,
     /// The contenders that were in flight before it.
     pub(crate) ahead: usize,
+    _booking: Option<Booking>,
     in_flight: Counts,
 }
 
@@ -99,14 +105,14 @@ impl Unapplied {
 #[derive(Clone, Copy)]
 pub(crate) enum Demand<'a> {
     Grant(&'a Acquire),
-    Lease(&'a Owner),
+    Lease(&'a OpenLease),
 }
 
 impl<'a> Demand<'a> {
     fn owner(self) -> &'a Owner {
         match self {
             Self::Grant(request) => &request.owner,
-            Self::Lease(owner) => owner,
+            Self::Lease(request) => &request.owner,
         }
     }
 
@@ -123,7 +129,13 @@ impl<'a> Demand<'a> {
 
 impl Quota {
     pub(crate) fn new(max: Option<u64>, groups: Arc<Groups>) -> Self {
-        Self { max, hasher: RandomState::new(), in_flight: Arc::default(), groups }
+        Self {
+            max,
+            hasher: RandomState::new(),
+            in_flight: Arc::default(),
+            groups,
+            teams: Teams::default(),
+        }
     }
 
     /// Counts a request within its client's bound, and within that of its resource if it is a new
@@ -134,6 +146,7 @@ impl Quota {
         table: &LockTable,
         demand: Demand<'_>,
         contender: Option<&Acquire>,
+        team: Option<Team>,
     ) -> QuotaCheck {
         let (room, max) = self.room(table, demand);
         if room == 0 {
@@ -152,6 +165,19 @@ impl Quota {
         if let Some(own) = own.filter(|own| own.count >= room) {
             return QuotaCheck::Wait(own.settled());
         }
+        let queues = || {
+            tickets > 0
+                || contender.is_some_and(|(it, key)| it.wait && in_flight.contains_key(&key))
+        };
+        let booked = self.book(table, demand, team, queues);
+        let _booking = match booked {
+            Ok(booking) => booking,
+            Err(over) => {
+                // It may be a repeat of one of the client's requests in flight.
+                let settled = in_flight.get_mut(&client).map(Unapplied::settled);
+                return settled.map_or(QuotaCheck::TeamFull(over), QuotaCheck::Wait);
+            }
+        };
         let (mut resource, mut ahead) = (None, 0);
         if let Some((request, key)) = contender {
             let (others, writes) = (in_flight.get_mut(&key), request.mode == Mode::Exclusive);
@@ -178,7 +204,42 @@ impl Quota {
             own.tickets += tickets;
         }
         let in_flight = self.in_flight.clone();
-        QuotaCheck::Room(Counted { client, groups, grants, tickets, resource, ahead, in_flight })
+        QuotaCheck::Room(Counted {
+            client,
+            groups,
+            grants,
+            tickets,
+            resource,
+            ahead,
+            _booking,
+            in_flight,
+        })
+    }
+
+    /// Counts a request within its team's quota. A repeat always passes.
+    fn book(
+        &self,
+        table: &LockTable,
+        demand: Demand<'_>,
+        team: Option<Team>,
+        queues: impl FnOnce() -> bool,
+    ) -> Result<Option<Booking>, OverQuota> {
+        let Some(team) = team else { return Ok(None) };
+        let amounts = match demand {
+            Demand::Lease(request) => Used::lease(request.metadata.as_ref()),
+            Demand::Grant(Acquire { ttl_cap_ms: Some(Acquire::REPEAT_ONLY), .. }) => {
+                return Ok(None);
+            }
+            Demand::Grant(request) => Used {
+                tickets: queues().into(),
+                leases: matches!(request.basis, Basis::Single { .. }).into(),
+                ..Used::grant(request.metadata.as_ref())
+            },
+        };
+        match (self.teams.book(table, team, &demand.owner().principal, amounts), demand) {
+            (Err(_), Demand::Grant(request)) if table.remembers(request) => Ok(None),
+            (booked, _) => booked.map(Some),
+        }
     }
 
     /// A client's grants and tickets, counting its requests in flight.
@@ -216,11 +277,16 @@ impl Quota {
         }
     }
 
-    /// Whether the client has used up its bound, counting its requests in flight.
-    pub(crate) fn is_reached(&self, table: &LockTable, demand: Demand<'_>) -> bool {
+    /// Whether the client or its team has used up its bound, counting its requests in flight.
+    pub(crate) fn is_reached(
+        &self,
+        table: &LockTable,
+        demand: Demand<'_>,
+        team: Option<Team>,
+    ) -> bool {
         let client = self.hasher.hash_one(demand.owner());
         let in_flight = self.in_flight.lock().get(&client).map_or(0, |client| client.count);
-        in_flight >= self.room(table, demand).0
+        in_flight >= self.room(table, demand).0 || self.book(table, demand, team, || false).is_err()
     }
 
     /// How many more the client may have under its tightest bound, and that bound.

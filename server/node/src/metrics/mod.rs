@@ -161,10 +161,12 @@ const ROLES: [(RaftState, &str); 5] = [
 ];
 
 /// The values of the `bound` label.
-pub(crate) const BOUNDS: [&str; 14] = [
+pub(crate) const BOUNDS: [&str; 16] = [
     "queue",
     "client_waiters",
     "client_grants",
+    "team",
+    "audit",
     "waiters",
     "grants",
     "leases",

@@ -46,6 +46,7 @@ impl Node {
                     self.inner.metrics.count_refusal("client_grants");
                     return Err(Failure::ClientFull { max });
                 }
+                QuotaCheck::TeamFull(over) => return Err(self.refuse_team(over)),
                 QuotaCheck::Crowded(refusal) => return Err(self.explain(refusal)),
                 QuotaCheck::Wait(settled) => settled,
             };

@@ -99,6 +99,7 @@ impl Node {
         LeaseStatus {
             id: view.id,
             client_id: view.owner.client.to_string(),
+            principal: view.owner.principal.clone(),
             ttl_ms: view.ttl_ms,
             opened_at_ms: view.opened_at_ms,
             single: view.single,

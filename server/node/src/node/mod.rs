@@ -10,7 +10,7 @@ mod start;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::answer::Failure;
+use crate::answer::{Failure, OverQuota};
 use crate::cluster::follower_reads::FollowerReads;
 use crate::cluster::membership::Reconfigurer;
 use crate::cluster::peers::Forwarder;
@@ -23,6 +23,7 @@ use crate::leader::batcher::Batcher;
 use crate::leader::confirm::Confirmer;
 use crate::leader::hub::Hub;
 use crate::leader::quota::Quota;
+use crate::leader::refusals::Refusals;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::runtime::held::Guard;
@@ -33,10 +34,11 @@ use crate::storage::reserve::Reserve;
 use crate::storage::state::Shared;
 use crate::token_floor::FloorWatch;
 use futures_util::future::BoxFuture;
-use leasehold_core::{LeaseId, Limits, LockTable};
+use leasehold_core::{LeaseId, Limits, LockTable, Scope, Token};
 use parking_lot::RwLockReadGuard;
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, watch};
 
 /// A node that has been ready stays so for this long without a leader: an election must not
@@ -68,6 +70,12 @@ pub(crate) struct LeaderParts {
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) confirmer: Confirmer,
     pub(crate) quota: Quota,
+    /// The last refusal at a team's quota.
+    pub(crate) over_quota: parking_lot::Mutex<Option<(OverQuota, Instant)>>,
+    pub(crate) audit_max: u64,
+    pub(crate) refusals: parking_lot::Mutex<Refusals>,
+    /// The token up to which the grants of a large lease were found within a scope.
+    pub(crate) checked_leases: parking_lot::Mutex<HashMap<(LeaseId, Scope), Token>>,
     pub(crate) reserve: Reserve,
     pub(crate) token_floor: FloorWatch,
 }

@@ -22,6 +22,7 @@ use crate::leader::hub::Hub;
 use crate::leader::leadership::Leadership;
 use crate::leader::lease_timer::LeaseTimer;
 use crate::leader::quota::Quota;
+use crate::leader::refusals::Refusals;
 use crate::leader::stall::StallWatch;
 use crate::metrics::Metrics;
 use crate::runtime;
@@ -351,6 +352,10 @@ impl LeaderParts {
         Self {
             batcher: Batcher::new(config.queue, hub.clone(), replica, metrics.clone()),
             quota: Quota::new(config.client_grants_max, Arc::clone(&hub.groups)),
+            over_quota: Default::default(),
+            audit_max: config.audit_max,
+            refusals: Refusals::new(config.audit_max, runtime::now()).into(),
+            checked_leases: Default::default(),
             hub,
             confirmer: Confirmer::start(replica.raft.clone(), replica.stopped.clone()),
             reserve,

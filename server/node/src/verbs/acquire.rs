@@ -240,8 +240,9 @@ impl Node {
             }
             leader.token_floor.check(&table)?;
             let wait = wait.filter(|_| !table.remembers(&request));
+            let contender = wait.map(|_| &request);
             let quota =
-                leader.quota.try_count(&table, Demand::Grant(&request), wait.map(|_| &request));
+                leader.quota.try_count(&table, Demand::Grant(&request), contender, call.team);
             if let (QuotaCheck::Room(counted), Some(wait)) = (&quota, wait)
                 && wait.shed_early
                 && request.wait

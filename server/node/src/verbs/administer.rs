@@ -11,7 +11,7 @@ use leasehold_core::command::{
 };
 use leasehold_core::limits::{DomainLimits, DomainSettings};
 use leasehold_core::outcome::{AuditRecord, Outcome, Refusal};
-use leasehold_core::{Command, LeaseId, Principal, ResourceName, Revision, Token};
+use leasehold_core::{Command, LeaseId, LockTable, Principal, ResourceName, Revision, Token};
 use std::sync::Arc;
 
 /// The origin and the reason of an operator's action.
@@ -72,8 +72,12 @@ impl Node {
         let believed = lease.and_then(|lease| self.hub().deadline(lease));
         let overlap = believed.is_none_or(|at| at > runtime::now());
         let action = Action::ForceRelease { resource: resource.clone(), token, when };
-        let entry = self.administer(call, operator.clone(), action).await?;
-        match entry.outcome {
+        let foresee = |table: &LockTable| {
+            let holds = table.grant(token).is_some_and(|grant| grant.resource == resource);
+            (!holds).then_some(Refusal::NotLive)
+        };
+        let entry = self.administer_rationed(call, operator.clone(), action, foresee).await?;
+        match entry.value {
             Outcome::Done { .. } => {}
             Outcome::Refused(Refusal::NotLive) => {
                 // An operator may see the grants of any principal.
@@ -106,8 +110,14 @@ impl Node {
         lease: LeaseId,
     ) -> Result<AtRevision<()>, Failure> {
         self.inner.replica.check_leading()?;
-        let entry = self.administer(call, operator, Action::RevokeLease { lease }).await?;
-        self.expect_done("an operator", entry)
+        let foresee = |table: &LockTable| table.lease(lease).err();
+        let entry = self
+            .administer_rationed(call, operator, Action::RevokeLease { lease }, foresee)
+            .await?;
+        match entry.value {
+            Outcome::Done { .. } => Ok(AtRevision { value: (), revision: entry.revision }),
+            outcome => Err(self.explain_outcome("an operator", outcome)),
+        }
     }
 
     /// Sets or, with `None`, removes a domain's limits. Returns their new version. Fails with
@@ -150,6 +160,51 @@ impl Node {
         let entry =
             self.administer(call, operator, Action::ChangeCluster { change, stage }).await?;
         self.expect_done("an operator", entry)
+    }
+
+    /// The operator for the record of a refused change, or `None` if it gets no record.
+    pub(super) fn ration_refusal(&self, mut operator: Operator) -> Option<Operator> {
+        // Anonymous callers may change everything, so a ration would protect nothing from them.
+        if operator.by.is_anonymous() {
+            return Some(operator);
+        }
+        let skipped = self.inner.leader.refusals.lock().count(&operator.by, runtime::now());
+        let Some(skipped) = skipped else {
+            self.inner.metrics.count_refusal("audit");
+            return None;
+        };
+        if skipped > 0 {
+            let reason = format!("{} (after {skipped} refusals without a record)", operator.reason);
+            operator.reason = reason.into();
+        }
+        Some(operator)
+    }
+
+    /// The core audits every action. So one that it would refuse is kept out of the log, once the
+    /// operator has used up the ration.
+    async fn administer_rationed(
+        &self,
+        call: Call,
+        mut operator: Operator,
+        action: Action,
+        foresee: impl Fn(&LockTable) -> Option<Refusal>,
+    ) -> Result<AtRevision<Outcome>, Failure> {
+        let foreseen = || foresee(&self.table());
+        if foreseen().is_some() {
+            match self.ration_refusal(operator.clone()) {
+                Some(with_sum) => operator = with_sum,
+                None => {
+                    // A deposed leader does not know the newest grants and leases.
+                    self.confirm_read(false).await?;
+                    if let Some(refusal) = foreseen() {
+                        let value = Outcome::Refused(refusal);
+                        return Ok(AtRevision { value, revision: self.revision() });
+                    }
+                }
+            }
+        }
+        let entry = self.administer(call, operator, action).await?;
+        Ok(AtRevision { value: entry.outcome, revision: entry.revision })
     }
 
     pub(super) async fn administer(

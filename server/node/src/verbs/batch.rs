@@ -99,9 +99,11 @@ impl Node {
                 // A renewal takes no entry, so the log does not keep its order.
                 Operation::Renew(..) => true,
                 // An earlier release may make room.
-                Operation::Acquire(request) => {
-                    self.inner.leader.quota.is_reached(&self.table(), Demand::Grant(request))
-                }
+                Operation::Acquire(request) => self.inner.leader.quota.is_reached(
+                    &self.table(),
+                    Demand::Grant(request),
+                    call.team,
+                ),
                 Operation::Release(_) => false,
             };
             if settle_first {

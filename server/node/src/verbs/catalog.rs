@@ -23,6 +23,8 @@ pub struct CatalogAudit {
 
 /// The start of the catalog's keys for credentials.
 pub const CREDENTIAL_KEYS: &str = "credential/";
+/// While the catalog has this key, every member requires credentials.
+pub const CLOSED_KEY: &str = "access/closed";
 
 impl Node {
     /// The version of [`Node::catalog`]; 0 before the first write. It never waits for the table.
@@ -74,7 +76,8 @@ impl Node {
     pub async fn note_refused_change(&self, audit: CatalogAudit) -> Result<(), Failure> {
         self.check_level(Command::FOURTH)?;
         let action = command::Action::RefuseCatalog { action: audit.action, target: audit.target };
-        self.administer(Call::now(), audit.operator, action).await.map(drop)
+        let Some(operator) = self.ration_refusal(audit.operator) else { return Ok(()) };
+        self.administer(Call::now(), operator, action).await.map(drop)
     }
 
     /// Sets or, with `None`, removes keys if the version is as `expected`. The last write of a key

@@ -6,13 +6,15 @@ use crate::runtime;
 use crate::storage::history::{Cursor, Filter, History, Narrow};
 use leasehold_core::command::{Action, Administer, EndedHow, Metadata};
 use leasehold_core::outcome::{AuditResult, Grant, GrantRecord};
-use leasehold_core::{ClientId, LockTable, Piece, ResourceName, Scope, Token};
+use leasehold_core::{ClientId, LeaseId, LockTable, Piece, ResourceName, Scope, Token};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// After this long, a search that has found something returns a short page with a cursor.
 const FILL_TIME: Duration = Duration::from_secs(1);
+/// More grants than revocations end in one millisecond: one ends 256 at a time by default.
+const REVOKED_AT_ONCE: usize = 4_096;
 
 /// Audit records per read.
 const AUDIT_PAGE: usize = 256;
@@ -246,6 +248,24 @@ impl Node {
                 return Ok((records, before));
             }
         }
+    }
+
+    /// Whether the history has a grant in `scope` that ended when `lease` was revoked at `at_ms`.
+    pub async fn has_revoked_grant(
+        &self,
+        lease: LeaseId,
+        at_ms: u64,
+        scope: &Scope,
+    ) -> Result<bool, Failure> {
+        let filter = GrantsFilter {
+            scope: scope.clone(),
+            from_ms: Some(at_ms.saturating_sub(1)),
+            how: Some(EndedHow::Revoked),
+            ..GrantsFilter::default()
+        };
+        let (records, _) =
+            self.read_ended(filter, Some(Cursor::above(at_ms)), REVOKED_AT_ONCE).await?;
+        Ok(records.iter().any(|record| record.grant.lease == lease))
     }
 
     /// The history is complete from this time on. Grants that ended earlier may be trimmed.

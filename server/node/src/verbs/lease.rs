@@ -22,8 +22,9 @@ impl Node {
     ) -> Result<AtRevision<Opened>, Failure> {
         self.inner.replica.check_open()?;
         self.check_storage()?;
-        let demand = Demand::Lease(&request.owner);
-        let check = || Ok(self.inner.leader.quota.try_count(&self.table(), demand, None));
+        let demand = Demand::Lease(&request);
+        let check =
+            || Ok(self.inner.leader.quota.try_count(&self.table(), demand, None, call.team));
         let _counted = self.count_in(call, check).await?;
         let (lease, (reply, resolution)) = (request.lease, oneshot::channel());
         let asked = Request { deadline: call.deadline, ..Request::of(Request::NO_DOMAIN) };

@@ -8,8 +8,9 @@ use crate::node::Node;
 use crate::runtime;
 use leasehold_core::list::{ClientView, Counted, LeasesAfter, LockFilter, LocksAfter, Slice};
 use leasehold_core::search::{LockOrder, LockSearch, SortKey};
-use leasehold_core::view::LockView;
+use leasehold_core::view::{LeaseView, LockView};
 use leasehold_core::{ClientId, LeaseId, LockTable, Owner, Piece, Principal, ResourceName, Scope};
+use std::collections::BTreeSet;
 
 /// Index entries that a search reads while it holds the table.
 const SEARCH_STEP: usize = 500;
@@ -68,6 +69,8 @@ pub struct LockSummary {
 pub struct LeasesFilter {
     /// Only leases with something in this scope, and nothing outside of it.
     pub scope: Scope,
+    /// An empty lease is in the scope if one of these has opened it.
+    pub principals: BTreeSet<Principal>,
     /// Only leases of this client.
     pub client: Option<ClientId>,
     /// How many a page has at most.
@@ -139,6 +142,13 @@ impl LocksFilter {
 }
 
 impl LeasesFilter {
+    fn covers(&self, table: &LockTable, lease: &LeaseView) -> bool {
+        if lease.grants_total + lease.tickets_total == 0 {
+            return self.principals.contains(&lease.owner.principal);
+        }
+        table.is_lease_within(lease.id, &self.scope)
+    }
+
     /// Continues after `cursor`; `None` if it is not a cursor of this list.
     #[must_use]
     pub fn go_on(self, cursor: &str) -> Option<Self> {
@@ -281,16 +291,11 @@ impl Node {
         counts
     }
 
-    /// Whether a lease has something in `scope`, and nothing outside of it.
+    /// Whether a lease meets the `scope` and the `principals` of a filter.
     #[must_use]
-    pub fn is_lease_within(&self, lease: LeaseId, scope: &Scope) -> bool {
-        self.table().is_lease_within(lease, scope)
-    }
-
-    /// Whether a lease is anonymous, and has something outside of `scope`.
-    #[must_use]
-    pub fn is_lease_beyond(&self, lease: LeaseId, scope: &Scope) -> bool {
-        self.table().is_lease_beyond(lease, scope)
+    pub fn is_lease_within(&self, lease: LeaseId, filter: &LeasesFilter) -> bool {
+        let table = self.table();
+        table.lease_view(lease, 0).is_some_and(|view| filter.covers(&table, &view))
     }
 
     /// A page of the items of `list` that are in a scope. A cursor names its item, so the page ends
@@ -324,11 +329,11 @@ impl Node {
         stale: bool,
     ) -> Result<AtRevision<Page<LeaseStatus>>, Failure> {
         self.confirm_read(stale).await?;
-        let LeasesFilter { scope, client, limit, after } = &filter;
+        let LeasesFilter { scope, client, limit, after, .. } = &filter;
         let list = |table: &LockTable, after, limit| table.leases(client.as_ref(), after, limit);
         let AtRevision { value: slice, revision } = self
             .page_within((scope.is_whole(), *after, *limit), list, |table, it| {
-                table.is_lease_within(it.id, scope)
+                filter.covers(table, it)
             })
             .await;
         let total = self.table().counts().leases as u64;

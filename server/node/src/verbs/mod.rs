@@ -14,5 +14,6 @@ pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod stats;
+mod teams;
 pub(crate) mod watch;
 pub(crate) mod why;

@@ -3,8 +3,8 @@
 use crate::answer::{AtRevision, Failure, Holder, WaiterStatus};
 use crate::node::Node;
 use crate::verbs::read::waiter;
-use leasehold_core::ResourceName;
 use leasehold_core::client_position::{ClientPosition, Subject};
+use leasehold_core::{ResourceName, Scope};
 
 /// A client's position on a resource, with the leader's deadlines.
 #[derive(Debug, Clone)]
@@ -31,10 +31,11 @@ impl Node {
         &self,
         resource: ResourceName,
         subject: Subject,
+        scope: &Scope,
     ) -> Result<AtRevision<WhyStatus>, Failure> {
         self.confirm_read(false).await?;
         let table = self.table();
-        let client_position = table.client_position(&resource, &subject);
+        let client_position = table.client_position_within(&resource, &subject, scope);
         let revision = table.revision();
         let prediction = self.predict(&table, &resource, client_position.ticket.as_deref());
         let prediction = prediction.filter(|_| client_position.grants.is_empty());

@@ -1,14 +1,15 @@
 //! The pages of `leasehold-web`, and the calls of the API that they make.
 
+use crate::access::sso::Onward;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::caller::Caller;
+use crate::caller::{Caller, Denied};
 use crate::door::{self, Arrival, Origin};
 use crate::request::{Request, head};
 use crate::route::Serves;
 use crate::trace::TraceContext;
 use actix_http::RequestHead;
-use actix_web::http::header::{CONTENT_TYPE, HeaderName, HeaderValue, SET_COOKIE};
+use actix_web::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, SET_COOKIE};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream;
@@ -20,6 +21,8 @@ pub(crate) struct Visitor<'a> {
     app: &'a App,
     caller: Caller,
     trace: TraceContext,
+    /// Those of the browser.
+    headers: HeaderMap,
     /// The last problem that kept the visitor out.
     denial: parking_lot::Mutex<Option<Bytes>>,
 }
@@ -34,7 +37,8 @@ pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a
         headers: head.headers.iter().map(|(name, value)| to_text(name, value)).collect(),
         body: body.clone(),
     };
-    let visitor = Visitor::new(app, caller.clone(), *trace);
+    let visitor =
+        Visitor { headers: head.headers.clone(), ..Visitor::new(app, caller.clone(), *trace) };
     // A page that refreshes itself shows nobody's presence.
     let cookie = app
         .access
@@ -107,11 +111,52 @@ impl web::Api for Visitor<'_> {
     fn now(&self) -> Time {
         Time(self.app.node.wall_clock_ms())
     }
+
+    fn single_sign_on(&self) -> Option<&dyn web::SingleSignOn> {
+        self.app.access.settings.oidc.is_some().then_some(self)
+    }
+}
+
+impl web::SingleSignOn for Visitor<'_> {
+    fn redirect_url(&self) -> String {
+        self.app.access.redirect_url(&self.headers).unwrap_or_default()
+    }
+
+    fn begin<'a>(&'a self, next: &'a str) -> LocalBoxFuture<'a, web::SignInStep> {
+        Box::pin(async move {
+            self.step(self.app.access.begin_sso(self.caller.address(), &self.headers, next).await)
+        })
+    }
+
+    fn finish<'a>(
+        &'a self,
+        state: &'a str,
+        code: Result<&'a str, &'a str>,
+    ) -> LocalBoxFuture<'a, web::SignInStep> {
+        Box::pin(async move {
+            self.step(
+                self.app.access.finish_sso(self.caller.address(), &self.headers, state, code).await,
+            )
+        })
+    }
 }
 
 impl<'a> Visitor<'a> {
+    fn step(&self, step: Result<Onward, Denied>) -> web::SignInStep {
+        *self.denial.lock() =
+            step.as_ref().err().map(|why| serde_json::json!(why).to_string().into());
+        let Onward { to, cookies } = step?;
+        Ok((to, cookies.iter().map(|cookie| to_text(&SET_COOKIE, cookie).1).collect()))
+    }
+
     pub(crate) fn new(app: &'a App, caller: Caller, trace: TraceContext) -> Self {
-        Self { app, caller, trace, denial: parking_lot::Mutex::new(None) }
+        Self {
+            app,
+            caller,
+            trace,
+            headers: HeaderMap::new(),
+            denial: parking_lot::Mutex::new(None),
+        }
     }
 
     pub(super) async fn enter(&self, request: &web::Request) -> Answered {

@@ -63,6 +63,7 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     // This ignores the transit time between the nodes. That is safe: the client's validity ends
     // slightly earlier, and its deadline slightly later.
     let call = Call {
+        team: None,
         received: now.checked_sub(*elapsed).unwrap_or(now),
         deadline: remaining.and_then(|remaining| now.checked_add(remaining)),
     };

@@ -43,6 +43,11 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
+    /// In a list by time, the place before all grants that ended at `ms` or earlier.
+    pub(crate) fn above(ms: u64) -> Self {
+        Self { major: ms, token: u64::MAX }
+    }
+
     /// Whether it belongs to a list ordered by time.
     pub(crate) fn by_time(self) -> bool {
         self.major > 0

@@ -1,0 +1,93 @@
+//! What each principal uses of the service's bounds. The counts are derived, and no rule reads them:
+//! the leader does, for the quotas of teams.
+
+use crate::command::Metadata;
+use crate::name::{Owner, Principal};
+use std::collections::BTreeMap;
+use std::ops::{AddAssign, SubAssign};
+
+/// An amount of each bound that all clients share.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Used {
+    /// Grants, and tickets too: each may become a grant.
+    pub grants: u64,
+    /// Tickets.
+    pub tickets: u64,
+    /// Leases.
+    pub leases: u64,
+    /// Bytes of metadata.
+    pub metadata_bytes: u64,
+}
+
+impl Used {
+    /// One grant, without its lease.
+    #[must_use]
+    pub fn grant(metadata: Option<&Metadata>) -> Self {
+        Self { grants: 1, metadata_bytes: metadata_bytes(metadata), ..Self::default() }
+    }
+
+    pub(crate) fn ticket(metadata: Option<&Metadata>) -> Self {
+        Self { tickets: 1, ..Self::grant(metadata) }
+    }
+
+    /// One lease, without its grants and tickets.
+    #[must_use]
+    pub fn lease(metadata: Option<&Metadata>) -> Self {
+        Self { leases: 1, metadata_bytes: metadata_bytes(metadata), ..Self::default() }
+    }
+
+    /// Whether all amounts are zero.
+    #[must_use]
+    pub fn is_nothing(self) -> bool {
+        self == Self::default()
+    }
+}
+
+impl AddAssign for Used {
+    fn add_assign(&mut self, other: Self) {
+        self.grants += other.grants;
+        self.tickets += other.tickets;
+        self.leases += other.leases;
+        self.metadata_bytes += other.metadata_bytes;
+    }
+}
+
+impl SubAssign for Used {
+    fn sub_assign(&mut self, other: Self) {
+        self.grants -= other.grants;
+        self.tickets -= other.tickets;
+        self.leases -= other.leases;
+        self.metadata_bytes -= other.metadata_bytes;
+    }
+}
+
+/// An idle principal has no entry. Nor has the anonymous one, which is of no team.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Principals(BTreeMap<Principal, Used>);
+
+impl Principals {
+    pub(crate) fn of(&self, principal: &Principal) -> Used {
+        self.0.get(principal).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn count(&mut self, owner: &Owner, more: Used) {
+        if let Some(used) = self.0.get_mut(&owner.principal) {
+            *used += more;
+        } else if !owner.principal.is_anonymous() {
+            self.0.insert(owner.principal.clone(), more);
+        }
+    }
+
+    pub(crate) fn uncount(&mut self, owner: &Owner, less: Used) {
+        let Some(used) = self.0.get_mut(&owner.principal) else { return };
+        *used -= less;
+        if used.is_nothing() {
+            self.0.remove(&owner.principal);
+        }
+    }
+}
+
+/// The size that counts against `metadata_bytes_max`.
+pub(crate) fn metadata_bytes(metadata: Option<&Metadata>) -> u64 {
+    metadata.map_or(0, |pairs| pairs.iter().map(|(k, v)| (k.len() + v.len()) as u64).sum())
+}

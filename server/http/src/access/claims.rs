@@ -1,0 +1,94 @@
+//! The conditions of a rule, written `NAME=VALUE`, and how the claims of a token meet them.
+
+use serde_json::Value;
+
+/// Says what is wrong with a condition. A `*` must stand at a separator, because `acme*` would also
+/// let in whoever registers `acme-evil` with a public issuer.
+pub(crate) fn check(condition: &str) -> Result<(), &'static str> {
+    let Some((name, value)) = condition.split_once('=') else {
+        return Err("is not NAME=VALUE, like `groups=payments`");
+    };
+    let is_padded = |text: &str| text.trim() != text || text.starts_with(['"', '\'', '\u{feff}']);
+    if name.is_empty() || value.is_empty() {
+        return Err("lacks a name or a value");
+    }
+    if is_padded(name) || is_padded(value) || condition.contains(char::is_control) {
+        return Err("has a space, a quote or a control character around its name or value");
+    }
+    let fixed = value.strip_suffix("/*").or(value.strip_suffix(":*")).or(value.strip_prefix("*@"));
+    if name.contains('*') || fixed == Some("") || fixed.unwrap_or(value).contains('*') {
+        return Err("has a `*` elsewhere than in `acme/*`, `acme:*` or `*@acme.example`");
+    }
+    Ok(())
+}
+
+pub(super) fn name_in(condition: &str) -> &str {
+    condition.split_once('=').map_or(condition, |(name, _)| name)
+}
+
+pub(super) fn meet(claims: &Value, condition: &str) -> bool {
+    let Some((name, wanted)) = condition.split_once('=') else { return false };
+    find(claims, name).is_some_and(|value| has(value, wanted))
+}
+
+/// Anybody can type an address into a profile, so one that the issuer calls unverified is absent.
+pub(super) fn find<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
+    if name == "email" && has(&claims["email_verified"], "false") {
+        return None;
+    }
+    descend(claims, name)
+}
+
+/// A dot leads into an object, but it may also be part of a name, as in `kubernetes.io.namespace`.
+fn descend<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
+    let below = |(at, _)| descend(value.get(&path[..at])?, &path[at + 1..]);
+    value.get(path).or_else(|| path.match_indices('.').find_map(below))
+}
+
+fn has(value: &Value, wanted: &str) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(|item| has(item, wanted)),
+        Value::String(text) => match wanted.split_once('*') {
+            Some((start, end)) => text.starts_with(start) && text.ends_with(end),
+            None => text == wanted,
+        },
+        Value::Bool(flag) => wanted.parse() == Ok(*flag),
+        Value::Number(number) => number.to_string() == wanted,
+        Value::Null | Value::Object(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn lists_paths_and_patterns_are_matched_exactly() {
+        let mut claims = json!({
+            "groups": ["pay", "CN=ops,O=x"], "kubernetes.io": {"namespace": "jobs"},
+            "repository": "acme/shop", "id": 7, "protected": true, "email": "a@acme.example",
+        });
+        for met in
+            "groups=pay groups=CN=ops,O=x kubernetes.io.namespace=jobs repository=acme/* id=7 \
+                    protected=true email=*@acme.example"
+                .split(' ')
+        {
+            assert!(check(met).is_ok() && meet(&claims, met), "{met}");
+        }
+        for unmet in ["groups=pa", "groups=Pay", "namespace=jobs", "repository=acm/*", "none=null"]
+        {
+            assert!(!meet(&claims, unmet), "{unmet}");
+        }
+        claims["email_verified"] = json!("false");
+        assert!(!meet(&claims, "email=*@acme.example"));
+    }
+
+    #[test]
+    fn a_condition_that_would_mislead_is_refused() {
+        for wrong in ["groups", "=a", "a=", "a=*", "a=acme*", "a=/*", "a=*@x/*", "a = b", "a=\"b\""]
+        {
+            assert!(check(wrong).is_err(), "{wrong}");
+        }
+    }
+}

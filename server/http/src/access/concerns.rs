@@ -1,0 +1,78 @@
+//! What `attention` says about access.
+
+use super::key_set::KeySet;
+use super::{Access, AccessSettings};
+use crate::tls::now_ms;
+use leasehold_wire::{AuthMode, Concern, Severity, Time};
+use std::collections::BTreeMap;
+
+/// A credential needs attention in the last fifth of its life, and at most for a long weekend.
+const EXPIRY_WARNING_MS: u64 = 4 * 86_400_000;
+
+impl Access {
+    /// Also updates the gauge of the certificate.
+    pub(crate) fn concerns(&self) -> Vec<Concern<'static>> {
+        let AccessSettings { tls, admin, cluster_keys, .. } = &self.settings;
+        let failures = [
+            tls.as_ref().and_then(|it| it.failure()),
+            admin.as_ref().and_then(|it| it.failure()),
+            cluster_keys.as_ref().and_then(|it| it.failure()),
+        ];
+        let mut all = Vec::new();
+        for why in failures.into_iter().flatten() {
+            let message =
+                format!("A changed file is not used, and the next start would fail. {why}.");
+            all.push(warning("reload_failed", message));
+        }
+        all.extend(self.key_sets.iter().filter_map(KeySet::concern));
+        if self.is_open() {
+            all.push(warning("node_open", format!("{}.", AccessSettings::OPEN)));
+        }
+        if self.settings.auth != self.mode() {
+            all.push(warning("auth_overridden", format!("{}.", AccessSettings::OVERRIDDEN)));
+        }
+        if self.mode() != AuthMode::Off {
+            all.extend(self.next_expiry());
+        }
+        if let Some(tls) = tls.as_ref().map(|tls| tls.get()) {
+            self.certificate_end
+                .with_label_values::<&str>(&[])
+                .set((tls.validity.end / 1_000) as i64);
+            all.extend(tls.concern());
+        }
+        all
+    }
+
+    /// Only the last credential of a principal counts. Every team reads this, so it names an id alone.
+    fn next_expiry(&self) -> Option<Concern<'static>> {
+        let all = self.credentials();
+        let mut last = BTreeMap::new();
+        for (credential, _) in all.by_id.values() {
+            let end = credential.expires_at.map_or(u64::MAX, |at| at.0);
+            let own = (end, credential.created_at.0, &credential.id);
+            let latest = last.entry((&credential.principal, &credential.claims)).or_insert(own);
+            *latest = own.max(*latest);
+        }
+        let now = now_ms();
+        let threshold = |end: u64, start| EXPIRY_WARNING_MS.min(end.saturating_sub(start) / 5);
+        let near = last
+            .into_values()
+            .filter(|&(end, start, _)| end > now && end - now < threshold(end, start));
+        let (end, start, id) = near.min()?;
+        let cure = format!(
+            "To extend it, repeat its `leasehold credential create` with `--replace {id}`."
+        );
+        let message = format!("The credential {id} expires at {}. {cure}", Time(end));
+        Some(Concern::new(
+            Severity::Warning,
+            "credential_expires",
+            message,
+            end - now,
+            threshold(end, start),
+        ))
+    }
+}
+
+fn warning(code: &'static str, message: String) -> Concern<'static> {
+    Concern::new(Severity::Warning, code, message, 1, 0)
+}

@@ -1,0 +1,217 @@
+//! The node as a client of an OIDC provider: the authorization code flow with PKCE.
+//!
+//! `oauth2` speaks the protocol. `openidconnect` would add a second cryptography stack beside `ring`.
+
+use super::fetch::{self, blocking, https_url};
+use super::issuer::{Discovery, Issuer};
+use crate::caller::{Denied, quoted, unauthenticated};
+use leasehold_util::file;
+use leasehold_wire::{Code, Problem};
+use oauth2::basic::{
+    BasicErrorResponse, BasicErrorResponseType, BasicRevocationErrorResponse,
+    BasicTokenIntrospectionResponse, BasicTokenType,
+};
+use oauth2::{
+    AuthType, AuthUrl, AuthorizationCode, ClientId, ClientSecret, CsrfToken, PkceCodeChallenge,
+    PkceCodeVerifier, RedirectUrl, RequestTokenError, Scope, StandardRevocableToken,
+    StandardTokenResponse, TokenResponse as _, TokenUrl,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use std::io;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// Short, so that an outage is named before the browser is sent there. It also bounds how often
+/// strangers can make the node ask.
+const DISCOVERY_KEPT: Duration = Duration::from_secs(2);
+
+/// The settings of single sign-on.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Oidc {
+    /// The provider. Its audience is the client id.
+    pub issuer: Issuer,
+    /// A public client has none.
+    pub client_secret_file: Option<PathBuf>,
+    /// Without any, the address is made from the request.
+    pub redirect_urls: Vec<String>,
+    /// What is asked for beside `openid`.
+    pub scopes: Vec<String>,
+}
+
+impl Oidc {
+    /// The page that the provider sends the browser back to.
+    pub(super) const CALLBACK: &str = "sign-in-callback";
+
+    /// A public client that asks for no further scope.
+    #[must_use]
+    pub fn new(issuer: Issuer) -> Self {
+        Self { issuer, client_secret_file: None, redirect_urls: Vec::new(), scopes: Vec::new() }
+    }
+
+    /// Checks that a redirect URL leads to the callback page.
+    pub fn check_redirect_url(text: &str) -> Result<(), String> {
+        let is_right = RedirectUrl::new(text.to_owned()).is_ok_and(|it| {
+            let url = it.url();
+            let ends_right = url.path().ends_with(&format!("/{}", Self::CALLBACK));
+            ends_right
+                && url.query().or(url.fragment()).is_none()
+                && matches!(url.scheme(), "http" | "https")
+        });
+        let example = format!("https://locks.example/ui/{}", Self::CALLBACK);
+        is_right.then_some(()).ok_or_else(|| {
+            format!("{text:?} is no URL of the dashboard's callback page, like {example}")
+        })
+    }
+}
+
+/// The random values that tie the provider's answer to one browser's sign-in.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Challenge {
+    pub(super) state: String,
+    pub(super) nonce: String,
+    verifier: String,
+    pub(super) redirect_url: RedirectUrl,
+}
+
+pub(super) struct Tokens {
+    pub(super) id_token: String,
+    access_token: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct IdToken {
+    id_token: String,
+}
+
+impl oauth2::ExtraTokenFields for IdToken {}
+
+type Client = oauth2::Client<
+    BasicErrorResponse,
+    StandardTokenResponse<IdToken, BasicTokenType>,
+    BasicTokenIntrospectionResponse,
+    StandardRevocableToken,
+    BasicRevocationErrorResponse,
+>;
+
+pub(super) struct Provider {
+    pub(super) settings: Oidc,
+    discovered: tokio::sync::Mutex<Option<(Instant, Result<Discovery, String>)>>,
+}
+
+impl Provider {
+    pub(super) fn new(settings: Oidc) -> Self {
+        Self { settings, discovered: None.into() }
+    }
+
+    /// The address that the browser goes to.
+    pub(super) async fn authorize(
+        &self,
+        redirect_url: RedirectUrl,
+    ) -> Result<(String, Challenge), Denied> {
+        let endpoint = endpoint(self.discovery().await?.authorization_endpoint)?;
+        let client =
+            self.client(&redirect_url).set_auth_uri(AuthUrl::new(endpoint).map_err(unusable)?);
+        let (pkce, verifier) = PkceCodeChallenge::new_random_sha256();
+        let nonce = CsrfToken::new_random().into_secret();
+        let further = self.settings.scopes.iter().filter(|scope| *scope != "openid");
+        let (url, state) = client
+            .authorize_url(CsrfToken::new_random)
+            .add_scope(Scope::new("openid".to_owned()))
+            .add_scopes(further.cloned().map(Scope::new))
+            .add_extra_param("nonce", &nonce)
+            .set_pkce_challenge(pkce)
+            .url();
+        let challenge = Challenge {
+            state: state.into_secret(),
+            nonce,
+            verifier: verifier.into_secret(),
+            redirect_url,
+        };
+        Ok((url.into(), challenge))
+    }
+
+    pub(super) async fn exchange(
+        &self,
+        code: &str,
+        challenge: &Challenge,
+    ) -> Result<Tokens, Denied> {
+        let discovery = self.discovery().await?;
+        let endpoint = TokenUrl::new(endpoint(discovery.token_endpoint)?).map_err(unusable)?;
+        let mut client = self.client(&challenge.redirect_url).set_token_uri(endpoint);
+        if let Some(path) = self.settings.client_secret_file.clone() {
+            let secret = blocking(move || file::credential(&path)).await.map_err(unusable)?;
+            client = client.set_client_secret(ClientSecret::new(secret));
+        }
+        let methods = discovery.token_endpoint_auth_methods_supported;
+        if methods.is_some_and(|all| !all.iter().any(|it| it == "client_secret_basic")) {
+            client = client.set_auth_type(AuthType::RequestBody);
+        }
+        let send = |request| async {
+            fetch::send(self.settings.issuer.ca_file.clone(), request)
+                .await
+                .map_err(io::Error::other)
+        };
+        let answer = client
+            .exchange_code(AuthorizationCode::new(code.to_owned()))
+            .set_pkce_verifier(PkceCodeVerifier::new(challenge.verifier.clone()))
+            .request_async(&send)
+            .await
+            .map_err(explain)?;
+        Ok(Tokens {
+            id_token: answer.extra_fields().id_token.clone(),
+            access_token: answer.access_token().secret().clone(),
+        })
+    }
+
+    /// Many providers give groups and names only here, and not in the ID token.
+    pub(super) async fn user_info(&self, tokens: &Tokens) -> Result<Map<String, Value>, Denied> {
+        let Some(url) = self.discovery().await?.userinfo_endpoint else { return Ok(Map::new()) };
+        let ca_file = self.settings.issuer.ca_file.clone();
+        let text = fetch::get(ca_file, &url, Some(&tokens.access_token)).await.map_err(unusable)?;
+        serde_json::from_str(&text).map_err(|_| unusable(format!("{url} gives no JSON object")))
+    }
+
+    fn client(&self, redirect_url: &RedirectUrl) -> Client {
+        Client::new(ClientId::new(self.settings.issuer.audience.clone()))
+            .set_redirect_uri(redirect_url.clone())
+    }
+
+    async fn discovery(&self) -> Result<Discovery, Denied> {
+        let mut kept = self.discovered.lock().await;
+        if let Some((_, found)) = kept.as_ref().filter(|(at, _)| at.elapsed() < DISCOVERY_KEPT) {
+            return found.clone().map_err(unusable);
+        }
+        let found = self.settings.issuer.discover().await;
+        *kept = Some((Instant::now(), found.clone()));
+        found.map_err(unusable)
+    }
+}
+
+fn endpoint(url: Option<String>) -> Result<String, Denied> {
+    let url =
+        url.ok_or_else(|| unusable("its discovery document has no endpoints for signing in"))?;
+    https_url(&url).map(|_| url).map_err(unusable)
+}
+
+fn explain(error: RequestTokenError<io::Error, BasicErrorResponse>) -> Denied {
+    let refusal = match error {
+        RequestTokenError::ServerResponse(refusal) => refusal,
+        RequestTokenError::Request(error) => return unusable(error),
+        RequestTokenError::Parse(..) => return unusable("its answer has no ID token"),
+        RequestTokenError::Other(why) => return unusable(quoted(&why)),
+    };
+    let cure = match refusal.error() {
+        BasicErrorResponseType::InvalidGrant => "It may be old or used: sign in again",
+        _ => "Check --oidc-client-id and --oidc-client-secret-file",
+    };
+    let why = quoted(&refusal.to_string());
+    unauthenticated("sso", format!("the identity provider refuses the code with {why}. {cure}"))
+}
+
+pub(super) fn unusable(why: impl std::fmt::Display) -> Denied {
+    let cure = "Try again, or sign in with a secret";
+    let detail = format!("the identity provider of --oidc-issuer cannot be used: {why}. {cure}");
+    Box::new(Problem::new(503, Code::NotReady, detail))
+}

@@ -1,0 +1,242 @@
+//! Single sign-on for the dashboard. A signed cookie carries a sign-in from its start to the
+//! callback, so the two may reach different nodes.
+
+use super::issuer::Issuer;
+use super::jwt::{self, Verified};
+use super::provider::{Challenge, Oidc, Provider, Tokens, unusable};
+use super::{Access, claims};
+use crate::caller::{Caller, Denied, quoted, unauthenticated};
+use crate::tls::now_ms;
+use actix_web::http::header::{HOST, HeaderMap, HeaderValue};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
+use oauth2::RedirectUrl;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::VecDeque;
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+const COOKIE: &str = "-sso";
+/// Time for a password and a second factor.
+const SIGN_IN_WITHIN_MS: u64 = 10 * 60_000;
+/// Each holds a seat for pages while it waits for the provider, and the other pages need theirs.
+/// One source gets half of them.
+const AT_ONCE_MAX: usize = 8;
+/// A longer return address would not fit into the cookie.
+const NEXT_BYTES_MAX: usize = 2_000;
+/// More sign-ins than a node has in the life of one cookie.
+const FINISHED_MAX: usize = 4_096;
+/// Covers the pause between two fetches of the keys, and one fetch.
+const KEYS_WITHIN: Duration = Duration::from_secs(8);
+const KEYS_CHECKED_EVERY: Duration = Duration::from_millis(200);
+
+pub(super) struct Sso {
+    provider: Provider,
+    /// The source of each sign-in that waits for the provider.
+    seats: Mutex<Vec<Option<IpAddr>>>,
+    /// The states of the last sign-ins. The provider refuses a used code at any other node.
+    finished: Mutex<VecDeque<String>>,
+}
+
+struct Seat<'a> {
+    sso: &'a Sso,
+    source: Option<IpAddr>,
+}
+
+impl Drop for Seat<'_> {
+    fn drop(&mut self) {
+        let mut seats = self.sso.seats.lock();
+        if let Some(at) = seats.iter().position(|other| *other == self.source) {
+            seats.swap_remove(at);
+        }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Begun {
+    challenge: Challenge,
+    next: String,
+    until_ms: u64,
+}
+
+/// Where the browser goes on to, with these `Set-Cookie` values.
+pub(crate) struct Onward {
+    pub(crate) to: String,
+    pub(crate) cookies: Vec<HeaderValue>,
+}
+
+impl Sso {
+    pub(super) fn new(settings: Oidc) -> Self {
+        Self {
+            provider: Provider::new(settings),
+            seats: Mutex::default(),
+            finished: Mutex::default(),
+        }
+    }
+
+    fn finish_once(&self, state: String) -> Result<(), Denied> {
+        let mut finished = self.finished.lock();
+        if finished.contains(&state) {
+            return Err(refuse("this sign-in was used before: sign in again"));
+        }
+        finished.push_front(state);
+        finished.truncate(FINISHED_MAX);
+        Ok(())
+    }
+}
+
+impl Access {
+    /// `None` without single sign-on. The provider checks it against those that are registered.
+    pub(crate) fn redirect_url(&self, headers: &HeaderMap) -> Option<String> {
+        let configured = &self.sso.as_ref()?.provider.settings.redirect_urls;
+        let host = headers.get(HOST).and_then(|it| it.to_str().ok()).unwrap_or_default();
+        let is_here =
+            |url: &&String| url.split('/').nth(2).is_some_and(|it| it.eq_ignore_ascii_case(host));
+        let scheme = if self.is_https(headers) { "https" } else { "http" };
+        let chosen = configured.iter().find(is_here).or(configured.first()).cloned();
+        Some(chosen.unwrap_or_else(|| format!("{scheme}://{host}/ui/{}", Oidc::CALLBACK)))
+    }
+
+    pub(crate) async fn begin_sso(
+        &self,
+        source: Option<IpAddr>,
+        headers: &HeaderMap,
+        next: &str,
+    ) -> Result<Onward, Denied> {
+        let (sso, _seat) = self.sso_seat(source)?;
+        let redirect_url = RedirectUrl::new(self.redirect_url(headers).unwrap_or_default())
+            .map_err(|_| {
+                refuse("the request has no usable Host header: set --oidc-redirect-url")
+            })?;
+        let (to, challenge) = sso.provider.authorize(redirect_url).await?;
+        let next = if next.len() <= NEXT_BYTES_MAX { next } else { "" };
+        let begun =
+            Begun { challenge, next: next.to_owned(), until_ms: now_ms() + SIGN_IN_WITHIN_MS };
+        let text = BASE64.encode(serde_json::json!(begun).to_string());
+        Ok(Onward {
+            to,
+            cookies: vec![self.cookie(COOKIE).set(&text, is_secure(&begun.challenge))],
+        })
+    }
+
+    /// `answer` is the provider's code, or its error.
+    pub(crate) async fn finish_sso(
+        &self,
+        source: Option<IpAddr>,
+        headers: &HeaderMap,
+        state: &str,
+        answer: Result<&str, &str>,
+    ) -> Result<Onward, Denied> {
+        let (sso, _seat) = self.sso_seat(source)?;
+        let Begun { challenge, next, .. } = self.begun(headers, state)?;
+        let code = answer.map_err(|error| {
+            let cure = "Check --oidc-scopes, and that the provider lets you use this application";
+            refuse(format!(
+                "the identity provider refuses the sign-in with {}. {cure}",
+                quoted(error)
+            ))
+        })?;
+        let tokens = sso.provider.exchange(code, &challenge).await?;
+        let token = self.verify_id_token(&tokens.id_token, &challenge).await?;
+        let caller = self.person(&sso.provider, token, &tokens).await?;
+        self.check_proof(&caller)?;
+        let session = self.begin_session(&caller, is_secure(&challenge));
+        sso.finish_once(challenge.state)?;
+        tracing::info!(
+            principal = caller.principal.as_str(),
+            credential = caller.credential(),
+            "signed in"
+        );
+        Ok(Onward { to: next, cookies: vec![session, self.cookie(COOKIE).remove()] })
+    }
+
+    fn sso_seat(&self, source: Option<IpAddr>) -> Result<(&Sso, Seat<'_>), Denied> {
+        let sso = self.sso.as_ref().ok_or_else(|| refuse("this node has no --oidc-issuer"))?;
+        let mut seats = sso.seats.lock();
+        let own = seats.iter().filter(|other| **other == source).count();
+        if seats.len() >= AT_ONCE_MAX || own >= AT_ONCE_MAX / 2 {
+            return Err(unusable(format!("{} sign-ins are waiting for it", seats.len())));
+        }
+        seats.push(source);
+        Ok((sso, Seat { sso, source }))
+    }
+
+    /// Only the browser that began a sign-in can finish it.
+    fn begun(&self, headers: &HeaderMap, state: &str) -> Result<Begun, Denied> {
+        let cookie = self.cookie(COOKIE);
+        let text = cookie.find(headers).and_then(|value| cookie.verify(value));
+        let begun =
+            text.and_then(|text| serde_json::from_slice::<Begun>(&BASE64.decode(text).ok()?).ok());
+        match begun {
+            None => Err(refuse(
+                "this browser has begun no sign-in at this address: sign in again. If it began at \
+                 another address, add that one to --oidc-redirect-url",
+            )),
+            Some(begun) if begun.challenge.state != state => {
+                Err(refuse("the `state` is not that of this browser's last sign-in: sign in again"))
+            }
+            Some(begun) if begun.until_ms <= now_ms() => {
+                Err(refuse("the sign-in took too long: sign in again"))
+            }
+            Some(begun) => Ok(begun),
+        }
+    }
+
+    async fn verify_id_token(
+        &self,
+        token: &str,
+        challenge: &Challenge,
+    ) -> Result<Verified<'_>, Denied> {
+        let set = self.key_sets.iter().find(|set| set.issuer.name == Issuer::SSO);
+        let set = set.expect("the provider is among the issuers");
+        // The code is spent, so the browser cannot retry while a new key is fetched.
+        let began = Instant::now();
+        let verified = loop {
+            match jwt::verify(set, token) {
+                Err(why) if why.status == 503 && began.elapsed() < KEYS_WITHIN => {}
+                verified => break verified?,
+            }
+            tokio::time::sleep(KEYS_CHECKED_EVERY).await;
+        };
+        if verified.claims["nonce"] != challenge.nonce {
+            return Err(refuse(
+                "the `nonce` of the ID token is not that of this sign-in: sign in again",
+            ));
+        }
+        Ok(verified)
+    }
+
+    /// The ID token may be enough, so a failure of the UserInfo endpoint counts only if it is not.
+    async fn person(
+        &self,
+        provider: &Provider,
+        mut token: Verified<'_>,
+        tokens: &Tokens,
+    ) -> Result<Caller, Denied> {
+        let info = provider.user_info(tokens).await;
+        if let (Ok(info), Value::Object(claims)) = (&info, &mut token.claims)
+            && info.get("sub") == claims.get("sub")
+        {
+            for (name, value) in info {
+                claims.entry(name).or_insert_with(|| value.clone());
+            }
+        }
+        let all = self.credentials();
+        let conditions = all.rules_of(token.issuer).flat_map(|(conditions, _)| conditions);
+        let mut needed =
+            conditions.map(|it| claims::name_in(it)).chain([&*token.issuer.principal_claim]);
+        if needed.any(|name| claims::find(&token.claims, name).is_none()) {
+            info?;
+        }
+        self.by_claims(&all, &token)
+    }
+}
+
+fn is_secure(challenge: &Challenge) -> bool {
+    challenge.redirect_url.url().scheme() == "https"
+}
+
+fn refuse(detail: impl Into<String>) -> Denied {
+    unauthenticated("sso", detail)
+}

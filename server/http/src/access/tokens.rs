@@ -1,0 +1,99 @@
+//! Finds the credential of a JSON web token: that of its subject, or else a rule that it meets.
+
+use super::credentials::{Credentials, Proof};
+use super::jwt::{self, Verified, shown};
+use super::{Access, claims};
+use crate::caller::{Anchor, Caller, Denied, unauthenticated};
+use crate::tls::now_ms;
+use leasehold_core::Principal;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// Enough for the workers of a large cluster, in about 5 MB.
+const REMEMBERED_MAX: usize = 16_384;
+/// How many claims the message for a token without a credential lists.
+const CLAIMS_SHOWN_MAX: usize = 4;
+
+impl Access {
+    pub(super) fn by_token(&self, token: &str, hash: [u8; 32]) -> Result<Caller, Denied> {
+        if self.settings.auth == leasehold_wire::AuthMode::Off {
+            // The cluster is closed, and the client should ask a member that knows the issuers.
+            return Err(crate::failure::Fault::not_ready(
+                "--auth required and the issuers of tokens",
+            )
+            .problem);
+        }
+        let all = self.credentials();
+        let remembered = all.by_token.read().get(&hash).cloned();
+        if let Some(caller) = remembered.filter(|it| self.check_proof(it).is_ok()) {
+            return Ok(caller);
+        }
+        let verified = jwt::verify(jwt::choose(&self.key_sets, token)?, token)?;
+        let caller = self.by_claims(&all, &verified)?.until(verified.until_ms());
+        let mut remembered = all.by_token.write();
+        if remembered.len() >= REMEMBERED_MAX {
+            remembered.clear();
+        }
+        remembered.insert(hash, caller.clone());
+        Ok(caller)
+    }
+
+    pub(super) fn by_claims(
+        &self,
+        all: &Credentials,
+        token: &Verified<'_>,
+    ) -> Result<Caller, Denied> {
+        let subject = token.claims["sub"].as_str().unwrap_or_default().to_owned();
+        let own = all.by_proof.get(&Proof::Subject(Some(token.issuer.url.clone()), subject));
+        let is_live = |caller: &&Caller| caller.until_ms.is_none_or(|end| end > now_ms());
+        let mut met = all
+            .rules_of(token.issuer)
+            .filter(|(conditions, _)| conditions.iter().all(|it| claims::meet(&token.claims, it)))
+            .map(|(_, caller)| caller);
+        let caller = match own {
+            // Also after its end: a rule must not give more than the subject's own credential did.
+            Some(caller) => caller.clone(),
+            None => {
+                let rule =
+                    met.find(is_live).ok_or_else(|| self.unknown(no_credential(all, token)))?;
+                rule.named(principal(token)?)
+            }
+        };
+        Ok(Caller { anchor: Some(Anchor::Key(token.key)), ..caller })
+    }
+}
+
+/// The issuer's name comes first, so that equal subjects of two issuers are two principals.
+fn principal(Verified { issuer, claims, .. }: &Verified<'_>) -> Result<Principal, Denied> {
+    let claim = &issuer.principal_claim;
+    let name = claims::find(claims, claim).and_then(Value::as_str).filter(|name| !name.is_empty());
+    let problem = match name.map(|name| Principal::parse(&format!("{}:{name}", issuer.name))) {
+        Some(Ok(principal)) => return Ok(principal),
+        Some(Err(why)) => why.to_string(),
+        None => "is missing or not verified".to_owned(),
+    };
+    let setting = issuer.setting("principal_claim");
+    let cure = format!("have the issuer send it, or name another claim with {setting}");
+    Err(unauthenticated(
+        "jwt",
+        format!("the claim `{claim}`, which names the caller, {problem}: {cure}"),
+    ))
+}
+
+/// Shows the token's own values, and never those that the rules ask for.
+fn no_credential(all: &Credentials, Verified { issuer, claims, .. }: &Verified<'_>) -> String {
+    let conditions = all.rules_of(issuer).flat_map(|(conditions, _)| conditions);
+    let names: BTreeSet<_> = conditions.map(|it| claims::name_in(it)).collect();
+    let who = claims::find(claims, &issuer.principal_claim).unwrap_or(&claims["sub"]);
+    let mut detail = format!("no credential is for {} of this issuer", shown(who));
+    let describe = |name| match claims::find(claims, name) {
+        Some(value) => format!("`{name}` with {}", shown(value)),
+        None => format!("no claim `{name}`"),
+    };
+    let seen: Vec<_> = names.into_iter().take(CLAIMS_SHOWN_MAX).map(describe).collect();
+    if !seen.is_empty() {
+        detail += &format!(", and no rule matches: the issuer has sent {}", seen.join(" and "));
+    }
+    let command = format!("`leasehold credential create --issuer {}`", issuer.name);
+    format!("{detail}. An admin gives access with {command} and `--claim` or `--jwt-subject`")
+}

@@ -1,0 +1,215 @@
+//! Reads the request for a credential.
+
+use crate::access::credentials::Stored;
+use crate::access::{Issuer, claims};
+use crate::caller::{Caller, Role, quoted};
+use crate::{from_wire, tls};
+use leasehold_core::{Principal, Scope};
+use leasehold_util::secret;
+use leasehold_wire::{
+    CreateCredential, Credential, CredentialKind, CredentialRequest, Invalid, Time, WithRule,
+};
+
+/// A hundred years.
+const LIFE_MAX_MS: u64 = 3_155_760_000_000;
+/// Room for the distinguished name of a group.
+const CLAIM_BYTES_MAX: usize = 512;
+
+/// The credential, and its secret if the service makes one.
+pub(super) fn read(
+    wanted: &CredentialRequest,
+    issuers: &[Issuer],
+    by: &Caller,
+) -> Result<(Stored, Option<String>), Invalid> {
+    let CreateCredential { role, scopes, read_scopes, expires_in_ms, .. } = &wanted.base;
+    let (kind, subject) = proof(wanted)?;
+    let issuer = issuer(wanted, kind, issuers)?;
+    let secret =
+        (kind == CredentialKind::Secret && wanted.base.sha256.is_none()).then(secret::new_bearer);
+    let given_hash = wanted.base.sha256.as_deref().map(hash).transpose()?;
+    let sha256 = given_hash.or(secret.as_ref().map(|it| secret::sha256(it.as_bytes())));
+    check_reach(&wanted.base)?;
+    let life = expires_in_ms
+        .map(|ms| from_wire::number_within("expires_in_ms", ms, 1, LIFE_MAX_MS))
+        .transpose()?;
+    let id = format!("cred-{}", secret::to_hex(&secret::random::<6>()));
+    let now = tls::now_ms();
+    let credential = Credential {
+        principal: principal(wanted, issuer, subject.as_ref().unwrap_or(&id))?,
+        id,
+        role: *role,
+        scopes: checked_scopes("scopes", scopes)?,
+        read_scopes: checked_scopes("read_scopes", read_scopes)?,
+        kind,
+        subject,
+        created_at: Time(now),
+        created_by: by.principal.to_string(),
+        expires_at: life.map(|ms| Time(now + ms)),
+    };
+    let credential =
+        WithRule::new(credential, issuer.map(|it| it.url.clone()), conditions(&wanted.claims)?);
+    Ok((Stored::new(credential, sha256.map(|hash| secret::to_hex(&hash))), secret))
+}
+
+fn proof(wanted: &CredentialRequest) -> Result<(CredentialKind, Option<String>), Invalid> {
+    let CreateCredential { jwt_subject, certificate_name, sha256, .. } = &wanted.base;
+    let field = match (jwt_subject, certificate_name, sha256, &wanted.claims[..]) {
+        (None, None, _, []) => return Ok((CredentialKind::Secret, None)),
+        (None, None, None, _) => return Ok((CredentialKind::Jwt, None)),
+        (Some(subject), None, None, []) => {
+            return Ok((CredentialKind::Jwt, Some(name("jwt_subject", subject)?)));
+        }
+        (None, Some(subject), None, []) => {
+            return Ok((CredentialKind::Certificate, Some(name("certificate_name", subject)?)));
+        }
+        (Some(_), ..) => "jwt_subject",
+        (_, Some(_), ..) => "certificate_name",
+        _ => "claims",
+    };
+    let allowed = "at most one of jwt_subject, claims, certificate_name and sha256";
+    Err(Invalid::field(field, "stands beside another proof", allowed))
+}
+
+/// A subject without an issuer is of `--jwt-issuer`, also if the nodes get that flag only later.
+fn issuer<'a>(
+    wanted: &CredentialRequest,
+    kind: CredentialKind,
+    all: &'a [Issuer],
+) -> Result<Option<&'a Issuer>, Invalid> {
+    let names: Vec<_> = all.iter().map(|it| it.name.as_str()).collect();
+    let known = match names[..] {
+        [] => "the leader has no --jwt-issuer, --jwt-issuers-file or --oidc-issuer".to_owned(),
+        _ => format!("the issuers are {}", names.join(", ")),
+    };
+    let wrong =
+        |problem: String| Invalid::field("issuer", problem, "the name or the URL of an issuer");
+    let find = |text: &str| all.iter().find(|it| it.name == text || it.url == text);
+    match (wanted.issuer.as_deref(), all) {
+        (Some(_), _) if kind != CredentialKind::Jwt => {
+            Err(wrong("needs `jwt_subject` or `claims`".to_owned()))
+        }
+        (Some(text), _) => {
+            find(text).map(Some).ok_or_else(|| wrong(format!("is {}, and {known}", quoted(text))))
+        }
+        (None, _) if kind != CredentialKind::Jwt => Ok(None),
+        (None, [only]) => Ok(Some(only)),
+        (None, _)
+            if wanted.claims.is_empty() && (all.is_empty() || find(Issuer::JWT).is_some()) =>
+        {
+            Ok(find(Issuer::JWT))
+        }
+        (None, _) => Err(wrong(format!("is missing, and {known}"))),
+    }
+}
+
+fn principal(
+    wanted: &CredentialRequest,
+    issuer: Option<&Issuer>,
+    subject_or_id: &str,
+) -> Result<String, Invalid> {
+    let is_rule = !wanted.claims.is_empty();
+    let principal = match (&wanted.base.principal, issuer) {
+        (Some(_), _) if is_rule => return Err(principal_of_rule()),
+        (Some(given), _) => name("principal", given)?,
+        (None, Some(issuer)) if is_rule => format!("{}:*", issuer.name),
+        (None, Some(issuer)) if issuer.name != Issuer::JWT => {
+            name("principal", &format!("{}:{subject_or_id}", issuer.name))?
+        }
+        (None, _) => subject_or_id.to_owned(),
+    };
+    if principal == "admin" && wanted.base.role != Role::Admin {
+        let problem = "is `admin`, which is the name of the first admin";
+        return Err(Invalid::field("principal", problem, "another name, unless the role is admin"));
+    }
+    Ok(principal)
+}
+
+pub(super) fn principal_of_rule() -> Invalid {
+    let problem = "cannot be set for a rule, under which each token names its own";
+    Invalid::field("principal", problem, "none beside claims")
+}
+
+/// In order, so that equal rules are seen to be equal.
+fn conditions(given: &[String]) -> Result<Vec<String>, Invalid> {
+    from_wire::bounded("claims", given.len(), CredentialRequest::CLAIMS_MAX)?;
+    for condition in given {
+        let checked = if condition.len() > CLAIM_BYTES_MAX {
+            Err("is too long")
+        } else {
+            claims::check(condition)
+        };
+        checked.map_err(|why| {
+            let allowed = format!("NAME=VALUE in at most {CLAIM_BYTES_MAX} bytes");
+            Invalid::field("claims", format!("has {}, which {why}", quoted(condition)), allowed)
+        })?;
+    }
+    let mut all = given.to_vec();
+    all.sort();
+    all.dedup();
+    Ok(all)
+}
+
+fn hash(text: &str) -> Result<[u8; 32], Invalid> {
+    // `sha256sum` of a variable that is not set.
+    let hash = secret::from_hex::<32>(text).filter(|hash| *hash != secret::sha256(b""));
+    hash.ok_or_else(|| {
+        Invalid::field("sha256", "is not the hash of a secret", "64 hexadecimal digits")
+    })
+}
+
+fn check_reach(
+    CreateCredential { role, scopes, read_scopes, .. }: &CreateCredential,
+) -> Result<(), Invalid> {
+    if *role == Role::Admin && !scopes.is_empty() {
+        let problem = "cannot limit an admin, who can make any credential: take the role operator";
+        return Err(Invalid::field("scopes", problem, "none for the role admin"));
+    }
+    if scopes.is_empty() && !read_scopes.is_empty() {
+        let problem = "adds to `scopes`, and without those the credential is for everything";
+        return Err(Invalid::field("read_scopes", problem, "only beside scopes"));
+    }
+    Ok(())
+}
+
+fn name(field: &'static str, text: &str) -> Result<String, Invalid> {
+    let problem = match Principal::parse(text) {
+        Err(cause) => cause.to_string(),
+        Ok(name) if name.is_anonymous() || name == Principal::service() => {
+            format!("is `{text}`, which the service uses itself")
+        }
+        Ok(_) if has_slip(text) || text.contains('*') => {
+            format!(
+                "is {}, and must be one whole name, without `*` or spaces around it",
+                quoted(text)
+            )
+        }
+        Ok(_) => return Ok(text.to_owned()),
+    };
+    Err(Invalid::field(field, problem, "1 to 256 bytes of UTF-8 without control characters"))
+}
+
+fn has_slip(text: &str) -> bool {
+    text.trim() != text || text.contains('\u{feff}')
+}
+
+fn checked_scopes(field: &'static str, scopes: &[String]) -> Result<Vec<String>, Invalid> {
+    const ALLOWED: &str =
+        "up to 16 of: a prefix that ends with a slash, or the name of one resource";
+    from_wire::bounded(field, scopes.len(), CreateCredential::SCOPES_MAX)?;
+    for scope in scopes {
+        let why = match from_wire::resource(scope) {
+            Err(invalid) => invalid.problem,
+            Ok(_) if scope == "/" || scope.trim_matches('*').is_empty() => {
+                "is no way to say everything: give no scope".into()
+            }
+            Ok(_) if scope.contains('*') => {
+                "is a pattern: end it at a slash, like `payments/`".into()
+            }
+            Ok(_) if scope.contains(',') => "has a comma: give each scope by itself".into(),
+            Ok(_) if has_slip(scope) => "has a space or a byte order mark around it".into(),
+            Ok(_) => continue,
+        };
+        return Err(Invalid::field(field, format!("has {}, which {why}", quoted(scope)), ALLOWED));
+    }
+    Ok(Scope::of(scopes.iter().cloned()).parts().map(str::to_owned).collect())
+}

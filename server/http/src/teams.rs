@@ -1,0 +1,309 @@
+//! Tells the team of a caller, and keeps it to its quota of this node's bounds.
+//!
+//! A team is all callers with the same scope. Only an admin makes scopes, whereas a team can have any
+//! number of principals and client ids. [`Team`] has the rule. A caller without a scope has no quota.
+
+use crate::access::Access;
+use crate::access::credentials::Credentials;
+use crate::caller::{Identity, Role};
+use crate::connection::progress::Progress;
+use crate::failure::Fault;
+use crate::gate::{Charge, Gate, Portion, Quota, RECENT};
+use crate::policies::{CHANGES_WAITING, REHEARSALS_WAITING};
+use crate::request::Request;
+use crate::route::{Class, Gives, Mark};
+use crate::settings::Settings;
+use leasehold_core::{Principal, Scope};
+use leasehold_node::{Call, Node, OverQuota, Team};
+use leasehold_wire::{Concern, Severity};
+use parking_lot::Mutex;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A team earns its reserve of the audit anew in this time, so the records of others stay as long.
+const AUDIT_PERIOD: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// Lists take turns, so this bounds how many of one team can stand before that of another.
+const LISTS_WAITING: usize = 256;
+
+pub(crate) struct Teams {
+    node: Node,
+    access: Arc<Access>,
+    reserve_percent: u32,
+    hasher: RandomState,
+    census: Mutex<Census>,
+    openers: Mutex<Openers>,
+    /// A token bucket of audit records for each team, kept as the time when it is full again.
+    audit_full_at: Mutex<HashMap<u64, Instant>>,
+    pub(crate) watches: Quota,
+    pub(crate) ticks: Quota,
+    pub(crate) changes: Quota,
+    pub(crate) rehearsals: Quota,
+    connections: Quota,
+    /// A request that waits occupies a connection before it has an answer.
+    requests: Quota,
+    lists: Quota,
+    answers: Quota,
+    pages: Quota,
+    actions: Quota,
+    exports: Quota,
+}
+
+/// The teams in one version of the catalog.
+#[derive(Default, Clone, Copy)]
+struct Census {
+    version: u64,
+    /// It is 0 while nobody needs protection from anybody.
+    teams: u32,
+    /// The same among the credentials that can take locks.
+    locking_teams: u32,
+}
+
+/// Who has opened leases at this node, and with which scope. No credential may name them.
+#[derive(Default)]
+struct Openers {
+    all: HashSet<(Principal, Scope)>,
+    /// How many were left when those without a lease were last dropped.
+    kept: usize,
+}
+
+impl Teams {
+    pub(crate) fn new(node: Node, access: Arc<Access>, gate: &Gate, settings: &Settings) -> Self {
+        Self {
+            node,
+            access,
+            reserve_percent: settings.team_reserve_percent,
+            hasher: RandomState::new(),
+            census: Mutex::default(),
+            openers: Mutex::default(),
+            audit_full_at: Mutex::default(),
+            watches: Quota::new("watch_streams_max", gate.watches.max),
+            ticks: Quota::new("the dashboard's streams", gate.ticks.max),
+            changes: Quota::new("the changes of policies in progress", CHANGES_WAITING),
+            rehearsals: Quota::new("the tests of policies in progress", REHEARSALS_WAITING),
+            connections: Quota::new("connections_max", settings.connections_max),
+            requests: Quota::new("connections_max", settings.connections_max),
+            lists: Quota::new("the lists in progress", LISTS_WAITING),
+            answers: Quota::new("answers_max_bytes", settings.answers_max),
+            pages: Quota::new("the dashboard's pages", gate.pages.max),
+            actions: Quota::new("the dashboard's actions", gate.actions.max),
+            exports: Quota::new("the dashboard's exports", gate.exports.max),
+        }
+    }
+
+    /// The caller's team, if quotas apply to it.
+    pub(crate) fn of(&self, caller: &Identity) -> Option<Team> {
+        // Neither a caller without a scope nor a stranger has any part.
+        if self.reserve_percent == 0 || caller.scope.parts().next().is_none() {
+            return None;
+        }
+        let teams = self.census().teams;
+        (teams > 0).then(|| self.team(&caller.scope, teams))
+    }
+
+    fn team(&self, scope: &Scope, teams: u32) -> Team {
+        Team { id: self.hasher.hash_one(scope), teams, reserve_percent: self.reserve_percent }
+    }
+
+    fn census(&self) -> Census {
+        let version = self.node.catalog_version();
+        let mut census = self.census.lock();
+        if census.version < version {
+            *census = self.take_census();
+        }
+        *census
+    }
+
+    /// Counts the teams, and tells the node their principals.
+    fn take_census(&self) -> Census {
+        let credentials = self.access.credentials();
+        let teams = count_teams(&credentials, Role::Viewer);
+        let callers = credentials.by_id.values().map(|(_, caller)| caller);
+        let named =
+            callers.filter(|caller| !caller.scope.is_whole() && caller.role >= Role::Client);
+        let named = named.map(|caller| (caller.principal.clone(), self.team(&caller.scope, teams)));
+        self.node.assign_teams(named.collect());
+        Census {
+            version: credentials.version,
+            teams,
+            locking_teams: count_teams(&credentials, Role::Client),
+        }
+    }
+
+    /// The call of a request that may add grants or leases.
+    pub(crate) fn call(&self, request: &Request<'_>) -> Call {
+        let team = self
+            .of(&request.caller)
+            .map(|team| Team { teams: self.census().locking_teams, ..team });
+        Call { team: team.filter(|team| team.teams > 0), ..request.call }
+    }
+
+    /// Counts one more for the caller's team, if it has one.
+    pub(crate) fn take(&self, quota: &Quota, caller: &Identity) -> Result<Option<Portion>, Fault> {
+        self.take_many(quota, caller, 1)
+    }
+
+    fn take_many(
+        &self,
+        quota: &Quota,
+        caller: &Identity,
+        amount: u64,
+    ) -> Result<Option<Portion>, Fault> {
+        let Some(team) = self.of(caller) else { return Ok(None) };
+        quota.try_take(team, amount).map(Some).ok_or_else(|| {
+            let principal = caller.principal.clone();
+            let over =
+                OverQuota { principal, bound: quota.bound, reserve: team.reserve(quota.max) };
+            self.node.refuse_team(over).into()
+        })
+    }
+
+    /// Makes a change within the team's quota of audit records. Refusals have a ration of their own.
+    pub(crate) async fn audited<T, E: Into<Fault>>(
+        &self,
+        caller: &Identity,
+        change: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, Fault> {
+        let Some(team) = self.of(caller) else { return change.await.map_err(Into::into) };
+        // The team pays first, because a change outlives a client that hangs up.
+        let cost = self.pay_record(team, caller)?;
+        change.await.map_err(|refusal| {
+            self.audit_full_at.lock().entry(team.id).and_modify(|full_at| *full_at -= cost);
+            refusal.into()
+        })
+    }
+
+    /// Returns the time in which the team earns the record back.
+    fn pay_record(&self, team: Team, caller: &Identity) -> Result<Duration, Fault> {
+        let reserve = team.reserve(self.node.audit_max());
+        let cost = AUDIT_PERIOD / u32::try_from(reserve).unwrap_or(u32::MAX);
+        let now = Instant::now();
+        let mut buckets = self.audit_full_at.lock();
+        buckets.retain(|_, full_at| *full_at > now);
+        let full_at = buckets.entry(team.id).or_insert(now);
+        if *full_at + cost > now + AUDIT_PERIOD {
+            let over =
+                OverQuota { principal: caller.principal.clone(), bound: "audit_max", reserve };
+            let mut fault = Fault::from(self.node.refuse_team(over));
+            fault.problem.retry_after_ms =
+                Some((*full_at + cost - (now + AUDIT_PERIOD)).as_millis() as u64);
+            fault.problem.detail += ". An operator without a scope can make the change now";
+            return Err(fault);
+        }
+        *full_at += cost;
+        Ok(cost)
+    }
+
+    /// Counts a request on a client's connection while it is served. No holder is refused.
+    pub(crate) fn on_request(&self, request: &Request<'_>) -> Result<Option<Portion>, Fault> {
+        let route = request.route;
+        if route.gives != Gives::Dashboard {
+            if route.may_be_of_holder() || !matches!(route.class, Class::Acquire | Class::Read) {
+                return Ok(None);
+            }
+            let quota = if route.is(Mark::Paged) { &self.lists } else { &self.requests };
+            return self.take(quota, &request.caller);
+        }
+        let quota = match request.head.uri.path().rsplit('.').next() {
+            _ if !route.is_read() => &self.actions,
+            Some("csv") => &self.exports,
+            Some("css" | "js" | "svg" | "woff2") => return Ok(None),
+            _ => &self.pages,
+        };
+        self.take(quota, &request.caller)
+    }
+
+    /// Counts a large answer until it is read. Beyond the team's quota it does not fit.
+    pub(crate) fn on_answer(&self, caller: Option<&Identity>, charge: Option<&mut Charge>) {
+        let Some((caller, charge)) = caller.zip(charge) else { return };
+        match self.take_many(&self.answers, caller, charge.bytes as u64) {
+            Ok(portion) => charge.portion = portion,
+            Err(_) => charge.fits = false,
+        }
+    }
+
+    /// Whether a connection may stay open after its answer.
+    pub(crate) fn keeps(&self, caller: Option<&Identity>, connection: &Progress) -> bool {
+        let Some(caller) = caller.filter(|_| connection.portion.get().is_none()) else {
+            return true;
+        };
+        match self.take(&self.connections, caller) {
+            Ok(Some(portion)) => connection.portion.set(portion).is_ok(),
+            Ok(None) => true,
+            Err(_) => false,
+        }
+    }
+
+    /// Remembers the scope of a caller that has opened a lease: an empty lease does not show it.
+    pub(crate) fn note_lease(&self, caller: &Identity) {
+        if caller.principal.is_anonymous() {
+            return;
+        }
+        let mut openers = self.openers.lock();
+        openers.all.insert((caller.principal.clone(), caller.scope.clone()));
+        if openers.all.len() > 2 * openers.kept {
+            openers.all.retain(|(principal, _)| self.node.has_leases(principal));
+            openers.kept = openers.all.len();
+        }
+    }
+
+    /// The principals that are known with a scope within `scope`, and with no other.
+    pub(crate) fn principals_within(&self, scope: &Scope) -> BTreeSet<Principal> {
+        let credentials = self.access.credentials();
+        let openers = self.openers.lock();
+        let named = credentials.by_id.values().map(|(_, it)| (&it.principal, &it.scope));
+        let seen = openers.all.iter().map(|opener| (&opener.0, &opener.1));
+        let mut within = BTreeSet::new();
+        let mut beyond = BTreeSet::new();
+        for (principal, own) in named.chain(seen) {
+            let is_within = scope.includes(own) && !is_reserved(principal);
+            let side = if is_within { &mut within } else { &mut beyond };
+            side.insert(principal.clone());
+        }
+        &within - &beyond
+    }
+
+    /// Whether all who are known by the caller's principal keep to what the caller may read.
+    pub(crate) fn has_own_name(&self, caller: &Identity) -> bool {
+        let credentials = self.access.credentials();
+        let is_shared = credentials.by_id.values().any(|(_, other)| {
+            other.principal == caller.principal && !caller.read_scope.includes(&other.scope)
+        });
+        !is_shared && !is_reserved(&caller.principal)
+    }
+
+    pub(crate) fn concern(&self) -> Option<Concern<'static>> {
+        let (over, ago) = self.node.last_over_quota().filter(|(_, ago)| *ago < RECENT)?;
+        let OverQuota { principal, bound, reserve } = over;
+        let message = format!(
+            "The team of `{principal}` was refused {} s ago, at its quota of {bound}. Look for a \
+             leak in its clients, raise the bound, or change `--team-reserve-percent`.",
+            ago.as_secs()
+        );
+        Some(Concern::new(Severity::Warning, "team_quota", message, reserve, reserve))
+    }
+}
+
+/// The teams with a live credential of at least this role, or 0 if one team or principal has them all.
+fn count_teams(credentials: &Credentials, role: Role) -> u32 {
+    let now = crate::tls::now_ms();
+    let counted = || {
+        credentials
+            .by_id
+            .values()
+            .filter(|(_, it)| it.role >= role && it.until_ms.is_none_or(|end| end > now))
+    };
+    let scopes: HashSet<&Scope> = counted().map(|(_, caller)| &caller.scope).collect();
+    // The rules of one issuer have the same principal, and stand for different callers.
+    let principals: HashSet<_> = counted().map(|(it, _)| (&it.principal, &it.claims)).collect();
+    if scopes.len() < 2 || principals.len() < 2 {
+        return 0;
+    }
+    scopes.iter().filter(|scope| !scope.is_whole()).count() as u32
+}
+
+/// These act on all resources without a stored credential. An older credential may have their name.
+fn is_reserved(principal: &Principal) -> bool {
+    principal.as_str() == "admin" || principal.is_anonymous() || *principal == Principal::service()
+}

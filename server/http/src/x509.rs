@@ -1,0 +1,141 @@
+//! What certificates say, and whether clients can use a node's chain.
+
+use leasehold_wire::Time;
+use rustls::pki_types::CertificateDer;
+use std::net::IpAddr;
+use std::ops::Range;
+use x509_cert::der::Decode as _;
+use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
+use x509_cert::der::oid::db::rfc5280::ID_KP_SERVER_AUTH;
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{ExtendedKeyUsage, SubjectAltName};
+use x509_cert::{Certificate, TbsCertificate};
+
+/// One certificate of a node's chain.
+#[derive(Debug)]
+pub(crate) struct Link {
+    /// What a message calls it, after "the".
+    pub(crate) label: String,
+    /// In milliseconds.
+    pub(crate) validity: Range<u64>,
+}
+
+pub(crate) fn parse(der: &CertificateDer<'_>) -> Result<TbsCertificate, String> {
+    let certificate = Certificate::from_der(der).map_err(|error| error.to_string())?;
+    Ok(certificate.tbs_certificate)
+}
+
+/// In milliseconds.
+pub(crate) fn validity(certificate: &TbsCertificate) -> Range<u64> {
+    let ms = |time: x509_cert::time::Time| time.to_unix_duration().as_millis() as u64;
+    ms(certificate.validity.not_before)..ms(certificate.validity.not_after)
+}
+
+/// The links of a chain that clients can use, with the earliest expiry first, and a flaw that only
+/// some mind: they take a common name, or they trust a CA below the one that has expired.
+pub(crate) fn check_server_chain(
+    chain: &[CertificateDer<'_>],
+    now_ms: u64,
+) -> Result<(Vec<Link>, Option<String>), String> {
+    let leaf = parse(&chain[0])?;
+    let mut links = vec![check_link(&leaf, "certificate".to_owned(), now_ms)?];
+    let mut flaw = host_names(&leaf).is_empty().then(|| {
+        let cure = "have it issued again, with a subjectAltName for each name that clients use";
+        format!("the certificate has no DNS name and no IP address; {cure}")
+    });
+    let mut others: Vec<_> = chain[1..].iter().filter_map(|der| parse(der).ok()).collect();
+    let mut last = leaf;
+    while let Some(issuer) = take_issuer(&last, &mut others, now_ms) {
+        let label = format!("CA certificate `{}`", issuer.subject);
+        match check_link(&issuer, label.clone(), now_ms) {
+            Err(why) if links.len() == 1 => return Err(why),
+            checked => flaw = flaw.or(checked.err()),
+        }
+        links.push(Link { label, validity: validity(&issuer) });
+        last = issuer;
+    }
+    links.sort_by_key(|link| link.validity.end);
+    Ok((links, flaw))
+}
+
+/// A bundle may hold unrelated certificates, or a CA's old one beside its new one. Clients pass
+/// over those, so they do not count.
+fn take_issuer(
+    of: &TbsCertificate,
+    others: &mut Vec<TbsCertificate>,
+    now_ms: u64,
+) -> Option<TbsCertificate> {
+    let candidates = others.extract_if(.., |other| other.subject == of.issuer);
+    candidates.max_by_key(|candidate| {
+        let validity = validity(candidate);
+        (validity.contains(&now_ms), validity.end)
+    })
+}
+
+fn check_link(certificate: &TbsCertificate, label: String, now_ms: u64) -> Result<Link, String> {
+    let validity = validity(certificate);
+    if !validity.contains(&now_ms) {
+        let [from, to, now] = [validity.start, validity.end, now_ms].map(Time);
+        let how = if now < from { "is not valid yet" } else { "has expired" };
+        let cure = "renew it, or set this machine's clock";
+        return Err(format!(
+            "the {label} {how}: it is from {from} to {to}, and now it is {now}; {cure}"
+        ));
+    }
+    if let Ok(Some((_, ExtendedKeyUsage(purposes)))) = certificate.get::<ExtendedKeyUsage>()
+        && !purposes.contains(&ID_KP_SERVER_AUTH)
+    {
+        let cure = "have it issued again, with the extended key usage serverAuth";
+        return Err(format!("the {label} is not for servers; {cure}"));
+    }
+    Ok(Link { label, validity })
+}
+
+/// Returns `None` if the extension is damaged.
+fn alternative_names(certificate: &TbsCertificate) -> Option<Vec<GeneralName>> {
+    let extension = certificate.get::<SubjectAltName>().ok()?;
+    Some(extension.map(|(_, SubjectAltName(names))| names).unwrap_or_default())
+}
+
+/// The DNS names and IP addresses of a server.
+pub(crate) fn host_names(certificate: &TbsCertificate) -> Vec<String> {
+    let as_host = |name: GeneralName| match name {
+        GeneralName::DnsName(name) => Some(name.to_string()),
+        GeneralName::IpAddress(octets) => Some(address(octets.as_bytes())?.to_string()),
+        _ => None,
+    };
+    alternative_names(certificate).into_iter().flatten().filter_map(as_host).collect()
+}
+
+fn address(octets: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
+}
+
+/// The DNS and URI names of a client, or else its common names, and then its e-mail addresses.
+pub(crate) fn client_names(certificate: &TbsCertificate) -> Option<Vec<String>> {
+    let mut names = Vec::new();
+    let mut addresses = Vec::new();
+    for name in alternative_names(certificate)? {
+        match name {
+            GeneralName::DnsName(name) | GeneralName::UniformResourceIdentifier(name) => {
+                names.push(name.to_string());
+            }
+            GeneralName::Rfc822Name(address) => addresses.push(address.to_string()),
+            _ => {}
+        }
+    }
+    if names.is_empty() {
+        names = common_names(certificate);
+    }
+    // A person's common name is often that address too.
+    addresses.retain(|address| !names.contains(address));
+    names.extend(addresses);
+    Some(names)
+}
+
+fn common_names(certificate: &TbsCertificate) -> Vec<String> {
+    let parts = certificate.subject.0.iter().flat_map(|part| part.0.iter());
+    let common = parts.filter(|part| part.oid == COMMON_NAME);
+    common.filter_map(|part| String::from_utf8(part.value.value().to_vec()).ok()).collect()
+}

@@ -1,0 +1,84 @@
+//! Rations the audit records of refused changes, so that they do not push others out. Beyond the
+//! ration a refusal is only counted, and the principal's next record of one has the sum.
+
+use leasehold_core::Principal;
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+/// With a ration a day, refusals need years to fill an audit of the default size.
+const PERIOD: Duration = Duration::from_secs(24 * 3_600);
+/// The ration of a principal: enough for a person who tries a few things.
+const RATION_MAX: u64 = 20;
+/// A ration is at most a hundredth of a small audit.
+const RATIONS_IN_AUDIT: u64 = 100;
+/// All principals together get so many rations, because one credential can stand for any number.
+const RATIONS_MAX: u64 = 5;
+/// Sums are kept for as many principals as there can be credentials.
+const PRINCIPALS_MAX: usize = 4_096;
+
+#[derive(Debug)]
+pub(crate) struct Refusals {
+    ration: u64,
+    since: Instant,
+    recorded: u64,
+    principals: HashMap<Principal, Tally>,
+}
+
+#[derive(Debug, Default)]
+struct Tally {
+    recorded: u64,
+    skipped: u64,
+}
+
+impl Refusals {
+    pub(crate) fn new(audit_max: u64, now: Instant) -> Self {
+        let ration = (audit_max / RATIONS_IN_AUDIT).clamp(1, RATION_MAX);
+        Self { ration, since: now, recorded: 0, principals: HashMap::new() }
+    }
+
+    /// Counts a refusal. If it gets a record, returns how many before it got none.
+    pub(crate) fn count(&mut self, by: &Principal, now: Instant) -> Option<u64> {
+        if now.saturating_duration_since(self.since) >= PERIOD {
+            self.begin_period(now);
+        }
+        if self.principals.len() >= PRINCIPALS_MAX && !self.principals.contains_key(by) {
+            return None;
+        }
+        let tally = self.principals.entry(by.clone()).or_default();
+        if tally.recorded < self.ration && self.recorded < self.ration * RATIONS_MAX {
+            tally.recorded += 1;
+            self.recorded += 1;
+            return Some(std::mem::take(&mut tally.skipped));
+        }
+        tally.skipped += 1;
+        if tally.skipped.is_power_of_two() {
+            tracing::warn!(principal = %by, count = tally.skipped, "refused changes are left out of the audit");
+        }
+        None
+    }
+
+    fn begin_period(&mut self, now: Instant) {
+        self.since = now;
+        self.recorded = 0;
+        // A full map would keep new principals out for ever.
+        let has_room = self.principals.len() < PRINCIPALS_MAX;
+        self.principals.retain(|_, tally| has_room && tally.skipped > 0);
+        self.principals.values_mut().for_each(|tally| tally.recorded = 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_beyond_a_ration_are_summed_in_the_next_record() {
+        let now = Instant::now();
+        let mut refusals = Refusals::new(100_000, now);
+        let name = |n: u32| Principal::parse(&n.to_string()).expect("a name");
+        assert_eq!((0..500).filter_map(|_| refusals.count(&name(0), now)).count(), 20);
+        assert_eq!((1..500).filter_map(|n| refusals.count(&name(n), now)).count(), 80);
+        assert_eq!(refusals.count(&name(0), now + PERIOD), Some(480));
+        assert_eq!(refusals.count(&name(0), now + PERIOD), Some(0));
+    }
+}
