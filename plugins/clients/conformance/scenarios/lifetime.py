@@ -19,7 +19,9 @@ async def the_longest_hold_ends_it(s: Scene) -> None:
     await client.ask("acquire", **s.ask(max_hold_ms=TTL_MS // 2))
     assert (await client.ask("state"))["remaining_ms"] <= TTL_MS // 2
     assert "token" in await s.rival(wait_ms=60_000)
-    assert await client.state() == "lost" and client.losses
+    assert await client.state() == "lost"
+    # A driver may release the lock before it writes the event.
+    await until("it reports the loss", lambda: client.losses)
 
 
 @scenario
