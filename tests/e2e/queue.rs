@@ -40,7 +40,8 @@ fn ghosts(server: &Server, holder: &mut Client) -> (Vec<Client>, Client) {
         .map(|i| {
             let mut ghost = server.client();
             let more = json!({"wait_ms": 60_000, "request_id": "1"});
-            ghost.begin_acquire(&with(ask("r", &format!("g{i}"), HOUR_MS), more));
+            // One whose grant is sent before its hang-up is seen keeps the lock for this TTL.
+            ghost.begin_acquire(&with(ask("r", &format!("g{i}"), 40_000), more));
             ghost
         })
         .collect();

@@ -14,10 +14,11 @@ use std::time::Duration;
 /// Takes a snapshot and purges the log up to it.
 pub(super) async fn purge(node: &Node) {
     let raft = node.inner_raft();
-    raft.trigger().snapshot().await.expect("raft runs");
     let applied = raft.data_metrics().borrow_watched().last_applied;
     let index = applied.expect("entries").index;
     while raft.data_metrics().borrow_watched().snapshot.is_none_or(|s| s.index < index) {
+        // Raft ignores this while it builds an older snapshot.
+        raft.trigger().snapshot().await.expect("raft runs");
         runtime::sleep(Duration::from_millis(20)).await;
     }
     raft.trigger().purge_log(index).await.expect("raft runs");
