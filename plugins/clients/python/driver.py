@@ -1,6 +1,7 @@
 """Lets the conformance runner drive this client."""
 
 import asyncio
+import dataclasses
 import json
 import logging
 import os
@@ -9,7 +10,18 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from leasehold_client import Client, Denied, Guard, LockLost, NotAcquired, Unavailable, _clock
+from leasehold_client import (
+    Client,
+    Denied,
+    Guard,
+    Lock,
+    LockLost,
+    MultiGuard,
+    MultiLock,
+    NotAcquired,
+    Unavailable,
+    _clock,
+)
 
 Order = dict[str, Any]
 
@@ -28,12 +40,19 @@ def say(order: Order, event: str, **more: object) -> None:
     print(json.dumps({"id": order["id"], "event": event, **more}), flush=True)
 
 
+def describe(guard: Guard | MultiGuard) -> dict[str, object]:
+    if isinstance(guard, MultiGuard):
+        return {"tokens": {name: each.token for name, each in guard.items()}}
+    slot = {} if guard.slot is None else {"slot": guard.slot}
+    return {"token": guard.token, "headers": guard.headers, **slot}
+
+
 class Driver:
     """Each order is carried out by the method of its name."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._guards: dict[str, Guard] = {}
+        self._guards: dict[str, Guard | MultiGuard] = {}
         self._blocks: dict[str, asyncio.Task[LockLost | None]] = {}
         self._release_orders: dict[str, asyncio.Event] = {}
 
@@ -52,19 +71,19 @@ class Driver:
         await self._blocks[order["id"]]
 
     async def _run_block(self, order: Order) -> LockLost | None:
-        lock = self._client.lock(order["resource"], **self._options(order))
+        lock = self._lock(order)
         limit = order["deadline_ms"] / 1000 if "deadline_ms" in order else None
         try:
             async with asyncio.timeout(limit) as deadline, lock as guard:
                 deadline.reschedule(None)
                 self._guards[order["id"]] = guard
-                say(order, "acquired", token=guard.token, headers=guard.headers)
+                say(order, "acquired", **describe(guard))
                 await self._work(order, guard)
         except LockLost as loss:
             return loss
         return None
 
-    async def _work(self, order: Order, guard: Guard) -> None:
+    async def _work(self, order: Order, guard: Guard | MultiGuard) -> None:
         """It ends with the order to release, or with a loss unless it hangs."""
         release_order = self._release_orders[order["id"]]
         try:
@@ -78,12 +97,21 @@ class Driver:
                 await release_order.wait()
             raise
 
+    def _lock(self, order: Order) -> Lock | MultiLock:
+        if "resources" in order:
+            return self._client.lock_all(order["resources"], **self._options(order))
+        return self._client.lock(order["resource"], **self._options(order))
+
     def _options(self, order: Order) -> dict[str, Any]:
-        options: dict[str, Any] = {name: bool(order.get(name)) for name in ("shared", "shed_early")}
+        as_given = ("shared", "shed_early", "permits", "metadata")
+        options = {name: order[name] for name in as_given if name in order}
         for name in ("ttl", "wait", "max_hold", "at_least"):
             if f"{name}_ms" in order:
                 options[name] = order[f"{name}_ms"] / 1000
-        options["holding"] = [self._guards[earlier] for earlier in order.get("holding", [])]
+        for earlier in order.get("holding", []):
+            guard = self._guards[earlier]
+            members = guard.values() if isinstance(guard, MultiGuard) else [guard]
+            options.setdefault("holding", []).extend(members)
         return options
 
     async def release(self, order: Order) -> None:
@@ -110,6 +138,21 @@ class Driver:
             order["resource"], lambda _: asyncio.sleep(0), **self._options(order)
         )
         say(order, "ran", ran=ran)
+
+    async def lead(self, order: Order) -> None:
+        async def task(guard: Guard) -> None:
+            say(order, "leading", token=guard.token)
+            try:
+                await asyncio.Event().wait()
+            finally:
+                say(order, "stopped")
+
+        await self._client.lead_async(order["resource"], task, **self._options(order))
+        say(order, "ended")
+
+    async def leader(self, order: Order) -> None:
+        leader = await self._client.leader_async(order["resource"])
+        say(order, "leader", leader=dataclasses.asdict(leader) if leader else None)
 
     async def close(self, order: Order) -> None:
         say(order, "closed", freed=await self._client.shutdown_async(order["timeout_ms"] / 1000))

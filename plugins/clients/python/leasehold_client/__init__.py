@@ -4,14 +4,21 @@ from ._client import Client
 from ._errors import Denied, LeaseholdError, LockLost, NotAcquired, Unavailable
 from ._guard import Guard
 from ._lock import Lock
+from ._multi_lock import MultiGuard, MultiLock
+from ._requests import Leader
+from ._stale import is_stale_token
 
 __all__ = [
     "Client",
     "Denied",
     "Guard",
+    "Leader",
     "LeaseholdError",
     "Lock",
     "LockLost",
+    "MultiGuard",
+    "MultiLock",
     "NotAcquired",
     "Unavailable",
+    "is_stale_token",
 ]

@@ -3,32 +3,34 @@
 import asyncio
 import contextlib
 import sys
+from collections.abc import Sequence
+from functools import partial
 
 from ._keeper import Hold
 
 
 class CancelOnLoss:
-    """Cancels the current task when the lock is lost, and can tell that from other causes."""
+    """Cancels the current task when a lock is lost, and can tell that from other causes."""
 
-    def __init__(self, hold: Hold) -> None:
-        self._hold = hold
+    def __init__(self, holds: Sequence[Hold]) -> None:
         self._loop = asyncio.get_running_loop()
         self._task = asyncio.current_task()
         self._has_cancelled = False
         self._earlier_cancellations = 0
         if self._task and sys.version_info >= (3, 11):
             self._earlier_cancellations = self._task.cancelling()
-        hold.over.listen(self._cancel_soon)
+        for hold in holds:
+            hold.over.listen(partial(self._cancel_soon, hold))
 
-    def _cancel_soon(self) -> None:
-        if not self._hold.renewal.loss:
+    def _cancel_soon(self, hold: Hold) -> None:
+        if not hold.renewal.loss:
             return
         # A loop that is closed has no task to cancel.
         with contextlib.suppress(RuntimeError):
-            self._loop.call_soon_threadsafe(self._cancel)
+            self._loop.call_soon_threadsafe(self._cancel, hold)
 
-    def _cancel(self) -> None:
-        if self._task and not self._has_cancelled and not self._hold.renewal.has_work_ended:
+    def _cancel(self, hold: Hold) -> None:
+        if self._task and not self._has_cancelled and not hold.renewal.has_work_ended:
             self._has_cancelled = self._task.cancel()
 
     def disarm(self) -> bool:

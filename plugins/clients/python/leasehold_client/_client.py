@@ -8,11 +8,13 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from ._blocks import enclosing_guards
+from ._election import Candidate, election_metadata
 from ._errors import NOT_FREE, NotAcquired
 from ._guard import Guard
 from ._lock import Lock
+from ._multi_lock import MultiLock, lock_order
 from ._process import Process, current_process
-from ._requests import LockOptions
+from ._requests import Leader, LockOptions
 from ._runtime import HOLDING_MAX, Runtime
 from ._settings import (
     FOREVER,
@@ -29,7 +31,10 @@ from ._transport import Service, Transport
 from ._worker import run_async
 
 Self = TypeVar("Self", bound="Client")
+T = TypeVar("T")
 
+# The service takes no more.
+PERMITS_MAX = 1024
 # A validity is a little shorter than its TTL, and has to cover `at_least`.
 AT_LEAST_MARGIN = 1.04
 # These versions start no thread once the main thread has returned.
@@ -74,7 +79,8 @@ class Client:
         *,
         ttl: Duration = 10,
         wait: Duration = 0,
-        shared: bool = False,
+        shared: bool | None = None,
+        permits: int | None = None,
         max_hold: Duration | None = None,
         shed_early: bool = False,
         metadata: Mapping[str, str] | None = None,
@@ -87,21 +93,71 @@ class Client:
         With `shed_early`, a wait that the service expects to be in vain is refused at once.
         So is a wait that would deadlock with the enclosing blocks or the guards in `holding`.
         A block that ends sooner keeps the lock until `at_least` after its start.
+        With `permits` it is a semaphore: a shared lock for that many holders, each with a `slot`.
         """
-        if not isinstance(resource, str):
-            raise ValueError(f"resource={resource!r} is not a string")
+        _check_resource(resource)
+        if permits is not None:
+            _check_permits(permits, shared)
         at_least = seconds("at_least", at_least, least=0)
         options = LockOptions(
             resource=resource,
             ttl=max(seconds("ttl", ttl), at_least * AT_LEAST_MARGIN),
             at_least=at_least,
             wait=seconds("wait", wait, least=0),
-            shared=bool(shared),
+            shared=bool(shared or permits),
+            permits=permits,
             max_hold=FOREVER if max_hold is None else seconds("max_hold", max_hold),
             shed_early=shed_early,
             metadata=dict(metadata or {}),
         )
         return Lock(self._runtime, options, _guards(holding))
+
+    def lock_all(self, resources: Iterable[str], **options: Any) -> MultiLock:
+        """A request for 1 to 16 locks, all or none. Its guard has the guard of each by name.
+
+        Takes the options of `lock`, except `permits`. They apply to each lock, and `wait` to all.
+        """
+        names = lock_order(resources)
+        if options.get("permits") is not None:
+            raise ValueError(f"permits={options['permits']!r} is for lock, and not for lock_all")
+        first = self.lock(names[0], **options)
+        return MultiLock(self._runtime, first._options, first._holding, names)
+
+    def lead(
+        self,
+        resource: str,
+        task: Callable[[Guard], T],
+        *,
+        ttl: Duration = 10,
+        metadata: Mapping[str, str] | None = None,
+    ) -> T | None:
+        """Runs the task whenever this instance leads. It must watch its guard, and end at a loss.
+
+        If the task ends while it leads, the call ends with its result or error. After a shutdown
+        it returns None. It outlasts outages, and raises only errors that a retry cannot mend.
+        """
+        return self._candidate(resource, ttl, metadata).lead(task)
+
+    async def lead_async(
+        self,
+        resource: str,
+        task: Callable[[Guard], Awaitable[T]],
+        *,
+        ttl: Duration = 10,
+        metadata: Mapping[str, str] | None = None,
+    ) -> T | None:
+        """Like `lead`. A loss cancels the task."""
+        return await self._candidate(resource, ttl, metadata).lead_async(task)
+
+    def leader(self, resource: str) -> Leader | None:
+        """Who holds the lock exclusively, if anybody. A dead leader shows until its TTL ends."""
+        _check_resource(resource)
+        return self._runtime().leader(resource)
+
+    async def leader_async(self, resource: str) -> Leader | None:
+        """Like `leader`."""
+        _check_resource(resource)
+        return await self._runtime().leader_async(resource)
 
     def run_if_free(
         self, resource: str, task: Callable[[Guard], object], *, at_least: Duration, **options: Any
@@ -145,12 +201,16 @@ class Client:
             await task(guard)
         return True
 
-    def current_guard(self) -> Guard:
-        """The guard of the innermost block or decorated function that the caller is inside."""
-        guards = enclosing_guards(self._runtime().keeper)
-        if not guards:
-            raise RuntimeError("this thread or task is not inside a lock of this client")
-        return guards[0]
+    def current_guard(self, resource: str | None = None) -> Guard:
+        """The guard of the innermost block or decorated function that the caller is inside.
+
+        Inside several locks, `resource` says which is meant.
+        """
+        for guard in enclosing_guards(self._runtime().keeper):
+            if resource in (None, guard.resource):
+                return guard
+        lock = "a lock" if resource is None else f"the lock {resource!r}"
+        raise RuntimeError(f"this thread or task is not inside {lock} of this client")
 
     def close(self) -> None:
         """Waits for clean-ups, and closes the idle connections. Locks stay held."""
@@ -183,6 +243,12 @@ class Client:
     async def __aexit__(self, kind: object, error: object, trace: object) -> None:
         await self.shutdown_async()
 
+    def _candidate(
+        self, resource: str, ttl: Duration, metadata: Mapping[str, str] | None
+    ) -> Candidate:
+        lock = self.lock(resource, ttl=ttl, wait=FOREVER, metadata=election_metadata(metadata))
+        return Candidate(self._runtime(), lock)
+
     def _runtime(self) -> Runtime:
         process = current_process()
         if process not in self._runtimes:
@@ -193,6 +259,18 @@ class Client:
 
     def _new_service(self, process: Process) -> Service:
         return Transport(self._settings, process)
+
+
+def _check_resource(resource: object) -> None:
+    if not isinstance(resource, str):
+        raise ValueError(f"resource={resource!r} is not a string")
+
+
+def _check_permits(permits: object, shared: bool | None) -> None:
+    if isinstance(permits, bool) or not isinstance(permits, int) or not 1 <= permits <= PERMITS_MAX:
+        raise ValueError(f"permits={permits!r} is not a whole number from 1 to {PERMITS_MAX}")
+    if shared is not None and not shared:
+        raise ValueError(f"permits={permits!r} makes a shared lock, so leave out shared={shared!r}")
 
 
 def _guards(holding: Iterable[Guard]) -> list[Guard]:

@@ -38,6 +38,10 @@ class Unavailable(LeaseholdError):
     """No server could serve the call in time, or the client is shut down."""
 
 
+class Misconfigured(Unavailable):
+    """Every server fails in a way that lasts, such as with a bad certificate."""
+
+
 class LockLost(LeaseholdError):
     """The lock may be somebody else's. Work under it may be half done."""
 
@@ -50,6 +54,9 @@ def refusal(problem: Json) -> Exception:
         return Denied(detail, problem)
     if status in (409, 410, 429):
         return NotAcquired(detail, problem)
+    if status == 400 and problem.get("field") == "permits":
+        # The client has checked the number, so it is the field itself that is refused.
+        return ValueError(f"semaphores need every node upgraded to 0.4.0 or newer: {detail}")
     if status in (400, 413, 422):
         return ValueError(detail)
     return Unavailable(detail, problem)

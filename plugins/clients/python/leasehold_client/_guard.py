@@ -2,9 +2,11 @@
 
 import asyncio
 import math
-from collections.abc import Callable
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Literal
+from typing import Literal, TypeVar
 from urllib.parse import quote
 
 from ._blocks import Block, current_task
@@ -17,65 +19,55 @@ from ._settings import Duration
 from ._steps import Wait, block, run_blocking
 from ._worker import run_async
 
+Self = TypeVar("Self", bound="BaseGuard")
+
 # A cancelled block waits for a release that goes well, and leaves a slow one to the background.
 RELEASE_WAIT_IF_CANCELLED = 0.1
 
 
-class Guard:
-    """A lock that is renewed until it is released or lost. Any thread may use it.
+class BaseGuard(ABC):
+    """What the guards of one lock and of several have in common."""
 
-    `with` and `async with` release it at the end of the block.
-    """
-
-    def __init__(self, keeper: Keeper, hold: Hold) -> None:
-        self.resource: str = hold.grant.id.resource
-        #: Give it to the storage before the first read and with every write.
-        self.token: int = hold.grant.id.token
-        self.shared: bool = hold.grant.shared
+    def __init__(self, keeper: Keeper, holds: Sequence[Hold]) -> None:
         self._keeper = keeper
-        self._hold = hold
-        self._block: Block | None = None
+        self._holds = holds
+        self._blocks: list[Block] = []
         self._cancel_on_loss: CancelOnLoss | None = None
 
-    def __repr__(self) -> str:
-        return f"<Guard {self.resource!r} token={self.token} {self.state}>"
-
-    @property
-    def headers(self) -> dict[str, str]:
-        """The headers for HTTP storage behind a fence."""
-        return {
-            "Fencing-Resource": quote(self.resource),
-            "Fencing-Token": str(self.token),
-            "Fencing-Mode": "shared" if self.shared else "exclusive",
-        }
+    @abstractmethod
+    def _members(self) -> Iterable["Guard"]:
+        """The guard of each lock."""
 
     @property
     def remaining(self) -> float:
         """How long the lock is certain to last from now; 0 once it is lost or released."""
-        return 0 if self._is_inherited else self._keeper.remaining(self._hold)
+        return 0 if self._is_inherited else min(map(self._keeper.remaining, self._holds))
 
     @property
     def state(self) -> Literal["held", "uncertain", "lost"]:
         """It is uncertain while it is valid and its last renewal has failed. Lost is final."""
         if not self.remaining:
             return "lost"
-        return "uncertain" if self._hold.renewal.failure else "held"
+        return "uncertain" if any(hold.renewal.failure for hold in self._holds) else "held"
 
     def check(self) -> None:
         """Raises LockLost unless the lock is valid now. Pauses for 2 ms if a renewal is late."""
         if self._is_inherited:
             raise self._inherited_loss()
-        self._keeper.yield_if_late(self._hold)
-        if not self.remaining:
-            self._raise_loss()
-            raise LockLost(f"{self.resource} was released")
+        for hold in self._holds:
+            self._keeper.yield_if_late(hold)
+        for hold in self._holds:
+            if not self._keeper.remaining(hold):
+                self._raise_loss()
+                raise LockLost(f"{hold.grant.id.resource} was released")
 
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Sleeps until the lock is lost or released. Returns whether it is."""
         if isinstance(timeout, timedelta):
             timeout = timeout.total_seconds()
         if self.remaining:
-            block(Wait(math.inf if timeout is None else boot() + timeout, (self._hold.over,)))
+            deadline = math.inf if timeout is None else boot() + timeout
+            block(Wait(deadline, tuple(hold.over for hold in self._holds)))
         return not self.remaining
 
     def on_lost(self, callback: Callable[[LockLost], object]) -> None:
@@ -84,8 +76,15 @@ class Guard:
             raise TypeError(f"on_lost needs a function, not {callback!r}")
         if self._is_inherited:
             current_process().run_in_thread(lambda: callback(self._inherited_loss()))
-        else:
-            self._keeper.on_lost(self._hold, callback)
+            return
+        first = threading.Lock()
+
+        def call_once(loss: LockLost) -> None:
+            if first.acquire(blocking=False):
+                callback(loss)
+
+        for hold in self._holds:
+            self._keeper.on_lost(hold, call_once)
 
     def release(self) -> None:
         """Frees the lock, and raises LockLost if it was lost first. A second call does nothing.
@@ -100,14 +99,14 @@ class Guard:
         if await self._release_async(keeps_at_least=False):
             self._raise_loss()
 
-    def __enter__(self) -> "Guard":
-        if self._block:
-            raise RuntimeError(f"the guard of {self.resource!r} is in a block already")
+    def __enter__(self: Self) -> Self:
+        if self._blocks:
+            raise RuntimeError(f"the guard of {self._name!r} is in a block already")
         if not self.remaining:
-            if not self._is_inherited:
-                self._release_in_background(keeps_at_least=False)
+            self._release_in_background(keeps_at_least=False)
             self.check()
-        self._block = Block(self, self._keeper)
+        for guard in self._members():
+            self._blocks.append(Block(guard, self._keeper))
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
@@ -118,10 +117,10 @@ class Guard:
         finally:
             self._leave_block()
 
-    async def __aenter__(self) -> "Guard":
+    async def __aenter__(self: Self) -> Self:
         """A loss cancels the block, which then raises LockLost."""
         self.__enter__()
-        self._cancel_on_loss = CancelOnLoss(self._hold)
+        self._cancel_on_loss = CancelOnLoss(self._holds)
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
@@ -142,37 +141,51 @@ class Guard:
         """A child must not touch the keeper, whose mutex and connections are its parent's."""
         return not self._keeper.process.is_current
 
+    @property
+    def _name(self) -> str:
+        return ", ".join(guard.resource for guard in self._members())
+
+    @property
+    def _was_lost(self) -> bool:
+        """Unlike `state`, it does not count a release."""
+        return not self.remaining and any(hold.renewal.loss for hold in self._holds)
+
     def _inherited_loss(self) -> LockLost:
-        return LockLost(f"{self.resource} belongs to the parent process")
+        return LockLost(f"{self._name} belongs to the parent process")
 
     def _raise_loss(self) -> None:
         # Each raise gets an error of its own, since a traceback is written into it.
-        if loss := self._hold.renewal.loss:
-            raise LockLost(str(loss), loss.problem) from loss.__cause__
+        for hold in self._holds:
+            if loss := hold.renewal.loss:
+                raise LockLost(str(loss), loss.problem) from loss.__cause__
 
     def _leave_block(self) -> None:
-        if self._block:
-            self._block.leave()
-            self._block = None
+        while self._blocks:
+            self._blocks.pop().leave()
 
-    def _end_work(self, keeps_at_least: bool) -> bool:
-        return not self._is_inherited and self._keeper.end_work(self._hold, keeps_at_least)
+    def _end_work(self, keeps_at_least: bool) -> list[Hold]:
+        """Returns the holds whose work this call has ended."""
+        if self._is_inherited:
+            return []
+        return [hold for hold in self._holds if self._keeper.end_work(hold, keeps_at_least)]
 
     def _release(self, keeps_at_least: bool) -> bool:
         """Returns whether it was the first release."""
         try:
-            if not self._end_work(keeps_at_least):
+            ended = self._end_work(keeps_at_least)
+            if not ended:
                 return False
-            run_blocking(self._keeper.release(self._hold))
+            run_blocking(self._keeper.release_all(ended))
         except BaseException:
             self._release_in_background(keeps_at_least)
             raise
         return True
 
     async def _release_async(self, keeps_at_least: bool, timeout: float | None = None) -> bool:
-        if not self._end_work(keeps_at_least):
+        ended = self._end_work(keeps_at_least)
+        if not ended:
             return False
-        release = run_async(self._keeper.release(self._hold), self._keeper.clean_ups.spawn)
+        release = run_async(self._keeper.release_all(ended), self._keeper.clean_ups.spawn)
         if timeout is None:
             await release
         else:
@@ -181,5 +194,37 @@ class Guard:
         return True
 
     def _release_in_background(self, keeps_at_least: bool) -> None:
-        self._end_work(keeps_at_least)
-        self._keeper.clean_ups.spawn(self._keeper.release(self._hold))
+        if not self._is_inherited:
+            self._end_work(keeps_at_least)
+            self._keeper.clean_ups.spawn(self._keeper.release_all(self._holds))
+
+
+class Guard(BaseGuard):
+    """A lock that is renewed until it is released or lost. Any thread may use it.
+
+    `with` and `async with` release it at the end of the block.
+    """
+
+    def __init__(self, keeper: Keeper, hold: Hold) -> None:
+        super().__init__(keeper, (hold,))
+        self.resource: str = hold.grant.id.resource
+        #: Give it to the storage before the first read and with every write.
+        self.token: int = hold.grant.id.token
+        self.shared: bool = hold.grant.shared
+        #: The number of a semaphore's permit, from 0. Other locks have none.
+        self.slot: int | None = hold.grant.slot
+
+    def __repr__(self) -> str:
+        return f"<Guard {self.resource!r} token={self.token} {self.state}>"
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The headers for HTTP storage behind a fence."""
+        return {
+            "Fencing-Resource": quote(self.resource),
+            "Fencing-Token": str(self.token),
+            "Fencing-Mode": "shared" if self.shared else "exclusive",
+        }
+
+    def _members(self) -> Iterable["Guard"]:
+        return (self,)

@@ -135,6 +135,19 @@ class Keeper:
         if not self._holds and self.process.is_uwsgi_master:
             yield from self._park_scheduler()
 
+    def release_all(self, holds: Sequence[Hold]) -> Steps[None]:
+        """The first goes last, so that its next holder finds the others free.
+
+        The others go side by side, so that an outage does not cost a time-out for each.
+        """
+        if len(holds) > 1:
+            others = CleanUps(self.clean_ups.spawn)
+            for hold in holds[1:]:
+                others.spawn(self.release(hold))
+            yield from others.wait(boot() + ATTEMPT_MAX)
+        if holds:
+            yield from self.release(holds[0])
+
     def _park_scheduler(self) -> Steps[None]:
         """uWSGI forks without Python's hooks, and a worker hangs if a thread wanted the GIL then.
 

@@ -3,20 +3,22 @@
 import functools
 import inspect
 import threading
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar, cast
+from typing import Any, Generic, TypeVar, cast
 
 from ._blocks import current_task, enclosing_guards
 from ._errors import Reentered
-from ._guard import Guard
+from ._guard import BaseGuard, Guard
 from ._requests import LockOptions, make_problem
 from ._runtime import Runtime
 
 F = TypeVar("F", bound=Callable[..., Any])
+G = TypeVar("G", bound=BaseGuard)
 
 
-class Lock:
-    """A request for a lock, for one block at a time. Leaving it after a loss raises LockLost."""
+class BaseLock(ABC, Generic[G]):
+    """Makes blocks and decorators out of an acquire."""
 
     def __init__(
         self, runtime: Callable[[], Runtime], options: LockOptions, holding: Sequence[Guard]
@@ -27,19 +29,15 @@ class Lock:
         self._holding = holding
         self._in_use = threading.Lock()
         self._user: object = None
-        self._guard: Guard | None = None
+        self._guard: G | None = None
 
-    def acquire(self) -> Guard:
-        """Takes the lock without a block. The caller must release it."""
-        runtime = self._runtime()
-        return runtime.acquire(self._options, self._all_holding(runtime))
+    @abstractmethod
+    def acquire(self) -> G: ...
 
-    async def acquire_async(self) -> Guard:
-        """Like `acquire`. A cancellation returns at once, and leaves no place and no grant."""
-        runtime = self._runtime()
-        return await runtime.acquire_async(self._options, self._all_holding(runtime))
+    @abstractmethod
+    async def acquire_async(self) -> G: ...
 
-    def __enter__(self) -> Guard:
+    def __enter__(self) -> G:
         self._begin_use()
         try:
             self._guard = self.acquire()
@@ -55,7 +53,7 @@ class Lock:
         finally:
             self._end_use()
 
-    async def __aenter__(self) -> Guard:
+    async def __aenter__(self) -> G:
         """A loss cancels the block, which then raises LockLost."""
         self._begin_use()
         try:
@@ -111,3 +109,17 @@ class Lock:
         self._guard = None
         self._user = None
         self._in_use.release()
+
+
+class Lock(BaseLock[Guard]):
+    """A request for a lock, for one block at a time. Leaving it after a loss raises LockLost."""
+
+    def acquire(self) -> Guard:
+        """Takes the lock without a block. The caller must release it."""
+        runtime = self._runtime()
+        return runtime.acquire(self._options, self._all_holding(runtime))
+
+    async def acquire_async(self) -> Guard:
+        """Like `acquire`. A cancellation returns at once, and leaves no place and no grant."""
+        runtime = self._runtime()
+        return await runtime.acquire_async(self._options, self._all_holding(runtime))

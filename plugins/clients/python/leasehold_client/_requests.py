@@ -5,6 +5,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import ClassVar, Generic, Literal, NamedTuple, TypeVar
+from urllib.parse import quote
 
 from ._clock import Instant, boot
 from ._errors import Json, LeaseholdError
@@ -15,6 +16,8 @@ Operation = Literal["renew", "release"]
 PROBLEM_PREFIX = "urn:leasehold:problem:"
 # Proxies cut a request that is silent for 30 s or more.
 PART_MAX = 25.0
+# By this key in the metadata the service knows a standby, and raises no alert for its wait.
+ELECTION_KEY = "leasehold.election"
 
 
 class ForeignAnswer(Exception):
@@ -44,6 +47,16 @@ class Grant:
     shared: bool
     ttl: float
     validity: Validity
+    slot: int | None = None
+
+
+@dataclass(frozen=True)
+class Leader:
+    """The exclusive holder of a lock. Its token is its term."""
+
+    client_id: str
+    token: int
+    metadata: Mapping[str, str]
 
 
 @dataclass(frozen=True)
@@ -56,6 +69,7 @@ class LockOptions:
     at_least: float
     shed_early: bool
     metadata: Mapping[str, str]
+    permits: int | None
 
     @property
     def mode(self) -> str:
@@ -63,7 +77,12 @@ class LockOptions:
 
 
 class Request(ABC, Generic[T]):
+    method: ClassVar[str] = "POST"
     path: ClassVar[str]
+
+    @property
+    def target(self) -> str:
+        return self.path
 
     @property
     def waits(self) -> bool:
@@ -103,6 +122,8 @@ class Acquire(Request[Grant]):
             "ttl_ms": round(self.options.ttl * 1000),
             "mode": self.options.mode,
         }
+        if self.options.permits:
+            body["permits"] = self.options.permits
         if self.options.metadata:
             body["metadata"] = self.options.metadata
         if self.holding:
@@ -118,16 +139,51 @@ class Acquire(Request[Grant]):
         return body
 
     def read(self, answer: object, sent: Instant) -> Grant:
-        grant = Grant(
-            GrantId(_field(answer, "resource", str), _number(answer, "token", least=1)),
-            self.options.shared,
-            _number(answer, "ttl_ms", least=1) / 1000,
-            _validity(answer, sent),
-        )
-        granted = (grant.id.resource, _field(answer, "client_id", str), _field(answer, "mode", str))
+        grant = GrantId(_field(answer, "resource", str), _number(answer, "token", least=1))
+        ttl = _number(answer, "ttl_ms", least=1) / 1000
+        validity = _validity(answer, sent)
+        granted = (grant.resource, _field(answer, "client_id", str), _field(answer, "mode", str))
         if granted != (self.options.resource, self.client_id, self.options.mode):
             raise MisdirectedAnswer
-        return grant
+        return Grant(grant, self.options.shared, ttl, validity, self._slot(answer))
+
+    def _slot(self, answer: object) -> int | None:
+        """A permit without a slot would be a shared lock without a limit."""
+        if self.options.permits is None:
+            return None
+        slot = _number(answer, "slot")
+        if slot >= self.options.permits:
+            raise ForeignAnswer
+        return slot
+
+
+@dataclass
+class ReadLeader(Request[Leader | None]):
+    method = "GET"
+    path = "/v1/lock"
+
+    resource: str
+
+    @property
+    def target(self) -> str:
+        return f"{self.path}?resource={quote(self.resource, safe='')}"
+
+    def body(self) -> Json:
+        return {}
+
+    def read(self, answer: object, sent: Instant) -> Leader | None:
+        if _field(answer, "resource", str) != self.resource:
+            raise MisdirectedAnswer
+        for holder in _field(answer, "holders", list):
+            if _field(holder, "mode", str) == "exclusive":
+                return _leader(holder)
+        return None
+
+
+def _leader(holder: Json) -> Leader:
+    pairs = _field(holder, "metadata", dict) if "metadata" in holder else {}
+    metadata = {key: _field(pairs, key, str) for key in pairs if key != ELECTION_KEY}
+    return Leader(_field(holder, "client_id", str), _number(holder, "token", least=1), metadata)
 
 
 @dataclass

@@ -5,13 +5,14 @@ import socket
 from collections.abc import Iterator, Sequence
 
 from ._acquisition import Acquisition
+from ._call import Call
 from ._clock import boot
 from ._errors import NOT_FREE, NotAcquired, Unavailable
 from ._guard import Guard
 from ._keeper import Keeper
 from ._process import CLEAN_UP_WAIT, Process
-from ._requests import Acquire, GrantId, LockOptions, make_problem
-from ._steps import Steps, Wait, run_blocking
+from ._requests import Acquire, GrantId, Leader, LockOptions, ReadLeader, make_problem
+from ._steps import Flag, Steps, Wait, run_blocking
 from ._transport import Service
 from ._worker import run_async
 
@@ -26,22 +27,30 @@ class Runtime:
         process.start()
         self.process = process
         self.keeper = Keeper(service, process)
+        #: It is set when the shutdown begins.
+        self.stopped = Flag()
         self._service = service
         self._client_id = client_id or f"{socket.gethostname()}/{process.pid}"
         self._timeout = timeout
         self._acquisitions: set[Acquisition] = set()
-        self._is_shut_down = False
 
-    def acquire(self, options: LockOptions, holding: Sequence[Guard]) -> Guard:
-        with self._acquiring(options, holding) as acquisition:
+    def acquire(
+        self, options: LockOptions, holding: Sequence[Guard], needed: Sequence[Guard] = ()
+    ) -> Guard:
+        """The loss of a guard in `needed` ends the wait with LockLost."""
+        with self._acquiring(options, holding, needed) as acquisition:
             return Guard(self.keeper, run_blocking(acquisition.run()))
 
-    async def acquire_async(self, options: LockOptions, holding: Sequence[Guard]) -> Guard:
-        with self._acquiring(options, holding) as acquisition:
+    async def acquire_async(
+        self, options: LockOptions, holding: Sequence[Guard], needed: Sequence[Guard] = ()
+    ) -> Guard:
+        with self._acquiring(options, holding, needed) as acquisition:
             return Guard(self.keeper, await run_async(acquisition.run(), self.process.calls.spawn))
 
     @contextlib.contextmanager
-    def _acquiring(self, options: LockOptions, holding: Sequence[Guard]) -> Iterator[Acquisition]:
+    def _acquiring(
+        self, options: LockOptions, holding: Sequence[Guard], needed: Sequence[Guard]
+    ) -> Iterator[Acquisition]:
         held = [guard for guard in dict.fromkeys(holding) if guard.remaining]
         is_reentry = any(_excludes(guard, options) for guard in held)
         if is_reentry and options.wait:
@@ -51,29 +60,56 @@ class Runtime:
         wait_ends = boot() + options.wait if options.wait else None
         request = Acquire(options, self._client_id, wait_ends, grants)
         acquisition = Acquisition(request, self._service, self.keeper, self._timeout)
+        losses = [hold.over for guard in needed for hold in guard._holds]
+        for loss in losses:
+            loss.listen(acquisition.abort)
         # In this order, a shutdown on another thread either is seen or sees the acquisition.
         self._acquisitions.add(acquisition)
         try:
-            if self._is_shut_down:
+            if self.stopped.is_set:
                 acquisition.ended.set()
                 raise Unavailable("the client is shut down")
             yield acquisition
         except NotAcquired as error:
             if is_reentry and error.code == "held":
                 raise NotAcquired(_reentry_message(options), error.problem) from None
-            if self._is_own_holder(error, options.resource):
+            if not options.permits and self._is_own_holder(error, options.resource):
                 hint = _reentry_message(options, "this client")
                 raise NotAcquired(f"{error}; {hint}", error.problem) from None
             raise
-        except BaseException:
+        except BaseException as error:
             acquisition.abandon()
+            if isinstance(error, Unavailable) and not self.stopped.is_set:
+                for guard in needed:
+                    guard.check()
             raise
         finally:
             self._acquisitions.discard(acquisition)
+            for loss in losses:
+                loss.forget(acquisition.abort)
 
     def _is_own_holder(self, refusal: NotAcquired, resource: str) -> bool:
         is_named = refusal.code in NOT_FREE and self._client_id in refusal.holders
         return is_named and self.keeper.has_work_under(resource)
+
+    def leader(self, resource: str) -> Leader | None:
+        return run_blocking(self._read_leader(resource, Call(boot() + self._timeout)))
+
+    async def leader_async(self, resource: str) -> Leader | None:
+        call = Call(boot() + self._timeout)
+        try:
+            return await run_async(self._read_leader(resource, call), self.process.calls.spawn)
+        finally:
+            call.abort()
+
+    def _read_leader(self, resource: str, call: Call) -> Steps[Leader | None]:
+        self.stopped.listen(call.abort)
+        try:
+            return (yield from self._service.call(ReadLeader(resource), call))
+        except NotAcquired as shed:
+            raise Unavailable(str(shed), shed.problem) from None
+        finally:
+            self.stopped.forget(call.abort)
 
     def close(self) -> None:
         run_blocking(self.keeper.clean_ups.wait(boot() + CLEAN_UP_WAIT))
@@ -81,7 +117,7 @@ class Runtime:
 
     def shut_down(self, timeout: float) -> Steps[bool]:
         deadline = boot() + timeout
-        self._is_shut_down = True
+        self.stopped.set()
         acquisitions = self._acquisitions.copy()
         for acquisition in acquisitions:
             acquisition.abort()

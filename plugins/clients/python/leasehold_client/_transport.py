@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol, TypeVar
 from ._call import Call
 from ._clock import Instant, boot, now
 from ._connection import Connection, NetworkError, Response, TimedOut
-from ._errors import Json, LeaseholdError, Unavailable, refusal
+from ._errors import Json, LeaseholdError, Misconfigured, Unavailable, refusal
 from ._log import log
 from ._process import Process
 from ._requests import ForeignAnswer, MisdirectedAnswer, Request, read_problem
@@ -112,7 +112,8 @@ class Transport:
                 pause = failure.retry_after + self._process.random.uniform(0, BACKOFF * growth)
             if len(hopeless) == count or boot() + pause >= call.deadline:
                 message = f"no server could serve: {failure}"
-                raise Unavailable(message, failure.problem) from failure.__cause__
+                kind = Misconfigured if len(hopeless) == count else Unavailable
+                raise kind(message, failure.problem) from failure.__cause__
             log.debug("retrying %s in %.3f s: %r", request.path, pause, str(failure))
             yield from call.sleep_until(boot() + pause)
 
@@ -191,8 +192,8 @@ class Transport:
             wait_ms = body.get("wait_ms", 0)
             timeout_ms = wait_ms + WAIT_MARGIN_MS if wait_ms else int(timeout * 1000)
             headers = _headers(correlation_id, credential, timeout_ms)
-            text = json.dumps(body, ensure_ascii=False)
-            data = server.encode("POST", request.path, headers, text.encode())
+            text = json.dumps(body, ensure_ascii=False) if body else ""
+            data = server.encode(request.method, request.target, headers, text.encode())
             # An earlier start of the validity is safe, and a later one is not.
             sent = now()
             call.is_in_doubt = True

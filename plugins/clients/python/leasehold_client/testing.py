@@ -11,7 +11,7 @@ from ._client import Client
 from ._clock import Instant, boot
 from ._errors import Json, LeaseholdError, NotAcquired
 from ._process import Process
-from ._requests import Acquire, Batch, GrantId, Release, Request, make_problem
+from ._requests import Acquire, Batch, GrantId, ReadLeader, Release, Request, make_problem
 from ._settings import FOREVER
 from ._steps import Flag, Steps
 from ._transport import Service
@@ -67,6 +67,7 @@ class FakeClient(Client):
 class _Ticket:
     request: Acquire
     token: int | None = None
+    slot: int | None = None
     granted: Flag = field(default_factory=Flag)
 
 
@@ -109,16 +110,26 @@ class _MemoryService:
             return (yield from self._acquire(request, call))
         if isinstance(request, Release):
             return self.release(request.grant)
+        if isinstance(request, ReadLeader):
+            call.check()
+            return self._read_lock(request.resource)
         # No request is ever in doubt and no grant needs a renewal, which leaves late releases.
         assert isinstance(request, Batch)
         released = [self.release(grant) for _, grant in request.operations]
         return {"results": [{"status": 200, "released": each} for each in released]}
+
+    def _read_lock(self, resource: str) -> Json:
+        with self._mutex:
+            holders = [_grant(ticket) for ticket in self._lines.get(resource, []) if ticket.token]
+        return {"resource": resource, "holders": holders}
 
     def _acquire(self, request: Acquire, call: Call) -> Steps[Json]:
         call.check()
         resource = request.options.resource
         if resource in self.refusals:
             raise self.refusals[resource].with_traceback(None)
+        if _waits_for_own_permit(request):
+            raise _not_free("would_deadlock", [request.client_id])
         ticket = _Ticket(request)
         with self._mutex:
             line = self._lines.setdefault(resource, [])
@@ -133,7 +144,7 @@ class _MemoryService:
         except BaseException:
             self._leave(ticket)
             raise
-        return request.body() | {"token": ticket.token, "valid_for_ms": _VALID_FOR_MS}
+        return _grant(ticket)
 
     def _leave(self, ticket: _Ticket) -> None:
         resource = ticket.request.options.resource
@@ -146,11 +157,34 @@ class _MemoryService:
                     del self._lines[resource]
 
     def _grant_first(self, line: list[_Ticket]) -> None:
-        readers = list(itertools.takewhile(lambda ticket: ticket.request.options.shared, line))
-        for ticket in readers or line[:1]:
-            if ticket.token is None:
-                ticket.token = next(self._tokens)
-                ticket.granted.set()
+        for place, ticket in enumerate(line):
+            if ticket.token:
+                continue
+            holders = line[:place]
+            if not _fits(ticket.request, holders):
+                return
+            if permits := ticket.request.options.permits:
+                ticket.slot = min(set(range(permits)).difference(each.slot for each in holders))
+            ticket.token = next(self._tokens)
+            ticket.granted.set()
+
+
+def _fits(request: Acquire, holders: list[_Ticket]) -> bool:
+    options = request.options
+    if options.permits and len(holders) >= options.permits:
+        return False
+    return not holders or (options.shared and holders[0].request.options.shared)
+
+
+def _waits_for_own_permit(request: Acquire) -> bool:
+    options = request.options
+    own = sum(grant.resource == options.resource for grant in request.holding)
+    return request.waits and options.permits is not None and own >= options.permits
+
+
+def _grant(ticket: _Ticket) -> Json:
+    granted = {"token": ticket.token, "slot": ticket.slot, "valid_for_ms": _VALID_FOR_MS}
+    return ticket.request.body() | granted
 
 
 def _not_free(code: str, holders: list[str]) -> NotAcquired:

@@ -67,7 +67,12 @@ class Handler(BaseHTTPRequestHandler):
             super().handle()
 
     def do_POST(self) -> None:
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self._respond(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+
+    def do_GET(self) -> None:
+        self._respond({})
+
+    def _respond(self, body: Json) -> None:
         answer = self.server.answer(self, body)
         if answer is not None:
             self.wfile.write(answer)
@@ -104,7 +109,7 @@ class Scripted(ThreadingHTTPServer):
             assert self._arrived.wait_for(lambda: len(self.seen[verb]) >= count, PATIENCE), verb
 
     def answer(self, handler: Handler, body: Json) -> bytes | None:
-        verb = handler.path.rpartition("/")[2].removesuffix("-lock")
+        verb = handler.path.partition("?")[0].rpartition("/")[2].removesuffix("-lock")
         if verb == "batch":
             verb = body["operations"][0]["op"]
         with self._arrived:

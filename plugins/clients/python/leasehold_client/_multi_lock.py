@@ -1,0 +1,114 @@
+"""Several locks in one call. All clients take them in the same order, and so cannot deadlock."""
+
+import contextlib
+import dataclasses
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+
+from ._clock import boot
+from ._guard import BaseGuard, Guard
+from ._keeper import Keeper
+from ._lock import BaseLock
+from ._requests import LockOptions
+from ._runtime import Runtime
+
+# Each lock is idle while the later ones are awaited, so a job with more needs a coarser lock.
+RESOURCES_MAX = 16
+
+
+def lock_order(resources: Iterable[str]) -> list[str]:
+    is_list = isinstance(resources, Iterable) and not isinstance(resources, str)
+    names = list(resources) if is_list else []
+    if not is_list or not all(isinstance(name, str) and name for name in names):
+        raise ValueError(f"resources={resources!r} is not a list of names")
+    distinct = set(names)
+    if not 1 <= len(distinct) <= RESOURCES_MAX:
+        raise ValueError(f"resources has {len(distinct)} names, and needs 1 to {RESOURCES_MAX}")
+    return sorted(distinct, key=str.encode)
+
+
+class MultiGuard(BaseGuard, Mapping[str, Guard]):
+    """The guards of several locks, by name and in their order. It is lost as soon as one is."""
+
+    def __init__(self, keeper: Keeper, guards: Sequence[Guard]) -> None:
+        super().__init__(keeper, [hold for guard in guards for hold in guard._holds])
+        self._guards = {guard.resource: guard for guard in guards}
+
+    def __repr__(self) -> str:
+        return f"<MultiGuard {list(self)!r} {self.state}>"
+
+    def __getitem__(self, resource: str) -> Guard:
+        if resource not in self._guards:
+            raise KeyError(f"{resource!r} is not among the locks {list(self)!r}")
+        return self._guards[resource]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._guards)
+
+    def __len__(self) -> int:
+        return len(self._guards)
+
+    def _members(self) -> Iterable[Guard]:
+        return self._guards.values()
+
+
+class MultiLock(BaseLock[MultiGuard]):
+    """A request for several locks, all or none, for one block at a time."""
+
+    def __init__(
+        self,
+        runtime: Callable[[], Runtime],
+        options: LockOptions,
+        holding: Sequence[Guard],
+        resources: Sequence[str],
+    ) -> None:
+        super().__init__(runtime, options, holding)
+        self._resources = resources
+
+    def acquire(self) -> MultiGuard:
+        """Takes the locks without a block. The caller must release them."""
+        runtime = self._runtime()
+        holding = self._all_holding(runtime)
+        taken: list[Guard] = []
+        try:
+            for options in self._options_of_each():
+                taken.append(runtime.acquire(options, [*taken, *holding], needed=taken))
+            return _checked(runtime, taken)
+        except Exception:
+            # A release that is refused has been logged, and must not hide why the call failed.
+            with contextlib.suppress(ValueError):
+                MultiGuard(runtime.keeper, taken)._release(keeps_at_least=False)
+            raise
+        except BaseException:
+            MultiGuard(runtime.keeper, taken)._release_in_background(keeps_at_least=False)
+            raise
+
+    async def acquire_async(self) -> MultiGuard:
+        """Like `acquire`. A cancellation returns at once, and leaves no place and no grant."""
+        runtime = self._runtime()
+        holding = self._all_holding(runtime)
+        taken: list[Guard] = []
+        try:
+            for options in self._options_of_each():
+                taken.append(await runtime.acquire_async(options, [*taken, *holding], needed=taken))
+            return _checked(runtime, taken)
+        except Exception:
+            with contextlib.suppress(ValueError):
+                await MultiGuard(runtime.keeper, taken)._release_async(keeps_at_least=False)
+            raise
+        except BaseException:
+            MultiGuard(runtime.keeper, taken)._release_in_background(keeps_at_least=False)
+            raise
+
+    def _options_of_each(self) -> Iterator[LockOptions]:
+        """Each lock gets what is left of the wait when its turn comes."""
+        wait_ends = boot() + self._options.wait
+        for resource in self._resources:
+            wait = max(wait_ends - boot(), 0)
+            yield dataclasses.replace(self._options, resource=resource, wait=wait)
+
+
+def _checked(runtime: Runtime, taken: Sequence[Guard]) -> MultiGuard:
+    """The service lets an ended grant pass in `holding`, so the last grant proves nothing."""
+    guard = MultiGuard(runtime.keeper, taken)
+    guard.check()
+    return guard
