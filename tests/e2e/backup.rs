@@ -376,3 +376,18 @@ fn a_directory_keeps_the_newest_backups_and_the_service_hears_only_of_saved_ones
     assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 5);
     assert!(server.client().metric(METRIC) > 1_700_000_000);
 }
+
+#[test]
+fn a_restored_history_has_the_slots_of_a_semaphore() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (server, file) = small(home.path());
+    let token = server.client().acquire(&crate::semaphores::permit("a", 5)).token();
+    server.client().let_go("pool", token);
+    let file = file.with_extension("second");
+    back_up(&server, &file);
+    let (mut server, dir) = wipe(server);
+    document(&restore(&file, &dir, &["--token-floor", "auto"]));
+    server.restart();
+    let ended = &server.client().get("/v1/grants?resource=pool").ok()["items"][0];
+    assert_eq!((&ended["slot"], &ended["permits"]), (&json!(0), &json!(5)), "{ended}");
+}

@@ -42,6 +42,7 @@ mod renew;
 mod requests;
 mod retention;
 mod rust_client;
+mod semaphores;
 mod status;
 mod stopping;
 mod storage;

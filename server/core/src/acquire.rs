@@ -185,6 +185,7 @@ impl Step<'_> {
             policies: request.policies.clone(),
             metadata: request.metadata.clone(),
             address: request.address,
+            permit: self.state.slots.next(&request.resource, request.permits),
             draining: false,
         });
         self.remember_live(&grant.owner, grant.request_id.as_ref(), fingerprint, Got::Grant(token));
@@ -223,6 +224,7 @@ impl Step<'_> {
             behalf,
             metadata: request.metadata.clone(),
             address: request.address,
+            permits: request.permits,
             ttl_cap_ms: request.ttl_cap_ms,
             policies: request.policies.clone(),
         });
@@ -234,6 +236,7 @@ impl Step<'_> {
             mode: request.mode,
             priority: request.priority,
         });
+        self.state.head.has_used_permits |= request.permits.is_some();
         self.join_queue(ticket);
         let queue_length = self.state.queue_len(&request.resource);
         Outcome::Queued { ticket: id, attachment: 1, lease, queue_length }
@@ -304,6 +307,7 @@ impl Step<'_> {
             policies: ticket.policies.clone(),
             metadata: ticket.metadata.clone(),
             address: ticket.address,
+            permit: self.state.slots.next(&ticket.resource, ticket.permits),
             draining: false,
         });
         self.state.principals.uncount(&ticket.owner, Used { tickets: 1, ..Used::default() });
@@ -316,6 +320,8 @@ impl Step<'_> {
             lock.shared = grant.mode == crate::command::Mode::Shared;
             lock.holders.add(grant.token);
         });
+        self.state.slots.take(&grant);
+        self.state.head.has_used_permits |= grant.permit.is_some();
         self.state.grants.insert(grant.token, grant.clone());
         self.emit(EventKind::Granted { grant, ttl_ms });
     }
@@ -331,7 +337,7 @@ impl Lock {
         let first = self.queue.as_ref().and_then(|queue| queue.attached.first_key_value());
         let no_waiter_ahead =
             first.is_none_or(|((Reverse(priority), _), _)| *priority < request.priority);
-        no_waiter_ahead && self.admits(request.mode)
+        no_waiter_ahead && self.admits(request.mode, request.permits)
     }
 }
 

@@ -45,6 +45,8 @@ pub struct ClientPosition {
     pub holders: Vec<Arc<Grant>>,
     /// The number of holders.
     pub holders_total: usize,
+    /// The highest `permits` among the holders, if it is a semaphore.
+    pub permits: Option<u16>,
     /// The refusal that an exclusive request without a wait would get.
     pub refusal: Option<Refusal>,
     /// The bounds that apply to a wait.
@@ -123,6 +125,7 @@ impl LockTable {
             ahead_total,
             holders,
             holders_total: lock.map_or(0, |lock| lock.holders.len()),
+            permits: self.state.slots.permits(resource),
             refusal: self.refusal_now(lock),
             bounds: self.bounds(resource, owner.as_deref()),
             cycle: asks.and_then(|owner| {
@@ -216,7 +219,8 @@ impl LockTable {
             let queue_length = lock.map_or(0, Lock::queue_len);
             return Some(Refusal::Full { bound: Bound::Grants, max, queue_length });
         }
-        let lock = lock.filter(|lock| !lock.admits(Mode::Exclusive) || lock.attached())?;
+        let lock =
+            lock.filter(|lock| !lock.is_compatible_with(Mode::Exclusive) || lock.attached())?;
         Some(Refusal::Held(self.state.blockers(lock)))
     }
 

@@ -148,6 +148,9 @@ pub struct Acquire {
     /// The address that the request came from.
     #[serde(skip)]
     pub address: Option<IpAddr>,
+    /// Makes a shared lock a semaphore: the request is granted only while fewer than this many hold it.
+    #[serde(skip)]
+    pub permits: Option<u16>,
 }
 
 impl Acquire {
@@ -534,8 +537,10 @@ impl Command {
     /// Adds [`Action::Hold`], [`Action::LiftHold`], [`Action::RefuseCatalog`], [`LeftHow::Denied`] and
     /// the shares of domains.
     pub const FOURTH: u16 = 4;
+    /// Adds [`Acquire::permits`].
+    pub const FIFTH: u16 = 5;
     /// The highest version that this build applies.
-    pub const NEWEST: u16 = Self::FOURTH;
+    pub const NEWEST: u16 = Self::FIFTH;
 
     /// Drops display-only fields that are too new for `level`, so that a cluster keeps granting
     /// during an upgrade.
@@ -575,6 +580,7 @@ impl Command {
                 | Action::SetDomain { .. } => Self::FIRST,
             },
             Self::RaiseTokenFloor { .. } | Self::NoteRenewals(_) => Self::SECOND,
+            Self::Acquire(request) if request.permits.is_some() => Self::FIFTH,
             Self::Acquire(request) if request.address.is_some() => Self::SECOND,
             Self::OpenLease(request) if request.address.is_some() => Self::SECOND,
             Self::Acquire(_)

@@ -4,13 +4,16 @@
 //! every earlier incompatible ticket of its resource. It blocks its own lease and the leases of the
 //! grants that its owner declared (`behalf`).
 //!
+//! A wait for a permit has no edge to the other shared holders: it needs any one of them to end, not
+//! all, so such edges would refuse waits that can succeed.
+//!
 //! Source: the wait-for graph of database lock managers (Gray and Reuter 1993).
 
 use crate::command::{Acquire, Basis, Mode};
 use crate::ids::{LeaseId, TicketId};
 use crate::machine::Step;
 use crate::name::{Owner, ResourceName};
-use crate::outcome::CycleStep;
+use crate::outcome::{CycleStep, Grant};
 use crate::queue::queue_key;
 use crate::row::Ticket;
 use crate::state::{Content, Item, Lease, QueueKey, State};
@@ -28,6 +31,9 @@ impl Step<'_> {
             own.insert(lease);
         }
         let owner = self.state.intern(&request.owner);
+        if self.state.holds_all_permits(request) {
+            return Some(vec![CycleStep { owner, resource: request.resource.clone() }]);
+        }
         let key = (Reverse(request.priority), TicketId(u64::MAX));
         let wait = Wait {
             owner: &owner,
@@ -47,13 +53,9 @@ impl Step<'_> {
         self.state.find_cycle_of(&own, Wait::of(ticket, None))
     }
 
-    /// The leases of the declared grants. Only the caller's own live grants count.
+    /// The leases of the declared grants.
     pub(crate) fn behalf_of(&self, request: &Acquire) -> Option<Arc<[LeaseId]>> {
-        let held = request.holding.iter().filter_map(|holding| {
-            let grant = self.state.grants.get(&holding.token)?;
-            (grant.resource == holding.resource && *grant.owner == request.owner)
-                .then_some(grant.lease)
-        });
+        let held = self.state.declared_grants(request).map(|grant| grant.lease);
         let leases: BTreeSet<LeaseId> = held.collect();
         (!leases.is_empty()).then(|| leases.into_iter().collect())
     }
@@ -97,6 +99,17 @@ fn clash(one: Mode, other: Mode) -> bool {
 }
 
 impl State {
+    /// The grants in `holding`. Only the caller's own live grants count.
+    pub(crate) fn declared_grants<'a>(
+        &'a self,
+        request: &'a Acquire,
+    ) -> impl Iterator<Item = &'a Arc<Grant>> {
+        request.holding.iter().filter_map(|holding| {
+            let grant = self.grants.get(&holding.token)?;
+            (grant.resource == holding.resource && *grant.owner == request.owner).then_some(grant)
+        })
+    }
+
     fn find_cycle_of<'a>(
         &'a self,
         own: &BTreeSet<LeaseId>,
@@ -179,7 +192,7 @@ impl State {
     /// step.
     fn blocking<'a>(&'a self, wait: Wait<'a>) -> impl Iterator<Item = Option<LeaseId>> + use<'a> {
         let lock = self.locks.get(wait.resource);
-        let held = lock.filter(|lock| !lock.admits(wait.mode));
+        let held = lock.filter(|lock| !lock.is_compatible_with(wait.mode));
         let holders = held.into_iter().flat_map(|lock| lock.holders.iter());
         let queue = lock.and_then(|lock| lock.queue.as_ref());
         let earlier = queue.into_iter().flat_map(move |queue| queue.attached.range(..wait.key));

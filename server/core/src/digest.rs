@@ -94,6 +94,25 @@ impl Digest {
             };
             self.word(9).word(bits as u64).word((bits >> 64) as u64);
         }
+        self.permits(row);
+    }
+
+    /// Adds nothing to a row without permits, so that older members agree on it.
+    fn permits(&mut self, row: &Row) {
+        /// No kind of row has this number.
+        const TAG: u64 = 20;
+        match row {
+            Row::Head(head) if head.has_used_permits => {
+                self.word(TAG);
+            }
+            Row::Grant(grant) if let Some(permit) = grant.permit => {
+                self.word(TAG).word(permit.slot.into()).word(permit.permits.into());
+            }
+            Row::Ticket(ticket) if let Some(permits) = ticket.permits => {
+                self.word(TAG).word(permits.into());
+            }
+            _ => {}
+        }
     }
 
     /// Destructures `limits`, so that a forgotten new limit fails to compile.

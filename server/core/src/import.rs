@@ -200,11 +200,12 @@ impl Import {
         self.state.principals.count(&grant.owner, Used::grant(grant.metadata.as_ref()));
         self.unclaimed += usize::from(grant.request_id.is_some());
         let (_, lock) = self.state.locks.get_or_default(&grant.resource);
-        if !lock.admits(grant.mode) {
+        if !lock.is_compatible_with(grant.mode) || !self.state.slots.fits(&grant) {
             return Err(ImportError::TwoHolders(grant.resource.clone()));
         }
         lock.shared = grant.mode == Mode::Shared;
         lock.holders.add(grant.token);
+        self.state.slots.take(&grant);
         self.state.grants.insert(grant.token, grant);
         Ok(())
     }

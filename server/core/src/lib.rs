@@ -9,6 +9,7 @@
 //! | `administer`, `force` | operator actions and audit records |
 //! | [`catalog`], `value` | a replicated map of bytes |
 //! | `queue`, `deadlock`, `requests` | queue order, deadlock detection, idempotency |
+//! | `semaphore` | permits and slots |
 //! | [`row`], `snapshot`, `digest`, `import` | the state as canonical rows |
 //! | [`stored`] | the rules of the stored format |
 //! | [`restore`] | how a restored state starts anew |
@@ -27,10 +28,11 @@
 //! - **C3** A resource has at most one exclusive holder, never beside a shared one.
 //! - **C4** Tokens strictly increase in log order and are never issued twice.
 //! - **C5** An ended lease has no grants or tickets. A partly ended lease gets no new ones.
-//! - **C6** The first attached ticket of a queue is never compatible with the holders.
+//! - **C6** The first attached ticket of a queue is never one that the holders admit.
 //! - **C7** A repeat with the same request id has no second effect while it is remembered.
 //! - **C8** The same log gives the same rows and digest, also through a snapshot at any index.
 //! - **C9** Work per command does not grow with the number of locks or leases.
+//! - **C10** The holders of a semaphore have distinct slots, each below its own `permits`.
 
 mod acquire;
 mod administer;
@@ -63,6 +65,7 @@ pub mod restore;
 pub mod row;
 mod scope;
 pub mod search;
+mod semaphore;
 mod snapshot;
 mod sound;
 mod state;

@@ -119,6 +119,7 @@ mod tests {
             metadata: None,
             priority: 0,
             ttl_cap_ms: None,
+            permits: None,
             policies: None,
         }))
     }

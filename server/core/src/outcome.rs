@@ -49,6 +49,27 @@ pub struct Grant {
     /// The address that the request came from.
     #[serde(skip)]
     pub address: Option<IpAddr>,
+    /// Its place in a semaphore.
+    #[serde(skip)]
+    pub permit: Option<Permit>,
+}
+
+/// A grant's place in a semaphore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Permit {
+    /// It is below `permits`, and no other holder has it.
+    pub slot: u16,
+    /// The number that the request named.
+    pub permits: u16,
+}
+
+impl Permit {
+    /// A permit of these parts.
+    #[must_use]
+    pub fn new(slot: u16, permits: u16) -> Self {
+        Self { slot, permits }
+    }
 }
 
 /// A grant that ended, for the history.

@@ -16,7 +16,7 @@ pub(crate) fn queue_key(ticket: &Ticket) -> QueueKey {
 }
 
 impl Step<'_> {
-    /// Grants from the head of the queue while the head is compatible with the holders.
+    /// Grants from the head of the queue while the holders admit it.
     ///
     /// Call it whenever a grant ends or a ticket leaves or reattaches. It skips detached tickets,
     /// so a lock never goes to a disconnected client.
@@ -46,15 +46,17 @@ impl Step<'_> {
     /// The first attached ticket, and whether the holders admit it.
     fn first_in_queue(&self, resource: &ResourceName) -> Option<(Arc<Ticket>, bool)> {
         let lock = self.state.locks.get(resource)?;
-        let ((_, id), mode) = lock.queue.as_ref()?.attached.first_key_value()?;
-        Some((self.state.tickets.get(id)?.clone(), lock.admits(*mode)))
+        let ((_, id), _) = lock.queue.as_ref()?.attached.first_key_value()?;
+        let ticket = self.state.tickets.get(id)?;
+        Some((ticket.clone(), lock.admits(ticket.mode, ticket.permits)))
     }
 
     /// Whether this ticket is granted as soon as it is attached.
     pub(crate) fn would_be_next(&self, ticket: &Ticket) -> bool {
         let Some(lock) = self.state.locks.get(&ticket.resource) else { return false };
         let first = lock.queue.as_ref().and_then(|queue| queue.attached.first_key_value());
-        lock.admits(ticket.mode) && first.is_none_or(|(key, _)| *key > queue_key(ticket))
+        lock.admits(ticket.mode, ticket.permits)
+            && first.is_none_or(|(key, _)| *key > queue_key(ticket))
     }
 
     pub(crate) fn join_queue(&mut self, ticket: Arc<Ticket>) {

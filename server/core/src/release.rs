@@ -59,6 +59,7 @@ impl Step<'_> {
         if let Some(lock) = self.state.locks.get_mut(&grant.resource) {
             lock.holders.remove(grant.token);
         }
+        self.state.slots.free(grant);
         self.take_off_lease(grant.lease, Item::Grant(grant.token));
         self.note_loss(grant, how);
         self.end_request(&grant.owner, grant.request_id.as_ref(), Some(grant.token), how);

@@ -183,5 +183,9 @@ pub(crate) fn fingerprint(request: &Acquire) -> u64 {
         hash.text(key);
         hash.text(value);
     }
+    // Only when set, so that requests from before an upgrade keep their fingerprints.
+    if let Some(permits) = request.permits {
+        hash.number(permits.into());
+    }
     hash.0
 }

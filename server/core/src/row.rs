@@ -87,6 +87,10 @@ pub struct Head {
     /// After a restore or a lost end of the log: how long a leader blocks grants after its
     /// takeover.
     pub hold_ms: u64,
+    /// Whether a request with permits was ever granted or queued. The history may then hold slots,
+    /// so a backup needs [`Command::FIFTH`].
+    #[serde(skip)]
+    pub has_used_permits: bool,
 }
 
 impl Default for Head {
@@ -100,6 +104,7 @@ impl Default for Head {
             at_ms: 0,
             level: Command::FIRST,
             hold_ms: 0,
+            has_used_permits: false,
         }
     }
 }
@@ -183,6 +188,19 @@ pub struct Ticket {
     /// The address that the request came from.
     #[serde(skip)]
     pub address: Option<IpAddr>,
+    /// It is granted only while fewer than this many hold the lock.
+    #[serde(skip)]
+    pub permits: Option<u16>,
+}
+
+impl Ticket {
+    /// Whether it is a standby of a leader election, for which an endless wait is normal. Clients
+    /// say so in the metadata, because a node of any release accepts that.
+    #[must_use]
+    pub fn is_standby(&self) -> bool {
+        let mut pairs = self.metadata.iter().flat_map(|pairs| pairs.iter());
+        pairs.any(|(key, value)| &**key == "leasehold.election" && &**value == "true")
+    }
 }
 
 /// The request behind a live ticket or grant.

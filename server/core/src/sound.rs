@@ -8,6 +8,7 @@ use crate::name::{Owner, RequestId, ResourceName};
 use crate::principals::{Principals, Used, metadata_bytes};
 use crate::queue::queue_key;
 use crate::row::Got;
+use crate::semaphore::Slots;
 use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -28,6 +29,8 @@ struct ClientCounts {
 pub enum Breach {
     /// An exclusive holder beside another one.
     TwoHolders(ResourceName),
+    /// A slot is out of range, or taken twice.
+    WrongSlot(Token),
     /// A lock without holders and waiters was kept.
     IdleLock(ResourceName),
     /// A grant and its lock, lease or request do not refer to each other.
@@ -61,6 +64,7 @@ impl LockTable {
         let mut found = Vec::new();
         self.check_locks(&mut found);
         self.check_grants(&mut found);
+        self.check_slots(&mut found);
         self.check_tickets(&mut found);
         self.check_leases(&mut found);
         self.check_clients(&mut found);
@@ -110,7 +114,8 @@ impl LockTable {
             found.push(Breach::IdleLock(name.clone()));
         }
         if let Some(((_, id), mode)) = queue.attached.first_key_value()
-            && lock.admits(*mode)
+            && let Some(ticket) = self.state.tickets.get(id)
+            && lock.admits(*mode, ticket.permits)
         {
             found.push(Breach::Sleeper(*id));
         }
@@ -132,6 +137,19 @@ impl LockTable {
         }
         if self.state.head.last_token >= Token::LIMIT {
             found.push(Breach::Counter("token"));
+        }
+    }
+
+    fn check_slots(&self, found: &mut Vec<Breach>) {
+        let mut slots = Slots::default();
+        for grant in self.grants() {
+            if !slots.fits(grant) {
+                found.push(Breach::WrongSlot(grant.token));
+            }
+            slots.take(grant);
+        }
+        if slots != self.state.slots {
+            found.push(Breach::Index("slots"));
         }
     }
 

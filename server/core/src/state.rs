@@ -11,6 +11,7 @@ use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{Blockers, Grant};
 use crate::principals::Principals;
 use crate::row::{EndedRow, Got, Head, LostGrant, Ticket};
+use crate::semaphore::Slots;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub(crate) struct State {
     pub(crate) limits: Arc<Limits>,
     pub(crate) domains: BTreeMap<Arc<str>, DomainSettings>,
     pub(crate) locks: CowMap<ResourceName, Lock>,
+    pub(crate) slots: Slots,
     pub(crate) grants: CowMap<Token, Arc<Grant>>,
     pub(crate) tickets: CowMap<TicketId, Arc<Ticket>>,
     pub(crate) leases: CowMap<LeaseId, Lease>,
@@ -255,7 +257,7 @@ impl Holders {
 
 impl Lock {
     /// Whether this mode is compatible with the holders.
-    pub(crate) fn admits(&self, mode: Mode) -> bool {
+    pub(crate) fn is_compatible_with(&self, mode: Mode) -> bool {
         self.holders.is_empty() || (self.shared && mode == Mode::Shared)
     }
 

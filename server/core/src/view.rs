@@ -10,6 +10,7 @@ use crate::name::{Owner, Principal, RequestId, ResourceName};
 use crate::outcome::{Bound as BoundOf, Grant, Refusal};
 use crate::principals::Used;
 use crate::row::{Got, LostGrant, Ticket};
+use crate::semaphore::has_room;
 use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
 use std::cmp::Reverse;
 use std::net::IpAddr;
@@ -25,6 +26,8 @@ pub struct LockView {
     pub holders: Vec<Arc<Grant>>,
     /// The number of holders.
     pub holders_total: usize,
+    /// The highest `permits` among the holders, if it is a semaphore.
+    pub permits: Option<u16>,
     /// The waiters in queue order, up to the requested count.
     pub queue: Vec<Arc<Ticket>>,
     /// The number of waiters.
@@ -180,12 +183,13 @@ impl LockTable {
     }
 
     /// The holds that must end before a waiter is granted, the present one included. Readers in a
-    /// row count as one. Without a `ticket` the waiter is new.
+    /// row count as one, as far as their permits go. Without a `ticket` the waiter is new.
     #[must_use]
     pub fn holds_ahead(
         &self,
         resource: &ResourceName,
         mode: Mode,
+        permits: Option<u16>,
         priority: u8,
         ticket: Option<TicketId>,
     ) -> usize {
@@ -194,12 +198,21 @@ impl LockTable {
         let Some(lock) = self.state.locks.get(resource) else { return 0 };
         let own = (Reverse(priority), ticket.unwrap_or(TicketId(u64::MAX)));
         let ahead = lock.queue.iter().flat_map(|queue| queue.attached.range(..own));
-        let modes = ahead.take(WAITERS_MAX).map(|(_, mode)| *mode).chain([mode]);
-        let held = if lock.shared { Mode::Shared } else { Mode::Exclusive };
-        let (mut holds, mut before) = (0, (!lock.holders.is_empty()).then_some(held));
-        for mode in modes {
-            let follows = |before| (before, mode) != (Mode::Shared, Mode::Shared);
-            holds += usize::from(before.replace(mode).is_some_and(follows));
+        let ahead = ahead.take(WAITERS_MAX).map(|((_, id), mode)| match mode {
+            Mode::Exclusive => (*mode, None),
+            Mode::Shared => (*mode, self.ticket(*id).and_then(|ticket| ticket.permits)),
+        });
+        let mut holds = 0;
+        let mut holders = lock.holders.len();
+        let mut is_shared = lock.shared;
+        for (mode, permits) in ahead.chain([(mode, permits)]) {
+            let joins = is_shared && mode == Mode::Shared && has_room(holders, permits);
+            if holders > 0 && !joins {
+                holds += 1;
+                holders = 0;
+            }
+            holders += 1;
+            is_shared = mode == Mode::Shared;
         }
         holds
     }
@@ -268,7 +281,7 @@ impl LockTable {
         {
             return Some(refusal);
         }
-        let lock = lock.filter(|lock| !lock.admits(request.mode))?;
+        let lock = lock.filter(|lock| !lock.admits(request.mode, request.permits))?;
         if !request.wait {
             return Some(Refusal::Held(self.state.blockers(lock)));
         }
@@ -351,6 +364,7 @@ impl LockTable {
             resource: resource.clone(),
             holders: grants.take(holders).collect(),
             holders_total: lock.holders.len(),
+            permits: self.state.slots.permits(resource),
             queue: tickets.take(waiters).collect(),
             queue_length: lock.queue_len(),
             waiting_since_ms: lock

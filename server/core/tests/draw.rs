@@ -222,6 +222,8 @@ impl Drawer {
             owner,
             basis,
             mode: if bit(2) { Mode::Shared } else { Mode::Exclusive },
+            permits: [None, Some(1), Some(2), Some(2), Some(3)][usize::from(seed.pick % 5)]
+                .filter(|_| bit(2)),
             wait: bit(3) || bit(4),
             request_id: (bit(5) || bit(6)).then(|| request(seed)),
             claim_ms: (seed.pick % 32 == 3).then_some(500),
@@ -247,6 +249,7 @@ impl Drawer {
         asked.resource = ticket.resource.clone();
         asked.owner = (*ticket.owner).clone();
         asked.request_id = Some(ticket.request_id.clone()?);
+        asked.permits = ticket.permits;
         (asked.mode, asked.basis, asked.metadata) = (ticket.mode, basis, ticket.metadata.clone());
         Some(asked)
     }

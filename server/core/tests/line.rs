@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! acquire R by=A [as=P] (lease=ID ttl=N | on=ID) [shared] [wait] [req=ID] [prio=N] [claim=N]
-//!         [keep] [cap=N] [holding=R#T,R#T] [meta=k:v,k:v] [from=IP]
+//!         [keep] [permits=N] [cap=N] [holding=R#T,R#T] [meta=k:v,k:v] [from=IP]
 //! release R T [by=A]           renew R T ttl=N [by=A]      force R T drain|now   revoke L
 //! open ID by=A ttl=N [meta=..] end ID [by=A]               continue ID
 //! cancel REQ by=A              detach TICKET N             leave TICKET N HOW
@@ -200,6 +200,7 @@ fn acquire(words: &Words<'_>) -> Acquire {
         metadata: words.metadata(),
         address: words.number("from"),
         priority: words.number("prio").unwrap_or(0),
+        permits: words.number("permits"),
         ttl_cap_ms: words.number("cap"),
         policies: None,
     }

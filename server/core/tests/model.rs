@@ -79,6 +79,7 @@ fn random_histories_meet_every_outcome_and_event() {
         "Cancelled",
         "passed on",
         "prio=",
+        "slot=/ ticket=",
         "changed",
         "trimmed",
         "catalog put",

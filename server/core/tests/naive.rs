@@ -26,8 +26,8 @@ struct Lease {
     lost: Vec<LostGrant>,
 }
 
-/// The fields that a repeat must match: resource, mode, lease or TTL, metadata.
-type Content = (ResourceName, Mode, Option<LeaseId>, u64, Vec<(Arc<str>, Arc<str>)>);
+/// The fields that a repeat must match: resource, mode, permits, lease or TTL, metadata.
+type Content = (ResourceName, Mode, Option<u16>, Option<LeaseId>, u64, Vec<(Arc<str>, Arc<str>)>);
 
 #[derive(Debug, Clone)]
 enum Memory {
@@ -203,7 +203,10 @@ impl Naive {
         self.grants.iter().filter(|grant| grant.resource == *resource).collect()
     }
 
-    fn admitted(&self, resource: &ResourceName, mode: Mode) -> bool {
+    fn admitted(&self, resource: &ResourceName, mode: Mode, permits: Option<u16>) -> bool {
+        if permits.is_some_and(|permits| self.holders(resource).len() >= permits.into()) {
+            return false;
+        }
         self.holders(resource)
             .iter()
             .all(|grant| grant.mode == Mode::Shared && mode == Mode::Shared)

@@ -370,6 +370,7 @@ fn unborn(owner: &Arc<Owner>, resource: &ResourceName) -> Ticket {
         address: None,
         metadata: None,
         ttl_cap_ms: None,
+        permits: None,
         policies: None,
     }
 }

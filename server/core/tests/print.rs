@@ -109,6 +109,9 @@ fn acquire(asked: &Acquire) -> String {
     if let Some(cap_ms) = asked.ttl_cap_ms {
         push(&mut text, format_args!(" cap={cap_ms}"));
     }
+    if let Some(permits) = asked.permits {
+        push(&mut text, format_args!(" permits={permits}"));
+    }
     if !asked.holding.is_empty() {
         let held: Vec<String> =
             asked.holding.iter().map(|one| format!("{}#{}", one.resource, one.token)).collect();

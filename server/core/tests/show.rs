@@ -134,9 +134,10 @@ fn grant(grant: &Grant) -> String {
     } else {
         format!(" attachment={}", grant.attachment)
     };
+    let slot = grant.permit.map_or(String::new(), |it| format!(" slot={}/{}", it.slot, it.permits));
     let on = if grant.single { "lease" } else { "on" };
     format!(
-        "granted {}#{} by={} {on}={:x}{}{ticket}{attachment}{draining}",
+        "granted {}#{} by={} {on}={:x}{}{slot}{ticket}{attachment}{draining}",
         grant.resource,
         grant.token,
         grant.owner.client,

@@ -288,6 +288,10 @@ pub struct LockStatus {
     pub resource: ResourceName,
     /// All holders.
     pub holders: Vec<Holder>,
+    /// The number of holders.
+    pub holders_total: usize,
+    /// The highest `permits` among the holders, if it is a semaphore.
+    pub permits: Option<u16>,
     /// The front of the queue, up to the requested length.
     pub queue: Vec<WaiterStatus>,
     /// The number of waiters.

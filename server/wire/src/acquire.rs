@@ -98,21 +98,59 @@ acquire! {
     Field::optional("shed_early", Kind::Flag)
 }
 
+acquire! {
+    /// What is asked for.
+    #[schemars(rename = "Acquire", transform = schema::permits_are_shared)]
+    #[non_exhaustive]
+    AcquireRequest {
+        /// Refuse at once, with `shed`, if the recent holds of the lock say that `wait_ms` is too
+        /// short. It has no effect with `keep_place`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub shed_early: bool,
+        /// Makes a shared lock a semaphore: it is granted only while fewer than this many hold it.
+        #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+        #[schemars(with = "u64", range(min = 1, max = crate::PERMITS_MAX))]
+        pub permits: Option<u64>,
+    }
+    Field::optional("shed_early", Kind::Flag),
+    Field::optional("permits", Kind::Count)
+}
+
+/// Builds one form of the request from the fields that it shares with another.
+macro_rules! convert {
+    ($asked:ident $(, $field:ident: $value:expr)*) => {
+        Self {
+            resource: $asked.resource,
+            client_id: $asked.client_id,
+            ttl_ms: $asked.ttl_ms,
+            lease_id: $asked.lease_id,
+            mode: $asked.mode,
+            wait_ms: $asked.wait_ms,
+            request_id: $asked.request_id,
+            claim_ms: $asked.claim_ms,
+            keep_place: $asked.keep_place,
+            holding: $asked.holding,
+            metadata: $asked.metadata,
+            $($field: $value,)*
+        }
+    };
+}
+
 impl<'a> From<AcquireLock<'a>> for Acquire<'a> {
     fn from(asked: AcquireLock<'a>) -> Self {
-        Self {
-            resource: asked.resource,
-            client_id: asked.client_id,
-            ttl_ms: asked.ttl_ms,
-            lease_id: asked.lease_id,
-            mode: asked.mode,
-            wait_ms: asked.wait_ms,
-            request_id: asked.request_id,
-            claim_ms: asked.claim_ms,
-            keep_place: asked.keep_place,
-            holding: asked.holding,
-            metadata: asked.metadata,
-        }
+        convert!(asked)
+    }
+}
+
+impl<'a> From<AcquireRequest<'a>> for Acquire<'a> {
+    fn from(asked: AcquireRequest<'a>) -> Self {
+        convert!(asked)
+    }
+}
+
+impl<'a> From<AcquireLock<'a>> for AcquireRequest<'a> {
+    fn from(asked: AcquireLock<'a>) -> Self {
+        convert!(asked, shed_early: asked.shed_early, permits: None)
     }
 }
 

@@ -10,7 +10,7 @@
 //! | [`event`], [`history`], [`audit`], [`stats`], [`performance`], [`refusals`], [`gate`] | what happened, and how things are |
 //! | [`code`], [`problem`] | the one error shape |
 //! | [`parse()`], `diagnose` | strict reading: first fast, then, only after a failure, precise |
-//! | [`mode`], [`metadata`], [`id`], [`time`], `words` | the pieces that several shapes share |
+//! | [`mode`], [`metadata`], [`semaphore`], [`id`], [`time`], `words` | the pieces that several shapes share |
 //! | [`schema`] | all of it as JSON Schema, for descriptions of the API |
 //!
 //! Invariants:
@@ -63,6 +63,7 @@ pub mod rehearsal;
 pub mod release;
 pub mod renew;
 pub mod schema;
+pub mod semaphore;
 pub mod stats;
 pub mod time;
 pub mod why;
@@ -71,7 +72,7 @@ pub use access::{
     Access, AuthMode, Caller, CreateCredential, Credential, CredentialCreated, CredentialKind,
     CredentialRequest, CredentialRevoked, Denial, Role, Straggler, WithRule,
 };
-pub use acquire::{Acquire, AcquireLock, Grant, Holding, PolicyVerdict};
+pub use acquire::{Acquire, AcquireLock, AcquireRequest, Grant, Holding, PolicyVerdict};
 pub use audit::AuditRecord;
 pub use batch::{Batch, BatchResult, BatchResults, Operation};
 pub use binding::{
@@ -123,6 +124,7 @@ pub use rehearsal::{
 };
 pub use release::{NotReleased, Release, Released};
 pub use renew::{DrainingGrant, EndedGrant, Renew, Renewed};
+pub use semaphore::{PERMITS_MAX, Semaphore, Slot, WithSlot};
 pub use stats::{About, Attention, Concern, Config, Latency, Setting, Severity, Stats};
 pub use time::Time;
 pub use why::{Usage, Why, WhyState, WhyWithWait};

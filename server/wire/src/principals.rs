@@ -1,6 +1,7 @@
 //! The principals behind the labels of holders and leases.
 
 use crate::lease::Lease;
+use crate::semaphore::Semaphore;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::ops::Deref;
@@ -16,13 +17,16 @@ pub struct WithPrincipals<T> {
     /// The principal of each of `holders`, in their order. Absent if all are anonymous.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holder_principals: Vec<String>,
+    /// Present while a holder has a permit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub semaphore: Option<Semaphore>,
 }
 
 impl<T> WithPrincipals<T> {
     /// An answer of these parts.
     #[must_use]
     pub fn new(inner: T, holder_principals: Vec<String>) -> Self {
-        Self { inner, holder_principals }
+        Self { inner, holder_principals, semaphore: None }
     }
 }
 

@@ -242,6 +242,12 @@ pub(crate) fn basis(schema: &mut Schema) {
     schema.insert("else".to_owned(), serde_json::json!({ "required": ["ttl_ms"] }));
 }
 
+/// Requires the shared mode beside `permits`.
+pub(crate) fn permits_are_shared(schema: &mut Schema) {
+    let shared = serde_json::json!({ "required": ["mode"], "properties": { "mode": { "const": "shared" } } });
+    schema.insert("dependentSchemas".to_owned(), serde_json::json!({ "permits": shared }));
+}
+
 /// The schema of a batch operation: the verb's schema, plus `op`, minus the fields in `without`.
 pub(crate) fn operation<T: JsonSchema>(
     generator: &mut SchemaGenerator,

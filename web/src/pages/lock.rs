@@ -19,17 +19,24 @@ struct Lock<'a> {
     lock: Block<wire::Lock<'a>>,
     /// Those of its holders, in their order.
     principals: Vec<String>,
+    semaphore: Option<wire::Semaphore>,
     /// For the client that was asked about, or else the first in the queue.
     why: Option<Block<wire::Why<'a>>>,
     /// What is left of that client's wait.
     wait_left_ms: Option<u64>,
     /// The wait of a new request, and a typical hold.
     prediction_ms: Option<(u64, u64)>,
-    timeline: Block<wire::Page<'a, wire::GrantRecord<'a>>>,
+    timeline: Block<wire::Page<'a, wire::WithSlot<wire::GrantRecord<'a>>>>,
     refusals: Block<Vec<wire::Refusal>>,
     bindings: Block<Vec<wire::Binding>>,
     /// The locks that its only holder waits for.
     holder_waits: Vec<wire::LockSummary<'a>>,
+}
+
+impl Lock<'_> {
+    fn slot(&self, holder: &wire::Holder<'_>) -> Option<u16> {
+        self.semaphore.as_ref()?.slot_of(holder.token)
+    }
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
@@ -44,6 +51,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let prediction_ms =
         lock.as_ref().ok().and_then(|it| it.predicted_wait_ms.zip(it.typical_hold_ms));
     let principals = lock.as_ref().map(|it| it.holder_principals.clone()).unwrap_or_default();
+    let semaphore = lock.as_ref().ok().and_then(|it| it.semaphore.clone());
     let lock = lock.map(|it| it.inner.lock);
     let client = match (&lock, cx.value("client_id")) {
         (Err(failure), _) if failure.status == 400 => return Err(failure.clone()),
@@ -67,6 +75,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         resource,
         lock,
         principals,
+        semaphore,
         why,
         wait_left_ms,
         prediction_ms,

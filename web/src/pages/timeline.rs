@@ -2,7 +2,7 @@
 
 use super::grants::Grant;
 use super::prelude::*;
-use wire::{GrantRecord, Time};
+use wire::{GrantRecord, Time, WithSlot};
 
 /// In percent. A grant of a millisecond must still be seen.
 const WIDTH_MIN: f64 = 0.5;
@@ -18,8 +18,8 @@ pub(super) struct Timeline<'a> {
 }
 
 impl<'a> Timeline<'a> {
-    pub(super) fn of(cx: &'a Context<'a>, newest_first: &'a [GrantRecord<'a>]) -> Self {
-        let grants: Vec<_> = newest_first.iter().rev().collect();
+    pub(super) fn of(cx: &'a Context<'a>, newest_first: &'a [WithSlot<GrantRecord<'a>>]) -> Self {
+        let grants: Vec<_> = newest_first.iter().rev().map(|it| &it.inner).collect();
         let from = grants.iter().map(|it| it.granted_at).min().unwrap_or(cx.now);
         let to = grants.iter().map(|it| it.ended_at.unwrap_or(cx.now)).max().unwrap_or(cx.now);
         Self { cx, grants, from, to }

@@ -35,7 +35,7 @@ static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
         ("domains", of.answer::<Page<'_, wire::DomainSettings<'_>>>()),
         ("domains/*", of.answer::<wire::DomainSettings<'_>>()),
         ("gate", of.answer::<wire::Gate>()),
-        ("grants", of.answer::<Page<'_, wire::GrantRecord<'_>>>()),
+        ("grants", of.answer::<Page<'_, wire::WithSlot<wire::GrantRecord<'_>>>>()),
         ("leases", of.answer::<Page<'_, wire::LeaseWithPrincipal<'_>>>()),
         ("leases/*", of.answer::<wire::LeaseWithPrincipal<'_>>()),
         ("lock", of.answer::<wire::WithPrincipals<wire::LockWithWait<'_>>>()),

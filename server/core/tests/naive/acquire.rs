@@ -3,7 +3,7 @@
 use super::*;
 use leasehold_core::command::{Acquire, Basis, LeftHow};
 use leasehold_core::name::{Owner, RequestId, ResourceName};
-use leasehold_core::outcome::{Bound, EventKind, Grant, Outcome, Refusal};
+use leasehold_core::outcome::{Bound, CycleStep, EventKind, Grant, Outcome, Permit, Refusal};
 use leasehold_core::row::Ticket;
 use leasehold_core::{LeaseId, TicketId, Token};
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ impl Naive {
         }
         self.check(asked)?;
         let first = self.first(&asked.resource).map(|ticket| ticket.priority);
-        if self.admitted(&asked.resource, asked.mode)
+        if self.admitted(&asked.resource, asked.mode, asked.permits)
             && first.is_none_or(|first| first < asked.priority)
         {
             return Ok(self.grant_new(asked));
@@ -85,7 +85,7 @@ impl Naive {
         let resource = ticket.resource.clone();
         let before_it = self.line(&resource).into_iter().take_while(|other| other.id != ticket.id);
         let next = before_it.filter(|other| other.attached).count() == 0
-            && self.admitted(&resource, ticket.mode);
+            && self.admitted(&resource, ticket.mode, ticket.permits);
         if !asked.wait && !next {
             return Err(self.blockers(&resource));
         }
@@ -190,6 +190,13 @@ impl Naive {
             own.insert(lease);
         }
         let wait = self.ticket_of(asked, TicketId(u64::MAX));
+        let mut declared = self.holders(&asked.resource);
+        declared.retain(|grant| *grant.owner == asked.owner);
+        declared.retain(|grant| asked.holding.iter().any(|held| held.token == grant.token));
+        if asked.permits.is_some_and(|permits| declared.len() >= permits.into()) {
+            let cycle = vec![CycleStep { owner: wait.owner, resource: wait.resource }];
+            return Err(Refusal::WouldDeadlock { cycle });
+        }
         match self.cycle(&wait, own) {
             Some(cycle) => Err(Refusal::WouldDeadlock { cycle }),
             None => Ok(()),
@@ -222,6 +229,7 @@ impl Naive {
             behalf: (!behalf.is_empty()).then(|| behalf.into()),
             metadata: asked.metadata.clone(),
             address: asked.address,
+            permits: asked.permits,
             ttl_cap_ms: asked.ttl_cap_ms,
             policies: asked.policies.clone(),
         }
@@ -304,6 +312,7 @@ impl Naive {
             policies: asked.policies.clone(),
             metadata: asked.metadata.clone(),
             address: asked.address,
+            permit: asked.permits.map(|permits| self.permit(&asked.resource, permits)),
             draining: false,
         });
         let ttl_ms = lease.ttl_ms;
@@ -312,12 +321,19 @@ impl Naive {
         grant
     }
 
+    fn permit(&self, resource: &ResourceName, permits: u16) -> Permit {
+        let holders = self.holders(resource);
+        let taken: Vec<u16> = holders.iter().filter_map(|grant| Some(grant.permit?.slot)).collect();
+        let slot = (0..permits).find(|slot| !taken.contains(slot));
+        Permit::new(slot.expect("fewer than `permits` hold the lock"), permits)
+    }
+
     /// Grants from the head of the queue.
     pub(super) fn pump(&mut self, resource: &ResourceName) {
         while let Some(first) = self.first(resource).cloned() {
             if self.living(first.lease).is_err() {
                 self.ticket_left(&first, LeftHow::LeaseEnded);
-            } else if self.admitted(resource, first.mode) {
+            } else if self.admitted(resource, first.mode, first.permits) {
                 self.grant(&first, Some(first.id));
             } else {
                 return;
@@ -332,5 +348,5 @@ pub(super) fn content_of(asked: &Acquire) -> Content {
         Basis::Explicit { lease } => (Some(lease), 0),
     };
     let metadata = asked.metadata.iter().flat_map(|pairs| pairs.iter().cloned()).collect();
-    (asked.resource.clone(), asked.mode, lease, ttl_ms, metadata)
+    (asked.resource.clone(), asked.mode, asked.permits, lease, ttl_ms, metadata)
 }

@@ -31,6 +31,7 @@ fn grant() -> Arc<Grant> {
         granted_at_ms: 2,
         claim_ms: None,
         ttl_cap_ms: None,
+        permit: None,
         policies: None,
         metadata: None,
         draining: false,

@@ -51,6 +51,7 @@ pub(crate) fn acquire(
         address: rules.caller.address(),
         priority: 0,
         ttl_cap_ms: None,
+        permits: None,
         policies: None,
     };
     Ok((command, wait_ms))
@@ -284,6 +285,15 @@ fn ttl_ms(number: u64, limits: &Limits) -> Result<u64, Invalid> {
         return Err(Invalid::field("ttl_ms", what, format!("{min} to {max}")));
     }
     number_within("ttl_ms", number, min, max)
+}
+
+pub(crate) fn permits(number: u64, mode: wire::Mode) -> Result<u16, Invalid> {
+    let permits = number_within("permits", number, 1, wire::PERMITS_MAX.into())?;
+    if mode == wire::Mode::Exclusive {
+        let problem = format!("is exclusive, but `permits` {permits} needs a shared lock");
+        return Err(Invalid::field("mode", problem, "shared"));
+    }
+    Ok(permits as u16)
 }
 
 fn wait_ms(number: u64) -> Result<u64, Invalid> {

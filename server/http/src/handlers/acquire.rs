@@ -3,15 +3,16 @@
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::caller::{Basis, Caller};
+use crate::failure::Fault;
 use crate::request::{Request, head, ignored};
 use crate::{from_wire, to_wire};
-use leasehold_core::ResourceName;
-use leasehold_node::Wait;
-use leasehold_wire::{self as wire};
+use leasehold_core::{Command, ResourceName};
+use leasehold_node::{Failure, Wait};
+use leasehold_wire::{self as wire, Invalid};
 use std::sync::Arc;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::AcquireLock<'_> = wire::parse(&request.body)?;
+    let shape: wire::AcquireRequest<'_> = wire::parse(&request.body)?;
     request.caller.may_change(&shape.resource)?;
     shape.holding.iter().try_for_each(|held| request.caller.may_read(&held.resource))?;
     let key = head::idempotency_key(request.head, shape.request_id.as_deref())?;
@@ -19,8 +20,13 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
         app.node.check_gate_early(request.call, ResourceName::domain_of(&shape.resource))?;
     }
     let mut shed_early = shape.shed_early;
-    let (command, mut wait_ms) =
+    let permits = shape.permits.map(|number| from_wire::permits(number, shape.mode)).transpose()?;
+    let (mut command, mut wait_ms) =
         from_wire::acquire(shape.into(), key.as_deref(), &request.rules(&app.node))?;
+    if permits.is_some() {
+        check_semaphores(app)?;
+        command.permits = permits;
+    }
     let mut warnings = ignored::in_acquire(&command);
     if shed_early && (command.keep_place || wait_ms == 0) {
         warnings
@@ -54,8 +60,20 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     request.caller.hide_foreign(acquired.as_mut().err().and_then(|it| it.problem.cycle.as_mut()));
     let answered = acquired.map(|granted| {
         app.telemetry.granted(&granted, request.call.received.elapsed());
-        let answer = Answer::json(&to_wire::granted(&granted));
+        let answer = Answer::json(&to_wire::with_slot(to_wire::granted(&granted), &granted.grant));
         answer.with_token(to_wire::fencing_token(&granted.grant)).at(granted.revision)
     });
     answer::with_warnings(answered, warnings)
+}
+
+/// During an upgrade, a request with permits is invalid, as it is for a leader of an earlier release.
+/// A new cluster is at the first version for a moment, so there the client is told to retry.
+fn check_semaphores(app: &App) -> Result<(), Fault> {
+    match app.node.check_level(Command::FIFTH) {
+        Err(Failure::AboveLevel { level, .. }) if level > Command::FIRST => {
+            let problem = "cannot be used yet: semaphores need every node of the cluster upgraded";
+            Err(Invalid::field("permits", problem, "a request without `permits`").into())
+        }
+        checked => Ok(checked?),
+    }
 }

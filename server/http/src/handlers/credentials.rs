@@ -9,7 +9,7 @@ use crate::caller::{Basis, Caller, quoted, unauthenticated};
 use crate::failure::Fault;
 use crate::request::Request;
 use crate::{catalog, from_wire};
-use leasehold_core::Scope;
+use leasehold_core::{Command, Scope};
 use leasehold_node::{CREDENTIAL_KEYS, CatalogAudit, Operator, Topic};
 use leasehold_wire::{
     self as wire, AuthMode, Code, CreateCredential, Credential, CredentialKind, CredentialRequest,
@@ -50,7 +50,7 @@ pub(crate) async fn create(app: &App, request: &Request<'_>) -> Answered {
     let is_of_further_issuer =
         stored.credential.issuer.as_deref().is_some_and(|it| Some(it) != settings.jwt_issuer());
     if is_of_further_issuer || wanted.replace.is_some() || !wanted.claims.is_empty() {
-        check_upgraded(app).await?;
+        app.node.check_level(Command::FIFTH)?;
     }
     let mut credential = stored.credential.clone();
     let audit = audit(request.caller.operator(reason), action, &credential);
@@ -70,19 +70,6 @@ pub(crate) async fn create(app: &App, request: &Request<'_>) -> Answered {
     let created =
         WithRule::new(wire::CredentialCreated { credential: base, secret }, issuer, claims);
     answer::with_warnings(Ok(Answer::json(&created).at(revision).no_store()), warnings)
-}
-
-/// A member of release 0.3.0 has the same command version, but it does not report its mode.
-async fn check_upgraded(app: &App) -> Result<(), Fault> {
-    let answering = app.node.reports(Topic::Catalog, Vec::new()).await;
-    let modes = app.node.reports(Topic::Auth, Vec::new()).await;
-    let old =
-        answering.into_iter().find(|(id, report)| report.is_some() && modes.contains(&(*id, None)));
-    old.map_or(Ok(()), |(id, _)| {
-        Err(conflict(format!(
-            "node {id} knows no rules, further issuers or replacements: upgrade it first"
-        )))
-    })
 }
 
 /// Returns the credential that an earlier, equal request has made.

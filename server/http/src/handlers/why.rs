@@ -5,8 +5,9 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use crate::{from_wire, to_wire};
-use leasehold_core::client_position::{Subject, Usage};
-use leasehold_core::outcome::{Bound, Refusal};
+use leasehold_core::client_position::{ClientPosition, Subject, Usage};
+use leasehold_core::command::Mode;
+use leasehold_core::outcome::{Bound, Grant, Refusal};
 use leasehold_node::WhyStatus;
 use leasehold_wire::{self as wire, Code, Invalid, WhyState};
 
@@ -30,7 +31,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     if !request.caller.scope.is_whole() {
         shape.why.limits.retain(|it| matches!(&*it.name, "queue_max" | "client_waiters_max"));
     }
-    let shape = to_wire::with_principals(shape, &status.value.holders);
+    let WhyStatus { holders, client_position: position, .. } = &status.value;
+    let shape = to_wire::with_holders(shape, holders, position.holders_total, position.permits);
     Ok(Answer::json(&shape).at(status.revision).no_store())
 }
 
@@ -113,7 +115,7 @@ fn explanation(status: &WhyStatus) -> String {
     let mut text = match state(status) {
         WhyState::Holds => {
             let tokens: Vec<String> =
-                client_position.grants.iter().map(|grant| grant.token.to_string()).collect();
+                client_position.grants.iter().map(|grant| describe_grant(grant)).collect();
             format!("{} holds the lock: token {}", subject(status), tokens.join(", "))
         }
         WhyState::Waits => format!(
@@ -175,7 +177,33 @@ fn describe_position(status: &WhyStatus) -> String {
     }
 }
 
+fn describe_grant(grant: &Grant) -> String {
+    match grant.permit {
+        Some(permit) => format!("{} (slot {})", grant.token, permit.slot),
+        None => grant.token.to_string(),
+    }
+}
+
+/// `None` unless permits decide who gets the lock.
+fn describe_permits(position: &ClientPosition) -> Option<String> {
+    let own = position.ticket.as_ref().and_then(|ticket| ticket.permits);
+    let permits = position.permits.or(own)?;
+    if position.holders.first()?.mode == Mode::Exclusive {
+        return None;
+    }
+    let taken = format!("{} of {permits} permits are taken", position.holders_total);
+    let is_exclusive = position.ticket.as_ref().is_some_and(|it| it.mode == Mode::Exclusive);
+    Some(match own {
+        Some(own) if own != permits => format!("{taken}, and its own request has `permits` {own}"),
+        _ if is_exclusive => format!("{taken}, and an exclusive request waits until all are free"),
+        _ => taken,
+    })
+}
+
 fn describe_holders(status: &WhyStatus) -> String {
+    if let Some(text) = describe_permits(&status.client_position) {
+        return text;
+    }
     match (status.client_position.holders.first(), status.client_position.holders_total) {
         (None, _) => "nobody holds the lock at the moment".to_owned(),
         (Some(grant), 1) => {

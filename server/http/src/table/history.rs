@@ -70,7 +70,7 @@ pub(super) fn rows() -> Vec<Row> {
                 limit(),
                 cursor(),
             ])
-            .gives::<wire::Page<'_, wire::GrantRecord<'_>>>()
+            .gives::<wire::Page<'_, wire::WithSlot<wire::GrantRecord<'_>>>>()
             .fails([(404, Code::NotFound)])
             .to(grants::list),
     ]

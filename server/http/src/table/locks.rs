@@ -31,8 +31,8 @@ pub(super) fn rows() -> Vec<Row> {
                  `Retry-After`; nothing was done then.",
             )
             .with([idempotency_key()])
-            .takes::<wire::AcquireLock<'_>>()
-            .gives::<wire::Grant<'_>>()
+            .takes::<wire::AcquireRequest<'_>>()
+            .gives::<wire::WithSlot<wire::Grant<'_>>>()
             .header(
                 "Fencing-Token",
                 false,

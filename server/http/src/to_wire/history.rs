@@ -108,10 +108,13 @@ fn ended(how: command::EndedHow) -> EventKind {
 }
 
 /// With `at_ms`, the record says whether the grant was valid then.
-pub(crate) fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> wire::GrantRecord<'_> {
+pub(crate) fn grant_record(
+    seen: &GrantSeen,
+    at_ms: Option<u64>,
+) -> wire::WithSlot<wire::GrantRecord<'_>> {
     let grant = &*seen.grant;
     let (how, ended_at_ms) = seen.ended.unzip();
-    wire::GrantRecord {
+    let record = wire::GrantRecord {
         resource: grant.resource.as_str().into(),
         token: grant.token.0,
         client_id: grant.owner.client.as_str().into(),
@@ -134,7 +137,8 @@ pub(crate) fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> wire::GrantR
             source: (&*order.source).into(),
             reason: (&*order.reason).into(),
         }),
-    }
+    };
+    super::with_slot(record, grant)
 }
 
 fn ended_word(how: command::EndedHow) -> wire::EndedHow {

@@ -106,15 +106,31 @@ pub(crate) fn lock(status: &LockStatus) -> wire::WithPrincipals<wire::LockWithWa
         predicted_wait_ms: status.prediction.map(|it| it.wait.as_millis() as u64),
         typical_hold_ms: status.prediction.map(|it| it.hold.as_millis() as u64),
     };
-    with_principals(shape, &status.holders)
+    with_holders(shape, &status.holders, status.holders_total, status.permits)
 }
 
-pub(crate) fn with_principals<T>(shape: T, holders: &[Holder]) -> wire::WithPrincipals<T> {
-    let principals = || holders.iter().map(|holder| &holder.grant.owner.principal);
-    if principals().all(Principal::is_anonymous) {
-        return wire::WithPrincipals::new(shape, Vec::new());
+/// Adds the principals and slots of the `listed` holders, of `total` in all.
+pub(crate) fn with_holders<T>(
+    shape: T,
+    listed: &[Holder],
+    total: usize,
+    permits: Option<u16>,
+) -> wire::WithPrincipals<T> {
+    let mut shape = wire::WithPrincipals::new(shape, Vec::new());
+    let principals = || listed.iter().map(|holder| &holder.grant.owner.principal);
+    if !principals().all(Principal::is_anonymous) {
+        shape.holder_principals = principals().map(Principal::to_string).collect();
     }
-    wire::WithPrincipals::new(shape, principals().map(Principal::to_string).collect())
+    let slots = listed.iter().filter_map(|Holder { grant, .. }| {
+        grant.permit.map(|permit| wire::Slot::new(permit.slot, grant.token.0, permit.permits))
+    });
+    shape.semaphore = permits.map(|permits| wire::Semaphore::new(permits, total, slots.collect()));
+    shape
+}
+
+pub(crate) fn with_slot<T>(shape: T, grant: &Grant) -> wire::WithSlot<T> {
+    let (slot, permits) = grant.permit.map(|permit| (permit.slot, permit.permits)).unzip();
+    wire::WithSlot::new(shape, slot, permits)
 }
 
 /// The name of a principal, unless it is the anonymous one.
@@ -133,7 +149,9 @@ pub(crate) fn locks(
         queue_length: summary.queue_length,
         waiting_since: summary.waiting_since_ms.map(Time),
     };
-    self::page(page, |summary| with_principals(item(summary), &summary.holders))
+    self::page(page, |summary| {
+        with_holders(item(summary), &summary.holders, summary.holders_total, summary.permits)
+    })
 }
 
 fn state(holders: &[Holder]) -> wire::LockState {

@@ -1,6 +1,7 @@
 //! Backups that earlier releases can read.
 //!
-//! Version 4 of the commands stores audit records, which version 3 can hold by their names. So a
+//! Version 5 of the commands stores nothing until a semaphore is used.
+//! Version 4 stores audit records, which version 3 can hold by their names. So a
 //! backup is of version 3 at most, unless a domain has a share, or a binding an exception or a way
 //! to count. What version 2 stores is only for display, so a backup for release 0.1.0 restores the
 //! same locks and tokens without it. Version 3 stores nothing before the first write of the catalog.
@@ -17,12 +18,16 @@ use std::sync::Arc;
 
 /// The level of a backup of `state`, if possible one that the `first_release` can read.
 pub(super) fn level(state: &Frozen, first_release: bool) -> u16 {
-    match state.level() {
-        level if state.has_shares() || has_new_binding(state.catalog()) => level,
-        ..=Command::FOURTH if first_release && state.catalog().version() == 0 => Command::FIRST,
-        Command::FOURTH => Command::THIRD,
-        level => level,
-    }
+    let needed = if state.head().has_used_permits || state.level() > Command::FIFTH {
+        state.level()
+    } else if state.has_shares() || has_new_binding(state.catalog()) {
+        Command::FOURTH
+    } else if first_release && state.catalog().version() == 0 {
+        Command::FIRST
+    } else {
+        Command::THIRD
+    };
+    needed.min(state.level())
 }
 
 /// An earlier release would ignore these fields, and enforce another rule. They are left out of the
@@ -61,6 +66,9 @@ pub(super) fn row(mut row: Row, level: u16) -> Row {
 }
 
 pub(super) fn history(parcel: &mut Parcel, level: u16) -> Result<(), DecodeError> {
+    if level >= Command::FOURTH {
+        return Ok(());
+    }
     let is_first = level == Command::FIRST;
     for bytes in &mut parcel.records {
         let mut record = codec::decode_record(&std::mem::take(bytes))?;

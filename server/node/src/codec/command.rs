@@ -15,6 +15,7 @@ const RAISE_TOKEN_FLOOR: u32 = 21;
 const NOTE_RENEWALS: u32 = 22;
 const WRITE_CATALOG: u32 = 23;
 const SET_DOMAIN_SHARE: u32 = 24;
+const ACQUIRE_PERMIT: u32 = 25;
 
 pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
     encode(command, Grow(out));
@@ -27,6 +28,9 @@ pub(crate) fn command_bytes(command: &Command) -> usize {
 
 fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
     let written = match command {
+        Command::Acquire(acquire) if let Some(permits) = acquire.permits => {
+            write(&(ACQUIRE_PERMIT, acquire, acquire.address, permits), out)
+        }
         Command::Acquire(acquire) => match acquire.address {
             Some(address) => write(&(ACQUIRE_FROM, acquire, address), out),
             None => write(command, out),
@@ -72,6 +76,10 @@ pub(super) fn read_command(reader: &mut Reader<'_>) -> Result<Command, DecodeErr
         ACQUIRE_FROM => {
             let (acquire, address) = reader.read()?;
             Command::Acquire(Box::new(Acquire { address: Some(address), ..acquire }))
+        }
+        ACQUIRE_PERMIT => {
+            let (acquire, address, permits) = reader.read()?;
+            Command::Acquire(Box::new(Acquire { address, permits: Some(permits), ..acquire }))
         }
         OPEN_LEASE_FROM => {
             let (open, address) = reader.read()?;

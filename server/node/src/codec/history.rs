@@ -1,6 +1,6 @@
 //! The history's values: ended grants, audit records and blocks of changes.
 
-use super::{DecodeError, Format, Reader, read, versioned, write, write_tail};
+use super::{DecodeError, Format, Reader, read, versioned, write, write_tail, write_tails};
 use crate::change::{Change, ChangeKind};
 use leasehold_core::command::PolicyVerdict;
 use leasehold_core::outcome::{AuditRecord, Grant, GrantRecord};
@@ -13,14 +13,14 @@ const CHANGES: Format = Format { what: "block of changes", version: 1 };
 pub(crate) fn encode_record(record: &GrantRecord, out: &mut Vec<u8>) {
     let GrantRecord { grant, how, ended_at_ms, renewed_at_ms, lease_metadata } = record;
     write(RECORD, &(grant, how, ended_at_ms), out);
-    write_tail(&(grant.address, *renewed_at_ms, lease_metadata.as_ref()), out);
+    write_tails(&(grant.address, *renewed_at_ms, lease_metadata.as_ref()), grant.permit, out);
 }
 
 pub(crate) fn decode_record(bytes: &[u8]) -> Result<GrantRecord, DecodeError> {
     let mut reader = Reader::new(RECORD, versioned(RECORD, bytes)?);
     let (grant, how, ended_at_ms) = reader.read()?;
-    let (address, renewed_at_ms, lease_metadata) = reader.tail()?;
-    let grant = Arc::new(Grant { address, ..grant });
+    let ((address, renewed_at_ms, lease_metadata), permit) = reader.tails()?;
+    let grant = Arc::new(Grant { address, permit, ..grant });
     Ok(GrantRecord { grant, how, ended_at_ms, renewed_at_ms, lease_metadata })
 }
 

@@ -153,6 +153,18 @@ fn write_tail<T: Serialize + Default + PartialEq>(tail: &T, out: &mut Vec<u8>) {
     }
 }
 
+/// Appends a tail, and the fields that a still later release added behind it.
+fn write_tails<A: Serialize + Default + PartialEq, B: Serialize>(
+    first: &A,
+    second: Option<B>,
+    out: &mut Vec<u8>,
+) {
+    match second {
+        Some(_) => write_bare(&(first, second), out),
+        None => write_tail(first, out),
+    }
+}
+
 /// Reads consecutive values of one format.
 #[derive(Clone)]
 struct Reader<'a> {
@@ -192,6 +204,14 @@ impl<'a> Reader<'a> {
     /// Reads the output of [`write_tail`], which must be all that is left.
     fn tail<T: Deserialize<'a> + Default>(self) -> Result<T, DecodeError> {
         if self.rest.is_empty() { Ok(T::default()) } else { read_bare(self.format, self.rest) }
+    }
+
+    /// Reads the output of [`write_tails`], which must be all that is left.
+    fn tails<A: Deserialize<'a> + Default, B: Deserialize<'a>>(
+        mut self,
+    ) -> Result<(A, Option<B>), DecodeError> {
+        let first = if self.rest.is_empty() { A::default() } else { self.read()? };
+        Ok((first, self.tail()?))
     }
 
     fn end(self) -> Result<(), DecodeError> {

@@ -1,7 +1,6 @@
-//! Snapshot rows. The chunk carries the version byte; a client's address or a domain's share is the
-//! row's tail.
+//! Snapshot rows. The chunk carries the version byte. Fields of later releases are a row's tail.
 
-use super::{DecodeError, Format, Reader, write_bare, write_tail};
+use super::{DecodeError, Format, Reader, write_bare, write_tail, write_tails};
 use leasehold_core::row::Row;
 use std::sync::Arc;
 
@@ -11,6 +10,9 @@ pub(crate) fn encode_row(row: &Row, out: &mut Vec<u8>) {
     write_bare(row, out);
     match row {
         Row::Domain { settings, .. } => write_tail(&settings.limits.share, out),
+        Row::Head(head) => write_tail(&head.has_used_permits, out),
+        Row::Grant(grant) => write_tails(&grant.address, grant.permit, out),
+        Row::Ticket(ticket) => write_tails(&ticket.address, ticket.permits, out),
         _ => write_tail(&row.address(), out),
     }
 }
@@ -18,16 +20,19 @@ pub(crate) fn encode_row(row: &Row, out: &mut Vec<u8>) {
 pub(crate) fn decode_row(bytes: &[u8]) -> Result<Row, DecodeError> {
     let mut reader = Reader::new(ROW, bytes);
     let mut row: Row = reader.read()?;
-    if let Row::Domain { settings, .. } = &mut row {
-        settings.limits.share = reader.tail()?;
-        return Ok(row);
-    }
-    let address = reader.tail()?;
     match &mut row {
-        Row::Lease(lease) => lease.address = address,
-        Row::Grant(grant) => Arc::make_mut(grant).address = address,
-        Row::Ticket(ticket) => Arc::make_mut(ticket).address = address,
-        _ => {}
+        Row::Domain { settings, .. } => settings.limits.share = reader.tail()?,
+        Row::Head(head) => head.has_used_permits = reader.tail()?,
+        Row::Lease(lease) => lease.address = reader.tail()?,
+        Row::Grant(grant) => {
+            let grant = Arc::make_mut(grant);
+            (grant.address, grant.permit) = reader.tails()?;
+        }
+        Row::Ticket(ticket) => {
+            let ticket = Arc::make_mut(ticket);
+            (ticket.address, ticket.permits) = reader.tails()?;
+        }
+        _ => reader.end()?,
     }
     Ok(row)
 }

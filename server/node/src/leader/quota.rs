@@ -308,7 +308,14 @@ impl Quota {
 }
 
 fn waits(table: &LockTable, request: &Acquire) -> bool {
-    request.wait && table.holds_ahead(&request.resource, request.mode, request.priority, None) > 0
+    request.wait
+        && table.holds_ahead(
+            &request.resource,
+            request.mode,
+            request.permits,
+            request.priority,
+            None,
+        ) > 0
 }
 
 /// The refusal of a waiter behind `ahead` contenders in flight, whose client has `own` waiters in flight.

@@ -23,8 +23,8 @@ impl Node {
         ticket: Option<&Ticket>,
     ) -> Option<Prediction> {
         let ahead = match ticket {
-            Some(it) => table.holds_ahead(resource, it.mode, it.priority, Some(it.id)),
-            None => table.holds_ahead(resource, Mode::Exclusive, 0, None),
+            Some(it) => table.holds_ahead(resource, it.mode, it.permits, it.priority, Some(it.id)),
+            None => table.holds_ahead(resource, Mode::Exclusive, None, 0, None),
         };
         self.predict_behind(table, resource, ahead)
     }
@@ -45,10 +45,10 @@ impl Node {
         request: &Acquire,
         unapplied: usize,
     ) -> Option<Prediction> {
-        let Acquire { resource, mode, priority, .. } = request;
+        let Acquire { resource, mode, permits, priority, .. } = request;
         // Those may be readers too, or have a lower priority.
         let unapplied = if *mode == Mode::Exclusive && *priority == 0 { unapplied } else { 0 };
-        let ahead = table.holds_ahead(resource, *mode, *priority, None) + unapplied;
+        let ahead = table.holds_ahead(resource, *mode, *permits, *priority, None) + unapplied;
         self.predict_behind(table, resource, ahead)
     }
 

@@ -35,6 +35,7 @@ pub(crate) fn acquire(node: &Node, resource: &str) -> command::Acquire {
         metadata: None,
         priority: 0,
         ttl_cap_ms: None,
+        permits: None,
         policies: None,
     }
 }

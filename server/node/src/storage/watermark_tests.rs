@@ -51,6 +51,7 @@ fn it_bounds_the_tokens_and_the_ttls_of_entries_and_forgets_old_ttls() {
     let capped = Acquire {
         basis: Basis::Single { lease: LeaseId(9), ttl_ms: 900_000 },
         ttl_cap_ms: Some(40_000),
+        permits: None,
         ..samples::acquire("b")
     };
     let floor = Command::RaiseTokenFloor { floor: 500 };

@@ -58,6 +58,8 @@ pub struct LockSummary {
     pub holders: Vec<Holder>,
     /// The total number.
     pub holders_total: usize,
+    /// The highest `permits` among the holders, if it is a semaphore.
+    pub permits: Option<u16>,
     /// The number of waiters.
     pub queue_length: usize,
     /// When the oldest of them asked.
@@ -236,6 +238,7 @@ impl Node {
             None => self.locks_by_index(filter, limit).await,
         };
         let items = views.into_iter().map(|view| LockSummary {
+            permits: view.permits,
             holders: view.holders.iter().map(|grant| self.holder(grant)).collect(),
             holders_total: view.holders_total,
             queue_length: view.queue_length,

@@ -38,6 +38,8 @@ impl Node {
         let queue = view.iter().flat_map(|view| view.queue.iter().enumerate());
         let value = LockStatus {
             holders,
+            holders_total: view.as_ref().map_or(0, |view| view.holders_total),
+            permits: view.as_ref().and_then(|view| view.permits),
             queue: queue.map(|(at, ticket)| waiter(at + 1, ticket, now_ms)).collect(),
             queue_length: view.as_ref().map_or(0, |view| view.queue_length),
             last_token,

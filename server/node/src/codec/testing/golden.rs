@@ -154,6 +154,58 @@ fn what_the_second_version_adds_keeps_its_bytes() {
 }
 
 #[test]
+fn what_the_fifth_version_adds_keeps_its_bytes() {
+    use leasehold_core::outcome::Permit;
+    use leasehold_core::row::Row;
+    use std::sync::Arc;
+    let mut encodings = Vec::new();
+    for (suffix, address) in [("", None), ("From", Some([10, 0, 0, 7].into()))] {
+        let acquire = leasehold_core::command::Acquire {
+            permits: Some(300),
+            address,
+            ..samples::acquire("pool")
+        };
+        let command = Command::Acquire(Box::new(acquire));
+        assert_eq!(command.version(), Command::FIFTH);
+        let payload = crate::types::Payload::Normal(samples::batch(vec![command]));
+        let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
+        let bytes = encode_with(|out| encode_entry(&entry, out));
+        assert_eq!(decode_entry(&bytes).expect("it was just written"), entry);
+        encodings.push((format!("Entry{suffix}"), bytes));
+
+        let mut record = samples::record(7, "pool", "w", 9_000);
+        let grant = Arc::make_mut(&mut record.grant);
+        grant.permit = Some(Permit::new(0, 300));
+        grant.address = address;
+        let bytes = encode_with(|out| encode_record(&record, out));
+        assert_eq!(decode_record(&bytes).expect("it was just written"), record);
+        encodings.push((format!("Record{suffix}"), bytes));
+
+        let ticket = samples::rows().into_iter().find_map(|row| match row {
+            Row::Ticket(ticket) => Some(Arc::unwrap_or_clone(ticket)),
+            _ => None,
+        });
+        let ticket = leasehold_core::row::Ticket {
+            permits: Some(300),
+            address,
+            ..ticket.expect("a sample")
+        };
+        let head = leasehold_core::row::Head { has_used_permits: true, ..Default::default() };
+        let rows = [
+            ("Head", Row::Head(head)),
+            ("Grant", Row::Grant(record.grant)),
+            ("Ticket", Row::Ticket(ticket.into())),
+        ];
+        for (name, row) in rows {
+            let bytes = encode_with(|out| encode_row(&row, out));
+            assert_eq!(decode_row(&bytes).expect("it was just written"), row);
+            encodings.push((format!("{name}{suffix}"), bytes));
+        }
+    }
+    check("fifth.hex", &encodings);
+}
+
+#[test]
 fn what_the_fourth_version_adds_keeps_its_bytes() {
     use crate::codec::{self, Reply, Unwelcome, Welcome};
     use leasehold_core::command::{Action, Expected};

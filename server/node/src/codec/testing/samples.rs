@@ -86,6 +86,7 @@ pub(crate) fn acquire(name: &str) -> Acquire {
         address: None,
         priority: 5,
         ttl_cap_ms: Some(60_000),
+        permits: None,
         policies: Some(verdicts()),
     }
 }
@@ -202,6 +203,7 @@ pub(crate) fn grant(token: u64, name: &str, client: &str) -> Grant {
         granted_at_ms: AT_MS + 20,
         claim_ms: Some(250),
         ttl_cap_ms: Some(60_000),
+        permit: None,
         policies: Some(verdicts()),
         metadata: Some(metadata()),
         address: None,
@@ -240,6 +242,7 @@ pub(crate) fn rows() -> Vec<Row> {
         metadata: Some(metadata()),
         address: None,
         ttl_cap_ms: Some(60_000),
+        permits: None,
         policies: Some(verdicts()),
     };
     let lost = LostGrant {
@@ -257,6 +260,7 @@ pub(crate) fn rows() -> Vec<Row> {
     let ended = |what| EndedRow { seq: 77, how: EndedHow::Expired, ended_at_ms: AT_MS, what };
     vec![
         Row::Head(Head {
+            has_used_permits: false,
             cluster: Some(ClusterId(0x0123_4567_89ab_cdef_0011_2233_4455_6677)),
             revision: 900,
             last_token: 41,

@@ -117,9 +117,9 @@ impl Ages {
 
     pub(crate) fn oldest(&self, table: &LockTable) -> Oldest {
         let is_concern = |(id, _): &(&TicketId, _)| {
-            let domain =
-                table.ticket(**id).and_then(|ticket| table.domain(ticket.resource.domain()));
-            domain.is_none_or(|settings| !settings.limits.share.long_waits)
+            let Some(ticket) = table.ticket(**id) else { return true };
+            let domain = table.domain(ticket.resource.domain());
+            !ticket.is_standby() && domain.is_none_or(|settings| !settings.limits.share.long_waits)
         };
         let oldest = self.tickets.iter().take(TICKETS_SEARCHED).find(is_concern);
         Oldest {
@@ -130,7 +130,7 @@ impl Ages {
     }
 }
 
-/// The highest ages; zero where there is nothing. Domains with long waits are left out.
+/// The highest ages; zero where there is nothing. Standbys and domains with long waits are left out.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Oldest {
     pub(crate) waiter: Option<TicketId>,

@@ -47,6 +47,7 @@ fn record(dice: &mut Dice, n: u64, resources: u64, clients: u64) -> Arc<GrantRec
         ticket: None,
         claim_ms: None,
         ttl_cap_ms: None,
+        permit: None,
         policies: None,
         address: None,
         metadata: None,

@@ -46,6 +46,7 @@ async fn the_catalog_and_its_events_reach_members_by_log_and_by_snapshot() {
     let judged = Acquire {
         policies: Some([verdict].into()),
         ttl_cap_ms: Some(300_000),
+        permits: None,
         ..acquire(&leader, "r")
     };
     let granted = leader.acquire(Call::now(), judged, 0).await.expect("it is free");

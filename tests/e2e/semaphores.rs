@@ -1,0 +1,88 @@
+//! Semaphores over HTTP: slots, the queue, what readers see, and what is refused.
+
+use leasehold_harness::{Value, ask, eventually, json, with};
+
+use crate::server;
+
+pub(crate) fn permit(client: &str, permits: u16) -> Value {
+    with(ask("pool", client, 60_000), json!({"mode": "shared", "permits": permits}))
+}
+
+#[test]
+fn a_waiter_gets_the_slot_that_is_freed_and_readers_see_it() {
+    let server = server();
+    let mut client = server.client();
+    let first = client.acquire(&permit("a", 2));
+    assert_eq!(first.header("fencing-token"), None);
+    assert_eq!(first.ok()["slot"], 0);
+    assert_eq!(client.acquire(&permit("b", 2)).ok()["slot"], 1);
+    assert_eq!(client.acquire(&permit("c", 2)).json()["code"], "held");
+
+    let mut waiter = server.enqueue(&permit("c", 2), 1);
+    let why = client.get("/v1/lock/why?resource=pool&client_id=c").ok();
+    assert_eq!(why["explanation"], "client c waits first in line; 2 of 2 permits are taken");
+
+    client.let_go("pool", 1);
+    assert_eq!(waiter.finish().ok()["slot"], 0);
+    let slots =
+        json!([{"slot": 1, "token": 2, "permits": 2}, {"slot": 0, "token": 3, "permits": 2}]);
+    let lock = client.get("/v1/lock?resource=pool").ok();
+    assert_eq!(lock["semaphore"], json!({"permits": 2, "used": 2, "slots": slots}));
+    let page = client.get("/ui/lock?resource=pool").to_string();
+    assert!(page.contains("2 of 2 permits taken") && page.contains("Slot 1"), "{page}");
+}
+
+#[test]
+fn slots_and_their_history_survive_a_restart() {
+    let mut server = server();
+    for holder in ["a", "b", "c"] {
+        server.client().acquire(&permit(holder, 3)).token();
+    }
+    server.client().let_go("pool", 2);
+    server.crash_and_restart();
+    assert_eq!(server.client().acquire(&permit("d", 3)).ok()["slot"], 1);
+    server.stop_and_restart();
+    assert_eq!(server.client().acquire(&permit("e", 3)).json()["code"], "held");
+    let ended = &server.client().get("/v1/grants?token=2").ok()["items"][0];
+    assert_eq!((&ended["slot"], &ended["permits"]), (&json!(1), &json!(3)), "{ended}");
+}
+
+#[test]
+fn wrong_permits_are_named_and_nothing_is_held() {
+    let server = server();
+    let mut client = server.client();
+    for wrong in [json!(0), json!(1_025), json!(65_537), json!(-1), json!(1.5), json!("2")] {
+        let answer = client.acquire(&with(permit("a", 2), json!({"permits": wrong})));
+        assert_eq!((answer.status, &answer.json()["field"]), (400, &json!("permits")), "{answer}");
+    }
+    let exclusive = client.acquire(&with(permit("a", 2), json!({"mode": "exclusive"})));
+    assert_eq!(
+        exclusive.json()["detail"],
+        "`mode` is exclusive, but `permits` 2 needs a shared lock"
+    );
+    let operation = with(permit("a", 2), json!({"op": "acquire"}));
+    assert_eq!(client.post("/v1/batch", &json!({"operations": [operation]})).status, 400);
+    assert_eq!(client.get("/v1/lock?resource=pool").ok()["state"], "free");
+}
+
+#[test]
+fn the_wait_of_a_standby_does_not_count_for_the_alert() {
+    let server = server();
+    let mut client = server.client();
+    client.acquire(&ask("leader", "a", 60_000)).token();
+    let standby = json!({"metadata": {"leasehold.election": "true"}});
+    let _standby = server.enqueue(&with(ask("leader", "b", 60_000), standby), 1);
+    let mut is_zero =
+        || client.get("/metrics").to_string().contains("\nleasehold_oldest_waiter_age_seconds 0\n");
+    eventually("the gauge is there", || {
+        server
+            .client()
+            .get("/metrics")
+            .to_string()
+            .contains("\nleasehold_oldest_waiter_age_seconds ")
+    });
+    let other = server.enqueue(&ask("leader", "c", 60_000), 2);
+    eventually("an ordinary waiter counts", || !is_zero());
+    drop(other);
+    eventually("the older standby does not", is_zero);
+}
