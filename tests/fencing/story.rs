@@ -29,25 +29,26 @@ struct Store<'a> {
 
 impl Store<'_> {
     /// `leasehold exec` with the script.
-    fn pay(&self, server: &Server, flags: &[&str], arguments: &[&str]) -> Child {
+    fn pay(&self, server: &Server, payment: &str, flags: &[&str], arguments: &[&str]) -> Child {
         let mut command = client_of(LEASEHOLD, server);
         command.args(["exec", "--resource", "account/42", "--ttl", "2s"]).args(flags);
         command.arg("--").arg(example(self.script)).args(arguments);
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
+        command.env("PAYMENT_ID", payment);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().expect("the binary is there")
     }
 
-    /// A reads and is frozen. B gets the lock and pays. A wakes up and writes. Returns the output
-    /// of B and of A.
+    /// A reads and is frozen. B gets the lock and pays. A wakes up and writes. B's payment is run
+    /// again, and adds nothing. Returns the output of B and of A.
     fn tell(&self, server: &Server) -> (String, String) {
-        let mut a = self.pay(server, &[], &["100", "1"]);
+        let mut a = self.pay(server, "a", &[], &["100", "1"]);
         eventually("a has read, and thinks", || thinks(a.id()));
         let mut freeze = Command::new(example("freeze.sh"));
         let mut freeze = freeze.arg(a.id().to_string()).stdin(Stdio::piped()).spawn();
         let freeze = freeze.as_mut().expect("the script can be run");
 
-        let b = ended(self.pay(server, &["--wait", "60s"], &["10"]));
+        let b = ended(self.pay(server, "b", &["--wait", "60s"], &["10"]));
         let said = text(&b.stderr);
         assert!(b.status.success(), "{said}");
 
@@ -57,6 +58,9 @@ impl Store<'_> {
         freeze.wait().expect("the process is ours");
         assert_eq!(a_ended.code(), Some(76), "the lock was lost");
         let a = a.wait_with_output().expect("the process is ours");
+
+        let again = ended(self.pay(server, "b", &["--wait", "60s"], &["10"]));
+        assert!(text(&again.stdout).ends_with(": b is already paid\n"), "{again:?}");
         (text(&b.stdout), text(&a.stderr))
     }
 }
@@ -108,6 +112,7 @@ fn postgres_refuses_the_worker_that_was_paused() {
     };
     run(Command::new(LEASEHOLD).args(["fence", "install", "--postgres", &postgres.url()]));
     sql("CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL)");
+    sql("CREATE TABLE payment (id text PRIMARY KEY)");
     sql("INSERT INTO account VALUES (42, 0)");
     let story = Store { script: "pay-postgres.sh", environment: &environment }.tell(&server);
     check(story, &sql("SELECT balance FROM account WHERE id = 42"));
@@ -122,7 +127,7 @@ fn redis_refuses_the_worker_that_was_paused() {
     run(Command::new(LEASEHOLD).args(["fence", "install", "--redis", &redis.url()]));
     let environment = [("REDIS", format!("-p {port}"))];
     let story = Store { script: "pay-redis.sh", environment: &environment }.tell(&server);
-    let balance = ["-p", &port, "GET", "balance:{account/42}"];
+    let balance = ["-p", &port, "HGET", "account:{account/42}", "balance"];
     check(story, &run(Command::new("redis-cli").args(balance)));
 }
 
@@ -136,5 +141,6 @@ fn a_proxy_refuses_the_worker_that_was_paused() {
     let proxy = Proxy::builder(&server, &nginx.url()).start();
     let environment = [("STORE", format!("http://{}", proxy.addr()))];
     let story = Store { script: "pay-http.sh", environment: &environment }.tell(&server);
-    check(story, &String::from_utf8_lossy(&nginx.stored("account/42").expect("it is there")));
+    let stored = text(&nginx.stored("account/42").expect("it is there"));
+    check(story, stored.lines().next().expect("the balance"));
 }

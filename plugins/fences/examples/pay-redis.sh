@@ -1,13 +1,17 @@
 #!/bin/sh
 # Adds AMOUNT to an account in Redis: seal, read, think, write.
 #
-#   leasehold exec --resource account/42 -- pay-redis.sh AMOUNT [SECONDS]
+#   PAYMENT_ID=order-7 leasehold exec --resource account/42 -- pay-redis.sh AMOUNT [SECONDS]
 #
 # SECONDS is how long it thinks. REDIS says where the server is, as flags of redis-cli.
+#
+# A lock can be lost after the write, so the payment's id is stored in that same write, and a second
+# run adds nothing. A fence cannot stop a call to a payment provider: that needs docs/charge-once.md.
 set -eu
 amount=$1 think=${2:-0}
+payment=${PAYMENT_ID:?name the payment, with the same id in each retry}
 # The braces keep both keys in one slot of a cluster.
-fence="fence:{$FENCING_RESOURCE}" balance="balance:{$FENCING_RESOURCE}"
+fence="fence:{$FENCING_RESOURCE}" account="account:{$FENCING_RESOURCE}"
 
 redis() {
     # shellcheck disable=SC2086 # flags are words
@@ -15,8 +19,14 @@ redis() {
 }
 
 redis FCALL leasehold_seal 1 "$fence" "$FENCING_TOKEN" >/dev/null
-before=$(redis GET "$balance")
+paid=$(redis HEXISTS "$account" "payment:$payment")
+if [ "$paid" = 1 ]; then
+    echo "token $FENCING_TOKEN: $payment is already paid"
+    exit 0
+fi
+before=$(redis HGET "$account" balance)
 : "${before:=0}"
 sleep "$think"
-redis FCALL leasehold_set 2 "$fence" "$balance" "$FENCING_TOKEN" $((before + amount)) >/dev/null
+redis FCALL leasehold_hset 2 "$fence" "$account" "$FENCING_TOKEN" \
+    balance $((before + amount)) "payment:$payment" "$amount" >/dev/null
 echo "token $FENCING_TOKEN: $before + $amount = $((before + amount))"
