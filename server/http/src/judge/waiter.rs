@@ -17,8 +17,8 @@ impl Judge {
     /// The ticket that this request repeats. The core refuses other content under the same id.
     pub(super) fn waiting(&self, acquire: &Acquire) -> Option<Arc<Ticket>> {
         self.node.ticket_of(acquire).filter(|ticket| {
-            (&ticket.resource, ticket.mode, &ticket.metadata)
-                == (&acquire.resource, acquire.mode, &acquire.metadata)
+            (&ticket.resource, ticket.mode, ticket.permits, &ticket.metadata)
+                == (&acquire.resource, acquire.mode, acquire.permits, &acquire.metadata)
         })
     }
 
