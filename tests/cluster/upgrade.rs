@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use leasehold_harness::process::{clean_command, client_of};
-use leasehold_harness::{Cluster, Nodes, Roaming, ask, eventually, json};
+use leasehold_harness::{Cluster, Nodes, Response, Roaming, ask, eventually, json, with};
 
 use crate::{LEASEHOLD, PATIENCE};
 
@@ -35,6 +35,9 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
                 cluster.hand_over(Some(leader));
                 tokens.push(acquire_capped(&cluster, tokens.len()));
                 assert_all_authenticate(&cluster, &secret);
+                if id < 3 {
+                    assert_all_refuse_permits(&cluster);
+                }
             }
         }
 
@@ -49,6 +52,11 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
         }
         let backup = home.path().join("backup");
         run(client_of(&released, cluster.node(1)).arg("backup").arg(backup));
+
+        // This comes last, because the last release cannot read a backup once a semaphore was used.
+        assert_eq!(acquire_permit(&cluster, 1).ok()["slot"], 0);
+        assert_eq!(acquire_permit(&cluster, 2).ok()["slot"], 1);
+        acquire_permit(&cluster, 3).problem(409, "held");
     }
 }
 
@@ -86,6 +94,23 @@ fn acquire_capped(cluster: &Cluster, nth: usize) -> u64 {
     let grant = client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves");
     assert_eq!(grant.ok()["ttl_ms"], TTL_CAP_MS);
     grant.token()
+}
+
+/// Asks this node and no other for one of two permits.
+fn acquire_permit(cluster: &Cluster, id: u64) -> Response {
+    let more = json!({"mode": "shared", "permits": 2, "request_id": "permit"});
+    let request = with(ask("pool", &format!("through-{id}"), TTL_CAP_MS), more);
+    let mut client = Roaming::new(vec![cluster.node(id).addr()]);
+    client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves")
+}
+
+/// A node that ignored the field would grant a shared lock without a limit.
+fn assert_all_refuse_permits(cluster: &Cluster) {
+    for id in cluster.up() {
+        let refusal = acquire_permit(cluster, id).problem(400, "invalid_request");
+        assert_eq!(refusal["field"], "permits", "node {id}: {refusal}");
+        assert_eq!(cluster.client(id).lock("pool")["state"], "free", "node {id}");
+    }
 }
 
 fn assert_all_authenticate(cluster: &Cluster, secret: &str) {

@@ -10,6 +10,8 @@ use super::trial::Scene;
 pub(super) const PREFIX: &str = "f/";
 /// The release of this resource is the last event of a trial.
 pub(super) const END: &str = "f/end";
+/// The semaphore. Requests name one to three permits, so it is often full and their numbers differ.
+const POOL: &str = "f/pool";
 /// The timeout of an attempt, on top of its `wait_ms`.
 const SLACK: Duration = Duration::from_secs(2);
 /// After this silence the watcher suspects a partition and switches nodes.
@@ -30,6 +32,7 @@ struct Request {
     resource: String,
     request: String,
     shared: bool,
+    permits: Option<u64>,
     wait: Duration,
     ttl: Duration,
 }
@@ -67,30 +70,42 @@ impl<'a> Worker<'a> {
 
     fn draw(&mut self, request: u64) -> Request {
         let random = &mut self.random;
-        let (resource, shared) = match random.below(10) {
+        let (resource, shared) = match random.below(13) {
             _ if self.is_hasty => (format!("{PREFIX}hasty/{}", random.below(3)), false),
             0..6 => (format!("{PREFIX}x/{}", random.below(5)), false),
             6..8 => (format!("{PREFIX}m/{}", random.below(2)), random.chance(70)),
+            8..11 => (POOL.to_owned(), true),
             _ => (format!("{PREFIX}own/{}", self.who), false),
         };
+        let permits = (resource == POOL).then(|| 1 + random.below(3));
         let wait = Duration::from_millis([0, 300, 1_000, 2_000][random.below(4) as usize]);
         let ttl = Duration::from_millis(1_600 + random.below(1_400));
-        Request { resource, request: request.to_string(), shared, wait, ttl }
+        Request { resource, request: request.to_string(), shared, permits, wait, ttl }
     }
 
     fn acquire(&mut self, plan: &Request) -> Option<Held> {
-        let more = json!({
+        let mut more = json!({
             "request_id": plan.request,
             "wait_ms": plan.wait.as_millis() as u64,
             "mode": if plan.shared { "shared" } else { "exclusive" },
         });
+        if let Some(permits) = plan.permits {
+            more["permits"] = permits.into();
+        }
         let body = with(ask(&plan.resource, &self.who, plan.ttl.as_millis() as u64), more);
         let history = &self.scene.history;
         history.asking(&self.who, &plan.request);
         let (answer, _) = self.post("/v1/acquire-lock", &body, plan.wait + SLACK)?;
+        if is_refused_until_upgrade(&answer) {
+            history.refused(&self.who, &plan.request);
+            return None;
+        }
         let token = history.answered(&self.who, &plan.request, &answer);
         if token.is_some() {
             self.scene.acknowledged();
+            if answer.json()["permits"].as_u64() != plan.permits {
+                history.broken(format!("{body} was granted with other permits: {answer}"));
+            }
         } else {
             // Back off after a refusal.
             self.pass(Duration::from_millis(50));
@@ -188,6 +203,13 @@ impl<'a> Worker<'a> {
         let micros = self.random.below(at_most.as_micros() as u64);
         std::thread::sleep(Duration::from_micros(micros));
     }
+}
+
+/// A cluster that begins on the last release has no semaphores until all members are upgraded.
+fn is_refused_until_upgrade(answer: &Response) -> bool {
+    answer.status == 400
+        && answer.json()["field"] == "permits"
+        && std::env::var_os("LEASEHOLD_RELEASED_BIN").is_some()
 }
 
 /// Collects all events of the trial, switching nodes when one is silent.

@@ -185,6 +185,7 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: &impl Fn(&mut Tri
         harm(&mut trial);
         trial.progress("when all is healed");
         within(PATIENCE, "enough grants", || (scene.history.grants() >= GRANTS_MIN).then_some(()));
+        within(PATIENCE, "a permit is granted", || scene.history.has_permits().then_some(()));
         scene.over.get_or_init(Instant::now);
         working.into_iter().for_each(|worker| worker.join().expect("a worker ends"));
         verdict::everything_ends(cluster);

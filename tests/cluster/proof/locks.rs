@@ -16,6 +16,12 @@ use crate::faults::records;
 use crate::{LEASEHOLD, PATIENCE};
 
 const WAIT: Duration = Duration::from_secs(5);
+/// A semaphore within the scope of the tellers. It guards nothing, and only the history judges it.
+const POOL: &str = "account/pool";
+/// Fewer than the tellers that want one at a time.
+const PERMITS: u64 = 3;
+/// A teller tries for a permit in one of so many turns, which leaves most of the load to the accounts.
+const TURNS_PER_PERMIT: u64 = 8;
 
 pub(super) trait Service {
     type Locker: Locker + Send + 'static;
@@ -85,7 +91,13 @@ impl Service for Leasehold {
         let roaming = Roaming::by(self.cluster.book()).from_node(nth);
         let mut roaming = roaming.secured(&self.secret, &self.home.path().join("tls/ca.pem"));
         roaming.try_for(2 * WAIT);
-        Teller { roaming, who: format!("t{nth}"), requests: 0, history: Arc::clone(&self.history) }
+        Teller {
+            roaming,
+            who: format!("t{nth}"),
+            requests: 0,
+            permit: None,
+            history: Arc::clone(&self.history),
+        }
     }
 
     fn lose_leader(&mut self, nth: u64, progress: impl Fn()) -> bool {
@@ -108,6 +120,7 @@ impl Service for Leasehold {
             let records = records(&mut self.cluster.client(self.cluster.leader()))?;
             records.iter().all(|record| !record["how"].is_null()).then_some(records)
         });
+        assert!(self.history.has_permits(), "no teller got a permit");
         self.history.judge_record(&records);
         assert_eq!(self.history.breaches(), []);
     }
@@ -117,11 +130,34 @@ pub(super) struct Teller {
     roaming: Roaming,
     who: String,
     requests: u64,
+    /// The token of the permit that it holds for this turn.
+    permit: Option<u64>,
     history: Arc<History>,
+}
+
+impl Teller {
+    /// It does not wait, so that the pool keeps nobody from the accounts.
+    fn try_permit(&mut self) -> Option<u64> {
+        let request = format!("permit-{}", self.requests);
+        let more =
+            json!({"request_id": request, "wait_ms": 0, "mode": "shared", "permits": PERMITS});
+        let body = with(ask(POOL, &self.who, TTL_MS), more);
+        self.history.asking(&self.who, &request);
+        let answer = self.roaming.post("/v1/acquire-lock", &body, PATIENCE).expect("it serves");
+        let token = self.history.answered(&self.who, &request, &answer)?;
+        assert_eq!(answer.json()["permits"], PERMITS, "{answer}");
+        Some(token)
+    }
 }
 
 impl Locker for Teller {
     fn acquire(&mut self, resource: &str) -> Option<u64> {
+        if let Some(token) = self.permit.take() {
+            self.release(POOL, token);
+        }
+        if self.requests.is_multiple_of(TURNS_PER_PERMIT) {
+            self.permit = self.try_permit();
+        }
         self.requests += 1;
         let request = self.requests.to_string();
         let more = json!({"request_id": request, "wait_ms": WAIT.as_millis() as u64});

@@ -3,10 +3,11 @@
 //! The checker uses the clients' own instants. A client may act from reading its grant until it
 //! sends the release or its validity ends. Validity counts from *sending* the request.
 //!
-//! `windows` checks mutual exclusion, `record` the service's grant records, `events` a watch
-//! stream.
+//! `windows` checks mutual exclusion, `permits` semaphores, `record` the service's grant records,
+//! `events` a watch stream.
 
 mod events;
+mod permits;
 mod record;
 mod windows;
 
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::Response;
+use permits::Permit;
 
 /// The description of a violated guarantee.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,6 +35,7 @@ struct Window {
     /// The service must not expire the grant before this instant.
     promised: Instant,
     exclusive: bool,
+    permit: Option<Permit>,
     /// Its client sent a release.
     gave_back: bool,
     /// The service acknowledged the release.
@@ -54,6 +57,11 @@ impl History {
     /// Records an acquire before its first attempt.
     pub fn asking(&self, client: &str, request: &str) {
         lock(&self.open).insert((client.to_owned(), request.to_owned()), Instant::now());
+    }
+
+    /// Ends an acquire with a refusal that the caller expects, and that `answered` would report.
+    pub fn refused(&self, client: &str, request: &str) {
+        lock(&self.open).remove(&(client.to_owned(), request.to_owned()));
     }
 
     /// Records the final response to an acquire. Returns the token if it is a grant.
@@ -97,6 +105,7 @@ impl History {
             until,
             promised: until,
             exclusive: grant["mode"] != "shared",
+            permit: Permit::of(&grant),
             gave_back: false,
             released: false,
         };
@@ -184,6 +193,11 @@ impl History {
         lock(&self.windows).values().map(BTreeMap::len).sum()
     }
 
+    /// Whether a grant of a semaphore was recorded.
+    pub fn has_permits(&self) -> bool {
+        lock(&self.windows).values().flat_map(BTreeMap::values).any(|it| it.permit.is_some())
+    }
+
     /// A line for each grant, with its instants in milliseconds from the first request.
     pub fn table(&self) -> String {
         let windows = lock(&self.windows);
@@ -213,6 +227,9 @@ impl History {
                 if let Some(other) = owners.insert(token, resource) {
                     self.report(format!("token {token} was issued for {other} and for {resource}"));
                 }
+            }
+            for text in permits::judge(resource, tokens) {
+                self.report(text);
             }
             for text in windows::judge(resource, tokens) {
                 self.report(text);
@@ -268,7 +285,7 @@ mod tests {
         answer
     }
 
-    fn response(status: u16, at: Instant, body: &Value) -> Response {
+    pub(super) fn response(status: u16, at: Instant, body: &Value) -> Response {
         Response {
             status,
             headers: Vec::new(),

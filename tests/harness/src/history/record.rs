@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::permits::{Holder, Permit};
 use super::{Window, Windows};
 
 /// Indexes the records by token, and lists duplicate tokens.
@@ -44,7 +45,8 @@ fn differs(resource: &str, window: &Window, record: &Value) -> Option<String> {
     let mode = if window.exclusive { "exclusive" } else { "shared" };
     let same = record["resource"] == resource
         && record["client_id"] == *window.client
-        && record["mode"] == mode;
+        && record["mode"] == mode
+        && Permit::of(record) == window.permit;
     let how = record["how"].as_str().unwrap_or("live");
     let sound = match how {
         "released" => window.gave_back,
@@ -55,7 +57,7 @@ fn differs(resource: &str, window: &Window, record: &Value) -> Option<String> {
     (!same || !sound).then(|| format!("is on record as {record}"))
 }
 
-/// Finds grants of one resource that overlap or are out of order.
+/// Finds grants of one resource that overlap, are out of order or break the rules of a semaphore.
 fn overlaps(records: &BTreeMap<u64, &Value>) -> Vec<String> {
     let mut found = Vec::new();
     let mut earlier: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
@@ -70,6 +72,11 @@ fn overlaps(records: &BTreeMap<u64, &Value>) -> Vec<String> {
                 found.push(format!("{record} follows {other}"));
             }
         }
+        before.retain(|other| {
+            let until = text(other, "ended_at");
+            until.is_empty() || until > text(record, "granted_at")
+        });
+        found.extend(wrong_permit(record, before));
         // An exclusive grant has been compared with all earlier ones and now stands for them.
         if record["mode"] != "shared" {
             before.clear();
@@ -77,6 +84,17 @@ fn overlaps(records: &BTreeMap<u64, &Value>) -> Vec<String> {
         before.push(record);
     }
     found
+}
+
+/// Describes what is wrong with the permit of a grant that was made beside `others`.
+fn wrong_permit(record: &Value, others: &[&Value]) -> Option<String> {
+    let permit = Permit::of(record)?;
+    let holders: Vec<Holder> = others
+        .iter()
+        .map(|other| (other["token"].as_u64().unwrap_or_default(), Permit::of(other)))
+        .collect();
+    let what = permit.breach(&holders)?;
+    Some(format!("{}: on record, {} {what}", text(record, "resource"), record["token"]))
 }
 
 fn text<'a>(record: &'a Value, field: &str) -> &'a str {
