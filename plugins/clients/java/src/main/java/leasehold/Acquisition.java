@@ -11,7 +11,7 @@ import java.util.function.Supplier;
 import java.util.stream.Stream;
 
 /** One call for a lock, on the event loop: the parts of its wait, and the clean-up if it fails. */
-final class Acquisition implements Service.Source<Grant> {
+final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
   /** The service's limit. */
   static final int HOLDING_MAX = 256;
 
@@ -26,7 +26,20 @@ final class Acquisition implements Service.Source<Grant> {
 
   /** A {@link LockRequest} as it was at the call. */
   record Options(
-      Request.Terms terms, long waitMs, boolean shedsEarly, long maxHoldMs, List<Guard> holding) {}
+      Request.Terms terms, long waitMs, boolean shedsEarly, long maxHoldMs, List<Guard> holding) {
+    /** The same for one of several locks. */
+    Options forLock(String resource, long waitLeftMs, List<Guard> held) {
+      var renamed =
+          new Request.Terms(
+              resource,
+              terms.clientId(),
+              terms.mode(),
+              terms.ttlMs(),
+              terms.metadata(),
+              terms.permits());
+      return new Options(renamed, waitLeftMs, shedsEarly, maxHoldMs, held);
+    }
+  }
 
   private final Session session;
   private final Options options;
@@ -54,18 +67,18 @@ final class Acquisition implements Service.Source<Grant> {
     deadlineMs = waitEndsMs + session.timeoutMs();
   }
 
-  CompletableFuture<Guard> result() {
+  @Override
+  public CompletableFuture<Guard> result() {
     return result;
   }
 
-  /**
-   * Completes when the caller has the guard, or the clean-up is over: with false if that failed.
-   */
-  CompletableFuture<Boolean> finished() {
+  @Override
+  public CompletableFuture<Boolean> finished() {
     return finished;
   }
 
-  void start() {
+  @Override
+  public void start() {
     Futures.step(finished, outcome, this::deliver, this::fail);
     Futures.always(result, () -> abort(CancellationException::new));
     if (!result.isDone()) {
@@ -74,8 +87,8 @@ final class Acquisition implements Service.Source<Grant> {
     }
   }
 
-  /** Ends the wait. Any thread may call it. */
-  void abort(Supplier<RuntimeException> why) {
+  @Override
+  public void abort(Supplier<RuntimeException> why) {
     if (!outcome.isDone()) {
       session.loop().execute(() -> outcome.completeExceptionally(why.get()));
     }
@@ -184,6 +197,7 @@ final class Acquisition implements Service.Source<Grant> {
 
   private boolean isOwnHolder(Problem problem) {
     return problem.meansNotFree()
+        && options.terms().permits().isEmpty()
         && problem.holders().contains(options.terms().clientId())
         && session.keeper().holds(options.terms().resource());
   }

@@ -56,9 +56,11 @@ final class Attempt<T> {
     sent = Moment.now();
     exchange = new Exchange(network, server.pool(), Exchange.Urgency.of(request));
     exchange.sending().thenRun(this::onSending);
-    String body = Json.write(request.body());
+    Map<String, Object> fields = request.body();
+    String body = fields.isEmpty() ? "" : Json.write(fields);
     var response =
-        exchange.start("POST", request.path(), headers(), body, request.waitMs() + patienceMs);
+        exchange.start(
+            request.method(), request.path(), headers(), body, request.waitMs() + patienceMs);
     if (request.waitMs() > 0) {
       server.probeDuring(exchange, response);
     }

@@ -64,7 +64,8 @@ final class AttemptFailure extends RuntimeException {
     return problem.retryAfterMs();
   }
 
-  UnavailableException toUnavailable() {
-    return new UnavailableException("no server could serve: " + getMessage(), problem, getCause());
+  UnavailableException toUnavailable(boolean isLastingEverywhere) {
+    return new UnavailableException(
+        "no server could serve: " + getMessage(), problem, getCause(), isLastingEverywhere);
   }
 }

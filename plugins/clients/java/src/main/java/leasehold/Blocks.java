@@ -9,7 +9,7 @@ import java.util.stream.Stream;
  * among them, because it may have been handed to another thread.
  */
 final class Blocks {
-  private interface Ending extends AutoCloseable {
+  interface Ending extends AutoCloseable {
     @Override
     void close();
   }
@@ -22,13 +22,19 @@ final class Blocks {
 
   /** Runs the task, and closes the guard. */
   <E extends Exception> void run(Guard guard, LockRequest.Task<E> task) throws E {
-    List<Guard> outer = enclosing.get();
     Ending ending = guard::endTask;
     try (ending) {
-      enclosing.set(Stream.concat(Stream.of(guard), enclosing().stream()).toList());
-      task.run(guard);
-    } finally {
-      enclosing.set(outer);
+      Ending block = enter(List.of(guard));
+      try (block) {
+        task.run(guard);
+      }
     }
+  }
+
+  /** Counts the guards among the enclosing ones until the result is closed. */
+  Ending enter(List<Guard> guards) {
+    List<Guard> outer = enclosing.get();
+    enclosing.set(Stream.concat(guards.stream(), enclosing().stream()).toList());
+    return () -> enclosing.set(outer);
   }
 }

@@ -6,9 +6,11 @@ import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -40,6 +42,33 @@ public final class Client implements AutoCloseable {
   /** Begins the request for a lock. */
   public LockRequest lock(String resource) {
     return new LockRequest(session, resource);
+  }
+
+  /** Begins the request for 1 to 16 locks, all or none. Order and duplicates do not matter. */
+  public MultiLockRequest lockAll(Collection<String> resources) {
+    return new MultiLockRequest(session, resources);
+  }
+
+  /** Begins the request to lead among all instances that name this lock. */
+  public Election election(String resource) {
+    return new Election(session, resource);
+  }
+
+  /**
+   * The exclusive holder of the lock, or empty if there is none. A leader that has died shows until
+   * its TTL ends.
+   *
+   * @throws DeniedException if the credential may not read the lock
+   * @throws UnavailableException if no server could serve, or the client is closed
+   */
+  public Optional<Leader> leader(String resource) throws InterruptedException {
+    var query = new LeaderQuery(session, resource, Runnable::run);
+    return Futures.callBlocking(() -> session.submit(query), session.callMaxMs());
+  }
+
+  /** Like {@link #leader}, but no thread waits. */
+  public CompletableFuture<Optional<Leader>> leaderAsync(String resource) {
+    return session.submit(new LeaderQuery(session, resource, session.workers().completions()));
   }
 
   /** Like {@link #close(Duration)} with a limit of 5 s. */

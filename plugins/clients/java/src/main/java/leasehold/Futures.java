@@ -1,11 +1,13 @@
 package leasehold;
 
 import java.util.List;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
+import java.util.function.Supplier;
 
 /**
  * What CompletableFuture lacks. Nothing here uses the common pool, which the application may fill.
@@ -61,6 +63,21 @@ final class Futures {
             (done, error) -> error == null && futures.stream().allMatch(CompletableFuture::join));
   }
 
+  /** Starts a daemon thread that completes the outcome with what the work returns or throws. */
+  static <T> Thread onNewThread(String name, Callable<T> work, CompletableFuture<T> outcome) {
+    Runnable reporting =
+        () -> {
+          try {
+            outcome.complete(work.call());
+          } catch (Throwable error) {
+            outcome.completeExceptionally(error);
+          }
+        };
+    Thread thread = Workers.daemons(name).newThread(reporting);
+    thread.start();
+    return thread;
+  }
+
   static Throwable unwrap(Throwable error) {
     return error instanceof CompletionException ? error.getCause() : error;
   }
@@ -90,6 +107,27 @@ final class Futures {
       Thread.currentThread().interrupt();
     }
     return future.isDone();
+  }
+
+  /** Makes a call unless the thread is interrupted, and waits for it. An interrupt cancels it. */
+  static <T> T callBlocking(Supplier<CompletableFuture<T>> start, long limitMs)
+      throws InterruptedException {
+    if (Thread.interrupted()) {
+      throw new InterruptedException();
+    }
+    CompletableFuture<T> call = start.get();
+    try {
+      if (!await(call, limitMs)) {
+        call.completeExceptionally(new UnavailableException("no server could serve in time"));
+      }
+    } catch (InterruptedException interrupt) {
+      if (call.cancel(false)) {
+        throw interrupt;
+      }
+      // The outcome came first, so the interrupt is for the work.
+      Thread.currentThread().interrupt();
+    }
+    return join(call);
   }
 
   /** Like join, but throws the error itself, with the stack of the caller. */

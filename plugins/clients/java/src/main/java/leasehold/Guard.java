@@ -1,8 +1,6 @@
 package leasehold;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 
-import java.net.URLEncoder;
 import java.time.Duration;
 import java.util.Map;
 import java.util.Objects;
@@ -21,7 +19,7 @@ public final class Guard implements AutoCloseable {
   }
 
   /** A release has a shorter limit of its own. This one holds even if the heap has run out. */
-  private static final long CLOSE_MAX_MS = 2 * Service.PATIENCE_MAX_MS;
+  static final long CLOSE_MAX_MS = 2 * Service.PATIENCE_MAX_MS;
 
   private final Session session;
   private final Keeper keeper;
@@ -45,17 +43,22 @@ public final class Guard implements AutoCloseable {
     return hold.grant.token();
   }
 
+  /**
+   * The number of this permit, from 0 to one less than the permits. No other holder has it.
+   *
+   * @throws IllegalStateException if the request had no {@link LockRequest#permits}
+   */
+  public int slot() {
+    return hold.grant
+        .slot()
+        .orElseThrow(
+            () -> new IllegalStateException(Json.write(resource()) + " was taken without permits"));
+  }
+
   /** The headers for HTTP storage behind a fence. */
   public Map<String, String> headers() {
-    // The encoder is for forms, which differ from a path in these characters.
-    String name =
-        URLEncoder.encode(resource(), UTF_8)
-            .replace("+", "%20")
-            .replace("*", "%2A")
-            .replace("%7E", "~")
-            .replace("%2F", "/");
     return Map.of(
-        "Fencing-Resource", name,
+        "Fencing-Resource", Names.percentEncoded(resource()),
         "Fencing-Token", Long.toString(token()),
         "Fencing-Mode", hold.grant.mode().wireName());
   }
@@ -126,6 +129,11 @@ public final class Guard implements AutoCloseable {
     return hold.grant;
   }
 
+  /** Begins the release, which goes to {@link #finishClose}. Empty if the guard is closed. */
+  Optional<CompletableFuture<Void>> beginClose() {
+    return markClosed() ? Optional.of(releaseNow()) : Optional.empty();
+  }
+
   void keepAtLeast(long atLeastMs) {
     keeper.keepAtLeast(hold, atLeastMs);
   }
@@ -156,7 +164,8 @@ public final class Guard implements AutoCloseable {
     }
   }
 
-  private void finishClose(CompletableFuture<Void> released) {
+  /** Logs a release that fails, and throws if the lock was lost. */
+  void finishClose(CompletableFuture<Void> released) {
     released.whenComplete(
         (done, error) -> {
           if (error != null) {

@@ -79,6 +79,18 @@ record Json(Object value) {
         : List.of();
   }
 
+  /** An object whose values are strings. */
+  Map<String, String> pairs(String name) {
+    Json object = get(name);
+    Map<String, String> pairs = new HashMap<>();
+    if (object.value instanceof Map<?, ?> fields) {
+      for (Object key : fields.keySet()) {
+        pairs.put(key.toString(), object.required(key.toString(), String.class));
+      }
+    }
+    return pairs;
+  }
+
   static String write(Object value) {
     if (value instanceof Map<?, ?> fields) {
       var pairs =

@@ -5,6 +5,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 
@@ -20,9 +21,13 @@ public final class LockRequest {
     void run(Guard guard) throws E;
   }
 
+  /** The service's limit. */
+  private static final int PERMITS_MAX = 1_024;
+
   private final Session session;
   private final String resource;
   private Mode mode = Mode.EXCLUSIVE;
+  private OptionalInt permits = OptionalInt.empty();
   private long ttlMs = 10_000;
   private long waitMs;
   private long maxHoldMs = Millis.FOR_EVER;
@@ -51,6 +56,19 @@ public final class LockRequest {
   public LockRequest shared() {
     mode = Mode.SHARED;
     return this;
+  }
+
+  /**
+   * Makes the lock a semaphore that admits this many holders, from 1 to 1,024. Each has its own
+   * {@link Guard#slot}. A permit's token fences nothing.
+   */
+  public LockRequest permits(int permits) {
+    if (permits < 1 || permits > PERMITS_MAX) {
+      throw new IllegalArgumentException(
+          "permits: " + permits + " is not from 1 to " + PERMITS_MAX);
+    }
+    this.permits = OptionalInt.of(permits);
+    return shared();
   }
 
   /** The lock is lost after this time, and freed a second later even if the work hangs. */
@@ -102,8 +120,7 @@ public final class LockRequest {
    * the wait. The stages run on a thread of the client that has no part in renewals.
    */
   public CompletableFuture<Guard> acquireAsync() {
-    // An enclosing task need not wait for this future, so its lock is not added.
-    return session.acquire(options(ttlMs, holding), session.workers().completions());
+    return session.acquire(asyncOptions(), session.workers().completions());
   }
 
   /** Like {@link #acquire()}, but empty if the lock is held. Any other refusal is thrown. */
@@ -151,34 +168,29 @@ public final class LockRequest {
   }
 
   private Guard acquire(long ttlMs) throws InterruptedException {
-    if (Thread.interrupted()) {
-      throw new InterruptedException();
-    }
-    List<Guard> held =
-        Stream.concat(holding.stream(), session.blocks().enclosing().stream()).distinct().toList();
+    Acquisition.Options options = options(ttlMs, holdingOnThisThread());
     // No stage of the application hangs on this future, so the event loop may complete it.
-    return await(session.acquire(options(ttlMs, held), Runnable::run));
+    return Futures.callBlocking(
+        () -> session.acquire(options, Runnable::run), waitMs + session.callMaxMs());
   }
 
-  private Guard await(CompletableFuture<Guard> guard) throws InterruptedException {
-    // The call has a shorter limit of its own. This one holds even if the heap has run out.
-    long limitMs = waitMs + session.timeoutMs() + Service.PATIENCE_MAX_MS;
-    try {
-      if (!Futures.await(guard, limitMs)) {
-        guard.completeExceptionally(new UnavailableException("no server could serve in time"));
-      }
-    } catch (InterruptedException interrupt) {
-      if (guard.cancel(false)) {
-        throw interrupt;
-      }
-      // The outcome came first, so the interrupt is for the work.
-      Thread.currentThread().interrupt();
-    }
-    return Futures.join(guard);
+  Acquisition.Options blockingOptions() {
+    return options(ttlMs, holdingOnThisThread());
+  }
+
+  /** An enclosing task need not wait for a future, so its lock is not added. */
+  Acquisition.Options asyncOptions() {
+    return options(ttlMs, holding);
+  }
+
+  private List<Guard> holdingOnThisThread() {
+    return Stream.concat(holding.stream(), session.blocks().enclosing().stream())
+        .distinct()
+        .toList();
   }
 
   private Acquisition.Options options(long ttlMs, List<Guard> held) {
-    var terms = new Request.Terms(resource, session.clientId(), mode, ttlMs, metadata);
+    var terms = new Request.Terms(resource, session.clientId(), mode, ttlMs, metadata, permits);
     return new Acquisition.Options(terms, waitMs, shedsEarly, maxHoldMs, held);
   }
 }

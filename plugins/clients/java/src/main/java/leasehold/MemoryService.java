@@ -2,10 +2,12 @@ package leasehold;
 
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.BitSet;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Collectors;
@@ -16,6 +18,7 @@ final class MemoryService implements Service {
 
   private final EventLoop loop;
   private final Map<String, Grant> grantsByRequestId = new HashMap<>();
+  private final Map<Grant, Map<String, String>> metadata = new HashMap<>();
   private final Map<String, RuntimeException> refusals = new HashMap<>();
   private final List<Waiter> waiters = new ArrayList<>();
   private long lastToken;
@@ -69,6 +72,7 @@ final class MemoryService implements Service {
 
   boolean release(Grant grant) {
     boolean wasHeld = grantsByRequestId.values().remove(grant);
+    metadata.remove(grant);
     serveQueue(grant.resource());
     return wasHeld;
   }
@@ -85,9 +89,18 @@ final class MemoryService implements Service {
               .findAny();
       waiter.ifPresent(it -> turnAway(it, Problem.HELD));
       answer.complete(waiter.isPresent());
+    } else if (request instanceof Request.ReadLeader read) {
+      answer.complete(leader(read.resource()));
     } else {
       answer.complete(((Request.Batch) request).operations().stream().map(this::apply).toList());
     }
+  }
+
+  private Optional<Leader> leader(String resource) {
+    return holders(resource).stream()
+        .filter(grant -> grant.mode() == Mode.EXCLUSIVE)
+        .findAny()
+        .map(grant -> Leader.ofHolder(grant.clientId(), grant.token(), metadata.get(grant)));
   }
 
   private Operation.Outcome apply(Operation operation) {
@@ -109,6 +122,10 @@ final class MemoryService implements Service {
     if (refusals.containsKey(resource)) {
       throw new FinalRefusal(refusals.get(resource));
     }
+    if (waitsForOwnPermit(request)) {
+      turnAway(waiter, Problem.WOULD_DEADLOCK);
+      return;
+    }
     waiters.add(waiter);
     serveQueue(resource);
     if (request.waitMs() > 0) {
@@ -118,6 +135,16 @@ final class MemoryService implements Service {
     } else if (!waiter.answer().isDone()) {
       turnAway(waiter, Problem.HELD);
     }
+  }
+
+  private static boolean waitsForOwnPermit(Request.Acquire request) {
+    String pool = request.terms().resource();
+    long own = request.holding().stream().filter(grant -> grant.resource().equals(pool)).count();
+    return request.waitMs() > 0 && own >= holdersMax(request.terms());
+  }
+
+  private static int holdersMax(Request.Terms terms) {
+    return terms.permits().orElse(Integer.MAX_VALUE);
   }
 
   private void turnAway(Waiter waiter, String code) {
@@ -138,11 +165,27 @@ final class MemoryService implements Service {
       lastToken++;
       Grant grant =
           new Grant(
-              resource, terms.clientId(), terms.mode(), lastToken, terms.ttlMs(), Millis.FOR_EVER);
+              resource,
+              terms.clientId(),
+              terms.mode(),
+              lastToken,
+              terms.ttlMs(),
+              Millis.FOR_EVER,
+              lowestFreeSlot(terms));
+      metadata.put(grant, terms.metadata());
       waiters.remove(waiter);
       grantsByRequestId.put(waiter.request().requestId(), grant);
       waiter.answer().complete(grant);
     }
+  }
+
+  private OptionalInt lowestFreeSlot(Request.Terms terms) {
+    if (terms.permits().isEmpty()) {
+      return OptionalInt.empty();
+    }
+    BitSet taken = new BitSet();
+    holders(terms.resource()).forEach(grant -> grant.slot().ifPresent(taken::set));
+    return OptionalInt.of(taken.nextClearBit(0));
   }
 
   private Optional<Waiter> nextToGrant(String resource) {
@@ -153,8 +196,8 @@ final class MemoryService implements Service {
   }
 
   private boolean isFreeFor(Request.Terms terms) {
-    return holders(terms.resource()).stream()
-        .map(Grant::mode)
-        .noneMatch(terms.mode()::conflictsWith);
+    List<Grant> holders = holders(terms.resource());
+    return holders.size() < holdersMax(terms)
+        && holders.stream().map(Grant::mode).noneMatch(terms.mode()::conflictsWith);
   }
 }

@@ -11,6 +11,7 @@ record Problem(
     String reason,
     String how,
     String policy,
+    String field,
     List<String> holders,
     long retryAfterMs) {
   static final Problem NONE = of("");
@@ -38,7 +39,14 @@ record Problem(
 
   static Problem of(String code, List<String> holders, long retryAfterMs) {
     return new Problem(
-        Objects.requireNonNull(code, "code"), "", "", "", "", List.copyOf(holders), retryAfterMs);
+        Objects.requireNonNull(code, "code"),
+        "",
+        "",
+        "",
+        "",
+        "",
+        List.copyOf(holders),
+        retryAfterMs);
   }
 
   static Problem read(Json json) {
@@ -52,6 +60,7 @@ record Problem(
         json.text("reason"),
         json.text("how"),
         json.text("policy"),
+        json.text("field"),
         holders,
         retryAfterMs);
   }
@@ -89,11 +98,16 @@ record Problem(
     return POLICY_FAILURES.contains(reason);
   }
 
+  /** The client has checked the number of permits, so only an older node refuses that field. */
+  private String explainInvalid() {
+    return field.equals("permits") ? "semaphores need every node upgraded: " + detail : detail;
+  }
+
   RuntimeException toException(int status) {
     return switch (status) {
       case 401, 403 -> new DeniedException(detail, this, null);
       case 409, 410, 429 -> new NotAcquiredException(detail, this);
-      case 400, 413, 422 -> new IllegalArgumentException(detail);
+      case 400, 413, 422 -> new IllegalArgumentException(explainInvalid());
       default -> new UnavailableException(detail, this, null);
     };
   }

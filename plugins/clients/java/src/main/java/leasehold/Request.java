@@ -3,13 +3,20 @@ package leasehold;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 
 /** A call of the HTTP API, and the check of its answer. */
 sealed interface Request<T> {
+  default String method() {
+    return "POST";
+  }
+
   String path();
 
+  /** An empty one is not sent. */
   Map<String, Object> body();
 
   /**
@@ -32,7 +39,12 @@ sealed interface Request<T> {
 
   /** What every repeat of an acquire has in common. */
   record Terms(
-      String resource, String clientId, Mode mode, long ttlMs, Map<String, String> metadata) {}
+      String resource,
+      String clientId,
+      Mode mode,
+      long ttlMs,
+      Map<String, String> metadata,
+      OptionalInt permits) {}
 
   /** One part of a wait. */
   record Wait(long ms, boolean keepsPlace, boolean shedsEarly) {
@@ -59,6 +71,7 @@ sealed interface Request<T> {
       body.put("mode", terms.mode().wireName());
       body.put("ttl_ms", terms.ttlMs());
       body.put("request_id", requestId);
+      terms.permits().ifPresent(permits -> body.put("permits", permits));
       if (!terms.metadata().isEmpty()) {
         body.put("metadata", terms.metadata());
       }
@@ -88,7 +101,54 @@ sealed interface Request<T> {
           || !mode.equals(terms.mode().wireName())) {
         throw AttemptFailure.ofMismatch();
       }
-      return new Grant(resource, clientId, terms.mode(), token, ttlMs, validForMs);
+      return new Grant(
+          resource, clientId, terms.mode(), token, ttlMs, validForMs, readSlot(answer));
+    }
+
+    /** A grant without a slot would be a shared lock that has no limit. */
+    private OptionalInt readSlot(Json answer) {
+      if (terms.permits().isEmpty()) {
+        return OptionalInt.empty();
+      }
+      if (answer.get("slot").value() instanceof Long slot
+          && slot >= 0
+          && slot < terms.permits().getAsInt()) {
+        return OptionalInt.of(slot.intValue());
+      }
+      throw AttemptFailure.ofMismatch();
+    }
+  }
+
+  record ReadLeader(String resource) implements Request<Optional<Leader>> {
+    @Override
+    public String method() {
+      return "GET";
+    }
+
+    @Override
+    public String path() {
+      return "/v1/lock?resource=" + Names.percentEncoded(resource);
+    }
+
+    @Override
+    public Map<String, Object> body() {
+      return Map.of();
+    }
+
+    @Override
+    public Optional<Leader> read(Json answer) {
+      if (!answer.required("resource", String.class).equals(resource)) {
+        throw AttemptFailure.ofMismatch();
+      }
+      answer.required("holders", List.class);
+      for (Json holder : answer.list("holders")) {
+        if (holder.required("mode", String.class).equals(Mode.EXCLUSIVE.wireName())) {
+          String clientId = holder.required("client_id", String.class);
+          return Optional.of(
+              Leader.ofHolder(clientId, holder.count("token"), holder.pairs("metadata")));
+        }
+      }
+      return Optional.empty();
     }
   }
 

@@ -4,13 +4,32 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /** The inside of a {@link Client}: its parts, the calls that are under way, and its shutdown. */
 final class Session {
+  /** A call that the shutdown ends, and whose clean-up it waits for. */
+  interface Call<T> {
+    /** The caller's future, which anybody may complete. */
+    CompletableFuture<T> result();
+
+    /**
+     * Completes when the caller has the result, or the clean-up is over: with false if that failed.
+     */
+    CompletableFuture<Boolean> finished();
+
+    /** Only the event loop calls it. */
+    void start();
+
+    /** Ends the wait. Any thread may call it. */
+    void abort(Supplier<RuntimeException> why);
+  }
+
   /** Each needs a connection. What goes beyond ends with the claim window or the TTL. */
   private static final int CLEAN_UPS_MAX = 1_024;
 
@@ -22,10 +41,11 @@ final class Session {
   private final long timeoutMs;
   private final Blocks blocks = new Blocks();
   private final Semaphore cleanUps = new Semaphore(CLEAN_UPS_MAX);
+  private final CountDownLatch closing = new CountDownLatch(1);
   private final Thread exitHook = Workers.daemons("leasehold-exit").newThread(this::awaitCleanUps);
 
   // The monitor guards these.
-  private final Set<Acquisition> acquisitions = new HashSet<>();
+  private final Set<Call<?>> calls = new HashSet<>();
   private CompletableFuture<Boolean> shutdown;
 
   Session(EventLoop loop, Workers workers, Service service, String clientId, long timeoutMs) {
@@ -66,9 +86,22 @@ final class Session {
   }
 
   CompletableFuture<Guard> acquire(Acquisition.Options options, Executor delivery) {
-    Acquisition acquisition = new Acquisition(this, options, delivery);
-    Futures.within(acquisition.result(), () -> start(acquisition));
-    return acquisition.result();
+    return submit(new Acquisition(this, options, delivery));
+  }
+
+  <T> CompletableFuture<T> submit(Call<T> call) {
+    Futures.within(call.result(), () -> start(call));
+    return call.result();
+  }
+
+  /** A call has a shorter limit of its own. This one holds even if the heap has run out. */
+  long callMaxMs() {
+    return timeoutMs + Service.PATIENCE_MAX_MS;
+  }
+
+  /** Returns whether the shutdown has begun, at the latest after the limit. */
+  boolean awaitShutdown(long limitMs) throws InterruptedException {
+    return closing.await(limitMs, TimeUnit.MILLISECONDS);
   }
 
   /** The future says whether nothing is left in the service. */
@@ -102,29 +135,30 @@ final class Session {
 
   private synchronized CompletableFuture<Boolean> beginShutdown() {
     if (shutdown == null) {
-      List<Acquisition> pending = List.copyOf(acquisitions);
-      var cleanedUp = Futures.allTrue(pending.stream().map(Acquisition::finished).toList());
-      pending.forEach(acquisition -> acquisition.abort(UnavailableException::closed));
+      closing.countDown();
+      List<Call<?>> pending = List.copyOf(calls);
+      var cleanedUp = Futures.allTrue(pending.stream().map(Call::finished).toList());
+      pending.forEach(call -> call.abort(UnavailableException::closed));
       shutdown = Futures.allTrue(List.of(keeper.stopAll(), cleanedUp));
     }
     return shutdown;
   }
 
-  private synchronized void start(Acquisition acquisition) {
+  private synchronized void start(Call<?> call) {
     if (shutdown != null) {
       throw UnavailableException.closed();
     }
-    loop.execute(acquisition::start);
-    if (acquisitions.isEmpty()) {
+    loop.execute(call::start);
+    if (calls.isEmpty()) {
       changeExitHook(Runtime.getRuntime()::addShutdownHook);
     }
-    acquisitions.add(acquisition);
-    Futures.always(acquisition.finished(), () -> forget(acquisition));
+    calls.add(call);
+    Futures.always(call.finished(), () -> forget(call));
   }
 
-  private synchronized void forget(Acquisition acquisition) {
-    acquisitions.remove(acquisition);
-    if (acquisitions.isEmpty()) {
+  private synchronized void forget(Call<?> call) {
+    calls.remove(call);
+    if (calls.isEmpty()) {
       changeExitHook(Runtime.getRuntime()::removeShutdownHook);
     }
   }
@@ -142,11 +176,7 @@ final class Session {
   private void awaitCleanUps() {
     List<CompletableFuture<Boolean>> pending;
     synchronized (this) {
-      pending =
-          acquisitions.stream()
-              .filter(acquisition -> acquisition.result().isDone())
-              .map(Acquisition::finished)
-              .toList();
+      pending = calls.stream().filter(call -> call.result().isDone()).map(Call::finished).toList();
     }
     Futures.awaitUninterruptibly(Futures.all(pending), Acquisition.CLEAN_UP_MS);
   }

@@ -57,7 +57,7 @@ final class Transport implements Service {
         result::complete,
         error ->
             result.completeExceptionally(
-                error instanceof AttemptFailure failure ? failure.toUnavailable() : error));
+                error instanceof AttemptFailure failure ? failure.toUnavailable(false) : error));
     return result;
   }
 
@@ -157,7 +157,7 @@ final class Transport implements Service {
       failures++;
       boolean hasUntriedServer = servers.current() != server && failures % servers.count() != 0;
       long pauseMs = hasUntriedServer ? 0 : backoffMs;
-      if (failedForGood.size() == servers.count() || pauseMs >= leftMs()) {
+      if (haveAllFailedForGood() || pauseMs >= leftMs()) {
         giveUp();
         return;
       }
@@ -165,11 +165,15 @@ final class Transport implements Service {
       cancelStep = loop.schedule(pauseMs, () -> dials.enter(this))::cancel;
     }
 
+    private boolean haveAllFailedForGood() {
+      return failedForGood.size() == servers.count();
+    }
+
     private void giveUp() {
       result.completeExceptionally(
           lastFailure == null
               ? new UnavailableException("no server could serve in time")
-              : lastFailure.toUnavailable());
+              : lastFailure.toUnavailable(haveAllFailedForGood()));
     }
 
     private void end() {

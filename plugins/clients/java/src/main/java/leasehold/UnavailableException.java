@@ -3,6 +3,7 @@ package leasehold;
 /** No server could serve the call in time, or the client is closed. */
 public final class UnavailableException extends LeaseholdException {
   private static final long serialVersionUID = 1;
+  private final boolean isLasting;
 
   /** An error without a code. */
   public UnavailableException(String message) {
@@ -15,7 +16,17 @@ public final class UnavailableException extends LeaseholdException {
   }
 
   UnavailableException(String message, Problem problem, Throwable cause) {
+    this(message, problem, cause, false);
+  }
+
+  UnavailableException(String message, Problem problem, Throwable cause, boolean isLasting) {
     super(message, problem, cause);
+    this.isLasting = isLasting;
+  }
+
+  /** Whether every server has failed in a way that time does not mend, as by its certificate. */
+  boolean isLasting() {
+    return isLasting;
   }
 
   static UnavailableException closed() {

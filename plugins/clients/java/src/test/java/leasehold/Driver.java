@@ -6,6 +6,7 @@ import static java.time.Duration.ofMillis;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
+import java.time.Duration;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
@@ -24,6 +25,8 @@ import java.util.concurrent.Future;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
 import java.util.logging.Level;
 import java.util.logging.Logger;
 
@@ -46,9 +49,17 @@ final class Driver {
     void run() throws Exception;
   }
 
+  /** What the orders need of one lock or of several. */
+  private record Held(
+      List<Guard> guards,
+      Supplier<Guard.State> state,
+      Supplier<Duration> remaining,
+      Runnable close,
+      Supplier<CompletableFuture<Void>> closeAsync) {}
+
   private final Client client;
   private final ExecutorService threads = Executors.newCachedThreadPool();
-  private final Map<String, Guard> guards = new ConcurrentHashMap<>();
+  private final Map<String, Held> locks = new ConcurrentHashMap<>();
   private final Map<String, Future<?>> acquires = new HashMap<>();
 
   /** Work that stops at a loss closes its guard, and the order to release reports that outcome. */
@@ -79,6 +90,8 @@ final class Driver {
   private void obey(Json order) {
     switch (order.text("op")) {
       case "acquire" -> acquires.put(order.text("id"), acquire(order));
+      case "lead" -> acquires.put(order.text("id"), onThread(order, () -> lead(order)));
+      case "leader" -> onThread(order, () -> leader(order));
       case "cancel" -> acquires.get(order.text("id")).cancel(true);
       case "release" -> release(order);
       case "state" -> state(order);
@@ -91,14 +104,15 @@ final class Driver {
   }
 
   private LockRequest request(Json order) {
-    Guard[] holding =
-        order.list("holding").stream().map(id -> guards.get(id.value())).toArray(Guard[]::new);
     LockRequest request =
         client
             .lock(order.text("resource"))
             .ttl(ofMillis(order.number("ttl_ms")))
             .waitUpTo(ofMillis(order.number("wait_ms")))
-            .holding(holding);
+            .holding(holding(order));
+    if (has(order, "permits")) {
+      request.permits(permits(order));
+    }
     if (order.number("max_hold_ms") > 0) {
       request.maxHold(ofMillis(order.number("max_hold_ms")));
     }
@@ -111,51 +125,157 @@ final class Driver {
     return request;
   }
 
+  private MultiLockRequest requestAll(Json order) {
+    if (has(order, "permits")) {
+      throw new IllegalArgumentException("lockAll has no option permits");
+    }
+    List<String> resources =
+        order.list("resources").stream().map(name -> (String) name.value()).toList();
+    MultiLockRequest request =
+        client
+            .lockAll(resources)
+            .ttl(ofMillis(order.number("ttl_ms")))
+            .waitUpTo(ofMillis(order.number("wait_ms")))
+            .holding(holding(order));
+    if (order.number("max_hold_ms") > 0) {
+      request.maxHold(ofMillis(order.number("max_hold_ms")));
+    }
+    if (order.is("shared")) {
+      request.shared();
+    }
+    if (order.is("shed_early")) {
+      request.shedEarly();
+    }
+    return request;
+  }
+
+  private static boolean has(Json order, String field) {
+    return order.get(field).value() != null;
+  }
+
+  /** The compiler would refuse any other value. */
+  private static int permits(Json order) {
+    Object value = order.get("permits").value();
+    if (value instanceof Long permits && permits == permits.intValue()) {
+      return permits.intValue();
+    }
+    throw new IllegalArgumentException("permits: " + value + " is no int");
+  }
+
+  private Guard[] holding(Json order) {
+    return order.list("holding").stream()
+        .flatMap(id -> locks.get(id.value()).guards().stream())
+        .toArray(Guard[]::new);
+  }
+
   private Future<?> acquire(Json order) {
+    if (has(order, "resources")) {
+      MultiLockRequest request = requestAll(order);
+      return acquire(order, request::acquire, request::acquireAsync, all -> onAcquired(order, all));
+    }
+    LockRequest request = request(order);
+    return acquire(order, request::acquire, request::acquireAsync, one -> onAcquired(order, one));
+  }
+
+  private <T> Future<?> acquire(
+      Json order, Callable<T> blocking, Supplier<CompletableFuture<T>> async, Consumer<T> report) {
     long deadlineMs = order.number("deadline_ms");
     if (!order.is("many") && deadlineMs == 0) {
-      return onThread(order, () -> onAcquired(order, request(order).acquire()));
+      return onThread(order, () -> report.accept(blocking.call()));
     }
-    CompletableFuture<Guard> future = request(order).acquireAsync();
+    CompletableFuture<T> future = async.get();
     if (deadlineMs > 0) {
       future.orTimeout(deadlineMs, TimeUnit.MILLISECONDS);
     }
-    reportFailure(order, future.thenAccept(guard -> onAcquired(order, guard)));
+    reportFailure(order, future.thenAccept(report));
     return future;
   }
 
   private void onAcquired(Json order, Guard guard) {
-    guards.put(order.text("id"), guard);
+    Map<String, Object> grant =
+        new HashMap<>(Map.of("token", guard.token(), "headers", guard.headers()));
+    if (has(order, "permits")) {
+      grant.put("slot", guard.slot());
+    }
+    Held held =
+        new Held(List.of(guard), guard::state, guard::remaining, guard::close, guard::closeAsync);
+    keep(order, held, grant);
+    guard.onLost(why -> onLost(order, held, why));
+  }
+
+  private void onAcquired(Json order, MultiGuard all) {
+    Map<String, Long> tokens = new HashMap<>();
+    all.guards().forEach(guard -> tokens.put(guard.resource(), guard.token()));
+    Held held = new Held(all.guards(), all::state, all::remaining, all::close, all::closeAsync);
+    keep(order, held, Map.of("tokens", tokens));
+    all.onLost(why -> onLost(order, held, why));
+  }
+
+  private void keep(Json order, Held held, Map<String, ?> grant) {
+    locks.put(order.text("id"), held);
     closes.remove(order.text("id"));
-    say(order, "acquired", Map.of("token", guard.token(), "headers", guard.headers()));
-    guard.onLost(
-        why -> {
-          if (!order.is("hangs")) {
-            closes.computeIfAbsent(order.text("id"), id -> guard.closeAsync());
+    say(order, "acquired", grant);
+  }
+
+  private void onLost(Json order, Held held, LockLostException why) {
+    if (!order.is("hangs")) {
+      closes.computeIfAbsent(order.text("id"), id -> held.closeAsync().get());
+    }
+    say(order, "lost", Map.of("detail", why.getMessage()));
+  }
+
+  private void lead(Json order) throws InterruptedException {
+    Election election = client.election(order.text("resource"));
+    election.ttl(ofMillis(order.number("ttl_ms"))).metadata(order.pairs("metadata"));
+    election.lead(
+        guard -> {
+          say(order, "leading", Map.of("token", guard.token()));
+          try {
+            new Semaphore(0).acquire();
+            return null;
+          } finally {
+            say(order, "stopped", Map.of());
           }
-          say(order, "lost", Map.of("detail", why.getMessage()));
         });
+    say(order, "ended", Map.of());
+  }
+
+  private void leader(Json order) throws InterruptedException {
+    Optional<Map<String, ?>> leader =
+        client
+            .leader(order.text("resource"))
+            .map(
+                it ->
+                    Map.of(
+                        "client_id",
+                        it.clientId(),
+                        "token",
+                        it.token(),
+                        "metadata",
+                        it.metadata()));
+    say(order, "leader", Collections.singletonMap("leader", leader.orElse(null)));
   }
 
   private void release(Json order) {
     String id = order.text("id");
-    Guard guard = guards.get(id);
+    Held held = locks.get(id);
     boolean isAsync = acquires.get(id) instanceof CompletableFuture;
     closes.computeIfAbsent(
         id,
-        key -> isAsync ? guard.closeAsync() : CompletableFuture.runAsync(guard::close, threads));
+        key ->
+            isAsync ? held.closeAsync().get() : CompletableFuture.runAsync(held.close(), threads));
     var closed = closes.get(id).whenComplete((done, error) -> closes.remove(id));
     reportFailure(order, closed.thenRun(() -> say(order, "released", Map.of())));
   }
 
   private void state(Json order) {
-    Guard guard = guards.get(order.text("id"));
+    Held held = locks.get(order.text("id"));
     long endMs = Moment.steadyMs() + order.number("spin_ms");
     while (Moment.steadyMs() < endMs) {
       Thread.onSpinWait();
     }
-    String state = guard.state().name().toLowerCase(Locale.ROOT);
-    say(order, "state", Map.of("state", state, "remaining_ms", guard.remaining().toMillis()));
+    String state = held.state().get().name().toLowerCase(Locale.ROOT);
+    say(order, "state", Map.of("state", state, "remaining_ms", held.remaining().get().toMillis()));
   }
 
   private void once(Json order) throws InterruptedException {

@@ -13,6 +13,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.OptionalInt;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -168,7 +169,7 @@ class GuardTest {
   void aCallThatMissedItsGrantEndsOutsideTheKeepersMonitor() throws Exception {
     EventLoop loop = new EventLoop();
     Session session = new Session(loop, new Workers(loop), new MemoryService(loop), "me", 60_000);
-    var terms = new Request.Terms("a", "me", Mode.EXCLUSIVE, 60_000, Map.of());
+    var terms = new Request.Terms("a", "me", Mode.EXCLUSIVE, 60_000, Map.of(), OptionalInt.empty());
     var options = new Acquisition.Options(terms, 0, false, Millis.FOR_EVER, List.of());
     CompletableFuture<Runnable> delivery = new CompletableFuture<>();
     Acquisition call = new Acquisition(session, options, delivery::complete);

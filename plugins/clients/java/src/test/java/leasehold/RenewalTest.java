@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.IOException;
 import java.util.List;
 import java.util.Optional;
+import java.util.OptionalInt;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -124,7 +125,7 @@ class RenewalTest {
   void anExpiryAtTheReleaseIsALossOnlyWithinTheValidity(long atMs, boolean isLoss) {
     renewal.endWork(at(8_000));
     renewal.onReleaseFailed(
-        new Problem("grant_ended", "", "", "expired", "", List.of(), 0), at(atMs));
+        new Problem("grant_ended", "", "", "expired", "", "", List.of(), 0), at(atMs));
     assertEquals(isLoss, renewal.loss().isPresent());
   }
 
@@ -134,7 +135,9 @@ class RenewalTest {
   }
 
   private static Renewal withMaxHold(long maxHoldMs) {
-    Grant grant = new Grant("a", "me", Mode.EXCLUSIVE, 1, TTL_MS, TTL_MS + Renewal.LEAD_MS);
+    Grant grant =
+        new Grant(
+            "a", "me", Mode.EXCLUSIVE, 1, TTL_MS, TTL_MS + Renewal.LEAD_MS, OptionalInt.empty());
     return new Renewal(grant, at(0), at(0), maxHoldMs);
   }
 

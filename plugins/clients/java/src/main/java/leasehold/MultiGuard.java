@@ -1,0 +1,129 @@
+package leasehold;
+
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
+
+/** Several locks that are held together, and are lost as soon as one is. Any thread may use it. */
+public final class MultiGuard implements AutoCloseable {
+  private record Release(Guard guard, CompletableFuture<Void> done) {}
+
+  private final Session session;
+  private final List<Guard> guards;
+
+  MultiGuard(Session session, List<Guard> guards) {
+    this.session = session;
+    this.guards = List.copyOf(guards);
+  }
+
+  /** The guards in the order in which they were taken. Fence them in that order too. */
+  public List<Guard> guards() {
+    return guards;
+  }
+
+  /**
+   * The guard of one lock, which has its token.
+   *
+   * @throws IllegalArgumentException if the request did not name it
+   */
+  public Guard get(String resource) {
+    for (Guard guard : guards) {
+      if (guard.resource().equals(resource)) {
+        return guard;
+      }
+    }
+    List<String> names = guards.stream().map(Guard::resource).toList();
+    throw new IllegalArgumentException(
+        Json.write(resource) + " is not among the locks " + Json.write(names));
+  }
+
+  /** How long all locks are certain to last from now. */
+  public Duration remaining() {
+    return Collections.min(guards.stream().map(Guard::remaining).toList());
+  }
+
+  /** The worst state among the locks. */
+  public Guard.State state() {
+    return Collections.max(guards.stream().map(Guard::state).toList());
+  }
+
+  /** Throws {@link LockLostException} unless every lock is valid now. */
+  public void check() {
+    guards.forEach(Guard::check);
+  }
+
+  /**
+   * Calls back once, on another thread, at the first loss. The other locks stay until the close.
+   */
+  public void onLost(Consumer<? super LockLostException> callback) {
+    Objects.requireNonNull(callback, "callback");
+    AtomicBoolean isReported = new AtomicBoolean();
+    Consumer<LockLostException> once =
+        loss -> {
+          if (!isReported.getAndSet(true)) {
+            callback.accept(loss);
+          }
+        };
+    guards.forEach(guard -> guard.onLost(once));
+  }
+
+  /** Interrupts the calling thread whenever a lock is lost, but never once they are closed. */
+  public void interruptOnLoss() {
+    guards.forEach(Guard::interruptOnLoss);
+  }
+
+  /** Frees every lock as {@link Guard#close} does, and then throws if one was lost. */
+  @Override
+  public void close() {
+    List<Release> releases = beginClose();
+    Futures.awaitUninterruptibly(endOf(releases), Guard.CLOSE_MAX_MS);
+    finishClose(releases);
+  }
+
+  /** Like {@link #close}, without blocking. Cancelling the future does not stop the releases. */
+  public CompletableFuture<Void> closeAsync() {
+    return closeOn(session.workers().completions());
+  }
+
+  CompletableFuture<Void> closeOn(Executor delivery) {
+    List<Release> releases = beginClose();
+    return endOf(releases).thenRunAsync(() -> finishClose(releases), delivery);
+  }
+
+  private List<Release> beginClose() {
+    List<Release> releases = new ArrayList<>();
+    for (Guard guard : guards) {
+      guard.beginClose().ifPresent(done -> releases.add(new Release(guard, done)));
+    }
+    return releases;
+  }
+
+  private static CompletableFuture<Void> endOf(List<Release> releases) {
+    return Futures.all(releases.stream().map(Release::done).toList()).exceptionally(error -> null);
+  }
+
+  private static void finishClose(List<Release> releases) {
+    LockLostException first = null;
+    for (Release release : releases) {
+      try {
+        release.guard().finishClose(release.done());
+      } catch (LockLostException loss) {
+        if (first == null) {
+          first = loss;
+        } else {
+          first.addSuppressed(loss);
+        }
+      }
+    }
+    if (first != null) {
+      throw first;
+    }
+  }
+}

@@ -1,0 +1,128 @@
+package leasehold;
+
+
+import java.time.Duration;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+
+/**
+ * The request for several locks, all or none. The clients of all languages take them in the same
+ * order, so such requests do not deadlock with each other. Each setter changes the request, and
+ * returns it.
+ */
+public final class MultiLockRequest {
+  /** Work under several locks. */
+  @FunctionalInterface
+  public interface Task<E extends Exception> {
+    /** Does the work. */
+    void run(MultiGuard guards) throws E;
+  }
+
+  /** The earlier locks are idle while a later one is awaited, so the list stays short. */
+  private static final int RESOURCES_MAX = 16;
+
+  private final Session session;
+  private final List<String> resources;
+
+  /** Checks and keeps the options. */
+  private final LockRequest each;
+
+  MultiLockRequest(Session session, Collection<String> names) {
+    Objects.requireNonNull(names, "resources");
+    this.session = session;
+    resources = names.stream().map(Names::checked).distinct().sorted(Names.ORDER).toList();
+    if (resources.isEmpty() || resources.size() > RESOURCES_MAX) {
+      throw new IllegalArgumentException(
+          "lockAll takes 1 to " + RESOURCES_MAX + " resources, not " + resources.size());
+    }
+    each = new LockRequest(session, resources.get(0));
+  }
+
+  /** Sets {@link LockRequest#ttl} for each lock. */
+  public MultiLockRequest ttl(Duration ttl) {
+    each.ttl(ttl);
+    return this;
+  }
+
+  /** How long to wait for all locks together. After that, each remaining one is tried once. */
+  public MultiLockRequest waitUpTo(Duration wait) {
+    each.waitUpTo(wait);
+    return this;
+  }
+
+  /** Sets {@link LockRequest#shared} for each lock. */
+  public MultiLockRequest shared() {
+    each.shared();
+    return this;
+  }
+
+  /** Sets {@link LockRequest#maxHold} for each lock. */
+  public MultiLockRequest maxHold(Duration maxHold) {
+    each.maxHold(maxHold);
+    return this;
+  }
+
+  /** Sets {@link LockRequest#shedEarly} for each lock. */
+  public MultiLockRequest shedEarly() {
+    each.shedEarly();
+    return this;
+  }
+
+  /** Sets {@link LockRequest#metadata} for each lock. */
+  public MultiLockRequest metadata(Map<String, String> metadata) {
+    each.metadata(metadata);
+    return this;
+  }
+
+  /** Sets {@link LockRequest#holding} for each lock. */
+  public MultiLockRequest holding(Guard... guards) {
+    each.holding(guards);
+    return this;
+  }
+
+  /**
+   * Takes each lock as {@link LockRequest#acquire()} does. A failure or an interrupt frees all.
+   *
+   * @throws LockLostException if one is lost before the last is granted
+   */
+  public MultiGuard acquire() throws InterruptedException {
+    Acquisition.Options options = each.blockingOptions();
+    var call = new MultiAcquisition(session, resources, options, Runnable::run);
+    long limitMs = options.waitMs() + resources.size() * session.callMaxMs();
+    return Futures.callBlocking(() -> session.submit(call), limitMs);
+  }
+
+  /** Like {@link #acquire()}, with a future like that of {@link LockRequest#acquireAsync}. */
+  public CompletableFuture<MultiGuard> acquireAsync() {
+    Executor delivery = session.workers().completions();
+    return session.submit(new MultiAcquisition(session, resources, each.asyncOptions(), delivery));
+  }
+
+  /** Like {@link #acquire()}, but empty if a lock is held. Any other refusal is thrown. */
+  public Optional<MultiGuard> tryAcquire() throws InterruptedException {
+    try {
+      return Optional.of(acquire());
+    } catch (NotAcquiredException refusal) {
+      if (refusal.problem().meansNotFree()) {
+        return Optional.empty();
+      }
+      throw refusal;
+    }
+  }
+
+  /** Takes the locks as {@link #acquire()} does, runs the task on this thread, and frees them. */
+  public <E extends Exception> void run(Task<E> task) throws E, InterruptedException {
+    Objects.requireNonNull(task, "task");
+    try (MultiGuard held = acquire()) {
+      Blocks.Ending block = session.blocks().enter(held.guards());
+      try (block) {
+        task.run(held);
+      }
+    }
+  }
+}
