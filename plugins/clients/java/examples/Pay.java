@@ -12,7 +12,15 @@ import java.time.Duration;
 import leasehold.Client;
 import leasehold.Guard;
 
-/** Pays into an account in PostgreSQL, or in HTTP storage behind a fence: Pay URL AMOUNT. */
+/**
+ * Pays one invoice, in PostgreSQL or in HTTP storage behind a fence: Pay URL AMOUNT.
+ *
+ * <p>A lock can be lost after the write, so a second run must add nothing. Here the invoice has an
+ * account of its own, whose balance is 0 until it is paid. An account for many payments must store
+ * the id of each in the same write.
+ *
+ * <p>A fence cannot stop a call to a payment provider: that needs docs/charge-once.md.
+ */
 public final class Pay {
   private Pay() {}
 
@@ -30,11 +38,14 @@ public final class Pay {
     try (Connection db = DriverManager.getConnection(url)) {
       // From the seal on, no older holder can write.
       query(db, "SELECT leasehold.seal(?, ?)", guard.resource(), guard.token());
-      long balance = query(db, "SELECT balance FROM account WHERE id = 42") + amount;
+      long balance = query(db, "SELECT balance FROM account WHERE id = 42");
+      if (balance != 0) {
+        return balance;
+      }
       guard.check();
       // A pause can still come here. The fence then refuses the write, with the SQLSTATE LH001.
       String write = "UPDATE account SET balance = ? WHERE id = 42 AND leasehold.passes(?, ?) RETURNING balance";
-      return query(db, write, balance, guard.resource(), guard.token());
+      return query(db, write, amount, guard.resource(), guard.token());
     }
   }
 
@@ -53,10 +64,13 @@ public final class Pay {
     HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url + "/account/42"));
     guard.headers().forEach(request::header);
     // The read carries the token too, and seals.
-    long balance = Long.parseLong(send(request)) + amount;
+    long balance = Long.parseLong(send(request));
+    if (balance != 0) {
+      return balance;
+    }
     guard.check();
-    send(request.PUT(HttpRequest.BodyPublishers.ofString("" + balance)));
-    return balance;
+    send(request.PUT(HttpRequest.BodyPublishers.ofString("" + amount)));
+    return amount;
   }
 
   static String send(HttpRequest.Builder request) throws IOException, InterruptedException {
