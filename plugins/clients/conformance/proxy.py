@@ -77,6 +77,9 @@ class Proxy:
     def seen(self, verb: str) -> list[Call]:
         return [call for call in self.calls if call.verb == verb]
 
+    def answered(self, verb: str) -> list[Call]:
+        return [call for call in self.seen(verb) if call.answer]
+
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections_opened += 1
         connection = self.connections_opened

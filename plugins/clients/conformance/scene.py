@@ -138,6 +138,12 @@ class Scene:
         grants = await self.node.call(f"/v1/grants?resource={quote(resource or self.resource)}")
         return [grant.get("how", "held") for grant in grants["items"]]
 
+    async def until_released(self, resource: str, times: int = 1) -> None:
+        async def is_released() -> bool:
+            return await self.ends(resource) == ["released"] * times
+
+        await until(f"{resource} is released", is_released, within=20)
+
     async def bind(self, policy: str, setting: str) -> None:
         name = self.resource.split("/")[0]
         await self.node.command(

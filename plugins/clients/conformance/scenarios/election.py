@@ -1,0 +1,128 @@
+"""A task runs only while its instance leads, and anybody can ask who that is."""
+
+import asyncio
+
+from proxy import BAD_GATEWAY, hang_up, page, pass_on, problem
+from scene import HOUR_MS, ROOMY_TTL_MS, Scene, scenario
+from stage import until
+
+METADATA = {"zone": "Zürich 1"}
+ELECTION_MARK = {"leasehold.election": "true"}
+# Backoff sends some dozens of requests during the outage, and a busy loop thousands.
+MOST_TRIES_IN_AN_OUTAGE = 200
+
+
+@scenario
+async def a_leader_stops_in_an_outage_and_leads_again_after_it(s: Scene) -> None:
+    def candidacies() -> int:
+        return len({call.body["request_id"] for call in proxy.seen("acquire")})
+
+    proxy = await s.proxy()
+    time_out = 1.5
+    client = await s.driver(proxy, TIMEOUT_MS=int(time_out * 1000))
+    client.tell("lead", **s.ask())
+    first = await client.hear(event="leading")
+    earlier = candidacies()
+    proxy.otherwise = hang_up
+    await client.hear(event="stopped")
+    await until("it stands again", lambda: candidacies() > earlier)
+    # An ordinary call would give up in this time.
+    await asyncio.sleep(time_out + 0.5)
+    assert len(proxy.seen("acquire")) < MOST_TRIES_IN_AN_OUTAGE
+    proxy.otherwise = pass_on
+    assert (await client.hear(event="leading"))["token"] > first["token"]
+
+
+@scenario
+async def a_leader_stops_at_a_loss_and_stands_again(s: Scene) -> None:
+    _, client = await s.begin()
+    client.tell("lead", **s.ask(ttl_ms=ROOMY_TTL_MS))
+    first = await client.hear(event="leading")
+    standby = asyncio.create_task(s.rival(wait_ms=60_000))
+    await s.until_in_line(1)
+    await s.free({"resource": s.resource, "token": first["token"]})
+    rival = await standby
+    await client.hear(event="stopped")
+    await s.until_in_line(1)
+    assert not client.has_answered()
+    await s.free(rival)
+    assert (await client.hear(event="leading"))["token"] > rival["token"]
+
+
+@scenario
+async def only_a_lasting_error_ends_a_candidacy(s: Scene) -> None:
+    proxy, client = await s.begin()
+    proxy.next("acquire", problem(403, "policy_denied"))
+    client.tell("lead", "denied", **s.ask())
+    await client.hear("denied", kind="denied")
+    client.tell("lead", "invalid", **s.ask(ttl_ms=1))
+    await client.hear("invalid", kind="invalid")
+
+    proxy.next("acquire", problem(429, "shed", retry_after_ms=20))
+    proxy.next("acquire", problem(409, "wait_timeout"))
+    client.tell("lead", **s.ask(ttl_ms=HOUR_MS))
+    await client.hear(event="leading")
+
+
+@scenario
+async def a_shutdown_hands_the_lead_over_at_once(s: Scene) -> None:
+    proxy, old = await s.begin()
+    new = await s.driver(proxy)
+    request = s.ask(ttl_ms=HOUR_MS, metadata=METADATA)
+    old.tell("lead", **request)
+    await old.hear(event="leading")
+    new.tell("lead", **request)
+    await s.until_in_line(1)
+    old.tell("lead", "standby", **request)
+    await s.until_in_line(2)
+    assert all(call.body["metadata"] == METADATA | ELECTION_MARK for call in proxy.seen("acquire"))
+
+    assert (await old.ask("close", "close", timeout_ms=60_000))["freed"]
+    await old.hear(event="stopped")
+    await old.hear(event="ended")
+    await old.hear("standby", event="ended")
+    await new.hear(event="leading")
+    await s.until_in_line(0)
+    assert await s.ends() == ["held", "released"]
+
+
+@scenario
+async def anybody_can_ask_who_leads_under_any_name(s: Scene) -> None:
+    async def leader() -> object:
+        return (await client.ask("leader", "read", resource=s.resource))["leader"]
+
+    _, client = await s.begin()
+    s.resource += "/a b+c%2F&limit=1#?\"'\\é🔒"
+    assert await leader() is None
+
+    reader = await s.rival(mode="shared")
+    assert await leader() is None
+    await s.free(reader)
+
+    rival = await s.rival()
+    client.tell("lead", **s.ask(ttl_ms=HOUR_MS, metadata=METADATA))
+    await s.until_in_line(1)
+    assert await leader() == {"client_id": "rival", "token": rival["token"], "metadata": {}}
+
+    await s.free(rival)
+    term = (await client.hear(event="leading"))["token"]
+    (holder,) = (await s.lock())["holders"]
+    assert await leader() == {"client_id": holder["client_id"], "token": term, "metadata": METADATA}
+
+
+@scenario
+async def an_error_never_means_that_nobody_leads(s: Scene) -> None:
+    proxy, client = await s.begin()
+    another_free_lock = await s.lock() | {"resource": "another"}
+    rival = await s.rival()
+    for wrong_answer in (BAD_GATEWAY, page(200, another_free_lock)):
+        proxy.next("lock", wrong_answer)
+        answer = await client.ask("leader", resource=s.resource)
+        assert answer["leader"] and answer["leader"]["token"] == rival["token"]
+
+    proxy.otherwise = problem(403, "forbidden")
+    client.tell("leader", resource=s.resource)
+    await client.hear(event="failed")
+    proxy.otherwise = page(404, "<h1>Not Found</h1>")
+    client.tell("leader", resource=s.resource)
+    await client.hear(event="failed")
