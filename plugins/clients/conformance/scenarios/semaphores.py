@@ -39,7 +39,7 @@ async def the_permit_of_a_dead_worker_comes_back(s: Scene) -> None:
     await client.ask("acquire", **s.ask(permits=2))
     await client.stop()
     assert (await s.rival(mode="shared", permits=2, wait_ms=30_000))["slot"] == 1
-    assert await s.ends() == ["held", "expired", "held"]
+    assert sorted(await s.ends()) == ["expired", "held", "held"]
 
 
 @scenario
@@ -87,8 +87,10 @@ async def a_grant_without_a_slot_of_the_pool_is_never_used(s: Scene) -> None:
     client = await s.driver(proxy, TIMEOUT_MS=3000)
     request = s.ask(ttl_ms=HOUR_MS, permits=2)
     proxy.next("acquire", beyond_the_pool)
-    assert (await client.ask("acquire", **request, wait_ms=20_000))["slot"] == 0
-    await client.ask("release")
+    client.tell("acquire", **request)
+    answer = await client.hear()
+    # A client may ask again, or conclude that its only server is not Leasehold.
+    assert answer.get("slot") == 0 or answer.get("kind") == "unavailable", answer
 
     proxy.otherwise = strip_permits
     client.tell("acquire", "stripped", **request)

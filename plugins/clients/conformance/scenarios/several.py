@@ -3,7 +3,7 @@
 import asyncio
 
 from proxy import Call, problem
-from scene import HOUR_MS, ROOMY_TTL_MS, Scene, scenario
+from scene import HOUR_MS, ROOMY_TTL_MS, TTL, TTL_MS, Scene, scenario
 from stage import Json, until
 
 MOST_NAMES = 16
@@ -92,13 +92,12 @@ async def a_cancel_or_a_deadline_frees_the_earlier_locks(s: Scene) -> None:
 async def the_loss_of_an_earlier_lock_fails_the_wait(s: Scene) -> None:
     proxy, client = await s.begin()
     rival = await s.rival()
-    client.tell("acquire", resources=three_names(s), ttl_ms=ROOMY_TTL_MS, wait_ms=HOUR_MS)
+    client.tell("acquire", resources=three_names(s), ttl_ms=TTL_MS, wait_ms=HOUR_MS)
     await s.until_in_line(1)
+    await until("it renews while it waits", lambda: proxy.answered("renew"))
     await s.free(proxy.answered("acquire")[0].answer)
-    earlier = len(proxy.seen("renew"))
-    await until(
-        "it renews while it waits", lambda: any(it.answer for it in proxy.seen("renew")[earlier:])
-    )
+    # A client need not end its wait at the loss, but after this time it knows of it.
+    await asyncio.sleep(TTL)
     await s.free(rival)
     await client.hear(kind="lost")
     await s.until_in_line(0, holders=0)
