@@ -4,8 +4,9 @@
 FULL_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     faults-killed faults-frozen faults-leader faults-network faults-other
     upgrade proof proof-controls chaos
-    long-openapi long-browser long-clients kubernetes postgres
-    bite portable rustdoc advisories packages comparisons distance benchmarks client-speed overload endurance)
+    long-openapi long-browser long-clients kubernetes postgres stores
+    bite portable rustdoc advisories packages
+    comparisons distance benchmarks client-speed semaphores overload endurance)
 
 # Release 0.3.0.
 LAST_RELEASE=f674709
@@ -57,6 +58,11 @@ conformance_on_released_node() {
 client_speed() {
     cargo build --profile dist --locked -q -p leasehold &&
         python3 -B tests/clients/versus.py --binary target/dist/leasehold --release "$LAST_RELEASE" --at-least 0.9
+}
+
+semaphores() {
+    cargo build --profile dist --locked -q -p leasehold &&
+        tests/semaphores/run --binary target/dist/leasehold
 }
 
 # One after the other: together, the server would get the features that the clients ask for.
@@ -155,6 +161,8 @@ run_full_part() {
             suite released-node "$CLIENT_NEEDS" with_last_release conformance_on_released_node
             ;;
         client-speed) suite "$1" "Node.js, Go, Java" client_speed ;;
+        semaphores) suite "$1" "$(needs_of "$1")" semaphores ;;
+        stores) suite "$1" "$(needs_of "$1")" tests/stores/run ;;
         kubernetes) suite "$1" "Python tools, $PACKAGING_NEEDS, CAP_SYS_ADMIN" tests/kubernetes/run ;;
         postgres) suite "$1" "Node.js, PostgreSQL" tests/fencing/postgres/versions ;;
         bite) suite "$1" "$RUST_TEST_NEEDS, example policies, CAP_SYS_ADMIN" tests/bite/run.py ;;

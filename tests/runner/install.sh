@@ -128,6 +128,9 @@ install_tool() {
         Node.js) conda_tool "$1" node node npm npx ;;
         Go) conda_tool "$1" go go gofmt golangci-lint ;;
         "Rust for Wasm") conda_tool "$1" rust-wasm ;;
+        MySQL) conda_tool "$1" mysql ;;
+        MongoDB) conda_tool "$1" mongodb ;;
+        MinIO) conda_tool "$1" minio ;;
         "npm packages")
             npm --prefix tests ci --engine-strict --ignore-scripts --no-audit --no-fund --loglevel=error
             ;;

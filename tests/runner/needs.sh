@@ -6,6 +6,7 @@
 declare -A PACKAGES=(
     [Python]="python3 python3-venv ca-certificates"
     [curl]=curl
+    [jq]=jq
     [openssl]=openssl
     [pgrep]=procps
     [iproute2]=iproute2
@@ -20,6 +21,7 @@ declare -A PACKAGES=(
     [PostgreSQL]=postgresql
     [PgBouncer]=pgbouncer
     [Redis]=redis-server
+    [MariaDB]=mariadb-server-core
     [Prometheus]=prometheus
     [Chromium]=chromium-headless-shell
     [Java]="default-jdk-headless maven libpostgresql-jdbc-java"
@@ -35,12 +37,15 @@ declare -A CONDA_PACKAGES=(
     [nextest]="cargo-nextest=0.9.132"
     [Node.js]="nodejs=20"
     [Go]="go-nocgo=1.26 golangci-lint=2.12"
+    [MySQL]="mysql-server=9.6"
+    [MongoDB]="mongodb=8.3"
+    [MinIO]="minio-server=2025.01.20"
     # Its other dependencies are a second C toolchain.
     [Rust for Wasm]="--no-deps rust=1.96 rust-std-$(uname -m)-unknown-linux-gnu=1.96 rust-std-wasm32-unknown-unknown=1.96"
 )
 
 # All that is installed without root, each after what it is installed with.
-TOOLS=("Rust linters" "Python tools" nextest Node.js "npm packages" Go "Rust for Wasm")
+TOOLS=("Rust linters" "Python tools" nextest Node.js "npm packages" Go "Rust for Wasm" MySQL MongoDB MinIO)
 
 # What nobody can install, and why it may be missing.
 declare -A PRIVILEGES=(
@@ -92,7 +97,7 @@ is_installed() {
 probe() {
     case "$1" in
         Python) python3 -c 'import ensurepip, tomllib' ;;
-        curl | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | etcd | protoc) on_path "${1,,}" ;;
+        curl | jq | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | etcd | protoc) on_path "${1,,}" ;;
         iproute2) on_path ip ;;
         e2fsprogs) on_path mke2fs ;;
         btrfs-progs) on_path mkfs.btrfs ;;
@@ -101,6 +106,7 @@ probe() {
         clang) on_path clang-19 wasm-ld-19 || { on_path wasm-ld && clang -std=c23 -E - </dev/null; } ;;
         PostgreSQL) compgen -G '/usr/lib/postgresql/*/bin/postgres' ;;
         Redis) on_path redis-server redis-cli ;;
+        MariaDB) on_path mariadbd ;;
         Prometheus) on_path prometheus promtool ;;
         Chromium) [ -n "$(find_chromium)" ] ;;
         Java) on_path javac mvn && [ -f /usr/share/java/postgresql.jar ] ;;
@@ -108,7 +114,7 @@ probe() {
         "packaging tools") on_path dpkg-shlibdeps lintian systemd-analyze adduser umoci skopeo ;;
         ZooKeeper) [ -f /usr/share/java/zookeeper.jar ] ;;
         "Rust linters") cargo fmt --version && cargo clippy --version ;;
-        "Python tools" | nextest | Node.js | Go) is_installed "$1" ;;
+        "Python tools" | nextest | Node.js | Go | MySQL | MongoDB | MinIO) is_installed "$1" ;;
         "npm packages") is_installed "$1" && [ -d tests/node_modules ] ;;
         "Rust for Wasm")
             [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] || is_installed "$1"

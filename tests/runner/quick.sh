@@ -19,7 +19,7 @@ client_suites() {
     suite client-builds "$CLIENT_NEEDS" tests/clients/run build
     suite client-units "$CLIENT_NEEDS" tests/clients/run units
     suite conformance "$CLIENT_NEEDS" conformance
-    suite client-packages "$CLIENT_NEEDS, PostgreSQL, CAP_SYS_ADMIN, user namespaces" tests/clients/run packages
+    suite client-packages "$CLIENT_NEEDS, PostgreSQL, jq, CAP_SYS_ADMIN, user namespaces" tests/clients/run packages
 }
 
 browser_suite() {
@@ -31,7 +31,9 @@ python_lints() {
         "$python_tools/bin/ruff" format --check -q &&
         "$python_tools/bin/mypy" --strict --cache-dir target/mypy server/packaging tests/runner/conda_install.py \
             plugins/clients/conformance plugins/clients/python/{leasehold_client,examples,*.py} \
-            tests/golden/clients-0.3.0/main.py
+            tests/golden/clients-0.3.0/main.py tests/semaphores &&
+        # Only the full tier installs the drivers of the stores.
+        "$python_tools/bin/mypy" --strict --cache-dir target/mypy --ignore-missing-imports tests/stores
 }
 
 shell_lints() {
