@@ -14,6 +14,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from local_postgres import local_postgres
 from rig import PATIENCE_S, TOP, get, run, start, until
 
 BINARY, BUILT = os.environ["BINARY"], Path(os.environ["BUILT"])
@@ -21,7 +22,8 @@ CLIENTS = TOP / "plugins/clients"
 (JAR,) = BUILT.glob("*.jar")
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-cp"]
 PYTHON = {"PYTHONPATH": str(CLIENTS / "python"), "PYTHONDONTWRITEBYTECODE": "1"}
-FENCE, STORAGE, DATABASE = 7080, 8080, 5432
+FENCE = 7080
+STORAGE = 8080
 
 
 class Storage(http.server.BaseHTTPRequestHandler):
@@ -75,7 +77,6 @@ def setUpModule():
     HOME = Path(
         unittest.enterModuleContext(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))
     )
-    HOME.chmod(0o777)
     storage = http.server.ThreadingHTTPServer(("127.0.0.1", STORAGE), Storage)
     threading.Thread(target=storage.serve_forever, daemon=True).start()
     serve(BINARY, "serve", "--data-dir", HOME / "data", "--propose-delay-max-ms", "1h")
@@ -89,21 +90,24 @@ def serve(*words):
 
 class Workers(unittest.TestCase):
     def stop_past_the_ttl(self, command, url, port, write, refusal):
-        """Returns what the second worker prints."""
+        """Returns what the second worker prints. Its payment is then repeated."""
         relay = Relay(port, write)
         self.addCleanup(relay.listener.close)
         first = subprocess.Popen(
             [*command, url.format(relay.port), "100"],
-            env=os.environ | PYTHON,
+            env=os.environ | PYTHON | {"PAYMENT_ID": "first"},
             stderr=subprocess.DEVNULL,
         )
         self.assertTrue(relay.holds.wait(PATIENCE_S))
         first.send_signal(signal.SIGSTOP)
-        said = run(*command, url.format(port), "10", env=PYTHON)
+        second = [*command, url.format(port), "10"]
+        env = PYTHON | {"PAYMENT_ID": "second"}
+        said = run(*second, env=env)
         relay.go.set()
         until("the fence refuses the late write", lambda: refusal in relay.answers)
         first.send_signal(signal.SIGCONT)
         self.assertNotEqual(first.wait(PATIENCE_S), 0)
+        run(*second, env=env)
         return said
 
     def test_python_notices_a_fork_that_runs_no_hooks(self):
@@ -125,29 +129,17 @@ class Workers(unittest.TestCase):
                 said = self.stop_past_the_ttl(
                     command, "http://127.0.0.1:{}", FENCE, b"PUT ", b"stale_token"
                 )
-                self.assertEqual((said.split(": ")[1], Storage.balance), ("balance 10\n", b"10"))
+                self.assertEqual(said.split(": ")[1], "balance 10\n")
+                # The ids of the payments may follow the balance.
+                self.assertEqual(Storage.balance.split()[0], b"10")
 
     def test_postgresql_refuses_the_late_write_over_jdbc(self):
-        programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
-        data = HOME / "db"
-        owner = []
-        if os.geteuid() == 0:
-            owner = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"]
-        options = ["-N", "-A", "trust", "-E", "UTF8", "-U", "postgres"]
-        run(*owner, programs / "initdb", *options, data, cwd="/")
-        serve(*owner, programs / "postgres", "-D", data, "-k", HOME)
-        url = "postgres://postgres@127.0.0.1/postgres"
-        until(
-            "it listens",
-            lambda: subprocess.run([programs / "pg_isready", "-qd", url]).returncode == 0,
-        )
-        run(BINARY, "fence", "install", "--postgres", url)
-        psql = [programs / "psql", url, "-XAtc"]
-        run(*psql, "CREATE TABLE account AS SELECT 42 AS id, 0::bigint AS balance")
+        db = self.enterContext(local_postgres(BINARY))
+        db.sql("CREATE TABLE account AS SELECT 42 AS id, 0::bigint AS balance")
         command = [*JAVA, f"{JAR}:{BUILT}:/usr/share/java/postgresql.jar", "Pay"]
         jdbc = "jdbc:postgresql://127.0.0.1:{}/postgres?user=postgres&sslmode=disable"
-        self.stop_past_the_ttl(command, jdbc, DATABASE, b"UPDATE", b"LH001")
-        self.assertEqual(run(*psql, "SELECT balance FROM account"), "10\n")
+        self.stop_past_the_ttl(command, jdbc, db.port, b"UPDATE", b"LH001")
+        self.assertEqual(db.sql("SELECT balance FROM account"), "10")
 
 
 class Packages(unittest.TestCase):

@@ -1,17 +1,30 @@
-"""Pays into an account in HTTP storage behind a fence: pay.py STORAGE_URL AMOUNT"""
+"""Pays into an account in HTTP storage behind a fence: PAYMENT_ID=ID pay.py STORAGE_URL AMOUNT
 
+A lock can be lost after the write. So that write stores the payment's id below the balance, and a
+second run adds nothing. A fence cannot stop a call to a provider: that needs docs/charge-once.md.
+"""
+
+import os
 import sys
 from urllib.request import Request, urlopen
 
 from leasehold_client import Client
 
-url, amount = f"{sys.argv[1]}/account/42", int(sys.argv[2])
+url = f"{sys.argv[1]}/account/42"
+amount = int(sys.argv[2])
+payment = os.environ.get("PAYMENT_ID", "")
+if payment.splitlines() != [payment]:
+    sys.exit(f"PAYMENT_ID={payment!r} must name the payment in one line, the same in each retry")
 
 with Client().lock("account/42", ttl=3, wait=60) as guard:
     # The read carries the token too. From then on no older holder can write.
     with urlopen(Request(url, headers=guard.headers), timeout=60) as answer:
-        balance = int(answer.read()) + amount
-    guard.check()
-    # A pause can still come here. The fence then refuses the write with 412.
-    urlopen(Request(url, str(balance).encode(), guard.headers, method="PUT"), timeout=60).close()
+        first_line, *paid = answer.read().decode().splitlines()
+    balance = int(first_line)
+    if payment not in paid:
+        balance += amount
+        account = "\n".join([str(balance), *paid, payment])
+        guard.check()
+        # A pause can still come here. The fence then refuses the write with 412.
+        urlopen(Request(url, account.encode(), guard.headers, method="PUT"), timeout=60).close()
     print(f"token {guard.token}: balance {balance}")
