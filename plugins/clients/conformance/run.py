@@ -1,21 +1,20 @@
 #!/usr/bin/env python3
 """Drives clients through the scenarios. README.md says how to write a driver.
 
-run.py [--binary PATH] [--full] [--only PART]... [--skip SCENARIO] [--no-namespaces]
+run.py [--binary PATH] [--full] [--only PART]... [--skip PART]... [--no-namespaces]
        NAME=COMMAND...
 """
 
 import argparse
 import asyncio
 import resource
-import shlex
 import sys
 import tempfile
 import traceback
 from pathlib import Path
 
 import scenarios
-from scene import ALONE, NEED_NAMESPACES, SCENARIOS, Scene
+from scene import ALONE, NEED_NAMESPACES, SCENARIOS, TOGETHER, Scene
 from stage import Node
 
 # Most scenarios wait. With more at once, two cores miss the renewals of a short TTL.
@@ -23,8 +22,9 @@ AT_ONCE = 12
 LOG_LINES_SHOWN = 15
 
 
-async def play(node: Node, name: str, client: str, command: str, is_full: bool) -> bool:
-    scene = Scene(node, client, shlex.split(command), is_full)
+async def play(node: Node, name: str, commands: dict[str, str], is_full: bool) -> bool:
+    scene = Scene(node, commands, is_full)
+    client = "all" if name in TOGETHER else scene.language
     try:
         async with scene.exits:
             await SCENARIOS[name](scene)
@@ -41,10 +41,20 @@ async def play(node: Node, name: str, client: str, command: str, is_full: bool) 
 
 
 def is_chosen(name: str, options: argparse.Namespace) -> bool:
-    if name == options.skip or (options.no_namespaces and name in NEED_NAMESPACES):
+    if options.no_namespaces and name in NEED_NAMESPACES:
         return False
     subject = SCENARIOS[name].__module__.removeprefix("scenarios.")
-    return not options.only or any(part in f"{subject}/{name}" for part in options.only)
+    path = f"{subject}/{name}"
+    if any(part in path for part in options.skip):
+        return False
+    return not options.only or any(part in path for part in options.only)
+
+
+def groups_for(name: str, clients: dict[str, str]) -> list[dict[str, str]]:
+    """The scenario runs once with each of these groups of clients."""
+    if name in TOGETHER:
+        return [clients]
+    return [{language: command} for language, command in clients.items()]
 
 
 def allow_many_sockets() -> None:
@@ -55,14 +65,15 @@ def allow_many_sockets() -> None:
 
 async def main(options: argparse.Namespace, home: Path) -> list[bool]:
     node = await Node(options.binary, home).start()
-    seats, clients = asyncio.Semaphore(AT_ONCE), [it.split("=", 1) for it in options.clients]
+    seats = asyncio.Semaphore(AT_ONCE)
+    clients = dict(it.split("=", 1) for it in options.clients)
 
-    async def seated(name: str, client: str, command: str) -> bool:
+    async def seated(name: str, commands: dict[str, str]) -> bool:
         async with seats:
-            return await play(node, name, client, command, options.full)
+            return await play(node, name, commands, options.full)
 
     names = [name for name in SCENARIOS if is_chosen(name, options)]
-    plays = [(name, *client) for name in names for client in clients]
+    plays = [(name, group) for name in names for group in groups_for(name, clients)]
     try:
         await node.ready()
         # Compiles the policy while the machine is idle.
@@ -79,14 +90,17 @@ if __name__ == "__main__":
     scenarios.load()
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--binary", default="leasehold", help="the server")
-    parser.add_argument("--full", action="store_true", help="hold for a minute, and cycle longer")
+    parser.add_argument("--full", action="store_true", help="run the long form of each scenario")
     parser.add_argument("--only", action="append", help="a part of SUBJECT/SCENARIO")
     parser.add_argument("--no-namespaces", action="store_true", help="skip what needs `unshare`")
-    parser.add_argument("--skip", choices=SCENARIOS, metavar="SCENARIO", help="one to leave out")
+    parser.add_argument("--skip", action="append", default=[], help="such a part, to leave out")
     parser.add_argument("clients", nargs="+", help="a name, and the command that starts its driver")
     arguments = parser.parse_args()
     if wrong := [it for it in arguments.clients if "=" not in it]:
         parser.error(f"{wrong[0]!r} is not NAME=COMMAND")
+    languages = [it.partition("=")[0] for it in arguments.clients]
+    if repeated := [it for it in languages if languages.count(it) > 1]:
+        parser.error(f"two clients are named {repeated[0]!r}")
     allow_many_sockets()
     with tempfile.TemporaryDirectory() as directory:
         passed = asyncio.run(main(arguments, Path(directory)))

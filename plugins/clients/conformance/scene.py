@@ -28,12 +28,13 @@ _starts = asyncio.Semaphore(2)
 
 
 class Scene:
-    """One scenario with one client. It has a resource of its own on a node that all share."""
+    """One scenario with its clients. It has a resource of its own on a node that all share."""
 
-    def __init__(self, node: Node, language: str, command: list[str], is_full: bool) -> None:
-        self.language = language
+    def __init__(self, node: Node, commands: dict[str, str], is_full: bool) -> None:
+        """The commands start the drivers, by language. Most scenarios get only one."""
+        self.language = next(iter(commands))
         self.drivers: list[Driver] = []
-        self.node, self.command, self.is_full = node, command, is_full
+        self.node, self.commands, self.is_full = node, commands, is_full
         self.resource = f"scene-{next(_numbers)}/lock"
         self.home = node.dir.parent / self.resource.split("/")[0]
         self.home.mkdir()
@@ -61,9 +62,11 @@ class Scene:
         tls.load_cert_chain(f"{stem}.pem", f"{stem}.key")
         return await self.proxy(tls=tls)
 
-    async def driver(self, *servers: Proxy | Node, through: str = "", **env: object) -> Driver:
+    async def driver(
+        self, *servers: Proxy | Node, through: str = "", language: str = "", **env: object
+    ) -> Driver:
         env = {"LEASEHOLD_SERVER": ",".join(it.url for it in servers), "TIMEOUT_MS": 20_000, **env}
-        command = [*shlex.split(through), *self.command]
+        command = [*shlex.split(through), *shlex.split(self.commands[language or self.language])]
         driver = Driver(self.home / f"driver-{len(self.drivers)}.log")
         self.drivers.append(driver)
         async with _starts:
@@ -81,15 +84,17 @@ class Scene:
         self.exits.push_async_callback(node.kill)
         return node
 
-    async def cluster(self) -> list[Node]:
-        """Its nodes are 30 ms apart. The leader is last."""
+    async def cluster(self, is_distant: bool = True) -> list[Node]:
+        """Distant nodes are 30 ms apart. The leader is last."""
         ports = {id: free_port() for id in (1, 2, 3)}
         peers = ",".join(f"{id}=127.0.0.1:{port}" for id, port in ports.items())
         nodes = []
         for id, port in ports.items():
-            own_port = free_port()
-            relay = await start_relay(port, own_port)
-            self.exits.callback(relay.close)
+            own_port = port
+            if is_distant:
+                own_port = free_port()
+                relay = await start_relay(port, own_port)
+                self.exits.callback(relay.close)
             listen = ["--peer-listen", f"127.0.0.1:{own_port}"]
             nodes.append(await self.own_node("--node-id", id, "--peers", peers, *listen))
         for node in nodes:
@@ -98,6 +103,12 @@ class Scene:
         nodes.append(nodes.pop(leader - 1))
         self.node = nodes[0]
         return nodes
+
+    async def kill_leader(self, nodes: list[Node]) -> None:
+        leader = await self.node.leader()
+        victim = next(node for node in nodes if node.flags[1] == leader)
+        self.node = next(node for node in nodes if node is not victim)
+        await victim.kill()
 
     async def until_all_are_fit(self) -> None:
         async def are_fit() -> bool:
@@ -133,10 +144,19 @@ class Scene:
 
         await until(f"{count} wait behind {holders}", holds, within)
 
+    async def history(self, resource: str = "") -> list[Json]:
+        """The live grants and then the ended ones, each newest first."""
+        path = f"/v1/grants?resource={quote(resource or self.resource)}"
+        page = await self.node.call(path)
+        grants: list[Json] = page["items"]
+        while cursor := page.get("next_cursor"):
+            page = await self.node.call(f"{path}&cursor={quote(cursor)}")
+            grants += page["items"]
+        return grants
+
     async def ends(self, resource: str = "") -> list[str]:
         """How each grant has ended."""
-        grants = await self.node.call(f"/v1/grants?resource={quote(resource or self.resource)}")
-        return [grant.get("how", "held") for grant in grants["items"]]
+        return [grant.get("how", "held") for grant in await self.history(resource)]
 
     async def until_released(self, resource: str, times: int = 1) -> None:
         async def is_released() -> bool:
@@ -155,6 +175,7 @@ class Scene:
 Scenario = Callable[[Scene], Awaitable[None]]
 SCENARIOS: dict[str, Scenario] = {}
 ALONE: set[str] = set()
+TOGETHER: set[str] = set()
 NEED_NAMESPACES: set[str] = set()
 
 
@@ -167,6 +188,12 @@ def alone(function: Scenario) -> Scenario:
     """It fills the machine, so nothing runs beside it."""
     ALONE.add(function.__name__)
     return function
+
+
+def together(function: Scenario) -> Scenario:
+    """It runs once, with the clients of all languages, and fills the machine."""
+    TOGETHER.add(function.__name__)
+    return alone(function)
 
 
 def needs_namespaces(function: Scenario) -> Scenario:

@@ -164,7 +164,8 @@ class Driver:
         return not self.answers[id].empty()
 
     async def hear(self, id: str = "a", **expected: object) -> Json:
-        event = await asyncio.wait_for(self.answers[id].get(), 2 * PATIENCE)
+        async with asyncio.timeout(2 * PATIENCE):
+            event = await self.answers[id].get()
         assert event | expected == event, f"expected {expected}, and got {event}"
         return event
 

@@ -23,6 +23,8 @@ SUBJECTS = [
     "logs",
     # Its clusters hold needless elections while many drivers start.
     "failover",
+    "transfers",
+    "pool",
 ]
 
 
