@@ -2,7 +2,10 @@
 
 #![allow(clippy::print_stdout, reason = "the runner reads it")]
 
-use leasehold_client::{Acquire, Belief, BootInstant, Client, Error, Guard, Lease, Lost, State};
+use futures_util::future::select_all;
+use leasehold_client::{
+    Acquire, AcquireAll, Belief, BootInstant, Client, Error, Guard, Guards, Lease, Lost, State,
+};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -15,6 +18,16 @@ struct Driver {
     /// Many locks share a lease, and so one renewal.
     lease: OnceCell<Lease>,
     guards: Mutex<HashMap<String, (Belief, Option<Guard>)>>,
+    several: Mutex<HashMap<String, Guards>>,
+}
+
+/// Reports the end of a leader's task, which is stopped by being dropped.
+struct Term(Value);
+
+impl Drop for Term {
+    fn drop(&mut self) {
+        say(&self.0, json!({"event": "stopped"}));
+    }
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -35,8 +48,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             .with_writer(std::io::stderr)
             .init();
     }
-    let driver =
-        Driver { client: builder.build()?, lease: OnceCell::new(), guards: Mutex::default() };
+    let driver = Driver {
+        client: builder.build()?,
+        lease: OnceCell::new(),
+        guards: Mutex::default(),
+        several: Mutex::default(),
+    };
     let (driver, mut running): (&'static Driver, _) = (Box::leak(Box::new(driver)), HashMap::new());
     for line in std::io::stdin().lines() {
         let order: Value = serde_json::from_str(&line?)?;
@@ -79,7 +96,78 @@ fn time(order: &Value, name: &str) -> Duration {
     Duration::from_millis(order[name].as_u64().unwrap_or_default())
 }
 
+fn deadline(order: &Value) -> Duration {
+    order["deadline_ms"].as_u64().map_or(Duration::MAX, Duration::from_millis)
+}
+
+/// A value that the type cannot hold becomes 0, which the client refuses too.
+fn permits(order: &Value) -> u16 {
+    serde_json::from_value(order["permits"].clone()).unwrap_or(0)
+}
+
+async fn lead(client: Client, order: Value) -> Result<Value, Error> {
+    let resource = order["resource"].as_str().unwrap_or_default();
+    let mut candidate = client.lead(resource).ttl(time(&order, "ttl_ms"));
+    for (name, value) in order["metadata"].as_object().into_iter().flatten() {
+        candidate = candidate.metadata(name, value.as_str().unwrap_or_default());
+    }
+    let call = candidate.run(async move |guard| {
+        let _term = Term(order.clone());
+        say(&order, json!({"event": "leading", "token": guard.token()}));
+        std::future::pending::<()>().await;
+    });
+    call.await?;
+    Ok(json!({"event": "ended"}))
+}
+
 impl Driver {
+    fn request_all(&self, order: &Value) -> AcquireAll {
+        let names: Vec<String> =
+            serde_json::from_value(order["resources"].clone()).unwrap_or_default();
+        let mut request = self.client.acquire_all(names).ttl(time(order, "ttl_ms"));
+        for id in order["holding"].as_array().into_iter().flatten() {
+            if let Some((_, Some(guard))) = self.guards.lock().get(&id.to_string()) {
+                request = request.holding(guard);
+            }
+        }
+        let fields = order.as_object().into_iter().flatten();
+        fields.fold(request, |request, (name, _)| match name.as_str() {
+            "wait_ms" => request.wait(time(order, name)),
+            "max_hold_ms" => request.max_hold(time(order, name)),
+            "shared" => request.shared(),
+            "shed_early" => request.shed_early(),
+            _ => request,
+        })
+    }
+
+    async fn acquire_all(&'static self, order: &Value) -> Result<Value, Error> {
+        if order.get("permits").is_some() {
+            // The compiler refuses this to a Rust program.
+            return Ok(json!({"event": "failed", "kind": "invalid", "detail": "no `permits`"}));
+        }
+        let Ok(guards) = tokio::time::timeout(deadline(order), self.request_all(order)).await
+        else {
+            return Ok(json!({"event": "failed", "kind": "cancelled"}));
+        };
+        let guards = guards?;
+        let tokens: HashMap<_, _> = guards.iter().map(|it| (it.resource(), it.token())).collect();
+        let event = json!({"event": "acquired", "tokens": tokens});
+        let beliefs = guards.iter().map(Guard::belief);
+        let loss = select_all(beliefs.map(|it| Box::pin(async move { it.lost().await })));
+        let (id, order) = (order["id"].to_string(), order.clone());
+        self.several.lock().insert(id.clone(), guards);
+        tokio::spawn(async move {
+            let (why, ..) = loss.await;
+            if why != Lost::Released {
+                say(&order, json!({"event": "lost", "detail": why.to_string()}));
+            }
+            if why == Lost::Closed {
+                self.several.lock().remove(&id);
+            }
+        });
+        Ok(event)
+    }
+
     async fn request(&self, order: &Value) -> Result<Acquire, Error> {
         let (resource, ttl) =
             (order["resource"].as_str().unwrap_or_default(), time(order, "ttl_ms"));
@@ -96,6 +184,7 @@ impl Driver {
         }
         let fields = order.as_object().into_iter().flatten();
         Ok(fields.fold(request, |request, (name, _)| match name.as_str() {
+            "permits" => request.permits(permits(order)),
             "wait_ms" => request.wait(time(order, name)),
             "max_hold_ms" => request.max_hold(time(order, name)),
             "shared" => request.shared(),
@@ -108,18 +197,25 @@ impl Driver {
         let id = order["id"].to_string();
         let belief = self.guards.lock().get(&id).map(|it| it.0.clone());
         Ok(match (order["op"].as_str().unwrap_or_default(), belief) {
+            ("lead", _) => lead(self.client.clone(), order.clone()).await?,
+            ("leader", _) => {
+                let resource = order["resource"].as_str().unwrap_or_default();
+                let leader = self.client.leader(resource).await?.map(|it| {
+        json!({"client_id": it.client_id, "token": it.token, "metadata": it.metadata})
+    });
+                json!({"event": "leader", "leader": leader})
+            }
+            ("acquire", _) if order.get("resources").is_some() => self.acquire_all(order).await?,
             ("acquire", _) => {
-                let deadline =
-                    order["deadline_ms"].as_u64().map_or(Duration::MAX, Duration::from_millis);
-                let Ok(guard) = tokio::time::timeout(deadline, self.request(order).await?).await
+                let Ok(guard) =
+                    tokio::time::timeout(deadline(order), self.request(order).await?).await
                 else {
                     return Ok(json!({"event": "failed", "kind": "cancelled"}));
                 };
                 let guard = guard?;
                 let (belief, order) = (guard.belief(), order.clone());
                 let headers = HashMap::from(guard.fencing_headers());
-                let event =
-                    json!({"event": "acquired", "token": guard.token(), "headers": headers});
+                let event = json!({"event": "acquired", "token": guard.token(), "slot": guard.slot(), "headers": headers});
                 self.guards.lock().insert(id.clone(), (guard.belief(), Some(guard)));
                 tokio::spawn(async move {
                     let why = belief.lost().await;
@@ -136,6 +232,10 @@ impl Driver {
                 let guard = self.guards.lock().get_mut(&id).and_then(|it| it.1.take());
                 if let Some(guard) = guard {
                     guard.release().await?;
+                }
+                let several = self.several.lock().remove(&id);
+                if let Some(guards) = several {
+                    guards.release().await?;
                 }
                 json!({"event": "released"})
             }

@@ -11,10 +11,11 @@ use crate::guard::Guard;
 use crate::lease::{self, Lease};
 use crate::nesting;
 use crate::renewal::Linger;
+use crate::semaphore::{self, Granted};
 use crate::shutdown::Pending;
 use crate::validity::Lost;
 use crate::verbs::new_request_id;
-use crate::wire::{self, Code, Grant, Holding, Metadata, Mode};
+use crate::wire::{self, Code, Grant, Holding, Metadata, Mode, WithSlot};
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ const PART_MIN: Duration = Duration::from_millis(1);
 /// The highest backoff step between two parts: 400 ms, well within the claim window.
 const SPREAD: u32 = 3;
 /// The advice for a full queue rests on the last holds, and one long hold makes it far too long.
-const SHED_PAUSE_MAX: Duration = Duration::from_secs(5);
+pub(crate) const SHED_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The budget for cleaning up after an abandoned acquire.
 const CLEANUP_BUDGET: Duration = Duration::from_secs(10);
 
@@ -49,7 +50,8 @@ pub struct Acquire {
     client: Client,
     resource: String,
     basis: Basis,
-    mode: Mode,
+    mode: Option<Mode>,
+    permits: Option<u16>,
     wait: Duration,
     metadata: Vec<(String, String)>,
     holding: Vec<(String, u64)>,
@@ -59,6 +61,7 @@ pub struct Acquire {
     request_id: Option<String>,
     keep_place: bool,
     shed_early: bool,
+    is_standby: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -76,7 +79,8 @@ impl Client {
             client: self.clone(),
             resource: resource.into(),
             basis: Basis::Ttl(TTL),
-            mode: Mode::Exclusive,
+            mode: None,
+            permits: None,
             wait: Duration::ZERO,
             metadata: Vec::new(),
             holding: Vec::new(),
@@ -86,6 +90,7 @@ impl Client {
             request_id: None,
             keep_place: false,
             shed_early: false,
+            is_standby: false,
         }
     }
 
@@ -114,13 +119,20 @@ impl Acquire {
 
     /// Sets the mode. Default exclusive.
     pub fn mode(mut self, mode: Mode) -> Self {
-        self.mode = mode;
+        self.mode = Some(mode);
         self
     }
 
     /// Requests a shared lock, for reading. Its token does not fence.
     pub fn shared(self) -> Self {
         self.mode(Mode::Shared)
+    }
+
+    /// Requests a permit of a semaphore: a shared lock that is granted while fewer than this many
+    /// hold it, from 1 to 1024. See [`Guard::slot`]. Its token does not fence.
+    pub fn permits(mut self, permits: u16) -> Self {
+        self.permits = Some(permits);
+        self
     }
 
     /// How long to wait in the queue. Default zero.
@@ -194,6 +206,18 @@ impl Acquire {
         self
     }
 
+    pub(crate) fn resource(self, resource: String) -> Self {
+        Self { resource, ..self }
+    }
+
+    pub(crate) fn standby(self) -> Self {
+        Self { is_standby: true, ..self }
+    }
+
+    fn wanted_mode(&self) -> Mode {
+        self.mode.unwrap_or(if self.permits.is_some() { Mode::Shared } else { Mode::Exclusive })
+    }
+
     /// Acquires the lock and returns a guard that renews it.
     ///
     /// # Errors
@@ -210,7 +234,7 @@ impl Acquire {
             Basis::Ttl(_) | Basis::LeaseId(_) => None,
             Basis::Lease(lease) => Some(Arc::clone(lease)),
         };
-        Guard::new(&client, self.grant().await?, lease, claimed, max_hold, at_least)
+        Guard::new(&client, self.grant_with_slot().await?, lease, claimed, max_hold, at_least)
     }
 
     /// Runs the task unless the lock is held. Nobody gets the lock until `at_least` after its start,
@@ -239,7 +263,15 @@ impl Acquire {
 
     /// Acquires the lock. The caller uses [`Client::renew`] and [`Client::release`]. Fails like
     /// [`Acquire::guard`].
-    pub async fn grant(mut self) -> Result<Answer<Grant<'static>>, Error> {
+    pub async fn grant(self) -> Result<Answer<Grant<'static>>, Error> {
+        Ok(self.grant_with_slot().await?.map(|granted| granted.inner))
+    }
+
+    /// Like [`Acquire::grant`], with the slot if the request has [`Acquire::permits`].
+    pub async fn grant_with_slot(mut self) -> Result<Answer<WithSlot<Grant<'static>>>, Error> {
+        if let Some(permits) = self.permits {
+            semaphore::check(permits, self.wanted_mode())?;
+        }
         self.holding.extend(nesting::held_by(&self.client));
         let mut outcome = tokio::select! {
             biased;
@@ -248,6 +280,9 @@ impl Acquire {
             }
             outcome = self.ask_until_granted() => outcome,
         };
+        if let Err(error) = &mut outcome {
+            semaphore::explain(error);
+        }
         let own = self.holding.iter().find(|(resource, _)| *resource == self.resource);
         if let (Err(error), Some((_, token))) = (&mut outcome, own) {
             nesting::explain(error, *token);
@@ -255,7 +290,7 @@ impl Acquire {
         outcome
     }
 
-    async fn ask_until_granted(&self) -> Result<Answer<Grant<'static>>, Error> {
+    async fn ask_until_granted(&self) -> Result<Granted, Error> {
         let request_id = match &self.request_id {
             Some(id) => id.clone(),
             None => new_request_id()?,
@@ -327,19 +362,24 @@ impl Acquire {
         left: Duration,
         last: bool,
         deadline: Instant,
-    ) -> Result<Answer<Grant<'static>>, Error> {
+    ) -> Result<Granted, Error> {
         let wait = if self.wait.is_zero() { self.wait } else { left.clamp(PART_MIN, PART_MAX) };
         let mut call = self.call(request_id, wait, !last || self.keep_place)?;
         call.sent = Arc::clone(sent);
+        call.is_standby = self.is_standby;
         let deadline = deadline.min(Instant::now() + OUTAGE_MAX + self.client.budget);
         self.client.run_until(&call, deadline, &|done| self.read_grant(done)).await
     }
 
-    fn read_grant(&self, done: Done) -> Result<Answer<Grant<'static>>, Failure> {
-        let grant = done.read::<Grant<'static>>()?;
+    fn read_grant(&self, done: Done) -> Result<Granted, Failure> {
+        let grant = match self.permits {
+            Some(permits) => semaphore::read(done, permits)?,
+            // Reading a flattened type takes a copy, which a plain lock is spared.
+            None => done.read::<Grant<'static>>()?.map(|it| WithSlot::new(it, None, None)),
+        };
         let is_own = grant.resource == self.resource
             && grant.client_id == self.client.client_id()
-            && grant.mode == self.mode;
+            && grant.mode == self.wanted_mode();
         if is_own { Ok(grant) } else { Err(Failure::of_other_request()) }
     }
 
@@ -355,7 +395,7 @@ impl Acquire {
             client_id: self.client.client_id().into(),
             ttl_ms,
             lease_id,
-            mode: self.mode,
+            mode: self.wanted_mode(),
             wait_ms: ms(wait),
             request_id: Some(request_id.into()),
             claim_ms: self.claim.map(ms),
@@ -365,6 +405,8 @@ impl Acquire {
             metadata: (!self.metadata.is_empty())
                 .then(|| Metadata(self.metadata.iter().map(pair).collect())),
         };
+        let mut body = wire::AcquireRequest::from(body);
+        body.permits = self.permits.map(u64::from);
         let wait_ends = (!wait.is_zero()).then(|| Instant::now() + wait);
         Ok(Call::post("/v1/acquire-lock", &body)?.waiting(wait_ends, request_id))
     }

@@ -1,7 +1,7 @@
 //! A response with its metadata.
 
 use crate::clock::BootInstant;
-use crate::wire::{DrainingGrant, EndedGrant, Grant, LeaseOpened, Renewed};
+use crate::wire::{DrainingGrant, EndedGrant, Grant, LeaseOpened, Renewed, WithSlot};
 use serde::Deserialize;
 use std::ops::Deref;
 use std::time::Duration;
@@ -64,4 +64,4 @@ macro_rules! with_validity {
     )+};
 }
 
-with_validity!(Grant<'_>, Renewed<'_>, LeaseOpened<'_>, Extension);
+with_validity!(Grant<'_>, WithSlot<Grant<'_>>, Renewed<'_>, LeaseOpened<'_>, Extension);

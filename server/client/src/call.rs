@@ -54,6 +54,8 @@ pub(crate) struct Call {
     work: Duration,
     /// Counts the attempts that may have taken effect.
     pub(crate) sent: Arc<AtomicI32>,
+    /// Its caller outlasts every outage, so a refused certificate must not look like one.
+    pub(crate) is_standby: bool,
 }
 
 /// Counts an attempt when it ends or is dropped, if it has had a connection.
@@ -89,6 +91,7 @@ impl Call {
             request_id: None,
             work: Duration::ZERO,
             sent: Arc::default(),
+            is_standby: false,
         }
     }
 
@@ -200,7 +203,15 @@ impl Client {
                 Err(failure) => failure,
             };
             let waited = call.wait_ends.map(|_| begun.elapsed());
-            sleep(retries.after(&Attempt { choice, patience, waited }, failure)?).await;
+            let pause = match retries.after(&Attempt { choice, patience, waited }, failure) {
+                Err(Error::Unavailable { detail, .. })
+                    if call.is_standby && retries.is_hopeless() =>
+                {
+                    return Err(Error::Transport { detail });
+                }
+                pause => pause?,
+            };
+            sleep(pause).await;
         }
     }
 

@@ -1,6 +1,5 @@
 //! One lock that is held.
 
-use crate::answer::Answer;
 use crate::belief::Belief;
 use crate::client::Client;
 use crate::clock::BootInstant;
@@ -9,6 +8,7 @@ use crate::error::Error;
 use crate::keeper::Keeper;
 use crate::lease;
 use crate::renewal::{Linger, Renewer};
+use crate::semaphore::Granted;
 use crate::shutdown::Pending;
 use crate::validity::{Lost, State, Validity};
 use crate::wire::{Grant, Mode, Released};
@@ -54,6 +54,7 @@ use tokio::task::AbortHandle;
 #[must_use = "dropping it gives the lock back"]
 pub struct Guard {
     grant: Grant<'static>,
+    slot: Option<u16>,
     belief: Belief,
     client: Client,
     keeper: AbortHandle,
@@ -70,12 +71,14 @@ pub struct Guard {
 impl Guard {
     pub(crate) fn new(
         client: &Client,
-        granted: Answer<Grant<'static>>,
+        granted: Granted,
         lease: Option<Arc<lease::Shared>>,
         claimed: bool,
         max_hold: Option<Duration>,
         at_least: Option<Duration>,
     ) -> Result<Self, Error> {
+        let slot = granted.slot;
+        let granted = granted.map(|it| it.inner);
         let mut renewer = Renewer::for_grant(client, &granted)?;
         let valid_for = Duration::from_millis(granted.valid_for_ms);
         let belief = Belief::new(Validity::new(granted.sent, valid_for));
@@ -112,6 +115,7 @@ impl Guard {
         };
         Ok(Self {
             grant,
+            slot,
             belief,
             client: client.clone(),
             keeper: runtime.spawn(keeper.run()).abort_handle(),
@@ -139,6 +143,12 @@ impl Guard {
     #[must_use]
     pub fn mode(&self) -> Mode {
         self.grant.mode
+    }
+
+    /// The slot of a permit: below [`crate::Acquire::permits`], and no other holder has it.
+    #[must_use]
+    pub fn slot(&self) -> Option<u16> {
+        self.slot
     }
 
     /// The grant as the service returned it.

@@ -15,7 +15,7 @@
 //!
 //! // Waits in the queue for up to a minute. The guard renews in the background until it is dropped.
 //! let guard = client
-//!     .acquire("payments/invoice/42")
+//!     .acquire("invoice/42")
 //!     .ttl(Duration::from_secs(10))
 //!     .wait(Duration::from_secs(60))
 //!     .await?;
@@ -43,7 +43,8 @@
 //! | file | holds |
 //! | --- | --- |
 //! | [`testing`] | a fake service for the tests of applications |
-//! | [`Acquire`], `nesting`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
+//! | [`AcquireAll`] (`several`), [`Lead`] (`election`) | several locks in one call; leader election |
+//! | [`Acquire`], `semaphore`, `nesting`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
 //! | `operator`, `policies`, `readers`, `verbs`, `filters`, [`Watch`], `sse`, [`Pages`], [`Backup`] | the calls; events, lists, backups |
 //! | `call`, `retry`, `leader`, `liveness`, `backoff` | retries, leader discovery, probes |
 //! | [`Builder`], [`Client`], `shutdown`, `transport`, `proxy`, `memory`, `failure`, `servers` | the handle, its connections, failover |
@@ -51,7 +52,7 @@
 //! | [`Belief`], [`validity`] | held, uncertain, lost |
 //! | `timer`, [`Alarm`], [`BootInstant`] (`clock`) | the clock that runs through a suspend |
 //! | `platform` | that clock and its timers, on Linux and elsewhere |
-//! | [`fence`] | fencing for storage written in Rust |
+//! | [`fence`], `stale` | fencing for storage written in Rust; the refusals of other fences |
 //!
 //! Invariants:
 //!
@@ -78,6 +79,7 @@ mod client;
 mod clock;
 mod credential;
 mod credential_command;
+mod election;
 mod encode;
 mod error;
 mod failure;
@@ -99,9 +101,12 @@ mod readers;
 #[doc(hidden)]
 pub mod renewal;
 mod retry;
+mod semaphore;
 mod servers;
+mod several;
 mod shutdown;
 mod sse;
+mod stale;
 pub mod testing;
 mod timer;
 mod transport;
@@ -117,6 +122,7 @@ pub use belief::Belief;
 pub use builder::Builder;
 pub use client::Client;
 pub use clock::BootInstant;
+pub use election::{Lead, Leader};
 pub use encode::fencing_resource;
 pub use error::Error;
 pub use filters::{GrantsFilter, LeasesFilter, LocksFilter};
@@ -124,6 +130,8 @@ pub use guard::Guard;
 pub use lease::Lease;
 pub use leasehold_wire as wire;
 pub use pages::Pages;
+pub use several::{AcquireAll, Guards, lock_order};
+pub use stale::is_stale_token;
 pub use validity::{Lost, State};
 pub use verbs::new_request_id;
 pub use watch::{Watch, WatchFilter, WatchItem};

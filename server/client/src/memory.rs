@@ -2,8 +2,10 @@
 
 use crate::belief::Belief;
 use crate::validity::Lost;
-use crate::wire::{self, AcquireLock, Code, HexId, Mode, OpenLease, Problem, Renew, Time};
+use crate::wire::{self, AcquireRequest, Code, HexId, Mode, OpenLease, Problem, Renew, Time};
+use hyper::Uri;
 use parking_lot::Mutex;
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,12 +36,16 @@ struct Table {
 struct Held {
     resource: String,
     mode: Mode,
+    slot: Option<u64>,
+    /// What readers of the lock see.
+    holder: Value,
     lease_id: String,
     belief: Option<Belief>,
 }
 
 impl Memory {
-    pub(crate) async fn answer(&self, method: &str, path: &str, body: &[u8]) -> Answered {
+    pub(crate) async fn answer(&self, method: &str, uri: &Uri, body: &[u8]) -> Answered {
+        let path = uri.path();
         let invalid = |why: wire::Invalid| problem(400, Code::InvalidRequest, why.to_string());
         match (method, path, path.strip_prefix("/v1/leases/")) {
             ("POST", "/v1/acquire-lock", _) => {
@@ -47,6 +53,7 @@ impl Memory {
             }
             ("POST", "/v1/renew-lock", _) => self.renew(&wire::parse(body).map_err(invalid)?),
             ("POST", "/v1/release-lock", _) => self.release(&wire::parse(body).map_err(invalid)?),
+            ("GET", "/v1/lock", _) => Ok(self.read(uri.query().unwrap_or_default())),
             // A wait ends with its future, so nothing is left of it.
             ("POST", "/v1/cancel-wait", _) => Ok(json!({ "cancelled": true })),
             ("POST", "/v1/leases", _) => {
@@ -65,7 +72,7 @@ impl Memory {
         }
     }
 
-    async fn acquire(&self, asked: &AcquireLock<'_>) -> Answered {
+    async fn acquire(&self, asked: &AcquireRequest<'_>) -> Answered {
         let deadline = Instant::now() + Duration::from_millis(asked.wait_ms);
         loop {
             let freed = self.freed.notified();
@@ -76,6 +83,22 @@ impl Memory {
                 return Err(problem(409, Code::WaitTimeout, format!("{} is held", asked.resource)));
             }
         }
+    }
+
+    fn read(&self, query: &str) -> Value {
+        let encoded = query.strip_prefix("resource=").unwrap_or_default();
+        let resource = percent_decode_str(encoded).decode_utf8_lossy();
+        let table = self.table.lock();
+        let held = table.grants.values().filter(|held| held.resource == resource);
+        let holders: Vec<_> = held.map(|held| &held.holder).collect();
+        let state = if holders.is_empty() { "free" } else { "held" };
+        json!({
+            "resource": resource,
+            "state": state,
+            "holders": holders,
+            "queue": [],
+            "queue_length": 0,
+        })
     }
 
     fn renew(&self, asked: &Renew<'_>) -> Answered {
@@ -133,28 +156,36 @@ impl Memory {
 
 impl Table {
     /// `None` means that the request waits.
-    fn try_acquire(&mut self, asked: &AcquireLock<'_>) -> Option<Answered> {
+    fn try_acquire(&mut self, asked: &AcquireRequest<'_>) -> Option<Answered> {
         if let Some(refusal) = self.refusals.get(&*asked.resource) {
             return Some(Err(Box::new(refusal.clone())));
         }
-        let conflicts = |held: &Held| {
-            held.resource == asked.resource && [held.mode, asked.mode].contains(&Mode::Exclusive)
-        };
-        if !self.grants.values().any(conflicts) {
+        if !is_blocked(asked, self.grants.values()) {
             return Some(Ok(self.grant(asked)));
         }
-        let mut declared = asked.holding.iter().filter_map(|it| self.grants.get(&it.token));
-        let code = match asked.wait_ms {
-            0 => Code::Held,
-            _ if declared.any(conflicts) => Code::WouldDeadlock,
-            _ => return None,
+        let tokens: BTreeSet<u64> = asked.holding.iter().map(|it| it.token).collect();
+        let declared = tokens.iter().filter_map(|token| self.grants.get(token));
+        let code = match (asked.wait_ms, is_blocked(asked, declared)) {
+            (0, _) => Code::Held,
+            (_, true) => Code::WouldDeadlock,
+            (_, false) => return None,
         };
         Some(Err(problem(409, code, format!("{} is held", asked.resource))))
     }
 
-    fn grant(&mut self, asked: &AcquireLock<'_>) -> Value {
+    fn grant(&mut self, asked: &AcquireRequest<'_>) -> Value {
         self.last_token += 1;
         let lease_id = asked.lease_id.as_deref().map_or_else(new_lease_id, str::to_owned);
+        let holders = self.grants.values().filter(|held| held.resource == asked.resource);
+        let taken: BTreeSet<u64> = holders.filter_map(|held| held.slot).collect();
+        let slot = (0..asked.permits.unwrap_or(0)).find(|slot| !taken.contains(slot));
+        let holder = json!({
+            "client_id": asked.client_id,
+            "token": self.last_token,
+            "mode": asked.mode,
+            "granted_at": Time(0),
+            "metadata": asked.metadata,
+        });
         let grant = json!({
             "resource": asked.resource,
             "token": self.last_token,
@@ -165,12 +196,27 @@ impl Table {
             "granted_at": Time(0),
             "waited_ms": 0,
             "policies": [],
+            "slot": slot,
+            "permits": asked.permits,
         });
-        let held =
-            Held { resource: asked.resource.to_string(), mode: asked.mode, lease_id, belief: None };
+        let held = Held {
+            resource: asked.resource.to_string(),
+            mode: asked.mode,
+            slot,
+            holder,
+            lease_id,
+            belief: None,
+        };
         self.grants.insert(self.last_token, held);
         valid(grant)
     }
+}
+
+/// Whether these grants alone keep the request waiting.
+fn is_blocked<'a>(asked: &AcquireRequest<'_>, grants: impl Iterator<Item = &'a Held>) -> bool {
+    let holders: Vec<_> = grants.filter(|held| held.resource == asked.resource).collect();
+    let is_full = asked.permits.is_some_and(|permits| holders.len() as u64 >= permits);
+    is_full || holders.iter().any(|held| [held.mode, asked.mode].contains(&Mode::Exclusive))
 }
 
 fn valid(mut answer: Value) -> Value {

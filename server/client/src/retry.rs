@@ -113,12 +113,17 @@ impl<'a> Retries<'a> {
         };
     }
 
+    /// Whether every server has failed in a way that no retry will cure.
+    pub(crate) fn is_hopeless(&self) -> bool {
+        self.hopeless.len() >= self.client.inner.servers.count()
+    }
+
     fn may_succeed(&self, failure: &Failure) -> bool {
         if self.is_in_doubt && self.repeat == Repeat::IfNothingWasDone {
             return false;
         }
         if failure.is_misconfiguration() {
-            return self.hopeless.len() < self.client.inner.servers.count();
+            return !self.is_hopeless();
         }
         failure.is_transient()
     }

@@ -6,8 +6,8 @@ use crate::wire::{Code, Problem};
 use std::sync::Arc;
 
 /// Gives out real [`Client`]s that need no server. Tokens rise, and holders exclude each other.
-/// Locks never expire, and it has no policies, reads or watches. Of deadlocks it detects only a
-/// lock inside itself.
+/// Locks never expire, and it has no policies or watches. Its only read is that of one lock's
+/// holders, as by [`Client::leader`]. Of deadlocks it detects only a lock inside itself.
 ///
 /// ```
 /// # use leasehold_client::{Error, State, testing::Fake};

@@ -225,7 +225,7 @@ impl Transport {
 async fn ask_memory(memory: &Memory, request: Request<Full<Bytes>>) -> FullResponse {
     let (head, body) = request.into_parts();
     let Ok(body) = body.collect().await;
-    let answered = memory.answer(head.method.as_str(), head.uri.path(), &body.to_bytes()).await;
+    let answered = memory.answer(head.method.as_str(), &head.uri, &body.to_bytes()).await;
     let (status, body) = match answered {
         Ok(answer) => (StatusCode::OK, answer),
         Err(problem) => {

@@ -5,6 +5,7 @@ mod fence;
 mod holding;
 mod library;
 mod nodes;
+mod recipes;
 mod retry;
 mod waiting;
 mod watch;
