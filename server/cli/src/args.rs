@@ -2,9 +2,11 @@
 
 use crate::duration::duration;
 pub(crate) use crate::duration::ms;
+use crate::failure::Failure;
 use clap::builder::{PossibleValuesParser, StyledStr, TypedValueParser as _};
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use leasehold_wire::Mode;
+use leasehold_wire::{Mode, PERMITS_MAX};
 
 pub(crate) fn resource() -> Arg {
     positional("resource", "RESOURCE", "The name of the lock")
@@ -35,6 +37,25 @@ pub(crate) fn mode() -> Arg {
         }))
         .default_value("exclusive")
         .hide_possible_values(true)
+}
+
+pub(crate) fn permits() -> Arg {
+    option("permits", "N", "Take a permit of a semaphore that at most N hold at once: 1 to 1024")
+        .value_parser(clap::value_parser!(u16).range(1..=i64::from(PERMITS_MAX)))
+}
+
+/// The value of [`mode`], which [`permits`] makes shared.
+pub(crate) fn mode_of(given: &ArgMatches) -> Result<Mode, Failure> {
+    let mode: Mode = value(given, "mode");
+    if !given.contains_id("permits") {
+        return Ok(mode);
+    }
+    if mode == Mode::Exclusive && given.value_source("mode") == Some(ValueSource::CommandLine) {
+        return Err(Failure::Usage(
+            "--permits takes a shared lock: leave out --mode exclusive".to_owned(),
+        ));
+    }
+    Ok(Mode::Shared)
 }
 
 pub(crate) fn metadata() -> Arg {

@@ -2,7 +2,7 @@
 
 use crate::duration::{duration, share};
 use crate::{args, output, service};
-use clap::{Arg, Command, value_parser};
+use clap::{Arg, ArgAction, Command, value_parser};
 use std::ffi::OsString;
 
 pub(crate) const GUARDIAN: &str = "exec-guardian";
@@ -14,6 +14,9 @@ CMD gets these variables:
   FENCING_TOKEN     send it with every write, so that stale ones are refused
   FENCING_MODE      exclusive or shared
   FENCING_HELD      this lock, for exec and acquire inside CMD
+  LEASEHOLD_SLOT    with --permits N: a number from 0 to N-1 that no other holder has
+With several --resource, CMD runs only while all are held. FENCING_RESOURCE_1, FENCING_TOKEN_1 and
+so on follow the order of the command line; the names without a number are those of the first.
 LEASEHOLD_CREDENTIAL is not passed on: a CMD that calls the service itself needs a credential file.
 Nor are LEASEHOLD_CREDENTIAL_FILE and LEASEHOLD_CREDENTIAL_COMMAND, if a flag overrides them.
 
@@ -50,6 +53,8 @@ Exit codes: that of CMD (128 and the number of the signal if one ended it); 127 
 lost and CMD stopped; 64 wrong use; 70 the job could not be started. With -E, a lock that
 somebody else holds gives that code and no message; a service that is down still gives 75.
 
+With --metadata leasehold.election=true, exec is a standby: its wait raises no alert.
+
 Example, in a crontab on several machines:
   0 3 * * *  leasehold exec --resource nightly --wait 0s -E 0 --hold-at-least 1m -- ./nightly.sh";
 
@@ -75,7 +80,9 @@ fn exec() -> Command {
         .about("Run a command while holding a lock")
         .after_help(AFTER)
         .arg(
-            args::option("resource", "NAME", "What to lock: 1 to 512 bytes")                .short('r')
+            args::option("resource", "NAME", "What to lock: 1 to 512 bytes; may be given for up to 16 locks")
+                .short('r')
+                .action(ArgAction::Append)
                 .required(true),
         )
         .arg(args::ttl().default_value("10s").help(
@@ -94,6 +101,7 @@ fn exec() -> Command {
                 .value_parser(duration),
         )
         .arg(args::mode())
+        .arg(args::permits())
         .arg(args::metadata())
         .arg(
             args::option("lease-margin", "PERCENT", "The share of the TTL that stopping CMD may take").value_parser(share).default_value("20%"),

@@ -3,7 +3,7 @@
 use crate::duration::human;
 use crate::output::escape;
 use crate::when;
-use leasehold_wire::{Holder, Metadata, Mode, PolicyVerdict};
+use leasehold_wire::{Holder, Metadata, Mode, PolicyVerdict, WithSlot};
 
 /// The label that a client chose, and its principal if it has one.
 pub(crate) fn label(client_id: &str, principal: Option<&String>) -> String {
@@ -53,6 +53,14 @@ pub(crate) fn verdicts(verdicts: &[PolicyVerdict<'_>]) -> String {
         format!("{}@{} {}{}", one.name, one.version, one.verdict, notes.unwrap_or_default())
     });
     escape(&each.collect::<Vec<_>>().join(", "))
+}
+
+/// `slot 2 of 5` for a permit, and the mode for any other grant.
+pub(crate) fn slot_or_mode<T>(grant: &WithSlot<T>, its_mode: Mode) -> String {
+    match grant.slot.zip(grant.permits) {
+        Some((slot, permits)) => format!("slot {slot} of {permits}"),
+        None => mode(its_mode).to_owned(),
+    }
 }
 
 pub(crate) fn mode(mode: Mode) -> &'static str {

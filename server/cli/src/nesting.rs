@@ -20,7 +20,7 @@ const DEPTH_MAX: usize = 64;
 /// How long the service has to confirm a grant: enough for an election.
 const LOOKUP: Duration = Duration::from_secs(3);
 
-/// The lock of one enclosing `exec`.
+/// One lock of an enclosing `exec`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Outer {
     resource: String,
@@ -61,14 +61,16 @@ impl Outer {
     }
 }
 
-/// The value of [`VARIABLE`] for a job that runs under `grant`.
+/// The value of [`VARIABLE`] for a job that runs under `grants`.
 #[cfg_attr(
     any(not(target_os = "linux"), leasehold_portable),
     allow(dead_code, reason = "only `exec` starts jobs")
 )]
-pub(crate) fn for_job(grant: &Grant<'_>) -> serde_json::Result<String> {
+pub(crate) fn for_job<'a>(
+    grants: impl Iterator<Item = &'a Grant<'static>>,
+) -> serde_json::Result<String> {
     let mut all = inherited();
-    all.push(Outer {
+    all.extend(grants.map(|grant| Outer {
         resource: grant.resource.to_string(),
         token: grant.token,
         client_id: grant.client_id.to_string(),
@@ -76,15 +78,15 @@ pub(crate) fn for_job(grant: &Grant<'_>) -> serde_json::Result<String> {
         granted_at_ms: grant.granted_at.0,
         pid: getpid().as_raw_pid(),
         session: session(),
-    });
+    }));
     serde_json::to_string(&all[all.len().saturating_sub(DEPTH_MAX)..])
 }
 
 /// The enclosing locks at this service, the outermost first. Fails with `would_deadlock` if one of
-/// them excludes the wanted lock; the service cannot see that where the labels differ.
+/// them excludes a wanted lock; the service cannot see that where the labels differ.
 pub(crate) async fn check(
     client: &Client,
-    resource: &str,
+    resources: &[String],
     mode: Mode,
 ) -> Result<Vec<Outer>, Error> {
     let client = client.with_budget(LOOKUP).failing_fast(FAIL_FAST);
@@ -95,7 +97,8 @@ pub(crate) async fn check(
         if !lock.holders.iter().any(|holder| outer.is(holder)) {
             continue;
         }
-        if outer.resource == resource && (outer.mode, mode) != (Mode::Shared, Mode::Shared) {
+        if resources.contains(&outer.resource) && (outer.mode, mode) != (Mode::Shared, Mode::Shared)
+        {
             return Err(outer.deadlock());
         }
         held.push(outer);

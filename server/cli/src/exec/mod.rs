@@ -11,7 +11,8 @@
 //! | file | does |
 //! | --- | --- |
 //! | `args` | what the command line asks for |
-//! | `request`, `renewal` | acquire and renew the lock |
+//! | `request`, `locks`, `renewal` | acquire, renew and release the locks |
+//! | `environment` | the variables of the job |
 //! | `expiry` | checks a credential that expires |
 //! | `supervisor` | watches job, lock and signals, and decides the outcome |
 //! | `guardian`, `starter` | the other two processes |
@@ -22,15 +23,18 @@
 //!
 //! - The job's process group is gone when the validity ends, as long as either `exec` or the
 //!   guardian can run. A hypervisor pause counts only once the wall clock has jumped ahead.
+//! - With several locks, the validity is the one that ends first.
 //! - The job starts only after its guardian, and only if validity is left.
 //! - The lock is released only if the job ended by itself and its group is empty.
 //! - No signal goes to a group id that may have been reused.
 
 mod args;
+mod environment;
 mod expiry;
 mod group;
 mod guardian;
 mod link;
+mod locks;
 mod message;
 mod renewal;
 mod request;
@@ -45,10 +49,9 @@ use crate::service::{Credential, Service, own_label};
 use crate::{exit, nesting, notice, waiting};
 use args::ExecOptions;
 use clap::ArgMatches;
-use leasehold_client::renewal::Linger;
 use leasehold_client::{BootInstant, Client, Error};
-use leasehold_wire::Grant;
-use request::{WaitOutcome, release};
+use locks::Locks;
+use request::WaitOutcome;
 use rustix::process::{Signal, getpid, set_child_subreaper};
 use signals::Signals;
 use std::ffi::OsString;
@@ -93,7 +96,7 @@ fn run(given: &ArgMatches) -> ExitCode {
     let outcome = ExecOptions::from(given).and_then(|options| {
         // If the guardian dies, we must inherit its child. Another parent would reap it.
         set_child_subreaper(Some(getpid())).map_err(|error| Failure::Local(error.to_string()))?;
-        crate::block_on(lock_and_run(options, given))?
+        crate::block_on(lock_and_run(&options, given))?
     });
     outcome.unwrap_or_else(|failure| {
         if failure.exit_code() == exit::UNAVAILABLE && !notice::is_json() {
@@ -114,9 +117,9 @@ fn run(given: &ArgMatches) -> ExitCode {
     })
 }
 
-async fn lock_and_run(mut options: ExecOptions, given: &ArgMatches) -> Result<ExitCode, Failure> {
+async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitCode, Failure> {
     // A renewal must time out before the next one is due.
-    let patience = renewal::timeout(options.request.ttl);
+    let patience = renewal::timeout(options.ttl);
     let own = || format!("{}/{}", own_label(), std::process::id());
     let label = options.client_id.clone().unwrap_or_else(own);
     let credential = Credential::of(given)?;
@@ -124,42 +127,36 @@ async fn lock_and_run(mut options: ExecOptions, given: &ArgMatches) -> Result<Ex
     let mut signals = Signals::catch().map_err(|error| Failure::Local(error.to_string()))?;
     let mut client = tokio::select! {
         client = build_client(given.clone(), label, patience) => client?,
-        () = signals.end() => return Ok(interrupted(&options.request.resource)),
+        () = signals.end() => return Ok(interrupted(&options.names())),
     };
-    let outers = nesting::check(&client, &options.request.resource, options.request.mode).await?;
+    let outers = nesting::check(&client, &options.resources, options.mode).await?;
     if let (None, Some(outer)) = (&options.client_id, outers.last()) {
         // The service sees a deadlock through the outer locks only under their label.
         client = client.with_client_id(&outer.client_id);
     }
-    options.request.holding = nesting::holding(outers, client.client_id());
-    let options @ ExecOptions { request, conflict_exit_code, .. } = &options;
-    let line = async {
-        match conflict_exit_code {
-            None => Some(waiting::for_lock(&client, &request.resource, request.wait).await),
-            Some(_) => None,
-        }
-    };
-    let asking = waiting::report_outages(
-        &client,
-        !request.wait.is_zero(),
-        request.get(&client, &mut signals),
-    );
+    let outer = nesting::holding(outers, client.client_id());
+    let mut locks = Locks::new();
+    let asking = request::get_all(options, &outer, &client, &mut locks, &mut signals);
     let outcome = tokio::select! {
-        outcome = waiting::announce(asking, line) => outcome,
+        outcome = waiting::report_outages(&client, !options.wait.is_zero(), asking) => outcome,
         // A later grant could be neither renewed nor released.
-        () = expiry::passes(&client, patience) => return Ok(expired(&request.resource)),
+        () = expiry::passes(&client, patience) => return Ok(expired(&options.names())),
     };
-    let grant = match outcome {
-        Ok(WaitOutcome::Lock(grant)) => *grant,
-        Ok(WaitOutcome::Interrupted) => return Ok(interrupted(&request.resource)),
+    match outcome {
+        Ok(WaitOutcome::Granted) => {}
+        Ok(WaitOutcome::Interrupted) => {
+            locks.abandon(&client).await;
+            return Ok(interrupted(&options.names()));
+        }
         Err(error) => {
-            let code = conflict_exit_code.filter(|_| is_conflict(&error));
+            locks.abandon(&client).await;
+            let code = options.conflict_exit_code.filter(|_| is_conflict(&error));
             return code.map(ExitCode::from).ok_or_else(|| error.into());
         }
-    };
+    }
     // The check must be over before the first renewal is due.
-    if expiry::has_passed(&client, patience.min(grant.valid_until().remaining() / 4)).await {
-        return Ok(expired(&request.resource));
+    if expiry::has_passed(&client, patience.min(locks.until().remaining() / 4)).await {
+        return Ok(expired(&options.names()));
     }
     expiry::warn(&client, &credential).await;
     if matches!(credential, Credential::Command(_)) {
@@ -167,11 +164,11 @@ async fn lock_and_run(mut options: ExecOptions, given: &ArgMatches) -> Result<Ex
         crate::log::STDERR.start();
     }
     let end = BootInstant::now().saturating_add(options.hold_at_least);
-    let verdict = match Supervisor::start(options, &client, &grant, &mut signals) {
+    let verdict = match Supervisor::start(options, &mut locks, &mut signals) {
         Ok(supervisor) => supervisor.run().await,
         Err(error) => Verdict::NotStarted(error.to_string()),
     };
-    Ok(conclude(options, &client, &grant, end, &mut signals, verdict).await)
+    Ok(conclude(options, &client, locks, end, &mut signals, verdict).await)
 }
 
 /// Uses another thread, so that a signal ends the wait for a credential command.
@@ -208,34 +205,27 @@ fn is_conflict(error: &Error) -> bool {
     }
 }
 
-/// Releases the lock if that is safe, and reports the outcome.
+/// Releases the locks if that is safe, and reports the outcome.
 async fn conclude(
     options: &ExecOptions,
     client: &Client,
-    grant: &Grant<'static>,
+    locks: Locks,
     end: BootInstant,
     signals: &mut Signals,
     verdict: Verdict,
 ) -> ExitCode {
-    let resource = &options.request.resource;
+    let resource = options.names();
     match verdict {
-        Verdict::Ended { code, until, leftovers, interrupt } => {
-            let left = until.remaining().min(Duration::from_secs(5));
-            if !end.has_passed() {
-                let rest = Linger { client: client.clone(), grant: grant.clone(), until, end };
+        Verdict::Ended { code, leftovers, interrupt } => {
+            if end.has_passed() {
+                locks.release(client).await;
+            } else {
                 // After a signal the TTL keeps the lock.
                 tokio::select! {
-                    () = waiting::report_outages(client, true, rest.release()) => {}
+                    () = waiting::report_outages(client, true, locks.release_at(client, end)) => {}
                     () = signals.end() => {}
                     () = std::future::ready(()), if interrupt.is_some() => {}
                 }
-            } else if let Err(error) =
-                client.with_budget(left).release(&grant.resource, grant.token).await
-            {
-                notice::plain(
-                    "not_released",
-                    &format!("{resource} could not be given back and ends by itself: {error}"),
-                );
             }
             if let Some(leftovers) = leftovers {
                 notice::coded(
@@ -260,7 +250,7 @@ async fn conclude(
             ExitCode::from(code)
         }
         Verdict::NotStarted(why) => {
-            release(client, grant).await;
+            locks.abandon(client).await;
             notice::plain("not_started", &format!("the job could not be started: {why}"));
             ExitCode::from(exit::FAILED)
         }

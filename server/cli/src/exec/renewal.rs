@@ -7,6 +7,8 @@ use tokio::sync::{mpsc, watch};
 /// A renewal, as reported to the supervisor.
 #[derive(Debug)]
 pub(crate) struct News {
+    /// Which of the job's locks it is about.
+    pub(crate) index: usize,
     pub(crate) renewal: Renewal,
     /// Attempts have failed for a whole timeout. A shorter outage is not worth a warning.
     pub(crate) outage: bool,
@@ -20,6 +22,7 @@ pub(crate) fn timeout(ttl: Duration) -> Duration {
 
 /// Renews until a result is final or the supervisor is gone.
 pub(crate) async fn run(
+    index: usize,
     mut renewer: Renewer,
     mut paused: watch::Receiver<bool>,
     news: mpsc::Sender<News>,
@@ -36,7 +39,7 @@ pub(crate) async fn run(
         let pause = renewer.due.remaining();
         let outage = failing_since.is_some_and(|since| since.elapsed() + pause >= renewer.timeout);
         let last = renewal.is_final();
-        if news.send(News { renewal, outage }).await.is_err() || last {
+        if news.send(News { index, renewal, outage }).await.is_err() || last {
             return;
         }
     }

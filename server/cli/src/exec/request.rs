@@ -1,46 +1,78 @@
-//! Acquires the lock under one request id, and cancels the request if the wait is interrupted.
+//! Acquires the locks, each under one request id, and cancels a request if its wait is interrupted.
 
+use super::args::ExecOptions;
+use super::locks::{GRACE, Locks, release};
 use super::signals::{Signals, ends};
 use super::terminal;
 use crate::service::FAIL_FAST;
-use leasehold_client::{Acquire, Answer, Client, Error};
-use leasehold_wire::{Grant, Mode};
+use crate::waiting;
+use leasehold_client::{Acquire, Client, Error, new_request_id};
 use rustix::process::{Signal, WaitOptions, wait};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// The time limit for cleaning up.
-const GRACE: Duration = Duration::from_secs(5);
-
-#[derive(Debug, Clone)]
-pub(crate) struct LockRequest {
-    pub(crate) resource: String,
-    pub(crate) mode: Mode,
-    pub(crate) ttl: Duration,
-    pub(crate) wait: Duration,
-    pub(crate) request_id: String,
-    pub(crate) metadata: Vec<(String, String)>,
-    /// The grants of the `exec` commands around this one.
-    pub(crate) holding: Vec<(String, u64)>,
+struct LockRequest<'a> {
+    options: &'a ExecOptions,
+    resource: &'a str,
+    wait: Duration,
+    request_id: String,
+    holding: Vec<(String, u64)>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum WaitOutcome {
-    Lock(Box<Answer<Grant<'static>>>),
+    Granted,
     Interrupted,
 }
 
-impl LockRequest {
-    /// Waits for the lock until its time is over or a signal ends the wait.
-    pub(crate) async fn get(
+/// Adds the locks to `locks` one by one. `outer` has the grants of the enclosing `exec` commands.
+pub(crate) async fn get_all(
+    options: &ExecOptions,
+    outer: &[(String, u64)],
+    client: &Client,
+    locks: &mut Locks,
+    signals: &mut Signals,
+) -> Result<WaitOutcome, Error> {
+    let began = Instant::now();
+    let mut left = options.wait;
+    for resource in &options.resources {
+        let earlier = locks.held.iter().map(|it| (it.grant.resource.to_string(), it.grant.token));
+        let holding = outer.iter().cloned().chain(earlier).collect();
+        let request =
+            LockRequest { options, resource, wait: left, request_id: new_request_id()?, holding };
+        let asking = request.get(client, locks, signals);
+        if waiting::announce(asking, request.line(client)).await? == WaitOutcome::Interrupted {
+            return Ok(WaitOutcome::Interrupted);
+        }
+        left = options.wait.saturating_sub(began.elapsed());
+    }
+    Ok(WaitOutcome::Granted)
+}
+
+impl LockRequest<'_> {
+    /// Waits for the lock until its time is over, an earlier lock is lost, or a signal ends the wait.
+    async fn get(
         &self,
         client: &Client,
+        locks: &mut Locks,
         signals: &mut Signals,
     ) -> Result<WaitOutcome, Error> {
-        let mut granted = Box::pin(self.request(client).wait(self.wait).grant());
+        let mut granted = Box::pin(self.request(client).wait(self.wait).grant_with_slot());
         loop {
             let signal = tokio::select! {
-                granted = &mut granted => return self.settle(client, granted).await,
+                // A grant is of no use if an earlier lock is lost by then.
+                biased;
+                error = locks.lost() => {
+                    self.undo_briefly(&client.failing_fast(FAIL_FAST)).await;
+                    return Err(error);
+                }
                 caught = signals.next() => caught.signal,
+                outcome = &mut granted => {
+                    if matches!(outcome, Err(Error::OutcomeUnknown { .. })) {
+                        self.undo_briefly(client).await;
+                    }
+                    locks.add(client, outcome?)?;
+                    return Ok(WaitOutcome::Granted);
+                }
             };
             if signal == Signal::TSTP {
                 // The ticket belongs to the request id and outlives the connection.
@@ -52,28 +84,27 @@ impl LockRequest {
             }
             if ends(signal) {
                 // Do not poll `granted` again: it would retry and rejoin the queue.
-                let client = client.failing_fast(FAIL_FAST);
-                let _ = tokio::time::timeout(GRACE, self.undo(&client)).await;
+                self.undo_briefly(&client.failing_fast(FAIL_FAST)).await;
                 return Ok(WaitOutcome::Interrupted);
             }
         }
     }
 
-    async fn settle(
-        &self,
-        client: &Client,
-        granted: Result<Answer<Grant<'static>>, Error>,
-    ) -> Result<WaitOutcome, Error> {
-        if matches!(granted, Err(Error::OutcomeUnknown { .. })) {
-            let _ = tokio::time::timeout(GRACE, self.undo(client)).await;
+    /// What to say if the wait takes long.
+    async fn line(&self, client: &Client) -> Option<String> {
+        match self.options.conflict_exit_code {
+            None => Some(waiting::for_lock(client, self.resource, self.wait).await),
+            Some(_) => None,
         }
-        granted.map(|grant| WaitOutcome::Lock(Box::new(grant)))
     }
 
     /// Builds the request identically each time, so that the service recognises a repeat.
     fn request(&self, client: &Client) -> Acquire {
-        let mut asked = client.acquire(&*self.resource).ttl(self.ttl).mode(self.mode);
-        for (name, value) in &self.metadata {
+        let mut asked = client.acquire(self.resource).ttl(self.options.ttl).mode(self.options.mode);
+        if let Some(permits) = self.options.permits {
+            asked = asked.permits(permits);
+        }
+        for (name, value) in &self.options.metadata {
             asked = asked.metadata(name, value);
         }
         for (resource, token) in &self.holding {
@@ -88,6 +119,10 @@ impl LockRequest {
         matches!(left, Ok(true))
     }
 
+    async fn undo_briefly(&self, client: &Client) {
+        let _ = tokio::time::timeout(GRACE, self.undo(client)).await;
+    }
+
     /// Cancels the ticket, or releases a grant whose response was lost.
     async fn undo(&self, client: &Client) {
         if self.leave(client).await {
@@ -97,9 +132,4 @@ impl LockRequest {
             release(client, &grant).await;
         }
     }
-}
-
-/// Best effort: on failure the lock ends with its TTL.
-pub(crate) async fn release(client: &Client, grant: &Grant<'_>) {
-    let _ = client.with_budget(GRACE).release(&grant.resource, grant.token).await;
 }

@@ -3,16 +3,16 @@
 use super::args::ExecOptions;
 use super::group::Group;
 use super::link::Link;
+use super::locks::Locks;
 use super::message::{Order, Report, Schedule};
-use super::renewal::{self, News};
+use super::renewal::News;
 use super::signals::{Caught, Signals, Target};
 use super::terminal::Terminal;
-use super::{GUARDIAN, myself, register};
+use super::{GUARDIAN, environment, myself, register};
 use crate::duration::human;
-use crate::{args, nesting, notice, service};
-use leasehold_client::renewal::{Renewal, Renewer};
-use leasehold_client::{Answer, BootInstant, Client, Error};
-use leasehold_wire::Grant;
+use crate::{args, notice, service};
+use leasehold_client::renewal::Renewal;
+use leasehold_client::{BootInstant, Error};
 use rustix::process::{Pid, Signal, WaitOptions, wait};
 use std::future::pending;
 use std::io;
@@ -21,8 +21,6 @@ use std::os::fd::AsFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
-use tokio::sync::{mpsc, watch};
-use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
 /// The delay before leftover processes get SIGTERM. A daemon may be about to call `setsid`, or
@@ -37,7 +35,7 @@ const LOOK_AGAIN: RangeInclusive<Duration> = Duration::from_millis(5)..=Duration
 
 pub(crate) const OTHERS_RUN: &str = "processes of other users in its group still run";
 
-/// With more unacknowledged schedules, the guardian counts as frozen.
+/// With more unacknowledged schedules for one lock, the guardian counts as frozen.
 const UNACKNOWLEDGED_MAX: u32 = 1;
 
 #[derive(Debug)]
@@ -45,8 +43,6 @@ pub(crate) enum Verdict {
     /// The job ended by itself, within the validity of the lock.
     Ended {
         code: u8,
-        /// The end of that validity.
-        until: BootInstant,
         /// The processes that it left running, which were stopped.
         leftovers: Option<String>,
         /// Who gets SIGINT after the release, if Ctrl-C ended the job.
@@ -69,8 +65,22 @@ enum Event {
     Overdue,
 }
 
+/// How the renewals of one lock are going.
+#[derive(Clone, Default)]
+struct Status {
+    /// Schedules sent since the guardian's last acknowledgement.
+    unacknowledged: u32,
+    warned: bool,
+    /// Why renewals stopped, if known.
+    reason: Option<String>,
+}
+
 pub(crate) struct Supervisor<'a> {
-    resource: String,
+    locks: &'a mut Locks,
+    /// One for each lock.
+    statuses: Vec<Status>,
+    /// The index of a lock that the service has ended.
+    ended: Option<usize>,
     margin: Duration,
     line: AsyncFd<Link>,
     guardian: Pid,
@@ -79,9 +89,6 @@ pub(crate) struct Supervisor<'a> {
     reaping: bool,
     /// [`Event::Overdue`] has happened.
     was_overdue: bool,
-    renewals: AbortHandle,
-    news: mpsc::Receiver<News>,
-    paused: watch::Sender<bool>,
     signals: &'a mut Signals,
     terminal: Option<Terminal>,
     /// Known as soon as the guardian has prepared it.
@@ -93,11 +100,6 @@ pub(crate) struct Supervisor<'a> {
     stopped: bool,
     /// The job's first process is stopped.
     asleep: bool,
-    /// Schedules sent since the guardian's last acknowledgement.
-    unacknowledged: u32,
-    warned: bool,
-    /// Why renewals stopped, if known.
-    reason: Option<String>,
     /// The processes that were still running when the job had ended.
     leftovers: Option<String>,
 }
@@ -106,31 +108,23 @@ impl<'a> Supervisor<'a> {
     /// Starts the guardian and lets it start the job.
     pub(crate) fn start(
         options: &ExecOptions,
-        client: &Client,
-        grant: &Answer<Grant<'static>>,
+        locks: &'a mut Locks,
         signals: &'a mut Signals,
     ) -> io::Result<Self> {
-        let until = grant.valid_until();
-        let mut renewer = Renewer::for_grant(client, grant).map_err(io::Error::other)?;
+        let until = locks.until();
         // A policy may have shortened the TTL.
-        let ttl = Duration::from_millis(grant.ttl_ms);
-        let margin = options.margin(ttl);
-        renewer.timeout = renewal::timeout(ttl);
+        let margin = options.margin(locks.shortest_ttl());
         let terminal = Terminal::open();
         let (link, theirs) = Link::pair()?;
-        let mode = crate::holder::mode(grant.mode);
         let mut guardian = myself(GUARDIAN);
         if options.has_own_credential {
             guardian.env_remove(service::FILES[0].1);
             guardian.env_remove(service::CREDENTIAL_COMMAND);
         }
+        environment::set(&mut guardian, &options.named, &locks.held)?;
         let guardian = guardian
             .arg("--")
             .args(&options.command)
-            .env("FENCING_RESOURCE", &*grant.resource)
-            .env("FENCING_TOKEN", grant.token.to_string())
-            .env("FENCING_MODE", mode)
-            .env(nesting::VARIABLE, nesting::for_job(grant)?)
             .env_remove(service::CREDENTIAL)
             .process_group(0)
             .stdin(theirs)
@@ -144,20 +138,16 @@ impl<'a> Supervisor<'a> {
         let (input, output, error) = (io::stdin(), io::stdout(), io::stderr());
         link.send(&order, &[input.as_fd(), output.as_fd(), error.as_fd()])?;
 
-        let (sender, news) = mpsc::channel(1);
-        let (paused, pause) = watch::channel(false);
-        let renewals = tokio::spawn(renewal::run(renewer, pause, sender)).abort_handle();
         Ok(Self {
-            resource: options.request.resource.clone(),
+            statuses: vec![Status::default(); locks.held.len()],
+            locks,
+            ended: None,
             margin,
             line: register(link)?,
             guardian,
             guardian_lives: true,
             reaping: true,
             was_overdue: false,
-            renewals,
-            news,
-            paused,
             signals,
             terminal,
             group: None,
@@ -165,9 +155,6 @@ impl<'a> Supervisor<'a> {
             until,
             stopped: false,
             asleep: false,
-            unacknowledged: 0,
-            warned: false,
-            reason: None,
             leftovers: None,
         })
     }
@@ -190,9 +177,8 @@ impl<'a> Supervisor<'a> {
         let _ = self.line.get_ref().send(&Order::Farewell, &[]);
         match verdict {
             Verdict::Ended { code, .. } if !cleared => Verdict::Left { code },
-            // The validity may have moved on while the leftovers were cleared away.
             Verdict::Ended { code, interrupt, .. } => {
-                Verdict::Ended { code, until: self.until, leftovers: self.leftovers, interrupt }
+                Verdict::Ended { code, leftovers: self.leftovers, interrupt }
             }
             Verdict::Lost(why) if !cleared => Verdict::Lost(format!("{why}, but {OTHERS_RUN}")),
             other => other,
@@ -207,7 +193,7 @@ impl<'a> Supervisor<'a> {
             report = report(&self.line), if self.guardian_lives => Event::Report(report),
             () = overdue.reached(), if !self.was_overdue => Event::Overdue,
             signal = self.signals.next() => Event::Signal(signal),
-            Some(news) = self.news.recv() => Event::News(news),
+            Some(news) = self.locks.news.recv() => Event::News(news),
             else => pending().await,
         }
     }
@@ -245,7 +231,9 @@ impl<'a> Supervisor<'a> {
                 self.update_pause();
             }
             Some(Report::Acknowledged) => {
-                self.unacknowledged = 0;
+                for status in &mut self.statuses {
+                    status.unacknowledged = 0;
+                }
                 self.update_pause();
             }
             Some(Report::TermSent | Report::Killed) => self.stop(),
@@ -271,7 +259,7 @@ impl<'a> Supervisor<'a> {
     /// Final: once the job was signalled to end, its lock is never renewed.
     fn stop(&mut self) {
         self.stopped = true;
-        self.renewals.abort();
+        self.locks.stop_renewing();
     }
 
     /// The job's first process has ended at `at`.
@@ -281,11 +269,16 @@ impl<'a> Supervisor<'a> {
         }
         let terminal = self.terminal.as_ref();
         let interrupt = terminal.and_then(|it| it.interrupt_target(code, interrupted));
-        Verdict::Ended { code, until: self.until, leftovers: None, interrupt }
+        Verdict::Ended { code, leftovers: None, interrupt }
     }
 
     fn lost(&self) -> Verdict {
-        let reason = self.reason.as_deref();
+        let index = self.ended.unwrap_or_else(|| self.locks.first_to_end());
+        let which = match self.locks.held.len() {
+            1 => String::new(),
+            _ => format!("{} is lost: ", self.resource(index)),
+        };
+        let reason = self.statuses[index].reason.as_deref();
         let reason = reason.unwrap_or("exec could not run in time to renew it");
         let jump = BootInstant::now().jump_since(self.until).map(|jump| {
             format!(
@@ -293,56 +286,71 @@ impl<'a> Supervisor<'a> {
                 human(args::ms(jump))
             )
         });
-        Verdict::Lost(format!("{}{reason}; the job was ended", jump.unwrap_or_default()))
+        Verdict::Lost(format!("{which}{}{reason}; the job was ended", jump.unwrap_or_default()))
+    }
+
+    fn resource(&self, index: usize) -> &str {
+        &self.locks.held[index].grant.resource
     }
 
     fn handle_renewal(&mut self, news: News) {
+        let index = news.index;
         match news.renewal {
             // A loss is final; `Overdue` follows.
             Renewal::Confirmed(_) if self.until.has_passed() => {}
             Renewal::Confirmed(reply) => {
-                self.until = self.until.max(reply.valid_until());
-                self.reason = None;
-                if std::mem::take(&mut self.warned) {
-                    notice::coded("back", &format!("{}: it is renewed again", self.resource));
+                self.locks.confirm(index, reply.valid_until());
+                self.until = self.locks.until();
+                self.statuses[index].reason = None;
+                if std::mem::take(&mut self.statuses[index].warned) {
+                    notice::coded(
+                        "back",
+                        &format!("{}: it is renewed again", self.resource(index)),
+                    );
                 }
                 let schedule = Schedule::new(self.until, self.margin);
                 let _ = self.line.get_ref().send(&Order::Until(schedule), &[]);
-                self.unacknowledged += 1;
+                self.statuses[index].unacknowledged += 1;
                 self.update_pause();
             }
             // Renewals go on: an operator may change the policy in time.
             Renewal::Failed(Error::Denied(problem)) if problem.policy.is_some() => {
-                self.warn("policy_denied", &problem.detail);
-                self.reason = Some(format!("it was not renewed: {}", problem.detail));
+                self.warn(index, "policy_denied", &problem.detail);
+                self.statuses[index].reason =
+                    Some(format!("it was not renewed: {}", problem.detail));
             }
             Renewal::Failed(why) => {
                 if news.outage {
-                    self.warn("uncertain", &why.to_string());
+                    self.warn(index, "uncertain", &why.to_string());
                 }
-                self.reason = Some(format!("no renewal was confirmed in time ({why})"));
+                self.statuses[index].reason =
+                    Some(format!("no renewal was confirmed in time ({why})"));
             }
             Renewal::Draining => {
-                self.warn("draining", "an operator wants the lock back");
-                self.reason = Some("an operator took the lock back".to_owned());
+                self.warn(index, "draining", "an operator wants the lock back");
+                self.statuses[index].reason = Some("an operator took the lock back".to_owned());
             }
             Renewal::Ended(_, why) => {
-                self.reason = Some(why);
+                self.statuses[index].reason = Some(why);
+                self.ended = Some(index);
                 self.stop();
                 self.signal(Signal::KILL);
             }
         }
     }
 
-    fn warn(&mut self, word: &str, why: &str) {
-        let left = self.until.saturating_sub(self.margin).remaining();
-        if !std::mem::replace(&mut self.warned, true) {
+    fn warn(&mut self, index: usize, word: &str, why: &str) {
+        let left = self.locks.held[index].until.saturating_sub(self.margin).remaining();
+        if !std::mem::replace(&mut self.statuses[index].warned, true) {
             let left = human(args::ms(left));
             // The job may have filled the pipe, and renewals must go on.
             crate::log::STDERR.start();
             notice::coded(
                 word,
-                &format!("{}: {why}; the job is stopped in {left} at the latest", self.resource),
+                &format!(
+                    "{}: {why}; the job is stopped in {left} at the latest",
+                    self.resource(index)
+                ),
             );
         }
     }
@@ -372,17 +380,21 @@ impl<'a> Supervisor<'a> {
     /// Renews only while the job runs and the guardian responds. A frozen guardian could not end
     /// the job if we were killed.
     fn update_pause(&mut self) {
-        let unguarded = self.unacknowledged > UNACKNOWLEDGED_MAX;
-        if unguarded {
-            self.warn("unguarded", "the guardian does not answer");
-            self.reason =
-                Some("the guardian did not answer, so the lock was not renewed".to_owned());
+        let unguarded = self.statuses.iter().position(|it| it.unacknowledged > UNACKNOWLEDGED_MAX);
+        if let Some(index) = unguarded {
+            self.warn(index, "unguarded", "the guardian does not answer");
+            self.set_reasons("the guardian did not answer, so the lock was not renewed");
         }
         if self.asleep {
-            self.reason =
-                Some("the job was stopped by a signal, so its lock was not renewed".to_owned());
+            self.set_reasons("the job was stopped by a signal, so its lock was not renewed");
         }
-        self.paused.send_replace(self.asleep || unguarded);
+        self.locks.paused.send_replace(self.asleep || unguarded.is_some());
+    }
+
+    fn set_reasons(&mut self, reason: &str) {
+        for status in &mut self.statuses {
+            status.reason = Some(reason.to_owned());
+        }
     }
 
     fn signal(&mut self, signal: Signal) {

@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::service::Service;
 use crate::{args, holder, nesting, notice, output, waiting, when};
 use clap::{ArgAction, ArgMatches, Command};
-use leasehold_wire::{Grant, Mode};
+use leasehold_wire::{Grant, WithSlot};
 use std::time::Duration;
 
 const AFTER: &str = "\
@@ -33,6 +33,7 @@ pub(crate) fn command() -> Command {
         .arg(args::option("lease", "ID", "Put it on this lease, opened before, and its TTL"))
         .arg(args::wait().default_value("0s").help("How long to stand in line; 0s tries once"))
         .arg(args::mode())
+        .arg(args::permits())
         .arg(args::client_id().help("The label of the holder [default: USER@HOST]"))
         .arg(args::option(
             "request-id",
@@ -75,8 +76,9 @@ pub(crate) fn command() -> Command {
 
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let resource = args::text(given, "resource").unwrap_or_default();
-    let (wait, mode): (Duration, Mode) = (args::value(given, "wait"), args::value(given, "mode"));
-    let outers = nesting::check(&service.client, resource, mode).await?;
+    let wait: Duration = args::value(given, "wait");
+    let mode = args::mode_of(given)?;
+    let outers = nesting::check(&service.client, &[resource.to_owned()], mode).await?;
     // Inside `exec` the caller keeps its label, which owns its leases and request ids. It takes the
     // label of `exec` only if `--holding` names that lock.
     let outer = holding(given).find_map(|(name, token)| nesting::label_of(&outers, name, *token));
@@ -104,6 +106,9 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     if let Some(id) = args::text(given, "request-id") {
         request = request.request_id(id);
     }
+    if let Some(&permits) = given.get_one::<u16>("permits") {
+        request = request.permits(permits);
+    }
     if let Some(&claim) = given.get_one("claim") {
         request = request.claim(claim);
     }
@@ -114,7 +119,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         request = request.holding_token(resource, *token);
     }
     let line = async { Some(waiting::for_lock(client, resource, wait).await) };
-    let granted = waiting::announce(request.grant(), line).await?;
+    let granted = waiting::announce(request.grant_with_slot(), line).await?;
     service.output.show(&granted.value, |grant| render(grant, granted.remaining()))
 }
 
@@ -122,8 +127,8 @@ fn holding(given: &ArgMatches) -> impl Iterator<Item = &(String, u64)> {
     given.get_many("holding").into_iter().flatten()
 }
 
-fn render(grant: &Grant<'_>, remaining: Duration) -> String {
-    let mode = holder::mode(grant.mode);
+fn render(grant: &WithSlot<Grant<'_>>, remaining: Duration) -> String {
+    let mode = holder::slot_or_mode(grant, grant.mode);
     let policies = match &*grant.policies {
         [] => String::new(),
         all => format!("; TTL {}, policies: {}", human(grant.ttl_ms), holder::verdicts(all)),

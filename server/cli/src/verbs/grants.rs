@@ -6,7 +6,7 @@ use crate::service::Service;
 use crate::table::Table;
 use crate::{args, holder, pages, when};
 use clap::{ArgMatches, Command, value_parser};
-use leasehold_wire::{EndedHow, GrantRecord, GrantState};
+use leasehold_wire::{EndedHow, GrantRecord, GrantState, WithSlot};
 
 const AFTER: &str = "\
 With --token and --at it answers whether that token was valid at that time.
@@ -45,17 +45,25 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         ("how", args::text(given, "how")),
     ];
     let empty = "No such grant is on record: there was none, or it is not remembered any more.";
-    pages::show::<GrantRecord<'static>>(service, given, "/v1/grants", &query, empty, table).await
+    pages::show::<WithSlot<GrantRecord<'static>>>(
+        service,
+        given,
+        "/v1/grants",
+        &query,
+        empty,
+        table,
+    )
+    .await
 }
 
-fn table(grants: &[GrantRecord<'static>]) -> Table {
+fn table(grants: &[WithSlot<GrantRecord<'static>>]) -> Table {
     let table = Table::of(grants)
         .column("TOKEN", |one| one.token)
         .column("LOCK", |one| &one.resource)
         .column("CLIENT", |one| &one.client_id)
-        .column("MODE", |one| holder::mode(one.mode))
+        .column("MODE", |one| holder::slot_or_mode(one, one.mode))
         .column("GRANTED", |one| when::both(one.granted_at))
-        .column("STATE", state)
+        .column("STATE", |one| state(&one.inner))
         .column("WAITED", |one| human(one.granted_at.0.saturating_sub(one.asked_at.0)))
         .column("PRINCIPAL", |one| &one.principal)
         .optional("FROM", |one| one.address.as_deref())

@@ -7,7 +7,7 @@ use crate::service::Service;
 use crate::table::Table;
 use crate::{args, holder, when};
 use clap::{ArgMatches, Command};
-use leasehold_wire::{Holder, LockWithWait, Waiter, WithPrincipals};
+use leasehold_wire::{Holder, LockWithWait, Semaphore, Waiter, WithPrincipals};
 
 const AFTER: &str = "\
 Example:
@@ -36,9 +36,10 @@ fn render(answer: &WithPrincipals<LockWithWait<'_>>) -> String {
     if lock.holders.is_empty() && lock.queue.is_empty() {
         return format!("{name} is free.{token}");
     }
+    let usage = answer.semaphore.as_ref().map(|it| format!(" {}", usage(it))).unwrap_or_default();
     let mut text = match lock.holders.len() {
         0 => format!("{name} is free.{token}\n"),
-        _ => format!("{name} is held.\n\n{}\n", holders(&lock.holders, &answer.holder_principals)),
+        _ => format!("{name} is held.{usage}\n\n{}\n", holders(&lock.holders, answer)),
     };
     text.push('\n');
     match lock.queue_length {
@@ -59,17 +60,25 @@ fn render(answer: &WithPrincipals<LockWithWait<'_>>) -> String {
     text
 }
 
-pub(crate) fn holders(holders: &[Holder<'_>], principals: &[String]) -> Table {
-    Table::of(holders.iter().enumerate())
+pub(crate) fn usage(semaphore: &Semaphore) -> String {
+    format!("{} of {} permits are taken.", semaphore.used, semaphore.permits)
+}
+
+pub(crate) fn holders<T>(holders: &[Holder<'_>], answer: &WithPrincipals<T>) -> Table {
+    let principals = &answer.holder_principals;
+    let semaphore = answer.semaphore.as_ref();
+    let table = Table::of(holders.iter().enumerate())
         .column("HOLDER", |(at, one)| holder::label(&one.client_id, principals.get(at)))
         .column("TOKEN", |(_, one)| one.token)
         .column("MODE", |(_, one)| holder::mode(one.mode))
+        .optional("SLOT", |(_, one)| semaphore.and_then(|it| it.slot_of(one.token)))
         .column("SINCE", |(_, one)| when::both(one.granted_at))
         .optional("ENDS IN", |(_, one)| one.expires_in_ms.map(human))
         .optional("FROM", |(_, one)| one.address.as_deref())
         .optional("RENEWED", |(_, one)| one.renewed_at.map(when::ago))
         .column("NOTE", |(_, one)| holder::note_of(one))
-        .table()
+        .table();
+    if semaphore.is_some() { table } else { table.without("SLOT") }
 }
 
 pub(crate) fn waiters(waiters: &[Waiter<'_>]) -> Table {

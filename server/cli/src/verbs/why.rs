@@ -1,13 +1,13 @@
 //! `leasehold why`: why a client waits, or would.
 
-use super::lock::{holders, waiters};
+use super::lock::{holders, usage, waiters};
 use crate::duration::human;
 use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
 use crate::{args, holder};
 use clap::{ArgGroup, ArgMatches, Command};
-use leasehold_wire::{Why, WhyWithWait, WithPrincipals};
+use leasehold_wire::{WhyWithWait, WithPrincipals};
 
 const AFTER: &str = "\
 Example:
@@ -31,10 +31,11 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     ];
     let answer =
         service.get::<WithPrincipals<WhyWithWait<'static>>>("/v1/lock/why", &query).await?;
-    service.show(&answer, |it| render(&it.why, &it.holder_principals))
+    service.show(&answer, render)
 }
 
-fn render(why: &Why<'_>, principals: &[String]) -> String {
+fn render(answer: &WithPrincipals<WhyWithWait<'_>>) -> String {
+    let why = &answer.inner.why;
     let mut parts = vec![escape(&why.explanation)];
     if let Some(waiter) = &why.waiter {
         parts.push(format!(
@@ -43,8 +44,11 @@ fn render(why: &Why<'_>, principals: &[String]) -> String {
             waiters(std::slice::from_ref(waiter))
         ));
     }
+    let taken = answer.semaphore.as_ref().map(usage);
+    // The explanation has these words if the permits are the reason for a wait.
+    parts.extend(taken.filter(|it| !why.explanation.contains(it.trim_end_matches('.'))));
     if !why.holders.is_empty() {
-        parts.push(holders(&why.holders, principals).to_string());
+        parts.push(holders(&why.holders, answer).to_string());
     }
     if why.holders_total > why.holders.len() {
         parts.push(format!("{} hold it in all.", why.holders_total));

@@ -1,0 +1,153 @@
+//! The locks that `exec` holds. Each is renewed from its grant on, also while others are waited for.
+
+use super::renewal::{self, News};
+use crate::notice;
+use leasehold_client::renewal::{Linger, Renewal, Renewer};
+use leasehold_client::{Answer, BootInstant, Client, Error};
+use leasehold_wire::{Code, Grant, Problem, WithSlot};
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+/// The time limit for cleaning up.
+pub(crate) const GRACE: Duration = Duration::from_secs(5);
+
+pub(crate) struct Lock {
+    pub(crate) grant: Grant<'static>,
+    pub(crate) slot: Option<u16>,
+    /// The end of its validity.
+    pub(crate) until: BootInstant,
+}
+
+pub(crate) struct Locks {
+    pub(crate) held: Vec<Lock>,
+    pub(crate) news: mpsc::Receiver<News>,
+    pub(crate) paused: watch::Sender<bool>,
+    reporter: mpsc::Sender<News>,
+    renewals: JoinSet<()>,
+}
+
+impl Locks {
+    pub(crate) fn new() -> Self {
+        let (reporter, news) = mpsc::channel(1);
+        let paused = watch::Sender::new(false);
+        Self { held: Vec::new(), news, paused, reporter, renewals: JoinSet::new() }
+    }
+
+    pub(crate) fn add(
+        &mut self,
+        client: &Client,
+        granted: Answer<WithSlot<Grant<'static>>>,
+    ) -> Result<(), Error> {
+        let slot = granted.slot;
+        let granted = granted.map(|it| it.inner);
+        let mut renewer = Renewer::for_grant(client, &granted)?;
+        // A policy may have shortened the TTL.
+        renewer.timeout = renewal::timeout(Duration::from_millis(granted.ttl_ms));
+        let index = self.held.len();
+        self.renewals.spawn(renewal::run(
+            index,
+            renewer,
+            self.paused.subscribe(),
+            self.reporter.clone(),
+        ));
+        self.held.push(Lock { until: granted.valid_until(), grant: granted.value, slot });
+        Ok(())
+    }
+
+    pub(crate) fn confirm(&mut self, index: usize, until: BootInstant) {
+        let lock = &mut self.held[index];
+        lock.until = lock.until.max(until);
+    }
+
+    pub(crate) fn stop_renewing(&mut self) {
+        self.renewals.abort_all();
+    }
+
+    /// The index of the lock whose validity ends first.
+    pub(crate) fn first_to_end(&self) -> usize {
+        let now = BootInstant::now();
+        let first = (0..self.held.len()).min_by_key(|index| self.held[*index].until.as_of(now));
+        first.expect("a lock is held")
+    }
+
+    /// Until when all are valid.
+    pub(crate) fn until(&self) -> BootInstant {
+        self.held[self.first_to_end()].until
+    }
+
+    pub(crate) fn shortest_ttl(&self) -> Duration {
+        Duration::from_millis(self.held.iter().map(|it| it.grant.ttl_ms).min().unwrap_or_default())
+    }
+
+    /// Follows the renewals before the job starts, and resolves if a lock is lost.
+    pub(crate) async fn lost(&mut self) -> Error {
+        if self.held.is_empty() {
+            return std::future::pending().await;
+        }
+        let (index, why) = loop {
+            let until = self.until();
+            let news = tokio::select! {
+                () = until.reached() => None,
+                news = self.news.recv() => news,
+            };
+            let Some(News { index, renewal, .. }) = news.filter(|_| !until.has_passed()) else {
+                break (self.first_to_end(), "no renewal was confirmed in time".to_owned());
+            };
+            match renewal {
+                Renewal::Confirmed(reply) => self.confirm(index, reply.valid_until()),
+                Renewal::Failed(_) => {}
+                Renewal::Draining => break (index, "an operator wants it back".to_owned()),
+                Renewal::Ended(_, why) => break (index, why),
+            }
+        };
+        let resource = &self.held[index].grant.resource;
+        let detail = format!("{resource} was lost in the wait for another lock: {why}");
+        Problem::new(410, Code::GrantEnded, detail).into()
+    }
+
+    /// Releases all after their job, and names those that are left to their TTL.
+    pub(crate) async fn release(self, client: &Client) {
+        self.end_each(client, |client, Lock { grant, until, .. }| async move {
+            let client = client.with_budget(until.remaining().min(GRACE));
+            let resource = &grant.resource;
+            if let Err(error) = client.release(resource, grant.token).await {
+                notice::plain(
+                    "not_released",
+                    &format!("{resource} could not be given back and ends by itself: {error}"),
+                );
+            }
+        })
+        .await;
+    }
+
+    /// Keeps all until `end`, and releases them.
+    pub(crate) async fn release_at(self, client: &Client, end: BootInstant) {
+        self.end_each(client, |client, Lock { grant, until, .. }| {
+            Linger { client, grant, until, end }.release()
+        })
+        .await;
+    }
+
+    /// Releases all in silence, for a job that did not start.
+    pub(crate) async fn abandon(self, client: &Client) {
+        self.end_each(client, |client, lock| async move { release(&client, &lock.grant).await })
+            .await;
+    }
+
+    /// Runs side by side, so that an outage costs the time limit only once.
+    async fn end_each<F>(mut self, client: &Client, end: impl Fn(Client, Lock) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.stop_renewing();
+        let tasks: JoinSet<()> =
+            self.held.into_iter().map(|lock| end(client.clone(), lock)).collect();
+        tasks.join_all().await;
+    }
+}
+
+/// Best effort: on failure the lock ends with its TTL.
+pub(crate) async fn release(client: &Client, grant: &Grant<'static>) {
+    let _ = client.with_budget(GRACE).release(&grant.resource, grant.token).await;
+}
