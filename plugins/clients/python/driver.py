@@ -73,6 +73,7 @@ class Driver:
     async def _run_block(self, order: Order) -> LockLost | None:
         lock = self._lock(order)
         limit = order["deadline_ms"] / 1000 if "deadline_ms" in order else None
+        guard = None
         try:
             async with asyncio.timeout(limit) as deadline, lock as guard:
                 deadline.reschedule(None)
@@ -80,6 +81,9 @@ class Driver:
                 say(order, "acquired", **describe(guard))
                 await self._work(order, guard)
         except LockLost as loss:
+            # One of several locks can be lost while a later one is awaited.
+            if guard is None:
+                raise
             return loss
         return None
 
