@@ -62,6 +62,7 @@ func (c *Client) acquire(
 			ClientID:  c.id,
 			RequestID: api.NewID(),
 			Mode:      options.mode(),
+			Permits:   options.permits(),
 			TTL:       api.ToMillis(options.ttl(atLeast)),
 			Holding:   holding,
 			// A clean-up reads it after the call has returned.

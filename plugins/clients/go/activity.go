@@ -17,10 +17,11 @@ const (
 // activity counts what [Client.Close] waits for: acquisitions, grants and clean-ups.
 type activity struct {
 	cleanUps chan struct{}
+	// closed is closed, under mu, when the client is.
+	closed chan struct{}
 
 	mu           sync.Mutex
 	count        int
-	isClosed     bool
 	acquisitions map[*acquisition]context.CancelFunc
 	// waiters are closed when the count falls to zero.
 	waiters []chan struct{}
@@ -29,6 +30,7 @@ type activity struct {
 func newActivity() *activity {
 	return &activity{
 		cleanUps:     make(chan struct{}, maxCleanUps),
+		closed:       make(chan struct{}),
 		acquisitions: map[*acquisition]context.CancelFunc{},
 	}
 }
@@ -56,7 +58,7 @@ func (a *activity) end() {
 func (a *activity) beginAcquisition(key *acquisition, cancel context.CancelFunc) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.isClosed {
+	if a.isClosed() {
 		return false
 	}
 	a.acquisitions[key] = cancel
@@ -100,9 +102,20 @@ func (a *activity) goTracked(work func()) <-chan struct{} {
 func (a *activity) close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.isClosed = true
+	if !a.isClosed() {
+		close(a.closed)
+	}
 	for _, cancel := range a.acquisitions {
 		cancel()
+	}
+}
+
+func (a *activity) isClosed() bool {
+	select {
+	case <-a.closed:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -89,13 +89,16 @@ func (c *Client) RunIfFree(
 
 // run releases the lock even if the task panics.
 func run(ctx context.Context, guard *Guard, task Task) (err error) {
-	defer func() {
-		loss := guard.endTask(ctx)
-		if loss != nil && !errors.Is(err, loss) {
-			err = errors.Join(err, loss)
-		}
-	}()
+	defer func() { err = withLoss(err, guard.endTask(ctx)) }()
 	return task(guard.newContext(withScope(ctx, guard)), guard)
+}
+
+// withLoss adds a loss to the error of a task, unless the task has returned that very loss.
+func withLoss(err, loss error) error {
+	if loss == nil || errors.Is(err, loss) {
+		return err
+	}
+	return errors.Join(err, loss)
 }
 
 // Close shuts the client down. Waits and new requests fail with [ErrUnavailable], and every guard

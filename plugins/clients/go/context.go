@@ -6,22 +6,30 @@ import "context"
 // The guard refers to it until it ends. Its Done and Err, and [context.Cause], read the clock.
 func (g *Guard) Context(parent context.Context) context.Context {
 	ctx := g.newContext(parent)
+	g.detachAtEnd(ctx)
+	return ctx
+}
+
+func (g *Guard) detachAtEnd(ctx *guardContext) {
 	context.AfterFunc(ctx.Context, func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		delete(g.contexts, ctx)
 	})
-	return ctx
 }
 
 // newContext returns a context that the guard refers to until the lock is lost or released.
 func (g *Guard) newContext(parent context.Context) *guardContext {
-	inner, cancel := context.WithCancelCause(parent)
-	ctx := &guardContext{Context: inner, cancel: cancel, guard: g}
-	if err := g.register(ctx); err != nil {
-		cancel(err)
-	}
+	ctx := newGuardContext(parent, g)
+	g.attach(ctx)
 	return ctx
+}
+
+// attach ends the context when the lock is lost or released.
+func (g *Guard) attach(ctx *guardContext) {
+	if err := g.register(ctx); err != nil {
+		ctx.cancel(err)
+	}
 }
 
 // register returns the guard's error if it is too late for that.
@@ -43,7 +51,15 @@ func (g *Guard) register(ctx *guardContext) error {
 type guardContext struct {
 	context.Context
 	cancel context.CancelCauseFunc
-	guard  *Guard
+	guard  checker
+}
+
+// checker is a [Guard] or [Guards].
+type checker interface{ Check() error }
+
+func newGuardContext(parent context.Context, guard checker) *guardContext {
+	inner, cancel := context.WithCancelCause(parent)
+	return &guardContext{Context: inner, cancel: cancel, guard: guard}
 }
 
 func (c *guardContext) Done() <-chan struct{} {

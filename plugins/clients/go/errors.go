@@ -82,10 +82,16 @@ func invalidf(format string, args ...any) error {
 
 func closedError() error { return NewError(ErrUnavailable, "", "the client is closed") }
 
+func neverAcquiredError() error { return NewError(ErrLost, "", "it was never acquired") }
+
 // publicError translates the errors of [api.Service], and passes all others on.
 func publicError(err error) error {
 	switch err := err.(type) {
 	case *api.Problem:
+		if err.Status == http.StatusBadRequest && err.Field == "permits" {
+			// The client has checked the value, so it is the field that the service refuses.
+			return problemError(ErrInvalid, err, "semaphores need every node upgraded: "+err.Detail)
+		}
 		return problemError(kindOf(err.Status), err, err.Detail)
 	case *api.NoAnswerError:
 		return &Error{

@@ -45,6 +45,15 @@ func (g *Guard) Resource() string { return g.grant.Resource }
 // Token goes to the storage before the first read and with every write.
 func (g *Guard) Token() int64 { return g.grant.Token }
 
+// Slot is the number of a semaphore's permit, from 0 and below [Options.Permits].
+// It is -1 for any other lock.
+func (g *Guard) Slot() int {
+	if g.grant.Slot == nil {
+		return -1
+	}
+	return *g.grant.Slot
+}
+
 // queryToPath turns the escapes of a query into those that a fence expects.
 var queryToPath = strings.NewReplacer("%2F", "/", "+", "%20")
 
@@ -121,7 +130,7 @@ func (g *Guard) update(event func(lease *renewal.Lease, now clock.Instant)) snap
 
 func (g *Guard) endError() error {
 	if g.client == nil {
-		return NewError(ErrLost, "", "it was never acquired")
+		return neverAcquiredError()
 	}
 	if cause := g.lease.Loss(); cause != nil {
 		return lostError(g.grant.Resource, cause)

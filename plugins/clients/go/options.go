@@ -29,9 +29,19 @@ type Options struct {
 	// Holding lists the locks that stay held until this request ends, so that a wait that would
 	// deadlock is refused at once. See [Task] for the locks that are added by themselves.
 	Holding []*Guard
+	// Permits, unless it is nil, makes the lock a semaphore for 1 to 1024 holders, and implies
+	// Shared. Set it with [Permits]. Each holder has a [Guard.Slot].
+	Permits *int
 }
 
+// Permits returns a value for [Options.Permits]. That is a pointer so that a limit of 0, as from a
+// missing setting, is an error.
+func Permits(n int) *int { return &n }
+
 func (o Options) validate() error {
+	if o.Permits != nil && (*o.Permits < 1 || *o.Permits > api.MaxPermits) {
+		return invalidf("Permits is %d, and must be 1 to %d", *o.Permits, api.MaxPermits)
+	}
 	if len(o.Holding) > api.MaxHolding {
 		return invalidf("Holding has %d guards, and the limit is %d", len(o.Holding), api.MaxHolding)
 	}
@@ -54,10 +64,17 @@ func validateDuration(name string, span time.Duration) error {
 }
 
 func (o Options) mode() api.Mode {
-	if o.Shared {
+	if o.Shared || o.Permits != nil {
 		return api.Shared
 	}
 	return api.Exclusive
+}
+
+func (o Options) permits() int {
+	if o.Permits == nil {
+		return 0
+	}
+	return *o.Permits
 }
 
 // ttl covers atLeast, and 4% more for the margin that the service takes off a validity.

@@ -1,6 +1,7 @@
 // Lets the conformance runner drive this client.
 
 import { Console } from "node:console";
+import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { Client } from "leasehold-client";
 import { now } from "./dist/cjs/clock.js";
@@ -41,8 +42,10 @@ function lockOptions(order) {
     waitMs: order.wait_ms,
     maxHoldMs: order.max_hold_ms,
     shared: order.shared,
+    permits: order.permits,
+    metadata: order.metadata,
     shedEarly: order.shed_early,
-    holding: order.holding?.map((id) => guards.get(id)),
+    holding: order.holding?.flatMap((id) => guards.get(id).all ?? guards.get(id)),
     signal: cancel.signal,
   };
 }
@@ -57,10 +60,28 @@ function onLoss(order, guard) {
 
 const operations = {
   async acquire(order) {
-    const guard = await client.acquire(order.resource, lockOptions(order));
+    const guard = order.resources
+      ? await client.acquireAll(order.resources, lockOptions(order))
+      : await client.acquire(order.resource, lockOptions(order));
     guards.set(order.id, guard);
     guard.signal.addEventListener("abort", () => onLoss(order, guard));
-    say(order.id, "acquired", { token: guard.token, headers: guard.headers });
+    const { token, slot, headers, all } = guard;
+    const tokens = all && Object.fromEntries(all.map((it) => [it.resource, it.token]));
+    say(order.id, "acquired", { token, tokens, slot, headers });
+  },
+  async lead(order) {
+    const { ttlMs, metadata, signal } = lockOptions(order);
+    await client.lead(order.resource, { ttlMs, metadata, signal }, async (guard) => {
+      say(order.id, "leading", { token: guard.token });
+      if (!guard.signal.aborted) await once(guard.signal, "abort");
+      say(order.id, "stopped");
+    });
+    say(order.id, "ended");
+  },
+  async leader({ id, resource }) {
+    const it = await client.leader(resource);
+    const leader = it ? { client_id: it.clientId, token: it.token, metadata: it.metadata } : null;
+    say(id, "leader", { leader });
   },
   cancel({ id }) {
     cancels.get(id).abort();

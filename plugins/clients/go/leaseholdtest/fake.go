@@ -11,9 +11,9 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/testhook"
 )
 
-// Fake is a lock service with rising tokens, shared and exclusive locks, and queues. It opens no
-// socket, and works under testing/synctest. Its locks never expire, and it finds no deadlock but a
-// lock that is taken inside itself.
+// Fake is a lock service with rising tokens, shared and exclusive locks, semaphores and queues.
+// It opens no socket, and works under testing/synctest. Its locks never expire, and it finds no
+// deadlock but a lock that is taken inside itself.
 //
 // The zero value is ready for use. Any goroutine may use it.
 type Fake struct {
@@ -68,12 +68,7 @@ func (f *Fake) Allow(resource string) {
 // before the next waiter gets the lock, and before Lose returns.
 func (f *Fake) Lose(resource string) bool {
 	f.mu.Lock()
-	var lost []*claim
-	for _, c := range f.claims {
-		if c.Resource == resource && c.token != 0 {
-			lost = append(lost, c)
-		}
-	}
+	lost := f.holdersLocked(resource)
 	f.mu.Unlock()
 
 	for _, c := range lost {

@@ -12,7 +12,8 @@ import (
 // claim is a request that holds a lock or waits for it.
 type claim struct {
 	api.Acquire
-	// token is set before granted is closed, and is zero until then.
+	// token and slot are set before granted is closed, and are zero until then.
+	slot    *int
 	token   int64
 	granted chan struct{}
 	// lose is set before hasGuard is closed.
@@ -25,6 +26,9 @@ func (f *Fake) enqueue(request api.Acquire) (*claim, error) {
 	defer f.mu.Unlock()
 	if err := f.refusals[request.Resource]; err != nil {
 		return nil, err
+	}
+	if waitsForOwnPermit(request) {
+		return nil, notFree(api.CodeWouldDeadlock, request.Resource, nil)
 	}
 	c := &claim{Acquire: request, granted: make(chan struct{}), hasGuard: make(chan struct{})}
 	f.claims = append(f.claims, c)
@@ -40,10 +44,8 @@ func (f *Fake) giveUp(c *claim) error {
 		return nil
 	}
 	var holders []api.Holder
-	for _, other := range f.claims {
-		if other.Resource == c.Resource && other.token != 0 {
-			holders = append(holders, api.Holder{ClientID: other.ClientID})
-		}
+	for _, other := range f.holdersLocked(c.Resource) {
+		holders = append(holders, api.Holder{ClientID: other.ClientID})
 	}
 	f.claims = slices.DeleteFunc(f.claims, func(other *claim) bool { return other == c })
 	f.grantLocked()
@@ -71,18 +73,61 @@ func (f *Fake) release(token int64) {
 	f.grantLocked()
 }
 
-// grantLocked grants each claim that no earlier one excludes, so readers do not overtake a writer.
+// grantLocked grants in order of arrival, so nobody overtakes a waiter.
 func (f *Fake) grantLocked() {
-	for i, c := range f.claims {
-		excludes := func(earlier *claim) bool {
-			return earlier.Resource == c.Resource && earlier.Mode.Excludes(c.Mode)
+	hasWaiter := map[string]bool{}
+	for _, c := range f.claims {
+		if c.token != 0 || hasWaiter[c.Resource] {
+			continue
 		}
-		if c.token == 0 && !slices.ContainsFunc(f.claims[:i], excludes) {
-			f.lastToken++
-			c.token = f.lastToken
-			close(c.granted)
+		holders := f.holdersLocked(c.Resource)
+		if !c.fitsBeside(holders) {
+			hasWaiter[c.Resource] = true
+			continue
+		}
+		if c.Permits > 0 {
+			c.slot = lowestFreeSlot(holders)
+		}
+		f.lastToken++
+		c.token = f.lastToken
+		close(c.granted)
+	}
+}
+
+func (f *Fake) holdersLocked(resource string) []*claim {
+	var holders []*claim
+	for _, c := range f.claims {
+		if c.Resource == resource && c.token != 0 {
+			holders = append(holders, c)
 		}
 	}
+	return holders
+}
+
+func (c *claim) fitsBeside(holders []*claim) bool {
+	if c.Permits > 0 && len(holders) >= c.Permits {
+		return false
+	}
+	return len(holders) == 0 || !holders[0].Mode.Excludes(c.Mode)
+}
+
+func lowestFreeSlot(holders []*claim) *int {
+	slot := 0
+	hasSlot := func(holder *claim) bool { return holder.slot != nil && *holder.slot == slot }
+	for slices.ContainsFunc(holders, hasSlot) {
+		slot++
+	}
+	return &slot
+}
+
+func waitsForOwnPermit(request api.Acquire) bool {
+	own := 0
+	for _, grant := range request.Holding {
+		if grant.Resource == request.Resource {
+			own++
+		}
+	}
+	return request.Wait > 0 && request.Permits > 0 && own >= request.Permits
 }
 
 func notFree(code, resource string, holders []api.Holder) error {

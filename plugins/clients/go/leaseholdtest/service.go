@@ -33,6 +33,7 @@ func (s service) Acquire(
 		Mode:     c.Mode,
 		TTL:      c.TTL,
 		ValidFor: validity,
+		Slot:     c.slot,
 	}
 	return grant, api.Delivery{SentAt: clock.Now()}, nil
 }
@@ -61,6 +62,19 @@ func (service) CancelWait(context.Context, api.CancelWait, time.Time) (bool, err
 func (s service) Release(_ context.Context, grant api.GrantID, _ time.Time) error {
 	s.fake.release(grant.Token)
 	return nil
+}
+
+func (s service) Holders(
+	_ context.Context, resource string, _ time.Time,
+) ([]api.LockHolder, error) {
+	s.fake.mu.Lock()
+	defer s.fake.mu.Unlock()
+	var holders []api.LockHolder
+	for _, c := range s.fake.holdersLocked(resource) {
+		holder := api.LockHolder{ClientID: c.ClientID, Token: c.token, Mode: c.Mode, Metadata: c.Metadata}
+		holders = append(holders, holder)
+	}
+	return holders, nil
 }
 
 func (s service) Batch(

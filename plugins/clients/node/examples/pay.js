@@ -1,9 +1,17 @@
-// Pays into an account in HTTP storage behind a fence: node pay.js STORAGE_URL AMOUNT
+// Pays into an account in HTTP storage behind a fence: PAYMENT_ID=ID node pay.js STORAGE_URL AMOUNT
+//
+// A lock can be lost after the write. So that write stores the payment's id below the balance, and
+// a second run adds nothing. A fence cannot stop a call to a provider: see docs/charge-once.md.
 
 import { Client } from "leasehold-client";
 
 const url = `${process.argv[2]}/account/42`;
 const amount = Number(process.argv[3]);
+const payment = process.env.PAYMENT_ID ?? "";
+if (!Number.isSafeInteger(amount)) throw new Error(`${process.argv[3]} is not a whole amount`);
+if (!/^.+$/.test(payment)) {
+  throw new Error(`PAYMENT_ID="${payment}" must name the payment in one line, the same in a retry`);
+}
 
 await new Client().request("account/42", { ttlMs: 3000, waitMs: 60_000 }, async (guard) => {
   const call = async (method, body) => {
@@ -12,8 +20,12 @@ await new Client().request("account/42", { ttlMs: 3000, waitMs: 60_000 }, async 
     return answer.text();
   };
   // The read carries the token too. From then on no older holder can write.
-  const balance = Number(await call("GET")) + amount;
-  // A loss aborts the write. If it is on its way already, the fence refuses it with 412.
-  await call("PUT", `${balance}`);
+  const [firstLine, ...paid] = (await call("GET")).split("\n").filter(Boolean);
+  let balance = Number(firstLine);
+  if (!paid.includes(payment)) {
+    balance += amount;
+    // A loss aborts the write. If it is on its way already, the fence refuses it with 412.
+    await call("PUT", [balance, ...paid, payment].join("\n"));
+  }
   console.log(`token ${guard.token}: balance ${balance}`);
 });

@@ -1,30 +1,36 @@
 // The client: the ways to take a lock, and the shutdown.
 
-import { NotAcquired, Unavailable } from "./errors.js";
-import { type Guard, LockGuard } from "./guard.js";
+import { Candidate, electionRequest, type Leader, leaderAmong } from "./election.js";
+import { ignoreLoss, isAbortBy, NotAcquired, Unavailable } from "./errors.js";
+import { type Guard, LockGuard, type Task } from "./guard.js";
 import type { Hold } from "./hold.js";
 import { HttpService } from "./http/service.js";
 import { createLog, quote } from "./log.js";
 import {
   checkClientOptions,
+  checkResource,
   type ClientOptions,
   type CloseOptions,
   closeTimeoutMs,
   jobOptions,
+  type LeadOptions,
   type LockOptions,
   lockRequest,
+  refuseUnknown,
+  sortedResources,
 } from "./options.js";
 import { Scheduler } from "./scheduler.js";
 import { type Grant, type LockRequest, saysNotFree, type Service } from "./service.js";
+import { acquireInOrder, type Guards, runUnder } from "./several.js";
 import { startTimer, stopTimer } from "./timers.js";
-
-type Task<T> = (guard: Guard) => T | Promise<T>;
 
 /** Make one for a process. */
 export class Client implements AsyncDisposable {
   readonly #scheduler: Scheduler;
   readonly #service: Service;
   readonly #acquires = new Map<AbortController, Promise<Grant>>();
+  /** The other calls that a shutdown aborts. */
+  readonly #calls = new Set<AbortController>();
   #closing: Promise<boolean> | undefined;
 
   constructor(options?: ClientOptions);
@@ -73,6 +79,64 @@ export class Client implements AsyncDisposable {
     return new LockGuard(hold, this.#scheduler);
   }
 
+  /** Like `request`, for the locks that `acquireAll` takes. */
+  async requestAll<T>(
+    resources: readonly string[],
+    options: Omit<LockOptions, "permits">,
+    task: (held: Guards) => T | Promise<T>,
+  ): Promise<T> {
+    if (typeof task !== "function") {
+      throw new TypeError("write requestAll(resources, options, task)");
+    }
+    return await runUnder(await this.acquireAll(resources, options), task);
+  }
+
+  /**
+   * Takes 1 to 16 locks, all or none. It drops duplicates and sorts the names, so two such calls
+   * cannot deadlock. `waitMs` is for all locks together, and the other options apply to each.
+   */
+  async acquireAll(
+    resources: readonly string[],
+    options: Omit<LockOptions, "permits"> = {},
+  ): Promise<Guards> {
+    const names = sortedResources(resources, options);
+    return await this.#untilClosed(options.signal, (signal) =>
+      acquireInOrder(this, names, { ...options, signal }),
+    );
+  }
+
+  /**
+   * Waits for the lock without a time limit, and runs the task while it holds it. At a loss it
+   * aborts the guard's signal, waits until the task has ended, and joins the queue again. It
+   * outlasts outages, and fails only with an error that no retry mends, such as Denied.
+   *
+   * If the task ends while it leads, the call ends with its result. The option `signal` and `close`
+   * stop the task, and free the lock once it has ended. After `close` the result is undefined.
+   */
+  async lead<T>(resource: string, options: LeadOptions, task: Task<T>): Promise<T | undefined> {
+    if (typeof task !== "function") throw new TypeError("write lead(resource, options, task)");
+    const request = electionRequest(resource, options);
+    if (this.#closing) return undefined;
+    return await this.#untilClosed(options.signal, async (signal) => {
+      const candidate = new Candidate(this.#scheduler, () => this.#take(request, signal), signal);
+      const outcome = await candidate.run(task);
+      if (outcome?.status === "rejected") throw outcome.reason;
+      if (!outcome) options.signal?.throwIfAborted();
+      return outcome?.value;
+    });
+  }
+
+  /** The exclusive holder of the lock, if any. One that has died is named until its TTL ends. */
+  async leader(
+    resource: string,
+    options: { signal?: AbortSignal } = {},
+  ): Promise<Leader | undefined> {
+    checkResource(resource);
+    refuseUnknown(options, ["signal"]);
+    const read = (signal: AbortSignal) => this.#service.holders(resource, signal);
+    return leaderAmong(await this.#untilClosed(options.signal, read));
+  }
+
   /**
    * Shuts the client down: acquires fail as Unavailable, every guard is lost, and each lock is
    * freed once its work has ended. Returns whether that was done in time. A lock whose work goes on
@@ -85,6 +149,7 @@ export class Client implements AsyncDisposable {
       // This comes first, because the abort listeners of the guards may call the client.
       this.#closing = this.#awaitShutdown(timeoutMs);
       for (const cancel of this.#acquires.keys()) cancel.abort(closedError());
+      for (const cancel of this.#calls) cancel.abort(closedError());
       this.#scheduler.beginShutdown();
     }
     return await this.#closing;
@@ -92,6 +157,25 @@ export class Client implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
+  }
+
+  /** Gives the call a signal that aborts with the caller's, and at a shutdown. */
+  async #untilClosed<T>(
+    signal: AbortSignal | undefined,
+    call: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    signal?.throwIfAborted();
+    if (this.#closing) throw closedError();
+    const cancel = new AbortController();
+    const forwardAbort = () => cancel.abort(signal?.reason);
+    signal?.addEventListener("abort", forwardAbort);
+    this.#calls.add(cancel);
+    try {
+      return await call(cancel.signal);
+    } finally {
+      this.#calls.delete(cancel);
+      signal?.removeEventListener("abort", forwardAbort);
+    }
   }
 
   async #take(request: LockRequest, signal: AbortSignal | undefined): Promise<Hold> {
@@ -132,8 +216,9 @@ export class Client implements AsyncDisposable {
     throw new NotAcquired(detail, { code, detail, holders });
   }
 
-  #withReentryHint(error: unknown, { resource }: LockRequest): unknown {
+  #withReentryHint(error: unknown, { resource, permits }: LockRequest): unknown {
     const isOwn =
+      permits === undefined &&
       error instanceof NotAcquired &&
       saysNotFree(error.problem) &&
       error.holders.includes(this.#service.clientId) &&
@@ -190,12 +275,3 @@ function httpScheduler(options: ClientOptions): Scheduler {
 function closedError(): Unavailable {
   return new Unavailable("the client is closed");
 }
-
-/** The functions of Node.js wrap the reason of a signal in an AbortError. */
-function isAbortBy(reason: Error, error: unknown): boolean {
-  const { name, cause } = Object(error) as Partial<Error>;
-  return name === "AbortError" && cause === reason;
-}
-
-/** The caller gets another error, and the log has the loss. */
-function ignoreLoss(): void {}

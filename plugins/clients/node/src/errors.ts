@@ -4,6 +4,7 @@
 export interface Problem {
   readonly code?: string;
   readonly detail?: string;
+  readonly field?: string;
   readonly reason?: string;
   readonly how?: string;
   readonly policy?: string;
@@ -81,3 +82,12 @@ export function messageOf(error: unknown): string {
   const { message, code } = Object(error) as Partial<NodeJS.ErrnoException>;
   return message || code || String(error);
 }
+
+/** The functions of Node.js wrap the reason of a signal in an AbortError. */
+export function isAbortBy(reason: unknown, error: unknown): boolean {
+  const { name, cause } = Object(error) as Partial<Error>;
+  return name === "AbortError" && cause === reason;
+}
+
+/** The caller gets another error, and the log has the loss. */
+export function ignoreLoss(): void {}

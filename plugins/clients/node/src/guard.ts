@@ -10,6 +10,8 @@ export interface Guard extends AsyncDisposable {
   readonly resource: string;
   /** Give it to the storage before the first read and with every write. */
   readonly token: number;
+  /** The number of a semaphore's permit, from 0 and below `permits`. Other locks have none. */
+  readonly slot?: number;
   /** The headers for HTTP storage behind a fence. */
   readonly headers: Readonly<Record<string, string>>;
   /** How long the lock is certain to last from now; 0 once it is lost or released. */
@@ -28,18 +30,22 @@ export interface Guard extends AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
+export type Task<T> = (guard: Guard) => T | Promise<T>;
+
 /** @internal Each look reads the clock, because no timer fires while the event loop is blocked. */
 export class LockGuard implements Guard {
   readonly resource: string;
   readonly token: number;
+  readonly slot: number | undefined;
   readonly headers: Readonly<Record<string, string>>;
   readonly #hold: Hold;
   readonly #scheduler: Scheduler;
 
   constructor(hold: Hold, scheduler: Scheduler) {
-    const { resource, token, mode } = hold.grant;
+    const { resource, token, slot, mode } = hold.grant;
     this.resource = resource;
     this.token = token;
+    this.slot = slot;
     this.headers = {
       "Fencing-Resource": percentEncode(resource),
       "Fencing-Token": `${token}`,

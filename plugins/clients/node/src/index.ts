@@ -3,6 +3,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 export { Client } from "./client.js";
+export type { Leader } from "./election.js";
 export {
   Denied,
   LeaseholdError,
@@ -13,4 +14,6 @@ export {
 } from "./errors.js";
 export type { Guard } from "./guard.js";
 export type { Logger } from "./log.js";
-export type { ClientOptions, CloseOptions, LockOptions } from "./options.js";
+export type { ClientOptions, CloseOptions, LeadOptions, LockOptions } from "./options.js";
+export type { Guards } from "./several.js";
+export { isStaleToken } from "./stale.js";

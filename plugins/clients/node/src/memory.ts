@@ -5,8 +5,8 @@ import { NotAcquired } from "./errors.js";
 import type {
   Grant,
   GrantId,
+  Holder,
   LockRequest,
-  Mode,
   Operation,
   Outcome,
   Service,
@@ -15,13 +15,13 @@ import type {
 import { startTimer, stopTimer } from "./timers.js";
 
 interface Waiter {
-  readonly mode: Mode;
+  readonly request: LockRequest;
   admit(): void;
 }
 
 interface Lock {
-  /** Their modes by token. */
-  readonly holders: Map<number, Mode>;
+  /** The keys are their tokens. */
+  readonly holders: Map<number, Holder & Pick<Grant, "slot">>;
   readonly queue: Set<Waiter>;
 }
 
@@ -46,13 +46,18 @@ export class MemoryService implements Service {
     if (refusal) throw refusal === "held" ? notFree(request, "another-client") : refusal;
     const lock = this.#locks.get(request.resource) ?? { holders: new Map(), queue: new Set() };
     this.#locks.set(request.resource, lock);
-    if (lock.queue.size === 0 && admits(lock, request.mode)) return this.#grant(lock, request);
+    if (lock.queue.size === 0 && admits(lock, request)) return this.#grant(lock, request);
     if (request.waitMs === 0) throw notFree(request, this.clientId);
+    refuseWaitForOwnPermit(request);
     return await this.#wait(lock, request, signal);
   }
 
   async release(grant: Grant): Promise<void> {
     this.free(grant);
+  }
+
+  async holders(resource: string): Promise<Holder[]> {
+    return [...(this.#locks.get(resource)?.holders.values() ?? [])];
   }
 
   async batch(operations: readonly Operation[]): Promise<Outcome[]> {
@@ -71,10 +76,13 @@ export class MemoryService implements Service {
     if (lock.holders.size === 0) this.#locks.delete(resource);
   }
 
-  #grant(lock: Lock, { resource, mode, ttlMs }: LockRequest): Grant {
+  #grant(lock: Lock, { resource, mode, permits, ttlMs, metadata }: LockRequest): Grant {
     this.#lastToken += 1;
-    lock.holders.set(this.#lastToken, mode);
-    return { resource, token: this.#lastToken, mode, ttlMs, validity: this.#endlessValidity() };
+    const { clientId } = this;
+    const token = this.#lastToken;
+    const slot = permits === undefined ? undefined : lowestFreeSlot(lock);
+    lock.holders.set(token, { clientId, token, slot, mode, metadata: { ...metadata } });
+    return { resource, token, slot, mode, ttlMs, validity: this.#endlessValidity() };
   }
 
   #endlessValidity(): Validity {
@@ -94,7 +102,7 @@ export class MemoryService implements Service {
         reject(error);
       };
       const waiter: Waiter = {
-        mode: request.mode,
+        request,
         admit: () => {
           leaveQueue();
           resolve(this.#grant(lock, request));
@@ -107,13 +115,27 @@ export class MemoryService implements Service {
   }
 }
 
-function admits(lock: Lock, mode: Mode): boolean {
-  return [...lock.holders.values()].every((held) => held === "shared" && mode === "shared");
+function admits(lock: Lock, { mode, permits = Infinity }: LockRequest): boolean {
+  if (lock.holders.size >= permits) return false;
+  return [...lock.holders.values()].every((held) => held.mode === "shared" && mode === "shared");
+}
+
+function lowestFreeSlot(lock: Lock): number {
+  const taken = new Set([...lock.holders.values()].map((holder) => holder.slot));
+  let slot = 0;
+  while (taken.has(slot)) slot += 1;
+  return slot;
+}
+
+function refuseWaitForOwnPermit({ resource, holding, permits = Infinity }: LockRequest): void {
+  if (holding.filter((guard) => guard.resource === resource).length < permits) return;
+  const detail = "the caller holds all permits itself";
+  throw new NotAcquired(detail, { code: "would_deadlock", detail });
 }
 
 function admitWaiters(lock: Lock): void {
   for (const waiter of lock.queue) {
-    if (!admits(lock, waiter.mode)) return;
+    if (!admits(lock, waiter.request)) return;
     waiter.admit();
   }
 }

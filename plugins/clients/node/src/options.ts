@@ -33,6 +33,8 @@ export interface LockOptions {
   /** How long to stand in line. 0 by default. */
   waitMs?: number;
   shared?: boolean;
+  /** Makes the lock a semaphore for 1 to 1024 holders, each with a `slot`. It implies `shared`. */
+  permits?: number;
   /** The lock is lost after this time, and freed a second later even if its work hangs. */
   maxHoldMs?: number;
   /** Refuses a wait at once that the service expects to be in vain. */
@@ -42,6 +44,15 @@ export interface LockOptions {
   signal?: AbortSignal;
   /** The locks that the caller keeps while it waits. With them a deadlock fails at once. */
   holding?: readonly Guard[];
+}
+
+export interface LeadOptions {
+  /** The next instance leads this long after this process has died. 10 s by default. */
+  ttlMs?: number;
+  /** What `leader` tells others, such as this instance's address. */
+  metadata?: Readonly<Record<string, string>>;
+  /** Ends the wait, or stops the task. */
+  signal?: AbortSignal;
 }
 
 export interface CloseOptions {
@@ -64,6 +75,7 @@ const LOCK_OPTIONS: (keyof LockOptions)[] = [
   "ttlMs",
   "waitMs",
   "shared",
+  "permits",
   "maxHoldMs",
   "shedEarly",
   "metadata",
@@ -75,8 +87,11 @@ const DEFAULT_TTL_MS = 10_000;
 const DEFAULT_TIMEOUT_MS = 15_000;
 /** Half of the time that Docker leaves between SIGTERM and SIGKILL. */
 const DEFAULT_CLOSE_MS = 5000;
-/** The service's limit. */
+/** The service's limits. */
 const HOLDING_MAX = 256;
+const PERMITS_MAX = 1024;
+/** Each lock is idle while the later ones are awaited, so all clients keep the list short. */
+const RESOURCES_MAX = 16;
 /** A validity is a little shorter than its TTL, and should still cover `atLeastMs`. */
 const AT_LEAST_MARGIN = 1.04;
 
@@ -108,13 +123,13 @@ export function closeTimeoutMs(options: CloseOptions): number {
 export function lockRequest(resource: string, options: LockOptions): LockRequest {
   refuseUnknown(options, LOCK_OPTIONS);
   const { ttlMs = DEFAULT_TTL_MS, waitMs = 0, maxHoldMs = Infinity, holding = [] } = options;
-  if (typeof resource !== "string" || resource === "") {
-    throw new RangeError(`resource is ${inspect(resource)}, and must be the name of a lock`);
-  }
+  checkResource(resource);
+  const permits = checkedPermits(options);
   if (maxHoldMs === 0) throw new RangeError("maxHoldMs is 0; leave it out for no limit");
   return {
     resource,
-    mode: options.shared ? "shared" : "exclusive",
+    mode: options.shared || permits ? "shared" : "exclusive",
+    permits,
     ttlMs: Math.round(duration("ttlMs", ttlMs)),
     waitMs: duration("waitMs", waitMs),
     maxHoldMs: duration("maxHoldMs", maxHoldMs),
@@ -131,6 +146,44 @@ export function jobOptions(options: LockOptions & { atLeastMs: number }): typeof
   const atLeastMs = coercedDuration("atLeastMs", askedAtLeastMs, 0);
   const ttlMs = Math.max(options.ttlMs ?? DEFAULT_TTL_MS, atLeastMs * AT_LEAST_MARGIN);
   return { ...lockOptions, ttlMs, atLeastMs };
+}
+
+/** @internal */
+export function checkResource(resource: string): void {
+  // Half of a surrogate pair has no form in UTF-8.
+  if (typeof resource !== "string" || resource === "" || /\p{Surrogate}/u.test(resource)) {
+    throw new RangeError(`resource is ${inspect(resource)}, and must be the name of a lock`);
+  }
+}
+
+/** @internal Checks a call for several locks, and returns their names in the order to take them. */
+export function sortedResources(resources: readonly string[], options: LockOptions): string[] {
+  if (!Array.isArray(resources)) {
+    throw new RangeError(`resources is ${inspect(resources)}, and must be an array of names`);
+  }
+  const names = [...new Set<string>(resources)];
+  if (names.length === 0 || names.length > RESOURCES_MAX) {
+    throw new RangeError(`resources has ${names.length} names, and needs 1 to ${RESOURCES_MAX}`);
+  }
+  for (const name of names) checkResource(name);
+  const { permits, holding } = lockRequest(names[0]!, options);
+  if (permits) throw new RangeError(`permits is ${permits}, but several locks take no permits`);
+  const room = HOLDING_MAX - (names.length - 1);
+  if (holding.length > room) {
+    throw new RangeError(`holding has ${holding.length} guards, and the limit here is ${room}`);
+  }
+  // The default order is that of UTF-16, which could deadlock with clients in other languages.
+  return names.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+}
+
+function checkedPermits({ permits, shared }: LockOptions): number | undefined {
+  if (permits === undefined) return undefined;
+  if (!Number.isInteger(permits) || permits < 1 || permits > PERMITS_MAX) {
+    const allowed = `a whole number from 1 to ${PERMITS_MAX}`;
+    throw new RangeError(`permits is ${inspect(permits)}, and must be ${allowed}`);
+  }
+  if (shared === false) throw new RangeError(`permits is ${permits}, so shared cannot be false`);
+  return permits;
 }
 
 function heldGuards(holding: readonly Guard[]): Guard[] {
@@ -156,8 +209,8 @@ function coercedDuration(name: string, value: unknown, minMs: number): number {
   return duration(name, Number.isNaN(ms) ? value : ms, minMs);
 }
 
-/** A misspelt `ttl` must not pass for the default. */
-function refuseUnknown(options: object, known: readonly string[]): void {
+/** @internal A misspelt `ttl` must not pass for the default. */
+export function refuseUnknown(options: object, known: readonly string[]): void {
   const unknown = Object.keys(options).find((key) => !known.includes(key));
   if (unknown) throw new RangeError(`${quote(unknown)} is none of ${known.join(", ")}`);
 }

@@ -32,7 +32,7 @@ interface Shutdown {
 
 export class Scheduler {
   readonly service: Service;
-  readonly #log: Logger;
+  readonly log: Logger;
   readonly #holds = new Set<Hold>();
   /** Only a lock whose work depends on the timer keeps the process alive. */
   readonly #keepingAlive = new Set<Hold>();
@@ -44,7 +44,7 @@ export class Scheduler {
 
   constructor(service: Service, log: Logger) {
     this.service = service;
-    this.#log = log;
+    this.log = log;
   }
 
   keep(grant: Grant, limits: Limits): Hold {
@@ -118,7 +118,7 @@ export class Scheduler {
   #judgeFailedRelease(hold: Hold, error: unknown): void {
     const name = quote(hold.grant.resource);
     if (!(error instanceof LeaseholdError && saysGrantHasEnded(error.problem))) {
-      this.#log.warn(`the release of ${name} failed, so it ends with its TTL: ${messageOf(error)}`);
+      this.log.warn(`the release of ${name} failed, so it ends with its TTL: ${messageOf(error)}`);
       this.#noteNotFreed();
       return;
     }
@@ -249,7 +249,7 @@ export class Scheduler {
 
   #warnOnce([first, ...others]: string[]): void {
     if (first === undefined) return;
-    this.#log.warn(others.length > 0 ? `${first} (and ${others.length} more locks)` : first);
+    this.log.warn(others.length > 0 ? `${first} (and ${others.length} more locks)` : first);
   }
 }
 

@@ -9,6 +9,7 @@ export type Mode = "exclusive" | "shared";
 export interface LockRequest {
   readonly resource: string;
   readonly mode: Mode;
+  readonly permits: number | undefined;
   readonly ttlMs: number;
   readonly waitMs: number;
   readonly maxHoldMs: number;
@@ -33,6 +34,15 @@ export interface Grant extends GrantId {
   readonly mode: Mode;
   readonly ttlMs: number;
   readonly validity: Validity;
+  readonly slot?: number;
+}
+
+/** A grant as a reader of its lock sees it. */
+export interface Holder {
+  readonly clientId: string;
+  readonly token: number;
+  readonly mode: Mode;
+  readonly metadata: Readonly<Record<string, string>>;
 }
 
 export interface Operation extends GrantId {
@@ -50,12 +60,16 @@ export interface Service {
   now(): Instant;
   acquire(request: LockRequest, signal: AbortSignal): Promise<Grant>;
   release(grant: Grant): Promise<void>;
+  holders(resource: string, signal: AbortSignal): Promise<Holder[]>;
   /** Makes one attempt, and returns an outcome for each operation. */
   batch(operations: readonly Operation[], timeoutMs: number): Promise<Outcome[]>;
   /** Waits for the clean-ups of failed acquires, and returns whether all have succeeded. */
   finishCleanUps?(): Promise<boolean>;
   closeIdleConnections?(): void;
 }
+
+/** Those of the Unavailable errors that no retry mends, as with a wrong certificate. */
+export const lastingErrors = new WeakSet<Error>();
 
 export function saysGrantHasEnded({ code = "" }: Problem): boolean {
   return ["grant_ended", "lease_ended", "not_holder", "not_found"].includes(code);

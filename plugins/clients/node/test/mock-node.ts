@@ -3,12 +3,12 @@
 import { EventEmitter, once } from "node:events";
 import http from "node:http";
 import type { AddressInfo, Socket } from "node:net";
-import { json } from "node:stream/consumers";
+import { text } from "node:stream/consumers";
 import type { TestContext } from "node:test";
 
 export const HOUR = 3_600_000;
 
-type Route = "acquire-lock" | "release-lock" | "cancel-wait" | "batch";
+type Route = "acquire-lock" | "release-lock" | "cancel-wait" | "batch" | "lock";
 type Rule = (call: Call) => void;
 
 export interface Call {
@@ -38,8 +38,8 @@ export class MockNode {
   readonly calls: Call[] = [];
   readonly server = http.createServer((request, response) => {
     // A client that hangs up early has made no call.
-    json(request).then(
-      (body) => this.#serve(request, body as Call["body"], response),
+    text(request).then(
+      (body) => this.#serve(request, JSON.parse(body || "{}") as Call["body"], response),
       () => response.destroy(),
     );
   });
@@ -85,7 +85,7 @@ export class MockNode {
 
   #serve(request: http.IncomingMessage, body: Call["body"], response: http.ServerResponse): void {
     if (this.#silenced.has(request.socket)) return;
-    const route = request.url!.split("/").at(-1) as Route;
+    const route = request.url!.split("?")[0]!.split("/").at(-1) as Route;
     const reply: Call["reply"] = (status, content, headers) => {
       response.writeHead(status, headers);
       response.end(typeof content === "string" ? content : JSON.stringify(content));
@@ -106,6 +106,8 @@ export class MockNode {
         return { released: true };
       case "cancel-wait":
         return { cancelled: true };
+      case "lock":
+        return { resource: "r", holders: [] };
       case "batch": {
         const results = (body.operations as { op: string }[]).map(({ op }) =>
           op === "renew"

@@ -21,7 +21,7 @@ function write(guard: Guard): number {
   return guard.token;
 }
 
-async function pay(locks: Client): Promise<number> {
+async function update(locks: Client): Promise<number> {
   await using guard = await locks.acquire("typed");
   await rejects(locks.acquire("typed"), NotAcquired);
   // @ts-expect-error This would compile if the types had not been found.
@@ -32,8 +32,10 @@ async function pay(locks: Client): Promise<number> {
 async function main(): Promise<void> {
   await using client = new Client({ logger: console });
   for (const locks of [client, new FakeClient()]) {
-    const first = await pay(locks);
-    ok((await pay(locks)) > first);
+    const first = await update(locks);
+    ok((await update(locks)) > first);
+    await using held = await locks.acquireAll(["typed/b", "typed/a"]);
+    equal((await locks.leader("typed/a"))?.token, write(held.get("typed/a")));
   }
   equal(write(standIn), 7);
   console.log("done");

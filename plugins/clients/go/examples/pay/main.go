@@ -1,4 +1,7 @@
-// Pay pays into an account in HTTP storage behind a fence: pay STORAGE_URL AMOUNT
+// Pay pays into an account in HTTP storage behind a fence: PAYMENT_ID=ID pay STORAGE_URL AMOUNT
+//
+// A lock can be lost after the write. So that write stores the payment's id below the balance, and
+// a second run adds nothing. A fence cannot stop a call to a provider: see docs/charge-once.md.
 package main
 
 import (
@@ -8,6 +11,7 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,9 +19,14 @@ import (
 	leasehold "leasehold.invalid/leasehold.git/plugins/clients/go"
 )
 
+var payment = os.Getenv("PAYMENT_ID")
+
 func main() {
 	if len(os.Args) != 3 {
 		log.Fatal("usage: pay STORAGE_URL AMOUNT")
+	}
+	if payment == "" || strings.ContainsAny(payment, "\r\n") {
+		log.Fatalf("PAYMENT_ID=%q must name the payment in one line, the same in each retry", payment)
 	}
 	locks, err := leasehold.New(leasehold.Config{})
 	if err != nil {
@@ -39,15 +48,21 @@ func pay(ctx context.Context, guard *leasehold.Guard) error {
 	if err != nil {
 		return err
 	}
-	balance, err := strconv.Atoi(text)
+	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+	balance, err := strconv.Atoi(lines[0])
 	if err != nil {
 		return err
 	}
-	// A loss ends the context. If the write is on its way already, the fence refuses it with 412.
-	if _, err := call(ctx, guard, "PUT", strconv.Itoa(balance+amount)); err != nil {
-		return err
+	if paid := lines[1:]; !slices.Contains(paid, payment) {
+		balance += amount
+		lines[0] = strconv.Itoa(balance)
+		account := strings.Join(append(lines, payment), "\n")
+		// A loss ends the context. If the write is on its way already, the fence refuses it with 412.
+		if _, err := call(ctx, guard, "PUT", account); err != nil {
+			return err
+		}
 	}
-	fmt.Printf("token %d: balance %d\n", guard.Token(), balance+amount)
+	fmt.Printf("token %d: balance %d\n", guard.Token(), balance)
 	return nil
 }
 

@@ -25,6 +25,7 @@ type Problem struct {
 	Status     int      `json:"status"`
 	Code       string   `json:"code"`
 	Detail     string   `json:"detail"`
+	Field      string   `json:"field"`
 	Reason     string   `json:"reason"`
 	How        string   `json:"how"`
 	Policy     string   `json:"policy"`

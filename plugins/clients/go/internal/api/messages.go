@@ -4,6 +4,7 @@ package api
 const (
 	MaxOperations = 256
 	MaxHolding    = 256
+	MaxPermits    = 1024
 )
 
 // Mode says whether a grant admits other holders.
@@ -30,6 +31,7 @@ type Acquire struct {
 	ClientID  string            `json:"client_id"`
 	RequestID string            `json:"request_id"`
 	Mode      Mode              `json:"mode"`
+	Permits   int               `json:"permits,omitempty"`
 	TTL       Millis            `json:"ttl_ms"`
 	Wait      Millis            `json:"wait_ms,omitempty"`
 	KeepPlace bool              `json:"keep_place,omitempty"`
@@ -44,6 +46,16 @@ type Grant struct {
 	Mode     Mode
 	TTL      Millis
 	ValidFor Millis
+	// Slot is nil unless the request had permits.
+	Slot *int
+}
+
+// LockHolder is a grant as a reader of its lock sees it.
+type LockHolder struct {
+	ClientID string            `json:"client_id"`
+	Token    int64             `json:"token"`
+	Mode     Mode              `json:"mode"`
+	Metadata map[string]string `json:"metadata"`
 }
 
 // CancelWait takes an [Acquire] out of its queue.

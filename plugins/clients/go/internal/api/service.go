@@ -21,6 +21,7 @@ type Service interface {
 	// CancelWait reports whether the request was in the queue.
 	CancelWait(ctx context.Context, request CancelWait, deadline time.Time) (bool, error)
 	Release(ctx context.Context, grant GrantID, deadline time.Time) error
+	Holders(ctx context.Context, resource string, deadline time.Time) ([]LockHolder, error)
 	// Batch makes one attempt, and returns a result for each operation.
 	Batch(ctx context.Context, batch Batch, timeout time.Duration) ([]Result, Delivery, error)
 	CloseIdleConnections()

@@ -32,14 +32,30 @@ type order struct {
 	Timeout   api.Millis `json:"timeout_ms"`
 	Workers   int        `json:"workers"`
 	Cycles    int        `json:"cycles"`
+
+	Resources []string          `json:"resources"`
+	Permits   *int              `json:"permits"`
+	Metadata  map[string]string `json:"metadata"`
 }
 
 type event map[string]any
 
+// holdable is one guard or several.
+type holdable interface {
+	Context(parent context.Context) context.Context
+	Release() error
+}
+
+// taken is the result of an acquire.
+type taken struct {
+	holdable
+	guards []*leasehold.Guard
+}
+
 // lock is what an order to acquire has led to.
 type lock struct {
 	cancel     context.CancelFunc
-	guard      atomic.Pointer[leasehold.Guard]
+	taken      atomic.Pointer[taken]
 	isReleased atomic.Bool
 	// release remembers its result, for an order that comes after the work has stopped by itself.
 	release func() error
@@ -60,7 +76,7 @@ func (d *driver) start(o order) {
 	case "cancel":
 		d.lock(o.ID).cancel()
 		return
-	case "acquire", "once", "cycles":
+	case "acquire", "once", "cycles", "lead":
 		ctx = d.register(o.ID)
 	}
 	go func() {
@@ -75,7 +91,7 @@ func (d *driver) start(o order) {
 func (d *driver) register(id string) context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &lock{cancel: cancel}
-	l.release = sync.OnceValue(func() error { return l.guard.Load().Release() })
+	l.release = sync.OnceValue(func() error { return l.taken.Load().Release() })
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.locks[id] = l
@@ -108,6 +124,10 @@ func (d *driver) obey(ctx context.Context, o order) (event, error) {
 	case "once":
 		ran, err := d.client.RunIfFree(ctx, o.Resource, o.AtLeast.Duration(), d.options(o), nothing)
 		return event{"event": "ran", "ran": ran}, err
+	case "lead":
+		return event{"event": "ended"}, d.lead(ctx, o)
+	case "leader":
+		return d.leader(ctx, o)
 	case "clock":
 		return event{"event": "clock", "boot_ms": clock.Now().Boot.Milliseconds()}, nil
 	case "cycles":
@@ -127,9 +147,11 @@ func (d *driver) options(o order) leasehold.Options {
 		MaxHold:   o.MaxHold.Duration(),
 		Shared:    o.Shared,
 		ShedEarly: o.ShedEarly,
+		Permits:   o.Permits,
+		Metadata:  o.Metadata,
 	}
 	for _, id := range o.Holding {
-		options.Holding = append(options.Holding, d.lock(id).guard.Load())
+		options.Holding = append(options.Holding, d.lock(id).taken.Load().guards...)
 	}
 	return options
 }
@@ -141,12 +163,16 @@ func (d *driver) acquire(ctx context.Context, o order) (event, error) {
 		defer cancel()
 	}
 	l := d.lock(o.ID)
-	guard, err := d.client.Acquire(ctx, o.Resource, d.options(o))
+	take := d.takeOne
+	if o.Resources != nil {
+		take = d.takeAll
+	}
+	result, answer, err := take(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	l.guard.Store(guard)
-	held := guard.Context(context.Background())
+	l.taken.Store(result)
+	held := result.Context(context.Background())
 	context.AfterFunc(held, func() {
 		if l.isReleased.Load() {
 			return
@@ -156,24 +182,48 @@ func (d *driver) acquire(ctx context.Context, o order) (event, error) {
 			_ = l.release() // The order to release reports the result.
 		}
 	})
+	return answer, nil
+}
+
+func (d *driver) takeOne(ctx context.Context, o order) (*taken, event, error) {
+	guard, err := d.client.Acquire(ctx, o.Resource, d.options(o))
+	if err != nil {
+		return nil, nil, err
+	}
 	headers := map[string]string{}
 	for name, values := range guard.Header() {
 		headers[name] = values[0]
 	}
-	return event{"event": "acquired", "token": guard.Token(), "headers": headers}, nil
+	answer := event{"event": "acquired", "token": guard.Token(), "headers": headers}
+	if guard.Slot() >= 0 {
+		answer["slot"] = guard.Slot()
+	}
+	return &taken{guard, []*leasehold.Guard{guard}}, answer, nil
+}
+
+func (d *driver) takeAll(ctx context.Context, o order) (*taken, event, error) {
+	held, err := d.client.AcquireAll(ctx, o.Resources, d.options(o))
+	if err != nil {
+		return nil, nil, err
+	}
+	tokens := map[string]int64{}
+	for _, guard := range held.All() {
+		tokens[guard.Resource()] = guard.Token()
+	}
+	return &taken{held, held.All()}, event{"event": "acquired", "tokens": tokens}, nil
 }
 
 func (d *driver) release(o order) error {
 	l := d.lock(o.ID)
 	if l.isReleased.Swap(true) {
 		// It is for the client to ignore a second release.
-		return l.guard.Load().Release()
+		return l.taken.Load().Release()
 	}
 	return l.release()
 }
 
 func (d *driver) state(o order) event {
-	guard := d.lock(o.ID).guard.Load()
+	guard := d.lock(o.ID).taken.Load().guards[0]
 	for began := time.Now(); time.Since(began) < o.Spin.Duration(); {
 		continue
 	}

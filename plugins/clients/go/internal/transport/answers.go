@@ -19,6 +19,7 @@ func decodeGrant(data []byte, request *api.Acquire) (api.Grant, error) {
 		Mode     api.Mode    `json:"mode"`
 		TTL      api.Millis  `json:"ttl_ms"`
 		ValidFor *api.Millis `json:"valid_for_ms"`
+		Slot     *int        `json:"slot"`
 	}
 	err := json.Unmarshal(data, &answer)
 	hasNames := answer.Resource != "" && answer.ClientID != "" && answer.Mode != ""
@@ -31,12 +32,37 @@ func decodeGrant(data []byte, request *api.Acquire) (api.Grant, error) {
 		answer.Mode != request.Mode {
 		return api.Grant{}, errMismatch
 	}
+	hasSlot := answer.Slot != nil && *answer.Slot >= 0 && *answer.Slot < request.Permits
+	if request.Permits > 0 && !hasSlot {
+		return api.Grant{}, errForeignOK
+	}
 	return api.Grant{
 		GrantID:  answer.GrantID,
 		Mode:     answer.Mode,
 		TTL:      answer.TTL,
 		ValidFor: *answer.ValidFor,
+		Slot:     answer.Slot,
 	}, nil
+}
+
+func decodeHolders(data []byte, resource string) ([]api.LockHolder, error) {
+	var answer struct {
+		Resource string           `json:"resource"`
+		Holders  []api.LockHolder `json:"holders"`
+	}
+	err := json.Unmarshal(data, &answer)
+	if err != nil || answer.Resource == "" || answer.Holders == nil {
+		return nil, errForeignOK
+	}
+	if answer.Resource != resource {
+		return nil, errMismatch
+	}
+	for _, holder := range answer.Holders {
+		if holder.ClientID == "" || holder.Token <= 0 || holder.Mode == "" {
+			return nil, errForeignOK
+		}
+	}
+	return answer.Holders, nil
 }
 
 func decodeCancelled(data []byte) (bool, error) {

@@ -84,7 +84,10 @@ func hangUpAfter(timeout time.Duration, hangUp context.CancelCauseFunc) *time.Ti
 	})
 }
 
-func newRequest(ctx context.Context, url string, body any, secret string) (*http.Request, error) {
+func encodeRequest(ctx context.Context, url string, body any) (*http.Request, error) {
+	if body == nil {
+		return http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	}
 	data, err := json.Marshal(body)
 	if err != nil {
 		return nil, fmt.Errorf("encoding the request: %w", err)
@@ -94,6 +97,14 @@ func newRequest(ctx context.Context, url string, body any, secret string) (*http
 		return nil, err
 	}
 	request.Header.Set("Content-Type", "application/json")
+	return request, nil
+}
+
+func newRequest(ctx context.Context, url string, body any, secret string) (*http.Request, error) {
+	request, err := encodeRequest(ctx, url, body)
+	if err != nil {
+		return nil, err
+	}
 	request.Header.Set("User-Agent", "leasehold-go")
 	request.Header.Set(correlationHeader, api.NewID())
 	if secret != "" {

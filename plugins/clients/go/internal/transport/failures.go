@@ -30,8 +30,8 @@ func (e *foreignError) Error() string {
 	return fmt.Sprintf("the answer, %d, is not from Leasehold", e.status)
 }
 
-// isLasting reports whether a failure points to a wrong configuration, which no retry mends.
-func isLasting(err error) bool {
+// IsLasting reports whether a failure points to a wrong configuration, which no retry mends.
+func IsLasting(err error) bool {
 	if errors.Is(err, pool.ErrProxyLogin) {
 		return true
 	}

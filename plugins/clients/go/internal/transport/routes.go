@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"net/url"
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
@@ -11,6 +12,7 @@ import (
 type call struct {
 	path string
 	// body returns the request of the next attempt, and how long the service may keep it waiting.
+	// A nil request makes the call a GET.
 	body func() (request any, wait time.Duration)
 	// decode checks and keeps an answer with the status 200.
 	decode   func(data []byte) error
@@ -63,6 +65,23 @@ func (t *Transport) CancelWait(
 func (t *Transport) Release(ctx context.Context, grant api.GrantID, deadline time.Time) error {
 	c := call{path: "/v1/release-lock", body: fixedBody(grant), decode: decodeReleased}
 	return t.retry(ctx, &c, deadline)
+}
+
+// Holders implements [api.Service].
+func (t *Transport) Holders(
+	ctx context.Context, resource string, deadline time.Time,
+) ([]api.LockHolder, error) {
+	var holders []api.LockHolder
+	c := call{
+		path: "/v1/lock?resource=" + url.QueryEscape(resource),
+		body: fixedBody(nil),
+		decode: func(data []byte) (err error) {
+			holders, err = decodeHolders(data, resource)
+			return err
+		},
+	}
+	err := t.retry(ctx, &c, deadline)
+	return holders, err
 }
 
 // Batch implements [api.Service].

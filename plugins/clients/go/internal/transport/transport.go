@@ -93,7 +93,7 @@ func (t *Transport) retry(ctx context.Context, c *call, deadline time.Time) erro
 		if problem, ok := api.AsProblem(err); ok && !t.isWorthRetrying(problem, credential) {
 			return err
 		}
-		if isLasting(err) {
+		if IsLasting(err) {
 			hopeless[server] = true
 		} else {
 			delete(hopeless, server)

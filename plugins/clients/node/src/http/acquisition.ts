@@ -138,13 +138,14 @@ export class Acquisition {
   }
 
   #bodyWithoutWait(): AcquireBody {
-    const { resource, mode, ttlMs, metadata } = this.#request;
+    const { resource, mode, permits, ttlMs, metadata } = this.#request;
     const holding = this.#request.holding.map((it) => ({ resource: it.resource, token: it.token }));
     return {
       resource,
       client_id: this.#clientId,
       request_id: this.#requestId,
       mode,
+      permits,
       ttl_ms: ttlMs,
       metadata,
       holding: holding.length > 0 ? holding : undefined,

@@ -6,6 +6,7 @@ import {
   detailOf,
   type Grant,
   type GrantId,
+  type Holder,
   type Mode,
   type Operation,
   type Outcome,
@@ -25,6 +26,7 @@ export interface RequestKey {
 export interface AcquireBody extends RequestKey {
   readonly resource: string;
   readonly mode: Mode;
+  readonly permits?: number;
   readonly ttl_ms: number;
   readonly metadata?: Readonly<Record<string, string>>;
   readonly holding?: readonly GrantId[];
@@ -35,7 +37,8 @@ export interface AcquireBody extends RequestKey {
 
 export interface ApiRequest<T> {
   readonly path: string;
-  readonly body: object;
+  /** A request without one is a GET. */
+  readonly body?: object;
   readonly waitMs?: number;
   /** Reads a 200. Returns undefined if that lacks the fields of the route. */
   read(json: Json, sent: Instant): T | undefined;
@@ -60,6 +63,20 @@ export function releaseRequest({ resource, token }: GrantId): ApiRequest<boolean
 export function cancelWaitRequest({ client_id, request_id }: RequestKey): ApiRequest<boolean> {
   const read = (json: Json) => asBoolean(json.cancelled);
   return { path: "/v1/cancel-wait", body: { client_id, request_id }, read };
+}
+
+export function holdersRequest(resource: string): ApiRequest<Holder[]> {
+  return {
+    path: `/v1/lock?resource=${encodeURIComponent(resource)}`,
+    read(json) {
+      if (!isText(json.resource) || !Array.isArray(json.holders)) return undefined;
+      if (json.resource !== resource) {
+        throw new AttemptFailure("transient", "the answer is for another resource");
+      }
+      const holders = json.holders.map(readHolder);
+      return holders.every((holder) => holder !== undefined) ? holders : undefined;
+    },
+  };
 }
 
 export function batchRequest(operations: readonly Operation[]): ApiRequest<Outcome[]> {
@@ -105,6 +122,10 @@ export function refusalError(status: number, problem: Problem): Error {
   const detail = detailOf(problem);
   if ([401, 403].includes(status)) return new Denied(detail, problem);
   if ([409, 410, 429].includes(status)) return new NotAcquired(detail, problem);
+  if (status === 400 && problem.field === "permits") {
+    // The client has checked the value, so it is the field that the service refuses.
+    return new RangeError(`semaphores need every node upgraded: ${detail}`);
+  }
   if ([400, 413, 422].includes(status)) return new RangeError(detail);
   return new Unavailable(detail, problem);
 }
@@ -117,7 +138,19 @@ function readGrant(json: Json, asked: AcquireBody, sent: Instant): Grant | undef
   const wrong = echoed.find((field) => json[field] !== asked[field]);
   if (wrong) throw new AttemptFailure("transient", `the answer is a grant for another ${wrong}`);
   const validity = { from: sent, ms: valid_for_ms };
-  return { resource: asked.resource, token, mode: asked.mode, ttlMs: ttl_ms, validity };
+  const grant = { resource: asked.resource, token, mode: asked.mode, ttlMs: ttl_ms, validity };
+  if (asked.permits === undefined) return grant;
+  const { slot } = json;
+  return isCount(slot) && slot < asked.permits ? { ...grant, slot } : undefined;
+}
+
+function readHolder(holder: unknown): Holder | undefined {
+  const { client_id, token, mode, metadata } = asObject(holder);
+  const pairs = asObject(metadata);
+  if (!isText(client_id) || !isCount(token)) return undefined;
+  if (mode !== "exclusive" && mode !== "shared") return undefined;
+  if (!Object.values(pairs).every(isText)) return undefined;
+  return { clientId: client_id, token, mode, metadata: pairs as Holder["metadata"] };
 }
 
 function readOutcome(result: unknown, op: Operation["op"], sent: Instant): Outcome | undefined {

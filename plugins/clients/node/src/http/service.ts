@@ -1,13 +1,13 @@
 // The real service, over HTTP.
 
 import { hostname } from "node:os";
-import { now } from "../clock.js";
+import { now, steadyNow } from "../clock.js";
 import { LeaseholdError, messageOf } from "../errors.js";
 import { type Logger, quote } from "../log.js";
 import { callTimeoutMs, type ClientOptions } from "../options.js";
-import type { Grant, LockRequest, Operation, Outcome, Service } from "../service.js";
+import type { Grant, Holder, LockRequest, Operation, Outcome, Service } from "../service.js";
 import { Acquisition } from "./acquisition.js";
-import { batchRequest, releaseRequest } from "./protocol.js";
+import { batchRequest, holdersRequest, releaseRequest } from "./protocol.js";
 import { Server } from "./server.js";
 import { readCredential, readProxy, readServers, readTls } from "./settings.js";
 import { ATTEMPT_MAX_MS, Transport, withRoomForRetry } from "./transport.js";
@@ -48,6 +48,12 @@ export class HttpService implements Service {
   async release(grant: Grant): Promise<void> {
     const limits = withRoomForRetry(Math.min(grant.ttlMs, ATTEMPT_MAX_MS));
     await this.#transport.call({ request: () => releaseRequest(grant), ...limits });
+  }
+
+  async holders(resource: string, signal: AbortSignal): Promise<Holder[]> {
+    const request = () => holdersRequest(resource);
+    const deadline = steadyNow() + this.#timeoutMs;
+    return await this.#transport.call({ request, deadline, signal });
   }
 
   async batch(operations: readonly Operation[], timeoutMs: number): Promise<Outcome[]> {

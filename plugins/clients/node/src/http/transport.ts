@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { now, steadyNow } from "../clock.js";
 import { type Problem, Unavailable } from "../errors.js";
 import type { Logger } from "../log.js";
-import { detailOf } from "../service.js";
+import { detailOf, lastingErrors } from "../service.js";
 import { sleep } from "../timers.js";
 import type { Credential } from "./credential.js";
 import type { Exchange, HttpRequest } from "./exchange.js";
@@ -183,8 +183,9 @@ function toHttp<T>(
     "Leasehold-Timeout-Ms": waitMs > 0 ? waitMs + AFTER_WAIT_MS : Math.ceil(timeoutMs),
   };
   if (attempt.credential) headers.Authorization = `Bearer ${attempt.credential}`;
-  const body = JSON.stringify(request.body);
-  return { method: "POST", path, headers, body, waitMs, timeoutMs, isUrgent, signal, onSend };
+  const method = request.body ? "POST" : "GET";
+  const body = request.body && JSON.stringify(request.body);
+  return { method, path, headers, body, waitMs, timeoutMs, isUrgent, signal, onSend };
 }
 
 function nodeFailureIn<T>(request: ApiRequest<T>, answer: Answer<T>): Problem | undefined {
@@ -194,5 +195,7 @@ function nodeFailureIn<T>(request: ApiRequest<T>, answer: Answer<T>): Problem | 
 
 function unavailable(context: string, failure: AttemptFailure): Unavailable {
   const cause = failure.cause ?? failure;
-  return new Unavailable(`${context}: ${failure.message}`, failure.problem, { cause });
+  const error = new Unavailable(`${context}: ${failure.message}`, failure.problem, { cause });
+  if (failure.kind === "lasting") lastingErrors.add(error);
+  return error;
 }

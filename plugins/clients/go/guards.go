@@ -1,0 +1,74 @@
+package leasehold
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+)
+
+// Guards are several locks that were taken together. They are lost as soon as one is.
+// Any goroutine may use them. The zero value is lost.
+type Guards struct {
+	sorted []*Guard
+}
+
+// All returns the guards, sorted by resource. Show their tokens to the storage in this order.
+func (g *Guards) All() []*Guard { return slices.Clone(g.sorted) }
+
+// Guard returns the guard of one resource, or [ErrInvalid] if that was not asked for.
+func (g *Guards) Guard(resource string) (*Guard, error) {
+	var names []string
+	for _, guard := range g.sorted {
+		if guard.Resource() == resource {
+			return guard, nil
+		}
+		names = append(names, guard.Resource())
+	}
+	return nil, invalidf("%q is none of the locks %q", resource, names)
+}
+
+// Check returns [ErrLost] unless all locks are valid now.
+func (g *Guards) Check() error {
+	if len(g.sorted) == 0 {
+		return neverAcquiredError()
+	}
+	for _, guard := range g.sorted {
+		if err := guard.Check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Context is like [Guard.Context], and ends when any of the locks is lost or released.
+func (g *Guards) Context(parent context.Context) context.Context {
+	ctx := newGuardContext(parent, g)
+	for _, guard := range g.sorted {
+		guard.attach(ctx)
+		guard.detachAtEnd(ctx)
+	}
+	return ctx
+}
+
+// Release frees every lock as [Guard.Release] does, and returns [ErrLost] if one was lost first.
+func (g *Guards) Release() error { return g.releaseEach((*Guard).Release) }
+
+func (g *Guards) endTask(ctx context.Context) (loss error) {
+	return g.releaseEach(func(guard *Guard) error { return guard.endTask(ctx) })
+}
+
+// releaseEach runs the releases concurrently, so that their time-outs do not add up in an outage.
+func (g *Guards) releaseEach(release func(*Guard) error) error {
+	losses := make([]error, len(g.sorted))
+	var releases sync.WaitGroup
+	for i, guard := range g.sorted {
+		releases.Add(1)
+		go func() {
+			defer releases.Done()
+			losses[i] = release(guard)
+		}()
+	}
+	releases.Wait()
+	return cmp.Or(losses...)
+}

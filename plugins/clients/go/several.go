@@ -1,0 +1,110 @@
+package leasehold
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+)
+
+// Each lock is idle while the later ones are awaited, so all clients keep the list short.
+const maxResources = 16
+
+// DoAll is like [Client.Do] for the locks that [Client.AcquireAll] takes.
+func (c *Client) DoAll(
+	ctx context.Context, resources []string, options Options,
+	task func(ctx context.Context, held *Guards) error,
+) (err error) {
+	held, err := c.AcquireAll(ctx, resources, options)
+	if err != nil {
+		return err
+	}
+	defer func() { err = withLoss(err, held.endTask(ctx)) }()
+	scoped := ctx
+	for _, guard := range held.sorted {
+		scoped = withScope(scoped, guard)
+	}
+	return task(held.Context(scoped), held)
+}
+
+// AcquireAll takes 1 to 16 locks, all or none, which the caller must release. It drops duplicates
+// and sorts the names, so two such calls cannot deadlock. [Options.Wait] is for all locks together,
+// [Options.Permits] is refused, and the other options apply to each.
+func (c *Client) AcquireAll(
+	ctx context.Context, resources []string, options Options,
+) (*Guards, error) {
+	names := slices.Clone(resources)
+	slices.Sort(names)
+	names = slices.Compact(names)
+	if err := cmp.Or(options.validate(), c.validateAll(names, options)); err != nil {
+		return nil, err
+	}
+	waitEnds := time.Now().Add(min(options.Wait, api.Forever))
+	held := &Guards{}
+	for _, name := range names {
+		if options.Wait > 0 {
+			// A lock is still tried once when the wait is used up.
+			options.Wait = max(time.Until(waitEnds), time.Millisecond)
+		}
+		guard, err := c.acquireNext(ctx, held, name, options)
+		if err == nil {
+			held = &Guards{sorted: append(held.All(), guard)}
+			err = held.Check()
+		}
+		if err != nil {
+			return nil, c.rollBack(ctx, held, err)
+		}
+	}
+	return held, nil
+}
+
+func (c *Client) validateAll(names []string, options Options) error {
+	if len(names) == 0 || len(names) > maxResources {
+		return invalidf("there are %d resources, and there must be 1 to %d", len(names), maxResources)
+	}
+	if options.Permits != nil {
+		return invalidf("Permits is %d, but several locks cannot be semaphores", *options.Permits)
+	}
+	if room := api.MaxHolding - (len(names) - 1); len(options.Holding) > room {
+		return invalidf("Holding has %d guards, and with %d resources the limit is %d",
+			len(options.Holding), len(names), room)
+	}
+	if slices.Contains(names, "") {
+		return invalidf("one of the resources %q is empty", names)
+	}
+	for _, name := range names {
+		if err := c.validate(name, 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// acquireNext stops waiting when one of the earlier locks is lost.
+func (c *Client) acquireNext(
+	ctx context.Context, earlier *Guards, name string, options Options,
+) (*Guard, error) {
+	if len(earlier.sorted) == 0 {
+		return c.Acquire(ctx, name, options)
+	}
+	step, cancel := context.WithCancel(ctx)
+	defer cancel()
+	options.Holding = slices.Concat(earlier.sorted, options.Holding)
+	guard, err := c.Acquire(earlier.Context(step), name, options)
+	if err != nil {
+		return nil, cmp.Or(ctx.Err(), earlier.Check(), err)
+	}
+	return guard, nil
+}
+
+// rollBack releases what a failed call has taken, and returns the error for its caller.
+func (c *Client) rollBack(ctx context.Context, held *Guards, failure error) error {
+	if c.activity.isClosed() {
+		// A shutdown also loses the earlier locks, but it ends every wait with the same error.
+		failure = closedError()
+	}
+	_ = held.endTask(ctx) // No work has run, so a loss that shows only now does no harm.
+	return failure
+}

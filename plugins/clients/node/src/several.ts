@@ -1,0 +1,120 @@
+// Several locks that are taken, lost and released together.
+
+import { inspect } from "node:util";
+import type { Client } from "./client.js";
+import { steadyNow } from "./clock.js";
+import { ignoreLoss, isAbortBy } from "./errors.js";
+import type { Guard } from "./guard.js";
+import type { LockOptions } from "./options.js";
+
+/** Several locks, which are lost as soon as one is. */
+export interface Guards extends AsyncDisposable {
+  /** Sorted by resource. Show their tokens to the storage in this order. */
+  readonly all: readonly Guard[];
+  /** Aborts with a LockLost if one lock is lost before its release. */
+  readonly signal: AbortSignal;
+  /** Throws a RangeError if the resource was not asked for. */
+  get(resource: string): Guard;
+  /** Throws a LockLost unless all locks are valid now. */
+  check(): void;
+  /** Frees every lock, and throws a LockLost if one was lost first. A second call does nothing. */
+  release(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+class LockGuards implements Guards {
+  readonly #guards: Guard[] = [];
+  readonly #abort = new AbortController();
+
+  get all(): Guard[] {
+    return [...this.#guards];
+  }
+
+  get signal(): AbortSignal {
+    // A look at a guard's signal reads the clock, and so finds a loss that no timer has reported.
+    const lost = this.#guards.find((guard) => guard.signal.aborted);
+    if (lost) this.#abort.abort(lost.signal.reason);
+    return this.#abort.signal;
+  }
+
+  add(guard: Guard): void {
+    this.#guards.push(guard);
+    forwardAbort(guard.signal, this.#abort);
+  }
+
+  get(resource: string): Guard {
+    const guard = this.#guards.find((it) => it.resource === resource);
+    if (guard) return guard;
+    const names = this.#guards.map((it) => it.resource);
+    throw new RangeError(`${inspect(resource)} is none of the locks ${inspect(names)}`);
+  }
+
+  check(): void {
+    for (const guard of this.#guards) guard.check();
+  }
+
+  async release(): Promise<void> {
+    const outcomes = await Promise.allSettled(this.#guards.map((guard) => guard.release()));
+    const failure = outcomes.find((outcome) => outcome.status === "rejected");
+    if (failure) throw failure.reason;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+}
+
+/** @internal The signal must be this call's own, since a listener stays on it. */
+export async function acquireInOrder(
+  client: Pick<Client, "acquire">,
+  names: readonly string[],
+  options: LockOptions & { signal: AbortSignal },
+): Promise<Guards> {
+  const { waitMs = 0, holding = [], signal } = options;
+  const waitEnds = steadyNow() + waitMs;
+  const held = new LockGuards();
+  const endWait = new AbortController();
+  forwardAbort(signal, endWait);
+  forwardAbort(held.signal, endWait);
+  try {
+    for (const name of names) {
+      const guard = await client.acquire(name, {
+        ...options,
+        // A lock is still tried once when the wait is used up.
+        waitMs: waitMs === 0 ? 0 : Math.max(waitEnds - steadyNow(), 1),
+        holding: [...holding, ...held.all],
+        signal: endWait.signal,
+      });
+      held.add(guard);
+      signal.throwIfAborted();
+      held.check();
+    }
+    return held;
+  } catch (error) {
+    const released = held.release().catch(ignoreLoss);
+    // A cancelled call returns at once. `close` still waits for its releases.
+    if (!signal.aborted) await released;
+    throw error;
+  }
+}
+
+/** @internal Runs the task, and releases the locks. */
+export async function runUnder<T>(
+  held: Guards,
+  task: (held: Guards) => T | Promise<T>,
+): Promise<T> {
+  let result: T;
+  try {
+    result = await task(held);
+  } catch (error) {
+    await held.release().catch(ignoreLoss);
+    const lost = held.all.find(({ signal }) => signal.aborted && isAbortBy(signal.reason, error));
+    throw lost ? lost.signal.reason : error;
+  }
+  await held.release();
+  return result;
+}
+
+function forwardAbort(from: AbortSignal, to: AbortController): void {
+  from.addEventListener("abort", () => to.abort(from.reason));
+}

@@ -1,0 +1,147 @@
+// Several locks, semaphores, elections and stale tokens.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { Client, Denied, isStaleToken, LockLost, Unavailable } from "../src/index.js";
+import { FakeClient } from "../src/testing.js";
+import { answer, HOUR, MockNode, problem } from "./mock-node.js";
+
+const WAIT = { ttlMs: HOUR, waitMs: 60_000 };
+
+test("several locks are sorted by UTF-8, declared, and all released", async (t) => {
+  const node = await MockNode.start(t);
+  const held = await new Client({ servers: node.url }).acquireAll(["😀", "～", "😀"], WAIT);
+  node.next("release-lock", answer(410, problem("grant_ended")));
+  await assert.rejects(held.release(), LockLost);
+  assert.equal(node.seen("release-lock").length, 2);
+  assert.deepEqual(node.calls[1]!.body.holding, [{ resource: "～", token: 1 }]);
+  assert.equal(held.get("😀").token, 2);
+  assert.throws(() => held.get("b"), /'b' is none of/);
+});
+
+test("bad lists and permits take no lock", async () => {
+  const locks = new FakeClient();
+  for (const names of [[], "ab", ["a", 1], ["a", "\ud800"], [..."abcdefghijklmnopq"]]) {
+    await assert.rejects(locks.acquireAll(names as string[]), RangeError);
+  }
+  for (const permits of [0, -1, 1.5, 1025, NaN, "2", null]) {
+    await assert.rejects(locks.acquire("r", { permits: permits as number }), RangeError);
+  }
+  await assert.rejects(locks.acquire("r", { permits: 2, shared: false }), RangeError);
+  await assert.rejects(locks.acquireAll(["r"], { permits: 2 } as object), RangeError);
+  assert.equal((await locks.acquire("r")).token, 1);
+});
+
+for (const name of ["LockLost", "AbortError", "Unavailable"]) {
+  test(`a wait that ends as ${name} frees the earlier locks`, async () => {
+    const locks = new FakeClient();
+    const cancel = new AbortController();
+    const blocker = await locks.acquire("c");
+    const taking = locks.acquireAll(["a", "b", "c"], { ...WAIT, signal: cancel.signal });
+    await setImmediate();
+    assert.deepEqual(locks.held, ["a", "b", "c"]);
+    if (name === "LockLost") locks.lose("a");
+    else if (name === "AbortError") cancel.abort();
+    else void locks.close();
+    await assert.rejects(taking, { name });
+    await Promise.allSettled([blocker.release()]);
+    assert.deepEqual(locks.held, []);
+  });
+}
+
+test("one loss stops the task of several locks", async () => {
+  const locks = new FakeClient();
+  const working = locks.requestAll(["a", "b"], {}, async ({ signal }) => {
+    locks.lose("b");
+    assert.ok(signal.aborted);
+    assert.deepEqual(locks.held, ["a"]);
+    await setImmediate(undefined, { signal });
+  });
+  await assert.rejects(working, LockLost);
+  assert.deepEqual(locks.held, []);
+});
+
+test("a permit has the lowest free slot", async () => {
+  const locks = new FakeClient();
+  assert.equal((await locks.acquire("r", { shared: true })).slot, undefined);
+  const first = await locks.acquire("r", { permits: 3 });
+  assert.equal((await locks.acquire("r", { permits: 3 })).slot, 1);
+  await assert.rejects(locks.acquire("r", { permits: 3 }), { code: "held" });
+  const nested = { ...WAIT, permits: 1, holding: [first] };
+  await assert.rejects(locks.acquire("r", nested), { code: "would_deadlock" });
+  const waiting = locks.acquire("r", { ...WAIT, permits: 3 });
+  await first.release();
+  assert.equal((await waiting).slot, 0);
+});
+
+test("a semaphore never loses its limit", async (t) => {
+  const node = await MockNode.start(t);
+  await using locks = new Client({ servers: node.url });
+  node.next("acquire-lock", answer(400, problem("invalid_request", { field: "permits" })));
+  await assert.rejects(locks.acquire("r", { permits: 2 }), /every node upgraded/);
+  for (const slot of [undefined, -1, 2]) {
+    node.next("acquire-lock", (call) => call.reply(200, { ...call.usual, slot }));
+    await assert.rejects(locks.acquire("r", { permits: 2 }), Unavailable);
+  }
+});
+
+test("a leader stands again once its task has ended, until the shutdown", async () => {
+  const locks = new FakeClient();
+  const events: string[] = [];
+  const result = await locks.lead("r", {}, async ({ token, signal }) => {
+    events.push(`start ${token}`);
+    if (token === 1) locks.lose("r");
+    else void locks.close();
+    await setImmediate();
+    events.push(`aborted ${signal.aborted}, held ${locks.held.length}`);
+    return "late";
+  });
+  assert.deepEqual(events, ["start 1", "aborted true, held 0", "start 2", "aborted true, held 1"]);
+  assert.equal(result, undefined);
+  assert.ok(await locks.close());
+});
+
+test("a leader is named until it is cancelled", async () => {
+  const locks = new FakeClient();
+  const cancel = new AbortController();
+  const metadata = { url: "here" };
+  const options = { metadata, signal: cancel.signal };
+  const leading = locks.lead("r", options, ({ signal }) => once(signal, "abort"));
+  await setImmediate();
+  assert.deepEqual(await locks.leader("r"), { clientId: "fake", token: 1, metadata });
+  cancel.abort();
+  await assert.rejects(leading, { name: "AbortError" });
+  await locks.acquire("r", { shared: true });
+  assert.equal(await locks.leader("r"), undefined);
+});
+
+test("only the task and lasting errors end an election", async (t) => {
+  const node = await MockNode.start(t);
+  await using locks = new Client({ servers: node.url });
+  const lead = (task: () => unknown = () => "done") => locks.lead("r", { ttlMs: HOUR }, task);
+  node.next("acquire-lock", answer(429, problem("shed")));
+  assert.equal(await lead(), "done");
+  assert.deepEqual(node.calls[1]!.body.metadata, { "leasehold.election": "true" });
+  const own = new Unavailable("the task's own");
+  await assert.rejects(lead(() => Promise.reject(own)), own);
+  node.next("acquire-lock", answer(403, problem("forbidden")), answer(404, "not here"));
+  await assert.rejects(lead(), Denied);
+  await assert.rejects(lead(), Unavailable);
+});
+
+test("a foreign answer does not mean that nobody leads", async (t) => {
+  const node = await MockNode.start(t);
+  node.next("lock", answer(200, { resource: "x", holders: [] }), answer(200, { resource: "r" }));
+  await assert.rejects(new Client({ servers: node.url }).leader("r"), Unavailable);
+});
+
+test("a stale token is known by its code, also among the causes", () => {
+  const reply = 'STALETOKEN {"code":"stale_token","resource":"r","token":1,"highest_token":2}';
+  const cycle = new Error(`LH001 ${reply}`);
+  cycle.cause = cycle;
+  assert.ok(isStaleToken(new Error("write", { cause: { original: { code: "LH001" } } })));
+  assert.ok(isStaleToken(new AggregateError([cycle, new Error(reply)])));
+  assert.deepEqual([cycle, { code: "LH002" }, "LH001", null, undefined].filter(isStaleToken), []);
+});
