@@ -47,7 +47,8 @@ async def one_wait_covers_all_locks_and_the_rest_are_still_tried(s: Scene) -> No
         return await call.forward()
 
     proxy, client = await s.begin()
-    for wait_ms, most_left_ms in ((10_000, 9100), (500, 0)):
+    # A last try may ask for the shortest wait, so that its failure is a time-out.
+    for wait_ms, most_left_ms in ((10_000, 9100), (500, 1)):
         proxy.next("acquire", a_second_late)
         await client.ask("acquire", resources=three_names(s), ttl_ms=HOUR_MS, wait_ms=wait_ms)
         assert proxy.seen("acquire")[-1].body.get("wait_ms", 0) <= most_left_ms
