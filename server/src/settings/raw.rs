@@ -23,6 +23,7 @@ impl Raw {
             !matches!(
                 name,
                 "SERVER"
+                    | "SLOT"
                     | "CREDENTIAL"
                     | "CREDENTIAL_FILE"
                     | "CREDENTIAL_COMMAND"

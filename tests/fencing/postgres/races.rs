@@ -60,6 +60,7 @@ async fn a_stale_write_that_waits_on_the_wire_while_the_newer_one_seals_is_refus
     run(&new, "COMMIT").await;
     let error = write.await.expect("it does not panic").expect_err("it is stale");
     assert_eq!(state(&error), "LH001");
+    assert!(leasehold_client::is_stale_token(&error), "{error:?}");
     assert_eq!(number(&admin, "SELECT total FROM invoice WHERE id = 1").await, Some(0));
 }
 

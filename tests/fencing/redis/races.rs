@@ -114,7 +114,7 @@ async fn seals_at_once_from_many_connections_form_one_chain() {
             connections.push(connection);
             match answer {
                 Ok(previous) => taken.push((token, previous)),
-                Err(error) => assert_eq!(error.code(), Some("STALETOKEN"), "{error}"),
+                Err(error) => assert!(leasehold_client::is_stale_token(&error), "{error}"),
             }
         }
         taken.sort_unstable();
