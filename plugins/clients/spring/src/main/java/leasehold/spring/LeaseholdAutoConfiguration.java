@@ -1,0 +1,39 @@
+package leasehold.spring;
+
+import java.io.File;
+import java.util.Optional;
+import leasehold.Client;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.context.annotation.Bean;
+import org.springframework.util.StringUtils;
+
+/** Makes a {@link Client} from the properties, unless the application has its own. */
+@AutoConfiguration
+@EnableConfigurationProperties(LeaseholdProperties.class)
+public class LeaseholdAutoConfiguration {
+  /** Spring closes it after the beans that depend on it, so those can release their locks. */
+  @Bean(destroyMethod = "close")
+  @ConditionalOnMissingBean
+  Client leaseholdClient(LeaseholdProperties properties) {
+    Client.Builder builder = Client.builder();
+    if (properties.servers() != null) {
+      builder.servers(properties.servers().toArray(String[]::new));
+    }
+    text(properties.clientId()).ifPresent(builder::clientId);
+    text(properties.proxy()).ifPresent(builder::proxy);
+    Optional.ofNullable(properties.timeout()).ifPresent(builder::timeout);
+    Optional.ofNullable(properties.caFile()).map(File::toPath).ifPresent(builder::caFile);
+    Optional.ofNullable(properties.credentialFile())
+        .map(File::toPath)
+        .ifPresent(builder::credentialFile);
+    text(properties.credential()).ifPresent(builder::credential);
+    return builder.build();
+  }
+
+  /** An empty value counts as none, as it does in the client's variables. */
+  private static Optional<String> text(String value) {
+    return Optional.ofNullable(value).filter(StringUtils::hasLength);
+  }
+}

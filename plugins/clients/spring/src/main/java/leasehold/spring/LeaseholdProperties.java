@@ -1,0 +1,34 @@
+package leasehold.spring;
+
+import java.io.File;
+import java.time.Duration;
+import java.util.List;
+import org.springframework.boot.context.properties.ConfigurationProperties;
+
+/**
+ * The settings of the client. One that is left out is null, and has the client's own default.
+ *
+ * @param servers URLs of all nodes. By default LEASEHOLD_SERVER, or http://127.0.0.1:7070.
+ * @param clientId Name that others see as the holder. By default HOST/PID.
+ * @param credential Secret or token. It takes precedence over the credential file.
+ * @param credentialFile File with the credential, which is read again every few seconds.
+ * @param caFile CA certificates to trust, in PEM. By default LEASEHOLD_SERVER_CA, or the JVM's.
+ * @param proxy URL of an HTTP proxy. The JVM's proxy settings are ignored.
+ * @param timeout Limit of a call with its retries, beyond its wait. By default 15 seconds.
+ */
+@ConfigurationProperties("leasehold")
+public record LeaseholdProperties(
+    List<String> servers,
+    String clientId,
+    String credential,
+    File credentialFile,
+    File caFile,
+    String proxy,
+    Duration timeout) {
+
+  /** Leaves out the credential and the URLs, which may have a password. */
+  @Override
+  public String toString() {
+    return "LeaseholdProperties[clientId=" + clientId + "]";
+  }
+}
