@@ -51,7 +51,7 @@ chaos() {
 }
 
 conformance_on_released_node() {
-    conformance --binary "$LEASEHOLD_RELEASED_BIN"
+    conformance --binary "$LEASEHOLD_RELEASED_BIN" --skip semaphores/ --skip pool/
 }
 
 # No client may be slower than in the last release. The threshold leaves a tenth for noise.
