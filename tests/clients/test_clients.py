@@ -90,7 +90,7 @@ def serve(*words):
 
 class Workers(unittest.TestCase):
     def stop_past_the_ttl(self, command, url, port, write, refusal):
-        """Returns what the second worker prints. Its payment is then repeated."""
+        """Returns what the second worker prints. Then both payments are repeated."""
         relay = Relay(port, write)
         self.addCleanup(relay.listener.close)
         first = subprocess.Popen(
@@ -107,6 +107,7 @@ class Workers(unittest.TestCase):
         until("the fence refuses the late write", lambda: refusal in relay.answers)
         first.send_signal(signal.SIGCONT)
         self.assertNotEqual(first.wait(PATIENCE_S), 0)
+        run(*command, url.format(port), "100", env=PYTHON | {"PAYMENT_ID": "first"})
         run(*second, env=env)
         return said
 
@@ -130,16 +131,16 @@ class Workers(unittest.TestCase):
                     command, "http://127.0.0.1:{}", FENCE, b"PUT ", b"stale_token"
                 )
                 self.assertEqual(said.split(": ")[1], "balance 10\n")
-                # The ids of the payments may follow the balance.
-                self.assertEqual(Storage.balance.split()[0], b"10")
+                self.assertEqual(Storage.balance.split(), [b"110", b"second", b"first"])
 
     def test_postgresql_refuses_the_late_write_over_jdbc(self):
         db = self.enterContext(local_postgres(BINARY))
         db.sql("CREATE TABLE account AS SELECT 42 AS id, 0::bigint AS balance")
+        db.sql("CREATE TABLE payment (id text PRIMARY KEY)")
         command = [*JAVA, f"{JAR}:{BUILT}:/usr/share/java/postgresql.jar", "Pay"]
         jdbc = "jdbc:postgresql://127.0.0.1:{}/postgres?user=postgres&sslmode=disable"
         self.stop_past_the_ttl(command, jdbc, db.port, b"UPDATE", b"LH001")
-        self.assertEqual(db.sql("SELECT balance FROM account"), "10")
+        self.assertEqual(db.sql("SELECT balance FROM account"), "110")
 
 
 class Packages(unittest.TestCase):

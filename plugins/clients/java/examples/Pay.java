@@ -9,24 +9,38 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import leasehold.Client;
 import leasehold.Guard;
 
 /**
- * Pays one invoice, in PostgreSQL or in HTTP storage behind a fence: Pay URL AMOUNT.
+ * Pays into an account, in PostgreSQL or in HTTP storage behind a fence: PAYMENT_ID=ID Pay URL
+ * AMOUNT. PostgreSQL needs the tables {@code account (id, balance)} and {@code payment (id)}.
  *
- * <p>A lock can be lost after the write, so a second run must add nothing. Here the invoice has an
- * account of its own, whose balance is 0 until it is paid. An account for many payments must store
- * the id of each in the same write.
+ * <p>A lock can be lost after the write. So that write stores the payment's id, and a second run
+ * adds nothing.
  *
  * <p>A fence cannot stop a call to a payment provider: that needs docs/charge-once.md.
  */
 public final class Pay {
+  private static final String PAYMENT = System.getenv().getOrDefault("PAYMENT_ID", "");
+
+  /** It is one statement, so the id and the balance are stored together or not at all. */
+  private static final String WRITE =
+      "WITH paid AS (INSERT INTO payment (id) VALUES (?))"
+          + " UPDATE account SET balance = ? WHERE id = 42 AND leasehold.passes(?, ?)"
+          + " RETURNING balance";
+
   private Pay() {}
 
   public static void main(String[] arguments) throws Exception {
     String url = arguments[0];
     long amount = Long.parseLong(arguments[1]);
+    if (!PAYMENT.matches(".+")) {
+      throw new IllegalArgumentException(
+          "PAYMENT_ID='" + PAYMENT + "' must name the payment in one line, the same in each retry");
+    }
     var request = Client.create().lock("account/42").ttl(Duration.ofSeconds(3));
     try (Guard guard = request.waitUpTo(Duration.ofMinutes(1)).acquire()) {
       long balance = url.startsWith("jdbc:") ? bySql(url, guard, amount) : byHttp(url, guard, amount);
@@ -39,13 +53,12 @@ public final class Pay {
       // From the seal on, no older holder can write.
       query(db, "SELECT leasehold.seal(?, ?)", guard.resource(), guard.token());
       long balance = query(db, "SELECT balance FROM account WHERE id = 42");
-      if (balance != 0) {
+      if (query(db, "SELECT count(*) FROM payment WHERE id = ?", PAYMENT) > 0) {
         return balance;
       }
       guard.check();
       // A pause can still come here. The fence then refuses the write, with the SQLSTATE LH001.
-      String write = "UPDATE account SET balance = ? WHERE id = 42 AND leasehold.passes(?, ?) RETURNING balance";
-      return query(db, write, amount, guard.resource(), guard.token());
+      return query(db, WRITE, PAYMENT, balance + amount, guard.resource(), guard.token());
     }
   }
 
@@ -64,13 +77,18 @@ public final class Pay {
     HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url + "/account/42"));
     guard.headers().forEach(request::header);
     // The read carries the token too, and seals.
-    long balance = Long.parseLong(send(request));
-    if (balance != 0) {
+    List<String> paid = new ArrayList<>(send(request).lines().toList());
+    // The ids of the payments follow the balance.
+    long balance = Long.parseLong(paid.remove(0));
+    if (paid.contains(PAYMENT)) {
       return balance;
     }
+    balance += amount;
+    paid.add(PAYMENT);
+    String account = balance + "\n" + String.join("\n", paid);
     guard.check();
-    send(request.PUT(HttpRequest.BodyPublishers.ofString("" + amount)));
-    return amount;
+    send(request.PUT(HttpRequest.BodyPublishers.ofString(account)));
+    return balance;
   }
 
   static String send(HttpRequest.Builder request) throws IOException, InterruptedException {
