@@ -2,7 +2,6 @@
 
 use crate::duration::duration;
 pub(crate) use crate::duration::ms;
-use crate::failure::Failure;
 use clap::builder::{PossibleValuesParser, StyledStr, TypedValueParser as _};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -45,15 +44,13 @@ pub(crate) fn permits() -> Arg {
 }
 
 /// The value of [`mode`], which [`permits`] makes shared.
-pub(crate) fn mode_of(given: &ArgMatches) -> Result<Mode, Failure> {
+pub(crate) fn mode_of(given: &ArgMatches) -> Result<Mode, String> {
     let mode: Mode = value(given, "mode");
     if !given.contains_id("permits") {
         return Ok(mode);
     }
     if mode == Mode::Exclusive && given.value_source("mode") == Some(ValueSource::CommandLine) {
-        return Err(Failure::Usage(
-            "--permits takes a shared lock: leave out --mode exclusive".to_owned(),
-        ));
+        return Err("--permits takes a shared lock: leave out --mode exclusive".to_owned());
     }
     Ok(Mode::Shared)
 }

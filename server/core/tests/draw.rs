@@ -74,7 +74,7 @@ pub(crate) fn limits(tight: bool) -> Limits {
             ("queue_max", "4"),
             ("client_tickets_max", "2"),
             ("tickets_max", "5"),
-            ("grants_max", "14"),
+            ("grants_max", "12"),
             ("leases_max", "12"),
             ("lease_items_max", "6"),
             ("metadata_bytes_max", "24"),

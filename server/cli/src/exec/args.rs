@@ -55,7 +55,7 @@ impl ExecOptions {
             hold_at_least: span("hold-at-least"),
             named,
             resources,
-            mode: args::mode_of(given)?,
+            mode: args::mode_of(given).map_err(Failure::Usage)?,
             permits,
             ttl: leasehold_client::renewal::Linger::ttl(ttl, span("hold-at-least")),
             wait: span("wait"),

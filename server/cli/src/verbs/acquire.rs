@@ -77,7 +77,7 @@ pub(crate) fn command() -> Command {
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let resource = args::text(given, "resource").unwrap_or_default();
     let wait: Duration = args::value(given, "wait");
-    let mode = args::mode_of(given)?;
+    let mode = args::mode_of(given).map_err(Failure::Usage)?;
     let outers = nesting::check(&service.client, &[resource.to_owned()], mode).await?;
     // Inside `exec` the caller keeps its label, which owns its leases and request ids. It takes the
     // label of `exec` only if `--holding` names that lock.

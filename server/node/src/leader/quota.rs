@@ -165,10 +165,11 @@ impl Quota {
         if let Some(own) = own.filter(|own| own.count >= room) {
             return QuotaCheck::Wait(own.settled());
         }
-        let queues = || {
-            tickets > 0
-                || contender.is_some_and(|(it, key)| it.wait && in_flight.contains_key(&key))
+        // Requests for permits are no contenders while the pool has room, yet most of a burst queues.
+        let may_queue = |(request, key): (&Acquire, u64)| {
+            request.wait && (request.permits.is_some() || in_flight.contains_key(&key))
         };
+        let queues = || tickets > 0 || contender.is_some_and(may_queue);
         let booked = self.book(table, demand, team, queues);
         let _booking = match booked {
             Ok(booking) => booking,
