@@ -16,7 +16,8 @@ fn a_waiter_gets_the_slot_that_is_freed_and_readers_see_it() {
     assert_eq!(first.header("fencing-token"), None);
     assert_eq!(first.ok()["slot"], 0);
     assert_eq!(client.acquire(&permit("b", 2)).ok()["slot"], 1);
-    assert_eq!(client.acquire(&permit("c", 2)).json()["code"], "held");
+    let full = client.acquire(&permit("c", 2)).problem(409, "held");
+    assert_eq!(full["detail"], "the permits of `pool` are held by 2 clients");
 
     let mut waiter = server.enqueue(&permit("c", 2), 1);
     let why = client.get("/v1/lock/why?resource=pool&client_id=c").ok();

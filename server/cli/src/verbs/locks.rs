@@ -79,5 +79,8 @@ fn table(locks: &[WithPrincipals<LockSummary<'static>>]) -> Table {
         .optional("RENEWED", |(_, first)| first?.renewed_at.map(when::ago))
         .optional("NOTE", |(_, first)| first.map(holder::note_of))
         .optional("OLDEST WAITER", |(lock, _)| lock.waiting_since.map(when::ago))
+        .optional("PERMITS", |(lock, _)| {
+            lock.semaphore.as_ref().map(|it| format!("{} of {}", it.used, it.permits))
+        })
         .table()
 }

@@ -57,7 +57,7 @@ fn render(answer: &WithPrincipals<WhyWithWait<'_>>) -> String {
     if !why.policies.is_empty() {
         parts.push(format!("Policies: {}.", holder::verdicts(&why.policies)));
     }
-    if !why.ahead.is_empty() {
+    if !why.ahead.is_empty() && why.token.is_none() {
         parts.push(format!("Ahead of it, {} in all:\n{}", why.ahead_total, waiters(&why.ahead)));
     }
     for step in why.cycle.iter().flatten() {

@@ -58,7 +58,7 @@ fn unspread(failure: Failure) -> Problem<'static> {
     match failure {
         Failure::Refused(refusal) => refused(refusal),
         Failure::Held { holders, holders_total, queue_length } => {
-            held(to_wire::holders(&holders), holders_total, queue_length)
+            held(&holders, holders_total, queue_length)
         }
         Failure::WaitTimeout(timeout) => wait_timeout(&timeout),
         Failure::WaitRefused(refused) => overload::wait_refused(&refused),
@@ -180,31 +180,33 @@ fn no_leader(detail: &'static str) -> Problem<'static> {
 
 fn blocked(blockers: &Blockers) -> Problem<'static> {
     let holders: Vec<Holder> = blockers.holders.iter().cloned().map(Holder::from).collect();
-    held(to_wire::holders(&holders), blockers.holders_total, blockers.queue_length)
+    held(&holders, blockers.holders_total, blockers.queue_length)
 }
 
-fn held(
-    holders: Vec<wire::Holder<'static>>,
-    total: usize,
-    queue_length: usize,
-) -> Problem<'static> {
-    let detail = who_holds(&holders, total);
+fn held(holders: &[Holder], total: usize, queue_length: usize) -> Problem<'static> {
+    let detail = who_holds(holders, total);
     Problem {
-        holders: Some(holders),
+        holders: Some(to_wire::holders(holders)),
         holders_total: Some(total),
         queue_length: Some(queue_length),
         ..Problem::new(409, Code::Held, detail)
     }
 }
 
-fn who_holds(holders: &[wire::Holder<'_>], total: usize) -> String {
-    match (holders.first(), total) {
-        (Some(wire::Holder { client_id, address: Some(address), .. }), 1) => {
-            format!("the lock is held by {client_id} from {address}")
-        }
-        (Some(holder), 1) => format!("the lock is held by {}", holder.client_id),
-        (Some(_), _) => format!("the lock is held by {total} clients"),
-        (None, _) => "others stand in line for the lock".to_owned(),
+/// It names the lock, because a client may have asked for several in one call.
+fn who_holds(holders: &[Holder], total: usize) -> String {
+    let Some(Holder { grant, .. }) = holders.first() else {
+        return "others stand in line for the lock".to_owned();
+    };
+    let client = &grant.owner.client;
+    let who = match (total, grant.address) {
+        (1, Some(address)) => format!("{client} from {address}"),
+        (1, None) => client.to_string(),
+        _ => format!("{total} clients"),
+    };
+    match grant.permit {
+        Some(_) => format!("the permits of `{}` are held by {who}", grant.resource),
+        None => format!("the lock `{}` is held by {who}", grant.resource),
     }
 }
 
@@ -231,7 +233,7 @@ fn wait_timeout(timeout: &WaitTimeout) -> Problem<'static> {
     let detail = format!(
         "no grant within {} ms: {}",
         timeout.waited_ms,
-        who_holds(&holders, timeout.holders_total)
+        who_holds(&timeout.holders, timeout.holders_total)
     );
     Problem {
         waited_ms: Some(timeout.waited_ms),

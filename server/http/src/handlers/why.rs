@@ -173,6 +173,7 @@ fn subject(status: &WhyStatus) -> String {
 fn describe_position(status: &WhyStatus) -> String {
     match status.client_position.ahead_total {
         0 => "first in line".to_owned(),
+        1 => "behind 1 other in line".to_owned(),
         ahead => format!("behind {ahead} others in line"),
     }
 }

@@ -43,6 +43,10 @@ OPEN_INTENTS = "SELECT payment FROM intent WHERE status = 'open' ORDER BY create
 LIMIT_IDLE = "SELECT set_config('idle_in_transaction_session_timeout', %s, true)"
 
 
+class UnknownPayment(LookupError):
+    pass
+
+
 class Intent(NamedTuple):
     key: str
     request: str
@@ -79,7 +83,7 @@ def fenced(db: psycopg.Connection, guard: Guard) -> Iterator[None]:
 def find_or_store_intent(db: psycopg.Connection, payment: str) -> Intent:
     due = db.execute("SELECT card, cents, attempt FROM payment WHERE id = %s", [payment]).fetchone()
     if due is None:
-        raise LookupError(f"there is no payment {payment!r}")
+        raise UnknownPayment(f"there is no payment {payment!r}")
     card, cents, attempt = due
     if stored := db.execute(CURRENT_INTENT, (payment, attempt)).fetchone():
         return Intent(*stored)
@@ -104,6 +108,8 @@ def try_charge(locks: Client, payment: str) -> bool:
         with psycopg.connect(autocommit=True) as db:
             print(f"{payment}: {charge(locks, db, payment)}")
         return True
+    except UnknownPayment as error:
+        print(f"{payment}: not charged ({error})")
     except PASSING_ERRORS as error:
         print(f"{payment}: unknown ({error})")
     except psycopg.Error as error:
