@@ -11,7 +11,7 @@ use crate::to_wire;
 use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, CycleStep, Grant, Refusal};
 use leasehold_node::{Failure, Gone, Holder, OverQuota, WaitTimeout};
-use leasehold_wire::{self as wire, Code, Problem, Time};
+use leasehold_wire::{Code, Problem, Time};
 
 /// Retry delay for a short-lived cause.
 const SOON_MS: u64 = 1_000;
