@@ -22,13 +22,15 @@ fn a_team_neither_loosens_an_admins_binding_nor_takes_its_room() {
     }
 
     let own = team.bind("a", &limit("pay/**", HOUR_MS));
-    team.bind("b", &limit("pay/**", HOUR_MS)).ok();
+    for name in ["b", "b2", "b3", "b4", "b5", "b6", "b7"] {
+        team.bind(name, &limit("pay/**", HOUR_MS)).ok();
+    }
     let full = team.bind("c", &limit("pay/**", HOUR_MS)).problem(409, "conflict");
     assert!(full["detail"].to_string().contains("bindings of teams"), "{full}");
     admin.bind("second", &limit("**", HOUR_MS)).ok();
     assert_eq!(
         team.acquire(&ask("pay/1", "w", 8_000)).ok()["policies"].as_array().map(Vec::len),
-        Some(4)
+        Some(10)
     );
     let long = team.acquire(&ask("pay/2", "w", 60_000)).json();
     assert!(long["ttl_ms"] == 9_000 || long["code"] == "policy_denied", "{long}");

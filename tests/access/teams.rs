@@ -190,19 +190,21 @@ fn the_person_on_call_has_room_for_bindings_that_no_team_can_change() {
     let files = Files::new();
     let server = files.node().start();
     let [mut pay, _, mut on_call] = company(&server).map(|it| it.at(&server));
-    for name in ["a", "b"] {
+    for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         pay.bind(name, &limit("pay/**")).ok();
         server.client().bind(&format!("fixed-{name}"), &limit("**")).ok();
     }
-    on_call.bind("all", &limit("**")).ok();
+    for n in 0..7 {
+        on_call.bind(&format!("all-{n}"), &limit("**")).ok();
+    }
     let own = on_call.bind("pay", &limit("pay/**"));
-    on_call.bind("third", &limit("pay/**")).problem(409, "conflict");
+    on_call.bind("ninth", &limit("pay/**")).problem(409, "conflict");
     on_call.bind("fixed-a", &limit("x/**")).problem(403, "forbidden");
     let etag = [("If-Match", own.header("etag").expect("a tag"))];
     pay.call("DELETE", "/v1/bindings/pay", &etag, b"").problem(403, "forbidden");
     pay.bind("pay", &limit("pay/none")).problem(403, "forbidden");
     let granted = pay.acquire(&ask("pay/1", "w", 8_000)).ok();
-    assert_eq!(granted["policies"].as_array().map(Vec::len), Some(6));
+    assert_eq!(granted["policies"].as_array().map(Vec::len), Some(24));
 }
 
 #[test]

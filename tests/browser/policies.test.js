@@ -69,7 +69,7 @@ for (const js of [true, false]) {
     assert.equal(await page.locator(".checks .ok").count(), 7);
 
     await follow(page, "Bind");
-    const rule = { "Binding name": name, Pattern: ` ${name}/** `, min_ttl_ms: "10s" };
+    const rule = { "Binding name": name, Pattern: ` ${name}/** `, "Minimum TTL": "10s" };
     await submit(page, "Save binding", { ...rule, Reason: ODD });
     assert.equal(await acquire(`${name}/shadow`), 200);
 
@@ -88,7 +88,7 @@ for (const js of [true, false]) {
     if (js) await assertAccessible(page);
 
     await page.goto(node.ui("backtest", { binding: name }));
-    await submit(page, "Run back-test", { min_ttl_ms: "" });
+    await submit(page, "Run back-test", { "Minimum TTL": "" });
     await shows(page, "2 of 2 requests would get");
     if (js) await assertAccessible(page);
     await submit(page, "Bind with these settings");
@@ -136,11 +136,11 @@ test("an edit keeps odd settings and what was typed, and shows a concurrent chan
   await enforce("allow-list", `--set=clients=${JSON.stringify(clients)}`, "--on-failure=open");
   const stored = () => node.get("/v1/bindings/allow-list");
   const page = await open(t, node.ui("bind", { binding: "allow-list" }));
-  await submit(page, "Save binding", { principals: "[ops", Reason: "add ops" });
+  await submit(page, "Save binding", { Principals: "[ops", Reason: "add ops" });
   await shows(page, /principals must be a list.*\[ops/);
 
   await node.command("policy", "shadow", "allow-list");
-  await submit(page, "Save binding", { principals: "ops, sre" });
+  await submit(page, "Save binding", { Principals: "ops, sre" });
   await shows(page, "Mode enforce → shadow");
   await assertAccessible(page);
   assert.equal((await stored()).revision, 2);
@@ -179,7 +179,7 @@ test("a ready policy is bound from a form, and names whom it would refuse", asyn
     "Binding name": "known",
     Pattern: "known/**",
     Except: "known/test/**",
-    keys: "ticket",
+    Keys: "ticket",
     Reason: "only with a ticket",
   });
   await node.acquire("known/1", "stranger");
@@ -200,11 +200,46 @@ test("a binding moves to another version, and drops no setting unseen", async (t
   await shows(page, "Settings of hours@1");
   await follow(page, "Version 2");
   await shows(page, "This version does not describe it");
-  await submit(page, "Save binding", { allowed: "", Reason: "upgrade" });
+  await submit(page, "Save binding", { Allowed: "", Reason: "upgrade" });
   await shows(page, "Policy hours@1 → hours@2");
   await follow(page, "Switch to shadow");
   await submit(page, "Switch to shadow", { Reason: "observe" });
   await shows(page, "Verdicts, not applied");
   await page.goto(node.ui("delete-policy", { name: "hours", version: "2" }));
   await shows(page, "This version is in use");
+});
+
+test("rules go from a mistake to enforcement on a phone", async (t) => {
+  // A node records requests once it has a policy.
+  await node.command("policy", "push", "ttl-limits");
+  const lock = "pay/eu-central/salaries/2026-12/run-1";
+  await node.acquire(lock, "payroll");
+  const page = await open(t, node.ui("policies"), { width: 360 });
+  const assertNothingCut = async () => {
+    const cut = await page.$$eval("html, .table, td:has(.name)", (all) =>
+      all.filter((one) => one.scrollWidth > one.clientWidth + 1).map((one) => one.textContent),
+    );
+    assert.deepEqual(cut, []);
+  };
+  await follow(page, "Write rules");
+  const draft = { Pattern: "pay/**", "Rule 1": "'a' != clientid", "Message 1": "Ask, then lock" };
+  await submit(page, "Check rules", draft);
+  await shows(page, /Line 1, column 8: /);
+  assert.equal(await page.innerText("mark"), "c");
+  await assertAccessible(page);
+
+  const rule = "client_id in ['a', 'b']";
+  await submit(page, "Check rules", { "Rule 1": rule, "Longest TTL": "duration('1h')" });
+  await shows(page, "Of 1 recorded request, they would deny 1");
+  await shows(page, /payroll[^]*run-1[^]*rule_1:\s+Ask, then lock/);
+  await assertNothingCut();
+  await submit(page, "Save in shadow", { "Binding name": "pay", Reason: "rehearse" });
+  assert.deepEqual(await page.locator("pre").allInnerTexts(), [rule, "duration('1h')"]);
+  assert.equal(await acquire(`${lock}0`), 200);
+
+  await follow(page, "Enforce");
+  assert.match(await page.innerText("main form"), /worker[^]*run-10[^]*Enforce\s*$/);
+  await assertNothingCut();
+  await submit(page, "Enforce", { Reason: "rehearsed" });
+  assert.equal(await acquire("pay/2"), 403);
 });

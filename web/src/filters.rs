@@ -48,6 +48,11 @@ pub fn prose(value: impl Display, _: &dyn Values) -> Result<Safe<String>> {
 }
 
 #[askama::filter_fn]
+pub fn source(value: impl Display, _: &dyn Values) -> Result<Safe<String>> {
+    Ok(Safe(crate::text::code(&value.to_string())))
+}
+
+#[askama::filter_fn]
 pub fn url(value: impl Display, _: &dyn Values) -> Result<String> {
     Ok(link::segment(value))
 }

@@ -18,10 +18,19 @@ pub(crate) fn prose(text: &str) -> String {
         return reveal(text, true);
     }
     let parts = parts.iter().enumerate().map(|(at, part)| match at % 2 {
-        0 => part.split([' ', '\n']).map(|word| reveal(word, true)).collect::<Vec<_>>().join(" "),
+        0 => reveal_words(part),
         _ => format!("<code>{}</code>", html(part)),
     });
     parts.collect()
+}
+
+/// Source code for a `pre`, which shows spaces and line breaks by itself.
+pub(crate) fn code(text: &str) -> String {
+    text.split('\n').map(reveal_words).collect::<Vec<_>>().join("\n")
+}
+
+fn reveal_words(text: &str) -> String {
+    text.split([' ', '\n']).map(|word| reveal(word, true)).collect::<Vec<_>>().join(" ")
 }
 
 fn reveal(text: &str, markup: bool) -> String {

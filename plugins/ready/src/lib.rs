@@ -9,6 +9,8 @@ pub use template::{LANGUAGES, project};
 
 /// The world of policies.
 pub const WIT: &str = include_str!("../../wit/policy.wit");
+/// Its version 0.2.0, which builds on it.
+pub const WIT_WITH_FACTS: &str = include_str!("../../wit/0.2.0/policy.wit");
 
 /// What `describe` of each ready policy answers, as JSON by name. So listing them compiles nothing.
 pub const ABOUT: &str = include_str!("../built/about.json");
@@ -20,8 +22,9 @@ macro_rules! built {
 }
 
 /// The ready policies, by name.
-pub static ALL: [(&str, &[u8]); 7] = built![
+pub static ALL: [(&str, &[u8]); 8] = built![
     "allow-list",
+    "cel",
     "client-quota",
     "hours",
     "load-shedding",

@@ -1,6 +1,6 @@
 //! New projects: an example, with all that it needs beside it.
 
-use crate::WIT;
+use crate::{WIT, WIT_WITH_FACTS};
 
 /// The languages of [`project`].
 pub const LANGUAGES: [&str; 5] = ["rust", "c", "assemblyscript", "javascript", "python"];
@@ -21,7 +21,7 @@ pub fn project(language: &str, name: &str) -> Option<Vec<(&'static str, String)>
     let mut files = match language {
         "rust" => [
             files!("examples/rust/" => "": "build", "cases.json", "Cargo.toml", ".cargo/config.toml", "src/lib.rs"),
-            files!("sdk/" => "sdk/": "Cargo.toml", "README.md", "src/lib.rs", "src/bump.rs", "src/key.rs",
+            files!("sdk/" => "sdk/": "Cargo.toml", "README.md", "src/lib.rs", "src/bump.rs", "src/facts.rs", "src/key.rs",
                 "src/outcome.rs", "src/panic.rs", "src/request.rs", "src/settings.rs", "src/testing.rs"),
         ]
         .concat(),
@@ -33,7 +33,11 @@ pub fn project(language: &str, name: &str) -> Option<Vec<(&'static str, String)>
         "python" => files!("examples/python/" => "": "build", "cases.json", "policy.py"),
         _ => return None,
     };
-    files.extend([("wit/policy.wit", WIT), (".gitignore", "/policy.wasm\n/target/\n")]);
+    files.extend([
+        ("wit/policy.wit", WIT),
+        ("wit/0.2.0/policy.wit", WIT_WITH_FACTS),
+        (".gitignore", "/policy.wasm\n/target/\n"),
+    ]);
     let own = |(path, text): (&'static str, &str)| {
         let text = text.replace(SUMMARY, &format!("The policy {name}"));
         let text = text.replace(&format!("example-{language}"), name);

@@ -11,6 +11,7 @@
 #[cfg(all(feature = "bump", any(target_arch = "wasm32", test)))]
 #[allow(unsafe_code)]
 mod bump;
+pub mod facts;
 mod key;
 mod outcome;
 #[doc(hidden)]
@@ -33,6 +34,7 @@ pub use bindings::leasehold::policy::types::{
     Backoff, Changes, Decision, Denial, Holder, Load, Mode, Operation, Outcome, Problem, Request,
     Value,
 };
+pub use facts::{EndedHow, Facts, Needs, PolicyWithFacts, Prepared, PreviousGrant};
 pub use key::Key;
 pub use request::matches_pattern;
 pub use settings::Settings;

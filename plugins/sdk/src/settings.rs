@@ -117,6 +117,12 @@ impl From<Vec<Setting>> for Settings {
     }
 }
 
+impl From<Settings> for Vec<Setting> {
+    fn from(settings: Settings) -> Self {
+        settings.0
+    }
+}
+
 impl From<bool> for Value {
     fn from(on: bool) -> Self {
         Self::Flag(on)

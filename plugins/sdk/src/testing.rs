@@ -1,7 +1,9 @@
 //! Runs a policy in `cargo test`, without Wasm and without the server's limits.
 
 use crate::bindings::Setting;
-use crate::{Load, Mode, Operation, Outcome, Policy, Request, Settings, Value};
+use crate::{
+    Facts, Load, Mode, Operation, Outcome, Policy, PolicyWithFacts, Request, Settings, Value,
+};
 
 /// The input of one call.
 #[derive(Clone, Debug)]
@@ -73,5 +75,17 @@ impl Case {
         let problems = self.check::<P>();
         assert!(problems.is_empty(), "invalid settings: {problems:?}");
         P::evaluate(&self.request, &self.load, &self.settings)
+    }
+
+    /// The same with facts. Like the server, it leaves out those that the policy does not need.
+    #[track_caller]
+    pub fn evaluate_with_facts<P: PolicyWithFacts>(&self, facts: &Facts) -> Outcome {
+        let problems = self.check::<P>();
+        assert!(problems.is_empty(), "invalid settings: {problems:?}");
+        let (needs, prepared) = P::prepare(self.settings.clone());
+        let mut facts = facts.clone();
+        facts.holding.retain(|_| needs.holding);
+        facts.previous = facts.previous.filter(|_| needs.previous);
+        P::evaluate_with_facts(&self.request, &self.load, &facts, &prepared)
     }
 }

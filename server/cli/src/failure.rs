@@ -27,6 +27,8 @@ pub enum Failure {
     Policy(String),
     /// Any other local failure.
     Local(String),
+    /// A failure, and escaped lines that show people where their input is wrong.
+    WithExcerpt(Box<Failure>, String),
 }
 
 impl Failure {
@@ -45,6 +47,7 @@ impl Failure {
             Self::Unclean(_) => "unclean_stop",
             Self::Policy(_) => "policy_failed",
             Self::Local(_) => "local_failure",
+            Self::WithExcerpt(failure, _) => failure.code(),
         }
     }
 
@@ -62,6 +65,7 @@ impl Failure {
             | Self::Unclean(detail)
             | Self::Local(detail) => detail.clone(),
             Self::Output(error) => format!("standard output: {error}"),
+            Self::WithExcerpt(failure, excerpt) => format!("{}{excerpt}", failure.detail()),
         }
     }
 
@@ -69,6 +73,7 @@ impl Failure {
     pub(crate) fn json(&self) -> String {
         let problem = match self {
             Self::Service(error) => error.problem(),
+            Self::WithExcerpt(failure, _) => return failure.json(),
             _ => None,
         };
         let theirs = problem.and_then(|problem| serde_json::to_string(problem).ok());
@@ -97,6 +102,7 @@ impl Failure {
             Self::Held(_) => exit::NOT_GOT,
             Self::Unclean(_) => exit::UNCLEAN,
             Self::Policy(_) | Self::Local(_) => exit::REFUSED,
+            Self::WithExcerpt(failure, _) => failure.exit_code(),
         }
     }
 }

@@ -43,7 +43,7 @@ pub fn flags() -> impl Iterator<Item = Arg> {
         "server",
         "URL",
         format!(
-            "A server; may be given several times [env: {SERVER}, with commas] \
+            "A server, or several with commas; may be given several times [env: {SERVER}] \
                  [default: {DEFAULT_SERVER}]"
         ),
     )
@@ -208,12 +208,14 @@ fn parse<T: DeserializeOwned>(
 
 fn servers(given: &ArgMatches) -> Result<Vec<String>, Failure> {
     if let Some(given) = given.get_many::<String>("server") {
-        return Ok(given.cloned().collect());
+        return Ok(given.flat_map(|list| urls(list)).collect());
     }
-    let named = variable(SERVER)?.unwrap_or_default();
-    let named: Vec<String> =
-        named.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned).collect();
+    let named = urls(&variable(SERVER)?.unwrap_or_default());
     Ok(if named.is_empty() { vec![DEFAULT_SERVER.to_owned()] } else { named })
+}
+
+fn urls(list: &str) -> Vec<String> {
+    list.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned).collect()
 }
 
 /// A file that is wrong is a wrong use of the command.
@@ -257,6 +259,16 @@ pub(crate) fn own_label() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_flag_takes_a_list_of_servers_and_an_empty_one_is_not_the_default() {
+        let named = |line: &[&str]| {
+            let command = clap::Command::new("locks").no_binary_name(true).args(flags());
+            servers(&command.get_matches_from(line)).expect("a list")
+        };
+        assert_eq!(named(&["--server", "a, b,", "--server", "c"]), ["a", "b", "c"]);
+        assert_eq!(named(&["--server", ""]), [""; 0]);
+    }
 
     #[test]
     fn a_credential_loses_its_byte_order_mark_and_its_line_end() {

@@ -13,7 +13,7 @@ use crate::pages::Pages;
 use crate::wire::policy_version::{NAME_ALLOWED, is_name};
 use crate::wire::{
     Backtest, Backtested, Binding, BindingDeleted, BindingRule, Policy, PolicyDeleted,
-    PolicyTested, PolicyUploaded, Rollback, SetBinding, TestPolicy,
+    PolicyTested, PolicyUploaded, Rollback, SetBinding, TestPolicy, WithCoverage,
 };
 use hyper::Method;
 use std::time::Duration;
@@ -96,9 +96,17 @@ impl Client {
         version: u64,
         request: &Backtest,
     ) -> Result<Answer<Backtested>, Error> {
-        let target = format!("{}/versions/{version}/backtest", path("policies", name)?);
-        let call = Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX);
-        self.run(call.json(request)?).await
+        self.run(backtest(name, version, request)?).await
+    }
+
+    /// As [`Self::backtest`], with the period that it covers and what it has missed.
+    pub async fn backtest_with_coverage(
+        &self,
+        name: &str,
+        version: u64,
+        request: &Backtest,
+    ) -> Result<Answer<WithCoverage<Backtested>>, Error> {
+        self.run(backtest(name, version, request)?).await
     }
 
     /// All bindings.
@@ -109,6 +117,14 @@ impl Client {
 
     /// One binding, with its earlier revisions.
     pub async fn binding(&self, name: &str) -> Result<Answer<Binding>, Error> {
+        self.get(&path("bindings", name)?, &[]).await
+    }
+
+    /// As [`Self::binding`], with the period that its activity covers and what that has missed.
+    pub async fn binding_with_coverage(
+        &self,
+        name: &str,
+    ) -> Result<Answer<WithCoverage<Binding>>, Error> {
         self.get(&path("bindings", name)?, &[]).await
     }
 
@@ -166,6 +182,11 @@ fn path(list: &str, name: &str) -> Result<String, Error> {
         return Err(Error::invalid("name", format!("`{name}` is no name: write {NAME_ALLOWED}")));
     }
     Ok(format!("/v1/{list}/{name}"))
+}
+
+fn backtest(name: &str, version: u64, request: &Backtest) -> Result<Call, Error> {
+    let target = format!("{}/versions/{version}/backtest", path("policies", name)?);
+    Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX).json(request)
 }
 
 fn change(method: Method, path: &str, reason: Option<&str>) -> Call {

@@ -7,7 +7,7 @@ use leasehold_cli::policy::input;
 use leasehold_cli::{Failure, args};
 use leasehold_policy_host::sandbox::Policy;
 use leasehold_process::exit;
-use leasehold_wire::{PolicyInput, PolicyOutcome, Settings};
+use leasehold_wire::{PolicyFacts, PolicyInput, PolicyOutcome, Settings};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
@@ -26,6 +26,8 @@ struct Case {
     request: Value,
     #[serde(default)]
     load: Map<String, Value>,
+    #[serde(default)]
+    facts: PolicyFacts,
     /// `null` expects a field to be absent.
     expect: Map<String, Value>,
 }
@@ -86,7 +88,9 @@ fn try_one(policy: &Policy, case: Case, asked: &PolicyInput) -> Tried {
     let settings: Result<Settings, String> = case.settings.into_iter().map(typed).collect();
     let answer = settings
         .and_then(|settings| local::prepare(policy, &settings).map_err(|refused| refused.detail()))
-        .and_then(|settings| policy.evaluate(asked, &settings).map_err(|why| why.to_string()));
+        .and_then(|settings| {
+            policy.evaluate(asked, &case.facts, &settings).map_err(|why| why.to_string())
+        });
     let (failure, fuel) = match answer {
         Ok(answer) => (difference(&case.expect, &answer.outcome), answer.fuel),
         Err(why) => (Some(why), 0),

@@ -3,7 +3,7 @@
 use super::written;
 use clap::ArgMatches;
 use leasehold_cli::output::{self, escape};
-use leasehold_cli::policy::{input, render};
+use leasehold_cli::policy::{input, point_at_mistakes, render};
 use leasehold_cli::{Failure, args};
 use leasehold_policy_host::sandbox::{self, Evaluation, Policy, Prepared, Sandbox};
 use leasehold_wire::{Code, PolicyInput, Problem, Settings, Time};
@@ -14,7 +14,7 @@ use std::time::Instant;
 pub(super) fn check(given: &ArgMatches) -> Result<(), Failure> {
     let wasm = input::wasm(given)?;
     let policy = load(given, &wasm)?;
-    if given.contains_id("set") {
+    if input::has_settings(given) {
         settings(given, &policy)?;
     }
     let (bytes, tier, sha256) = (wasm.len(), policy.tier().name(), sandbox::sha256(&wasm));
@@ -69,9 +69,13 @@ fn evaluator(
     given: &ArgMatches,
     asked: PolicyInput,
 ) -> Result<impl Fn() -> Result<Evaluation, Failure>, Failure> {
+    let facts = written::shape(&object(given, "facts")?);
+    let facts = facts.map_err(|why| Failure::Usage(escape(&format!("--facts: {why}"))))?;
     let policy = load(given, &input::wasm(given)?)?;
     let settings = settings(given, &policy)?;
-    Ok(move || policy.evaluate(&asked, &settings).map_err(|why| Failure::Policy(why.to_string())))
+    Ok(move || {
+        policy.evaluate(&asked, &facts, &settings).map_err(|why| Failure::Policy(why.to_string()))
+    })
 }
 
 fn asked(given: &ArgMatches) -> Result<PolicyInput, Failure> {
@@ -112,7 +116,8 @@ pub(super) fn load(given: &ArgMatches, wasm: &[u8]) -> Result<Policy, Failure> {
 }
 
 fn settings(given: &ArgMatches, policy: &Policy) -> Result<Prepared, Failure> {
-    prepare(policy, &input::settings(given, policy.about(), Settings::new())?)
+    let settings = input::settings(given, policy.about(), Settings::new())?;
+    prepare(policy, &settings).map_err(|failure| point_at_mistakes(failure, &settings))
 }
 
 /// Refuses the settings that a binding could not have.

@@ -33,7 +33,7 @@ pub(super) fn input(asked: Value, load: &Value) -> Result<PolicyInput, (&'static
     Ok(PolicyInput::new(request, shape(load).map_err(|why| ("load", why))?))
 }
 
-fn shape<T: for<'a> Shape<'a>>(given: &Value) -> Result<T, String> {
+pub(super) fn shape<T: for<'a> Shape<'a>>(given: &Value) -> Result<T, String> {
     leasehold_wire::parse(given.to_string().as_bytes()).map_err(|wrong| {
         let allowed = wrong.allowed.as_ref().map(|allowed| format!("; allowed: {allowed}"));
         format!("{wrong}{}", allowed.unwrap_or_default())

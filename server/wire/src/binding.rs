@@ -196,12 +196,12 @@ pub struct BindingMatches {
     pub waiters: u64,
 }
 
-/// What the current revision of a binding has done on the leader, since that node started.
+/// What the current revision of a binding has done, on all members together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BindingActivity {
     /// The requests that were put to it, by verdict.
     pub verdicts: VerdictCounts,
-    /// The 99th percentile of the time of a call, in microseconds; absent before the first call.
+    /// The 99th percentile of the time of a call on the leader, in microseconds; absent before its first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p99_us: Option<u64>,
     /// Whether the leader can run it.
@@ -209,7 +209,7 @@ pub struct BindingActivity {
     /// Why not, for people.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
-    /// Whom it last refused or failed on, newest first; in shadow mode, whom it would have. Absent
+    /// Whom it refused or failed on, newest first; in shadow mode, whom it would have. Absent
     /// in a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<RefusedRequest>,

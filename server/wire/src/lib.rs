@@ -5,7 +5,7 @@
 //! | [`acquire`], [`renew`], [`release`], [`cancel_wait`], [`batch`], [`lease`], [`fence`] | one verb, its request and its answer |
 //! | [`force_release`], [`domain`], [`cluster`] | what operators ask for |
 //! | [`access`] | credentials, roles, and who was denied |
-//! | [`policy`], [`policy_version`], [`binding`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
+//! | [`policy`], [`facts`], [`policy_version`], [`binding`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
 //! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
 //! | [`event`], [`history`], [`audit`], [`stats`], [`performance`], [`refusals`], [`gate`] | what happened, and how things are |
 //! | [`code`], [`problem`] | the one error shape |
@@ -40,6 +40,7 @@ pub mod code;
 mod diagnose;
 pub mod domain;
 pub mod event;
+pub mod facts;
 pub mod fence;
 pub mod force_release;
 pub mod gate;
@@ -90,6 +91,7 @@ pub use cluster::{
 pub use code::Code;
 pub use domain::{Domain, DomainReset, DomainSettings, SetDomain, SetDomainSettings};
 pub use event::{Event, EventKind, Gap};
+pub use facts::{PolicyFacts, PreviousGrant};
 pub use fence::{FenceCheck, FenceChecked};
 pub use force_release::{ForceRelease, ForceReleased, ForceWhen};
 pub use gate::{Gate, GateDomain, GatePoint, GateState};
@@ -120,7 +122,8 @@ pub use principals::{LeaseWithPrincipal, WithPrincipals};
 pub use problem::{CycleStep, Problem};
 pub use refusals::{DomainRefusals, Refusal, RefusalKind, RefusalReason, Refusals};
 pub use rehearsal::{
-    Backtest, BacktestChange, Backtested, PolicyTested, RefusedRequest, TestPolicy, VerdictCounts,
+    Backtest, BacktestChange, Backtested, Coverage, CoverageGap, PolicyTested, RefusedRequest,
+    TestPolicy, TestPolicyWithFacts, VerdictCounts, WithCoverage,
 };
 pub use release::{NotReleased, Release, Released};
 pub use renew::{DrainingGrant, EndedGrant, Renew, Renewed};

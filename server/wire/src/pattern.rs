@@ -5,6 +5,7 @@
 //! backtracks.
 
 use crate::parse::Invalid;
+use crate::{SettingValue, Settings};
 
 /// As long as the name of a resource.
 const BYTES_MAX: usize = 512;
@@ -172,9 +173,57 @@ pub fn doubt(pattern: &str) -> Option<String> {
     Some(format!("in `{pattern}`, `{sign}` matches only itself: {cure}"))
 }
 
+/// Warns of a regular expression where a ready policy knows only `*`. It is no error, because a
+/// value can have these signs, and so can a stored binding.
+#[must_use]
+pub fn doubt_of_settings(policy: &str, settings: &Settings) -> Option<String> {
+    let keys: &[&str] = match policy {
+        "required-metadata" => &["patterns"],
+        "hours" => &["exempt_metadata", "exempt_principals"],
+        "allow-list" => &["principals", "clients"],
+        "priority-class" => &["classes"],
+        _ => return None,
+    };
+    let mut patterns = keys.iter().flat_map(|key| match settings.get(*key) {
+        Some(SettingValue::Texts(texts)) => texts.as_slice(),
+        Some(SettingValue::Text(text)) => std::slice::from_ref(text),
+        _ => &[],
+    });
+    let pattern =
+        patterns.find(|pattern| looks_like_regex(pattern))?.replace(char::is_control, "?");
+    Some(format!(
+        "`{pattern:.80}` looks like a regular expression, but only `*` stands for other text here: \
+         use `*`, or a rule with `matches`"
+    ))
+}
+
+/// Single signs prove nothing: `renovate[bot]`, `auth0|7` and `eu.*` are ordinary patterns.
+fn looks_like_regex(pattern: &str) -> bool {
+    let signs = ["0-9]", "a-z]", "A-Z]", "]+", "]{", "\\d", "\\w", "\\.", ".+", "-.*", "=.*", "=^"];
+    let has_choice = pattern.split_once(['=', '(']).is_some_and(|(_, rest)| rest.contains('|'));
+    let is_anchored = pattern.starts_with('^') || pattern.ends_with('$');
+    has_choice || is_anchored || signs.into_iter().any(|sign| pattern.contains(sign))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_regular_expression_in_the_settings_of_a_ready_policy_is_doubted() {
+        let is_doubted = |policy: &str, key: &str, pattern: &str| {
+            let list = SettingValue::Texts(vec!["a=b".to_owned(), pattern.to_owned()]);
+            doubt_of_settings(policy, &Settings::from([(key.to_owned(), list)])).is_some()
+        };
+        for pattern in ["t=OPS-[0-9]+", r"t=OPS-\d+", "t=^OPS", "t=OPS-.*", "env=prod|test"] {
+            assert!(is_doubted("required-metadata", "patterns", pattern), "{pattern}");
+            assert!(!is_doubted("own", "patterns", pattern), "{pattern}");
+        }
+        assert!(is_doubted("allow-list", "principals", "(ann|bob)"));
+        for pattern in ["renovate[bot]", "auth0|7", "eu.*", "ann+ci@*"] {
+            assert!(!is_doubted("allow-list", "principals", pattern), "{pattern}");
+        }
+    }
 
     #[test]
     fn the_signs_of_other_pattern_languages_are_doubted() {

@@ -1,13 +1,15 @@
 //! Trying a version of a policy without effect: on one request, or on the recorded ones.
 
+use crate::facts::PolicyFacts;
 use crate::parse::{Field, Kind, Shape, given};
 use crate::policy::{PolicyLoad, PolicyOutcome, PolicyRequest, Settings};
 use crate::schema;
 use crate::time::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::ops::Deref;
 
-/// `POST /v1/policies/{name}/versions/{version}/test`
+/// A [`TestPolicyWithFacts`] without facts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TestPolicy {
@@ -27,6 +29,42 @@ impl Shape<'_> for TestPolicy {
         Field::required("request", Kind::Object(PolicyRequest::FIELDS)),
         Field::optional("load", Kind::Object(PolicyLoad::FIELDS)),
         Field::optional("settings", Kind::Settings),
+    ];
+}
+
+/// `POST /v1/policies/{name}/versions/{version}/test`
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "TestPolicy")]
+#[non_exhaustive]
+pub struct TestPolicyWithFacts {
+    /// What is asked for.
+    pub request: PolicyRequest,
+    /// How busy things are; left out: idle.
+    #[serde(default)]
+    pub load: PolicyLoad,
+    /// The settings of the policy.
+    #[serde(default)]
+    pub settings: Settings,
+    /// What else the policy can learn; left out: nothing.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "PolicyFacts")]
+    pub facts: Option<PolicyFacts>,
+}
+
+impl From<TestPolicy> for TestPolicyWithFacts {
+    fn from(TestPolicy { request, load, settings }: TestPolicy) -> Self {
+        Self { request, load, settings, facts: None }
+    }
+}
+
+impl Shape<'_> for TestPolicyWithFacts {
+    const NESTED: bool = true;
+    const FIELDS: &'static [Field] = &[
+        Field::required("request", Kind::Object(PolicyRequest::FIELDS)),
+        Field::optional("load", Kind::Object(PolicyLoad::FIELDS)),
+        Field::optional("settings", Kind::Settings),
+        Field::optional("facts", Kind::Object(PolicyFacts::FIELDS)),
     ];
 }
 
@@ -102,16 +140,86 @@ pub struct Backtested {
     pub refused: Vec<RefusedRequest>,
 }
 
-/// The requests of one client for one lock that a policy refused, or failed on, in the same way.
+/// A binding or a back-test, with what its counts cover.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "{T}")]
+#[non_exhaustive]
+pub struct WithCoverage<T> {
+    /// All but the coverage.
+    #[serde(flatten)]
+    pub inner: T,
+    /// Absent for a binding without `activity`, and from a leader of release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub coverage: Option<Coverage>,
+}
+
+impl<T> WithCoverage<T> {
+    /// An answer of these parts.
+    #[must_use]
+    pub fn new(inner: T, coverage: Option<Coverage>) -> Self {
+        Self { inner, coverage }
+    }
+}
+
+impl<T> Deref for WithCoverage<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.inner
+    }
+}
+
+/// The period that a rehearsal covers, and what it has missed.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// It counts from then until now; absent if a back-test found no request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Time>,
+    /// Why the counts may be incomplete. Empty if they are complete.
+    pub gaps: Vec<CoverageGap>,
+    /// How many more requests were refused than the rows of `refused` hold; 0 in a list.
+    pub more_refused: u64,
+}
+
+impl Coverage {
+    /// A coverage of these parts.
+    #[must_use]
+    pub fn new(since: Option<Time>, gaps: Vec<CoverageGap>, more_refused: u64) -> Self {
+        Self { since, gaps, more_refused }
+    }
+}
+
+/// One reason why a rehearsal may have missed requests.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct CoverageGap {
+    /// `restarted`, `silent`, `removed` or `old_release` for a member. A back-test also has
+    /// `nothing_recorded`, `evicted`, `out_of_time`, `other_leader` and `missing_facts`.
+    /// Later releases may add codes.
+    pub code: String,
+    /// A whole sentence, for people.
+    pub message: String,
+}
+
+impl CoverageGap {
+    /// A gap of these parts.
+    #[must_use]
+    pub fn new(code: &str, message: impl Into<String>) -> Self {
+        Self { code: code.to_owned(), message: message.into() }
+    }
+}
+
+/// The requests of one caller that a policy refused, or failed on, for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RefusedRequest {
     /// When the last one came.
     pub at: Time,
     /// How many there were.
     pub count: u64,
-    /// What they asked for.
+    /// What the last one asked for.
     pub resource: String,
-    /// Who asked.
+    /// Who asked. Where many clients share the row, `*` stands for the parts that differ.
     pub client_id: String,
     /// Who had authenticated; absent for an anonymous caller.
     #[serde(default, skip_serializing_if = "String::is_empty")]

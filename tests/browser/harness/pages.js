@@ -35,6 +35,7 @@ export async function scenePages(node) {
     "delete-policy": { name: policy, version: "1" },
     binding: { name: binding },
     bind: { binding },
+    rules: {},
     mode: { name: binding, mode: "shadow" },
     rollback: { name: binding, revision: earlier[0].revision },
     unbind: { name: binding },

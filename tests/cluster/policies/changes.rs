@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use leasehold_harness::{
     Client, Cluster, Roaming, Stop, ask, by_tier, enforced, eventually, guest, json, judged_by,
+    within,
 };
 
 use super::{TTL_MS, await_ready};
@@ -19,6 +20,7 @@ fn changes_have_one_winner_and_apply_to_the_next_request() {
     await_ready(&mut client, "gate", 3);
     race_operators(&cluster);
     change_leaders(&cluster);
+    rehearse_under_two_leaders(&cluster);
     roll_back_under_load(&cluster);
 }
 
@@ -50,6 +52,29 @@ fn race_operators(cluster: &Cluster) {
     let audit = client.list("audit", 100, "");
     let done = audit.iter().filter(|it| it["action"] == "set_binding" && it["result"] == "done");
     assert_eq!(done.count() as u64, rounds);
+}
+
+/// The counts of the old leader stay, and a back-test says that it lacks that node's requests.
+fn rehearse_under_two_leaders(cluster: &Cluster) {
+    let mut old = cluster.client(cluster.leader());
+    let settings = json!({"min_ttl_ms": TTL_MS, "max_ttl_ms": TTL_MS});
+    let rule = json!({"policy": "gate", "pattern": "tried/**", "settings": settings});
+    old.bind("tried", &rule).ok();
+    old.acquire(&ask("tried/salaries", "payroll", TTL_MS - 1)).token();
+    cluster.hand_over(None);
+    let request = ask("tried/1", "shop", TTL_MS);
+    let grant = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, PATIENCE);
+    grant.expect("a node leads").token();
+
+    let mut new = cluster.client(cluster.leader());
+    let binding = within(PATIENCE, "all members report", || {
+        let binding = new.get("/v1/bindings/tried").ok();
+        (binding["coverage"]["gaps"] == json!([])).then_some(binding)
+    });
+    assert_eq!(binding["activity"]["verdicts"]["deny"], 1, "{binding}");
+    assert_eq!(binding["activity"]["refused"][0]["client_id"], "payroll");
+    let tested = new.post("/v1/policies/gate/versions/1/backtest", &json!({"binding": "tried"}));
+    assert_eq!(tested.ok()["coverage"]["gaps"][0]["code"], "other_leader");
 }
 
 /// A new leader judges by the last change of the old one.

@@ -28,6 +28,7 @@ fn catalog(client: &mut Client) -> (Vec<Value>, Value) {
     let mut binding = client.get("/v1/bindings/gate").ok();
     // It is kept in the leader's memory.
     binding["activity"].take();
+    binding["coverage"].take();
     (client.list("policies", 100, ""), binding)
 }
 

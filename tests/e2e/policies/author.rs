@@ -20,7 +20,7 @@ fn each_ready_policy_in_the_binary_passes_its_cases() {
     let server = crate::server();
     let listed = document(&server, &["policy", "list"]);
     let ready = listed["ready"].as_array().expect("a list");
-    assert_eq!((ready.len(), &listed["policies"]), (7, &json!([])));
+    assert_eq!((ready.len(), &listed["policies"]), (8, &json!([])));
     for name in ready.iter().filter_map(|one| one["name"].as_str()) {
         let cases = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join(format!("plugins/policies/{name}/cases.json"));
@@ -42,7 +42,9 @@ fn a_ready_policy_is_bound_rehearsed_and_downloaded_on_a_new_node() {
     {
         let said = expect_ok(&server, &words(line));
         assert!(
-            ["w7", "pay/1", "missing_metadata"].iter().all(|part| said.contains(part)),
+            ["w7", "pay/1", "missing_metadata", "Complete since"]
+                .iter()
+                .all(|part| said.contains(part)),
             "{said}"
         );
     }

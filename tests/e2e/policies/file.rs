@@ -21,13 +21,17 @@ policy = "client-quota"
 count_by = "principal"
 "#;
 
-fn with_file<T>(bytes: impl AsRef<[u8]>, flags: &[&str], run: impl FnOnce(&[&str]) -> T) -> T {
+pub(super) fn with_file<T>(
+    bytes: impl AsRef<[u8]>,
+    flags: &[&str],
+    run: impl FnOnce(&[&str]) -> T,
+) -> T {
     let file = NamedTempFile::new().expect("a file");
     fs::write(&file, bytes).expect("it is written");
     run(&[&["policy", "apply", &file.path().to_string_lossy()], flags].concat())
 }
 
-fn apply(server: &Server, text: &str, flags: &[&str]) -> Vec<String> {
+pub(super) fn apply(server: &Server, text: &str, flags: &[&str]) -> Vec<String> {
     let done = with_file(text, flags, |args| document(server, args));
     let word = |of: &Value| of.as_str().expect("a word").to_owned();
     let changes = done["changes"].as_array().expect("a list").iter();

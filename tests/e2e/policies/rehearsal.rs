@@ -63,7 +63,9 @@ fn the_recording_is_bounded_and_redacted_and_needs_no_binding() {
     client.acquire(&ask("pay/last", "secret-name", TTL_MS)).token();
     let body = json!({"settings": {"keys": ["ticket"]}});
     let report = backtest(&mut client, "required-metadata", &body);
-    assert_eq!([&report["before"], &report["after"]], [&counts(16, 0), &counts(15, 1)]);
+    // One sample stands for the five requests that have left the ring.
+    assert_eq!([&report["before"], &report["after"]], [&counts(17, 0), &counts(16, 1)]);
+    assert_eq!(report["coverage"]["gaps"][0]["code"], "evicted");
     assert_eq!(report["changes"][0]["resource"], "pay/last");
     assert!(!report.to_string().contains("secret-name"), "{report}");
 }
@@ -162,4 +164,24 @@ fn a_cap_names_the_policy_that_set_it_also_after_its_binding_is_gone() {
     );
     let batch = client.batch(&[leasehold_harness::with(longer, json!({"op": "renew"}))]);
     assert!(batch[0].to_string().contains(r#""policy":"ttl-limits""#), "{}", batch[0]);
+}
+
+#[test]
+fn a_limit_on_the_hold_needs_renewals_and_can_be_tested_with_facts() {
+    let server = crate::server();
+    let mut client = server.client();
+    let settings = json!({"max_hold_ms": 60_000});
+    let rule = |on_renew: bool| json!({"policy": "ttl-limits", "pattern": "**", "settings": settings, "on_renew": on_renew});
+    client.bind("hold", &rule(true)).ok();
+    let refused = client.bind("hold", &rule(false)).problem(422, "invalid_policy");
+    assert!(refused["detail"].to_string().contains("--on-renew"), "{refused}");
+
+    let request = json!({"resource": "a", "operation": "renew"});
+    let test = json!({"request": request, "settings": settings, "facts": {"held_ms": 60_001}});
+    let tested = client.post("/v1/policies/ttl-limits/versions/1/test", &test).ok();
+    assert_eq!(tested["outcome"]["code"], "held_too_long", "{tested}");
+
+    client.acquire(&plain("pay/x")).token();
+    let report = backtest(&mut client, "ttl-limits", &json!({"binding": "hold"}));
+    assert_eq!(report["coverage"]["gaps"][0]["code"], "missing_facts", "{report}");
 }

@@ -11,8 +11,41 @@ use leasehold_harness::{Client, Server, Stop, ask, guest, json};
 use crate::drive::{self, Service};
 use crate::figures::{Figures, Spread, alternate, ratio};
 
-/// The numbers of bound policies. The first is the baseline.
-const CHAINS: [u32; 3] = [0, 1, 4];
+/// What is bound in front of the measured resources.
+#[derive(Debug, Clone, Copy)]
+enum Bound {
+    /// So many bindings of `ttl-limits`.
+    Limits(u32),
+    /// One binding with [`RULES`].
+    Rules,
+}
+
+impl Bound {
+    fn count(self) -> u32 {
+        match self {
+            Self::Limits(count) => count,
+            Self::Rules => 1,
+        }
+    }
+
+    fn name(self) -> String {
+        match self {
+            Self::Limits(count) => format!("{count} bound"),
+            Self::Rules => format!("{} rules", RULES.len()),
+        }
+    }
+}
+
+/// The first is the baseline.
+const CHAINS: [Bound; 4] = [Bound::Limits(0), Bound::Limits(1), Bound::Limits(4), Bound::Rules];
+/// The measured requests pass them all, so none is skipped.
+const RULES: [&str; 5] = [
+    "has(metadata.approver) || int(resource.split('/')[2]) <= 10000",
+    "client_id.matches('^w[0-9]+$')",
+    "domain in ['payments', 'orders', 'bench'] && !resource.endsWith('/prod')",
+    "now.getHours('Europe/Berlin') < 24",
+    "ttl <= duration('10m') && load.client_held < 100",
+];
 const HISTOGRAM: &str = "leasehold_policy_evaluation_seconds_bucket{";
 /// The pause between two requests for `evil/**`.
 const EVIL_PAUSE: Duration = Duration::from_millis(2);
@@ -58,11 +91,12 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
 
     let rounds = args.rounds.get();
     println!("acquire + release, {} connections, median of {rounds} rounds", args.connections);
-    let runs = alternate(&CHAINS, rounds, async |&count| cost(args, count).await).await?;
+    let runs = alternate(&CHAINS, rounds, async |&bound| cost(args, bound).await).await?;
     let (base, _): (Vec<_>, Vec<_>) = runs[0].iter().cloned().unzip();
-    for (count, own) in CHAINS.into_iter().zip(runs) {
+    for (bound, own) in CHAINS.into_iter().zip(runs) {
+        let count = bound.count();
         let (own, evaluation_us): (Vec<_>, Vec<_>) = own.into_iter().unzip();
-        println!("{count} bound {}", Figures::middle(&own));
+        println!("{} {}", bound.name(), Figures::middle(&own));
         if count > 0 {
             report("cycles, relative to none", ratio(&own, &base), None);
             let added = |(run, base): (&Figures, &Figures)| {
@@ -84,10 +118,13 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A new server with `count` policies in front of the measured resources.
-fn start(args: &Args, count: u32) -> Server {
+fn start(args: &Args, bound: Bound) -> Server {
     let server = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
     let mut client = server.client();
+    let Bound::Limits(count) = bound else {
+        client.enforce("rules", "cel", "bench/**", json!({"rules": RULES}));
+        return server;
+    };
     for name in (0..count).map(|n| format!("limits-{n}")) {
         client.upload(&name, &guest("ttl-limits")).ok();
         client.enforce(&name, &name, "bench/**", json!({"max_ttl_ms": 600_000}));
@@ -101,14 +138,17 @@ async fn cycles(args: &Args, server: &Server) -> anyhow::Result<Figures> {
 }
 
 /// Returns the figures of one run, and the P99 of its evaluations in microseconds.
-async fn cost(args: &Args, count: u32) -> anyhow::Result<(Figures, f64)> {
-    let server = start(args, count);
+async fn cost(args: &Args, bound: Bound) -> anyhow::Result<(Figures, f64)> {
+    let server = start(args, bound);
     let figures = cycles(args, &server).await?;
     let mut client = server.client();
     let grants = client.get("/v1/stats").ok()["last_token"].as_u64().context("no token")?;
     let metrics = client.get("/metrics");
     let verdicts = metrics.total("leasehold_policy_evaluations_total", &[]);
-    ensure!(verdicts == grants * u64::from(count), "{verdicts} verdicts for {grants} grants");
+    ensure!(
+        verdicts == grants * u64::from(bound.count()),
+        "{verdicts} verdicts for {grants} grants"
+    );
     let evaluation_us = p99_seconds(&String::from_utf8_lossy(&metrics.body)) * 1e6;
     Ok((figures, evaluation_us.round()))
 }
@@ -127,7 +167,7 @@ fn p99_seconds(metrics: &str) -> f64 {
 }
 
 async fn beside(args: &Args, loops: bool) -> anyhow::Result<Figures> {
-    let server = start(args, 1);
+    let server = start(args, Bound::Limits(1));
     let (policy, settings, status) = match loops {
         true => ("hostile", json!({"does": "loop"}), 503),
         false => ("required-metadata", json!({"keys": ["ticket"]}), 403),

@@ -123,6 +123,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "delete-policy"     Form   Admin    policies    policies::delete;
     "binding"           View   Viewer   policies    policies::binding;
     "bind"              Form   Operator policies    policies::bind;
+    "rules"             Form   Operator policies    policies::editor;
     "mode"              Form   Operator policies    policies::mode;
     "rollback"          Form   Operator policies    policies::rollback;
     "unbind"            Form   Operator policies    policies::unbind;

@@ -1,5 +1,7 @@
 //! The dashboard against a fake API. `tests/browser` has the journeys against real nodes.
 
+mod editor;
 mod fake;
+mod rehearsals;
 mod routes;
 mod values;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// How many revisions of a binding are kept, the current one included.
 const REVISIONS_MAX: usize = 10;
 /// How many bindings of one mode may match a resource, besides those of [`Rank::Operator`].
-const CHAIN_MAX: usize = 4;
+const CHAIN_MAX: usize = 16;
 /// How many bindings of teams one domain may have, so that one team leaves room for the others.
 const TEAM_DOMAIN_MAX: usize = 32;
 /// How many pairs of patterns are compared to prove that.
@@ -275,6 +275,9 @@ fn overlapping<'a>(
     if count == 0 {
         return Ok(Some(Vec::new()));
     }
+    if overlap_bound(among, comparisons) < count {
+        return Ok(None);
+    }
     for (index, first) in among.iter().enumerate() {
         let mut rest = among[index + 1..].to_vec();
         *comparisons += rest.len();
@@ -288,6 +291,25 @@ fn overlapping<'a>(
         }
     }
     Ok(None)
+}
+
+/// At most so many bindings overlap each other. Without this bound, the search would try every
+/// subset of the wide patterns.
+///
+/// It is a greedy colouring: no two bindings of a group overlap, so each group gives at most one.
+fn overlap_bound(among: &[&Bound], comparisons: &mut usize) -> usize {
+    let mut groups: Vec<Vec<&Pattern>> = Vec::new();
+    for bound in among {
+        let free = groups.iter().position(|group| {
+            *comparisons += group.len();
+            !group.iter().any(|other| other.overlaps(&bound.pattern))
+        });
+        match free {
+            Some(index) => groups[index].push(&bound.pattern),
+            None => groups.push(vec![&bound.pattern]),
+        }
+    }
+    groups.len()
 }
 
 /// Newest first.

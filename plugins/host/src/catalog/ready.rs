@@ -80,10 +80,10 @@ mod tests {
     #[test]
     fn the_first_binding_stores_a_ready_policy_and_an_upload_goes_on_from_there() {
         let (mut store, hours) = (Store::default(), || json!({"policy": "hours"}));
-        assert_eq!((store.0.policies().len(), store.0.ready_policies().len()), (0, 7));
+        assert_eq!((store.0.policies().len(), store.0.ready_policies().len()), (0, 8));
         refused(store.bind("b", json!({"policy": "hours", "version": 2})), 404, "`hours`");
         assert_eq!(store.bind("b", hours()).expect("it is offered").current.version, 1);
-        assert_eq!((store.0.policies().len(), store.0.ready_policies().len()), (1, 6));
+        assert_eq!((store.0.policies().len(), store.0.ready_policies().len()), (1, 7));
         let file = store.0.file("hours", 1).expect("it is stored");
         assert!(Some(&*file) == leasehold_ready_policies::wasm("hours"));
 

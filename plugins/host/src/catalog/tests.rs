@@ -142,21 +142,27 @@ fn a_version_in_use_cannot_be_deleted() -> Test {
 }
 
 #[test]
-fn at_most_four_bindings_of_a_mode_match_a_resource() -> Test {
+fn at_most_sixteen_bindings_of_a_mode_match_a_resource() -> Test {
     let mut store = with_policy();
     let enforced = |pattern: &str| json!({"pattern": pattern, "mode": "enforce"});
+    for n in 0..60 {
+        store.bind(&format!("team{n}"), enforced(&format!("team{n}/**")))?;
+    }
+    for n in 0..12 {
+        store.bind(&format!("all{n}"), enforced("**"))?;
+    }
     for name in ["a", "b", "c", "d", "e"] {
         store.bind(name, enforced(&format!("{name}/**")))?;
     }
     for (name, pattern) in [("x", "**"), ("y", "*/n"), ("z", "a/*"), ("z", "a/n"), ("w", "a/m")] {
         store.bind(name, enforced(pattern))?;
     }
-    store.bind("fifth", json!({"pattern": "**/n"}))?;
-    let refusal = refused(store.bind("fifth", enforced("**/n")), 409, "`a`, `x`, `y`, `z`");
-    assert_eq!(refusal.max, Some(4));
+    store.bind("last", json!({"pattern": "**/n"}))?;
+    let refusal = refused(store.bind("last", enforced("**/n")), 409, "`all9`, `x`, `y`, `z`");
+    assert_eq!(refusal.max, Some(16));
     store.bind("z", json!({"mode": "off"}))?;
-    store.bind("fifth", enforced("**/n"))?;
-    refused(store.0.rollback("z", None, &author()), 409, "the limit is 4");
+    store.bind("last", enforced("**/n"))?;
+    refused(store.0.rollback("z", None, &author()), 409, "the limit is 16");
     Ok(())
 }
 

@@ -25,6 +25,8 @@ pub struct Terms {
     pub wait_ms: Option<u64>,
     /// Who set it.
     pub wait_by: Option<Ruling>,
+    /// How long the request has waited before, in earlier parts of a long wait.
+    pub waited_ms: u64,
     /// The priority in the queue.
     pub priority: Option<u8>,
     /// One for each enforced binding, in order.
@@ -85,6 +87,18 @@ impl Chain {
     #[must_use]
     pub fn rehearses(&self) -> bool {
         self.links().any(|link| !link.enforced())
+    }
+
+    /// Whether a policy may read the previous grant.
+    #[must_use]
+    pub fn needs_previous(&self) -> bool {
+        self.links().any(Link::needs_previous)
+    }
+
+    /// Whether the answer can depend on the previous grant.
+    #[must_use]
+    pub fn enforces_previous(&self) -> bool {
+        self.links().any(|link| link.enforced() && link.needs_previous())
     }
 
     /// The bindings that count locks in their own way, and whether each is enforced.
@@ -171,9 +185,8 @@ impl Chain {
             }
         }
         if records {
-            let Question { mut input, needs_ttl_ms, .. } = question;
-            (input.load.client_held, input.load.client_queued) = of_service;
-            recording.add(input, needs_ttl_ms, steps);
+            (question.input.load.client_held, question.input.load.client_queued) = of_service;
+            recording.add(question, steps);
         }
         result
     }

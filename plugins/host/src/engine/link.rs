@@ -4,7 +4,7 @@ use super::metrics::{Cause, Metrics, Series};
 use super::module::Module;
 use super::quarantine::{Quarantine, Stop};
 use super::question::{Occasion, Question, TTL_ABOVE_CAP, settle};
-use super::recording::Redaction;
+use super::recording::{REDACTED, Redaction, hide_words};
 use super::tally::Tally;
 use crate::catalog::Bound;
 use crate::refusal::{RETRY_MS, Refusal, unavailable};
@@ -117,7 +117,8 @@ impl Link {
             let is_passed = self.rule().on_failure == OnFailure::Open
                 && !no.compiling
                 && no.cause != Cause::HeldBack;
-            let why = (&*no.message, no.panic.as_deref());
+            let panic = no.panic.as_deref().filter(|_| !self.saw_foreign_lock(question));
+            let why = (&*no.message, panic);
             let mut said = redaction.refused(&question.input, Err(why));
             said.failure.iter_mut().filter(|_| is_passed).for_each(|it| *it += " (let through)");
             self.tally.name(said);
@@ -130,9 +131,32 @@ impl Link {
         self.tally.count(Some(outcome.verdict));
         self.tally.note_denial(outcome.verdict == Verdict::Deny, now);
         if matches!(outcome.verdict, Verdict::Deny | Verdict::Shed) {
-            self.tally.name(redaction.refused(&question.input, Ok(&outcome)));
+            let mut row = redaction.refused(&question.input, Ok(&outcome));
+            if self.saw_foreign_lock(question) {
+                row.outcome.iter_mut().for_each(hide_words);
+            }
+            self.tally.name(row);
+        }
+        // Notes stay with the grant, and the scope of its readers may have no other lock.
+        if !outcome.notes.is_empty() && !self.holding_seen(question).is_empty() {
+            outcome.notes = vec![REDACTED.to_owned()];
         }
         Ok(outcome)
+    }
+
+    /// The held locks that the policy was told of, and so may quote.
+    fn holding_seen<'a>(&self, question: &'a Question) -> &'a [String] {
+        if self.bound.settings.reveals_holding() { &question.facts.holding } else { &[] }
+    }
+
+    /// Whoever may read a binding may read all that its pattern matches, but perhaps no more.
+    fn saw_foreign_lock(&self, question: &Question) -> bool {
+        self.holding_seen(question).iter().any(|name| !self.bound.pattern.matches(name))
+    }
+
+    /// Whether the policy may read the previous grant. One that is not compiled may be by its call.
+    pub(super) fn needs_previous(&self) -> bool {
+        self.module.policy().is_none_or(|it| it.may_need_previous(&self.bound.settings))
     }
 
     fn call(&self, question: &Question, up_to: Tier, now: Instant) -> Result<Evaluation, NoAnswer> {
@@ -166,7 +190,7 @@ impl Link {
             }
         })?;
         let started = Instant::now();
-        let result = policy.evaluate(&question.input, &self.bound.settings);
+        let result = policy.evaluate(&question.input, &question.facts, &self.bound.settings);
         let took = started.elapsed();
         self.series.seconds.observe(took.as_secs_f64());
         self.tally.observe(took);

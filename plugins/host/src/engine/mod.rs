@@ -1,16 +1,20 @@
 //! What one node does with the catalog: it compiles, judges, quarantines and records.
 
+mod backtest;
 mod chain;
 mod compiler;
+mod likeness;
 mod link;
 mod metrics;
 mod module;
 mod quarantine;
 mod question;
 mod recording;
+mod refused;
 mod rehearsal;
 mod snapshot;
 mod status;
+mod survey;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -20,6 +24,7 @@ pub use link::Ruling;
 pub use question::{Occasion, Question};
 pub use recording::Redaction;
 pub use status::{Lacks, add_states};
+pub use survey::{Inquiry, Survey};
 
 use crate::catalog::Catalog;
 use crate::sandbox::{self, Policy, Rejection, Sandbox};

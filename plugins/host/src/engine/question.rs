@@ -1,7 +1,9 @@
 //! A request as the engine needs it: what a policy sees, and what decides the effect of its answer.
 
 use super::quarantine::Caller;
-use leasehold_wire::{PolicyInput, PolicyOperation, PolicyOutcome, PolicyRequest, Verdict};
+use leasehold_wire::{
+    PolicyFacts, PolicyInput, PolicyOperation, PolicyOutcome, PolicyRequest, Verdict,
+};
 use std::net::{IpAddr, Ipv6Addr};
 
 /// The `code` of a denial that follows from a cap.
@@ -25,8 +27,14 @@ pub enum Occasion {
 pub struct Question {
     /// What the policies see.
     pub input: PolicyInput,
+    /// What policies of version 0.2.0 see too.
+    pub facts: PolicyFacts,
+    /// Whether the previous grant was looked up.
+    pub knows_previous: bool,
     /// Why it is judged.
     pub occasion: Occasion,
+    /// How far `received_ms` was set back, for [`Occasion::LongerTtl`].
+    pub backdated_ms: u64,
     /// Where it came from. An anonymous caller is held back by that.
     pub address: Option<IpAddr>,
     /// A TTL that cannot be shortened, as that of a lease. A lower cap refuses the request.

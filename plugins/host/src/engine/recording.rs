@@ -1,14 +1,26 @@
 //! The most recent requests with their verdicts, in this node's memory.
+//!
+//! A busy client turns the ring over in seconds. So of the requests that leave it, the last of each
+//! likeness stays as a sample.
 
+use super::likeness::{Crowd, Likeness, hash};
+use super::question::Question;
 use crate::refusal::{listed, quoted};
-use leasehold_wire::{CountBy, PolicyInput, PolicyOutcome, RefusedRequest, Time};
+use leasehold_wire::{CountBy, PolicyFacts, PolicyInput, PolicyOutcome, RefusedRequest, Time};
 use parking_lot::Mutex;
+use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::fmt;
+use std::ops::Range;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-const REDACTED: &str = "[redacted]";
+pub(super) const REDACTED: &str = "[redacted]";
+/// The samples add a tenth to a ring of the default size.
+const SAMPLES_MAX: usize = 1_000;
+/// How many names of `holding` a record keeps. All of them could take a hundred times its size.
+const HOLDING_MAX: usize = 16;
 
 /// What is not recorded: `none`, or a list of `client`, `principal`, `metadata`, `metadata.KEY`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -96,7 +108,7 @@ impl Redaction {
 }
 
 /// A policy may quote what was hidden.
-fn hide_words(outcome: &mut PolicyOutcome) {
+pub(super) fn hide_words(outcome: &mut PolicyOutcome) {
     (outcome.reason, outcome.notes) = (None, Vec::new());
 }
 
@@ -124,10 +136,27 @@ pub(super) struct Step {
 
 #[derive(Debug, Clone)]
 pub(super) struct Record {
+    /// When it was judged. The time in its input can be from before the recording began.
+    at: Time,
     pub input: PolicyInput,
     pub needs_ttl_ms: Option<u64>,
     pub steps: Vec<Step>,
     pub redacted: bool,
+    pub facts: PolicyFacts,
+    /// Whether `facts.previous` was looked up.
+    pub knows_previous: bool,
+    /// Whether `facts.holding` has all names.
+    pub knows_holding: bool,
+}
+
+impl Record {
+    /// The keys of the metadata count, so that a request without a ticket is unlike those with one.
+    pub(super) fn likeness(&self) -> Likeness {
+        let request = &self.input.request;
+        let keys = request.metadata.0.iter().map(|(key, _)| hash(key));
+        let detail = keys.fold(request.operation as u64, u64::wrapping_add);
+        Likeness::new(&request.principal, &request.client_id, &request.resource, detail)
+    }
 }
 
 /// A ring with a lock for each slot, so that requests do not wait for each other.
@@ -137,6 +166,7 @@ pub(super) struct Recording {
     pub redaction: Redaction,
     added: AtomicUsize,
     slots: OnceLock<Vec<Mutex<Option<Record>>>>,
+    samples: Mutex<HashMap<Likeness, Record>>,
 }
 
 impl Recording {
@@ -148,14 +178,15 @@ impl Recording {
         self.capacity > 0
     }
 
-    pub(super) fn add(
-        &self,
-        mut input: PolicyInput,
-        needs_ttl_ms: Option<u64>,
-        mut steps: Vec<Step>,
-    ) {
+    pub(super) fn add(&self, question: Question, mut steps: Vec<Step>) {
         if !self.is_on() {
             return;
+        }
+        let at = Time(question.input.request.received_ms + question.backdated_ms);
+        let Question { mut input, mut facts, needs_ttl_ms, knows_previous, .. } = question;
+        let knows_holding = facts.holding.len() <= HOLDING_MAX;
+        if !knows_holding {
+            facts.holding = facts.holding[..HOLDING_MAX].to_vec();
         }
         let redacted = self.redaction.apply(&mut input);
         for step in &mut steps {
@@ -163,30 +194,98 @@ impl Recording {
                 hide_words(outcome);
             }
         }
+        let record = Record {
+            at,
+            input,
+            needs_ttl_ms,
+            steps,
+            redacted,
+            facts,
+            knows_previous,
+            knows_holding,
+        };
         let number = self.added.fetch_add(1, Ordering::Relaxed);
-        *self.slot(number).lock() = Some(Record { input, needs_ttl_ms, steps, redacted });
+        let evicted = self.slot(number).lock().replace(record);
+        if let Some(evicted) = evicted {
+            self.keep_sample(evicted);
+        }
     }
 
-    /// Copies of the records, newest first. A slot that is overwritten meanwhile gives the new one.
-    pub(super) fn records(&self) -> impl Iterator<Item = Record> {
-        let numbers = (0..self.added.load(Ordering::Relaxed)).rev().take(self.capacity);
-        numbers.filter_map(|number| self.slot(number).lock().clone())
+    fn keep_sample(&self, record: Record) {
+        let likeness = record.likeness();
+        let mut samples = self.samples.lock();
+        let replaced = samples.insert(likeness, record);
+        if samples.len() > self.capacity.min(SAMPLES_MAX) {
+            keep_rarer_half(&mut samples);
+        }
+        // Other requests need not wait while the memory is freed.
+        drop(samples);
+        drop(replaced);
+    }
+
+    /// Copies of the records of resources that `matches`, newest first. They are copied at once,
+    /// since the ring may turn over while a back-test runs.
+    pub(super) fn records(&self, matches: impl Fn(&str) -> bool) -> Vec<Record> {
+        let mut records = Vec::new();
+        self.visit(matches, |record| records.push(record.clone()));
+        records.reverse();
+        records.sort_by_key(|record| Reverse(record.at));
+        records
     }
 
     /// How many records are of a resource that `matches`.
     pub(super) fn count(&self, matches: impl Fn(&str) -> bool) -> usize {
-        let is_match = |record: &Record| matches(&record.input.request.resource);
-        self.slots
-            .get()
-            .into_iter()
-            .flatten()
-            .filter(|slot| slot.lock().as_ref().is_some_and(is_match))
-            .count()
+        let mut count = 0;
+        self.visit(matches, |_| count += 1);
+        count
+    }
+
+    /// The samples come last, so that a record that leaves the ring meanwhile is not missed.
+    fn visit(&self, matches: impl Fn(&str) -> bool, mut each: impl FnMut(&Record)) {
+        let is_match = |record: &&Record| matches(&record.input.request.resource);
+        for number in self.numbers() {
+            self.slot(number).lock().iter().filter(is_match).for_each(&mut each);
+        }
+        self.samples.lock().values().filter(is_match).for_each(each);
+    }
+
+    pub(super) fn has_evicted(&self) -> bool {
+        self.numbers().start > 0
+    }
+
+    /// When the oldest request in the ring came.
+    pub(super) fn oldest(&self) -> Option<Time> {
+        // The first slot may just have been overwritten.
+        self.numbers().filter_map(|number| self.received(number)).min()
+    }
+
+    pub(super) fn newest(&self) -> Option<Time> {
+        self.numbers().rev().find_map(|number| self.received(number))
+    }
+
+    fn received(&self, number: usize) -> Option<Time> {
+        self.slot(number).lock().as_ref().map(|record| record.at)
+    }
+
+    /// The numbers of the records in the ring.
+    fn numbers(&self) -> Range<usize> {
+        let added = self.added.load(Ordering::Relaxed);
+        added.saturating_sub(self.capacity)..added
     }
 
     fn slot(&self, number: usize) -> &Mutex<Option<Record>> {
         let slots =
             self.slots.get_or_init(|| (0..self.capacity).map(|_| Mutex::default()).collect());
         &slots[number % self.capacity]
+    }
+}
+
+/// Dropping many at once keeps the cost for each request small.
+fn keep_rarer_half(samples: &mut HashMap<Likeness, Record>) {
+    let crowd = Crowd::of(samples.keys().copied());
+    let mut all: Vec<_> = samples.iter().map(|(key, record)| (*key, record.at)).collect();
+    all.sort_by_cached_key(|(likeness, at)| (crowd.commonness(*likeness), Reverse(*at)));
+    for (likeness, _) in &all[all.len() / 2..] {
+        samples.remove(likeness);
     }
 }

@@ -156,9 +156,8 @@ impl Policies {
         Some(lacks)
     }
 
-    /// What the current revision of a binding did on this node. `None` if it is off.
-    #[must_use]
-    pub fn activity(&self, binding: &Binding, now: Instant) -> Option<BindingActivity> {
+    /// What the current revision of a binding did on this node, without the rows. `None` if it is off.
+    pub(super) fn activity(&self, binding: &Binding, now: Instant) -> Option<BindingActivity> {
         let snapshot = self.snapshot();
         let wanted = (&*binding.name, binding.current.revision);
         let link =
@@ -172,7 +171,7 @@ impl Policies {
             p99_us: link.tally.p99_us(),
             state,
             detail,
-            refused: link.tally.refused(),
+            refused: Vec::new(),
         })
     }
 

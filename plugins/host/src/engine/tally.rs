@@ -1,5 +1,6 @@
 //! The figures of one revision of a binding. The metrics go by version, and so mix bindings.
 
+use super::refused::Refused;
 use leasehold_wire::{RefusedRequest, Verdict, VerdictCounts};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -19,35 +20,6 @@ pub(super) struct Tally {
     /// One bit for each of the last 64 verdicts, set for a denial.
     denials: AtomicU64,
     last_denial: Mutex<Option<Instant>>,
-}
-
-/// Who was refused last, newest first. A client that repeats its request takes one row.
-#[derive(Debug, Default)]
-pub(super) struct Refused(pub Vec<RefusedRequest>);
-
-impl Refused {
-    const ROWS_MAX: usize = 20;
-
-    /// Adds a request, whatever its age.
-    pub(super) fn add(&mut self, mut new: RefusedRequest) {
-        let kind = |one: &RefusedRequest| {
-            one.outcome.as_ref().map(|said| (said.verdict, said.code.clone()))
-        };
-        let same = |old: &RefusedRequest| {
-            (&old.resource, &old.client_id, &old.principal)
-                == (&new.resource, &new.client_id, &new.principal)
-                && kind(old) == kind(&new)
-        };
-        if let Some(at) = self.0.iter().position(same) {
-            let old = self.0.remove(at);
-            let count = old.count + new.count;
-            // The first failure names the cause. Later ones may only say that the caller is held back.
-            let failure = old.failure.clone();
-            new = RefusedRequest { count, failure, ..if old.at > new.at { old } else { new } };
-        }
-        self.0.insert(self.0.partition_point(|old| old.at > new.at), new);
-        self.0.truncate(Self::ROWS_MAX);
-    }
 }
 
 impl Tally {
@@ -90,8 +62,10 @@ impl Tally {
         self.refused.lock().add(refused);
     }
 
-    pub(super) fn refused(&self) -> Vec<RefusedRequest> {
-        self.refused.lock().0.clone()
+    /// The rows, and the number of refused requests that are in none.
+    pub(super) fn refused(&self) -> (Vec<RefusedRequest>, u64) {
+        let refused = self.refused.lock();
+        (refused.rows(), refused.more)
     }
 
     pub(super) fn observe(&self, took: Duration) {

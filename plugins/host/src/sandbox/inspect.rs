@@ -2,15 +2,20 @@
 //!
 //! These limits give quick refusals with good messages. The child's own limits are the real bound.
 
+use super::checkpoints::push_sized;
+use super::direct::MODULE_EXPORT;
 use super::errors::{Problem, Rejection, Step};
 use super::limits::Limits;
 use super::runtime::FEATURES;
 use wasmparser::{
-    CanonicalFunction, ElementItems, FunctionBody, Instance, Operator, Parser, Payload, Validator,
+    CanonicalFunction, CanonicalOption, ElementItems, FunctionBody, Instance, Operator, Parser,
+    Payload, Validator,
 };
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 
 pub(super) const NO_IMPORTS: &str = "a policy may import nothing, so build it without WASI";
+/// The export by which a policy of version 0.2.0 is known.
+pub(super) const EVALUATE_WITH_FACTS: &str = "evaluate-with-facts";
 
 /// Returns the upload as a valid component.
 pub(super) fn inspect(upload: &[u8], limits: &Limits) -> Result<Vec<u8>, Rejection> {
@@ -23,8 +28,7 @@ pub(super) fn inspect(upload: &[u8], limits: &Limits) -> Result<Vec<u8>, Rejecti
     let invalid =
         |error| Rejection::new(Step::Parse, format!("invalid or unsupported WebAssembly: {error}"));
     Validator::new_with_features(FEATURES).validate_all(upload).map_err(invalid)?;
-    let mut found = Found::default();
-    Parser::new(0).parse_all(upload).try_for_each(|part| found.add(part?)).map_err(invalid)?;
+    let found = Found::of(upload).map_err(invalid)?;
     let problems = found.problems(limits);
     if !problems.is_empty() {
         return Err(Rejection { step: Step::Structure, problems, transient: false });
@@ -32,7 +36,27 @@ pub(super) fn inspect(upload: &[u8], limits: &Limits) -> Result<Vec<u8>, Rejecti
     if Parser::is_component(upload) {
         return Ok(upload.to_vec());
     }
-    wrap(upload, found).map_err(|message| Rejection::new(Step::Component, message))
+    let mut component =
+        wrap(upload, found).map_err(|message| Rejection::new(Step::Component, message))?;
+    export_module(&mut component).map_err(invalid)?;
+    Ok(component)
+}
+
+/// Lets the host call the module directly, unless the component does more than pass UTF-8 to it.
+fn export_module(component: &mut Vec<u8>) -> wasmparser::Result<()> {
+    const EXPORT_SECTION: u8 = 11;
+    const ONE_PLAIN_NAME: [u8; 2] = [1, 0];
+    const FIRST_CORE_MODULE_WITHOUT_TYPE: [u8; 4] = [0x00, 0x11, 0, 0];
+    let found = Found::of(component)?;
+    if found.instances != 1 || found.has_utf16 {
+        return Ok(());
+    }
+    let mut section = ONE_PLAIN_NAME.to_vec();
+    push_sized(&mut section, MODULE_EXPORT.as_bytes());
+    section.extend(FIRST_CORE_MODULE_WITHOUT_TYPE);
+    component.push(EXPORT_SECTION);
+    push_sized(component, &section);
+    Ok(())
 }
 
 fn wrap(module: &[u8], found: Found) -> Result<Vec<u8>, String> {
@@ -41,7 +65,7 @@ fn wrap(module: &[u8], found: Found) -> Result<Vec<u8>, String> {
     }
     let mut module = module.to_vec();
     if !found.component_type {
-        add_world(&mut module)?;
+        add_world(&mut module, found.takes_facts)?;
     }
     let encoder = ComponentEncoder::default().validate(true).module(&module);
     encoder.and_then(|mut encoder| encoder.encode()).map_err(|error| {
@@ -50,10 +74,13 @@ fn wrap(module: &[u8], found: Found) -> Result<Vec<u8>, String> {
 }
 
 /// A compiler for C or AssemblyScript knows no component types, so its module is taken to be of ours.
-fn add_world(module: &mut Vec<u8>) -> Result<(), String> {
+fn add_world(module: &mut Vec<u8>, takes_facts: bool) -> Result<(), String> {
     let mut resolve = wit_parser::Resolve::default();
-    let package = resolve.push_str("policy.wit", leasehold_ready_policies::WIT);
-    let world = package.and_then(|package| resolve.select_world(&[package], None));
+    let mut package = resolve.push_str("policy.wit", leasehold_ready_policies::WIT);
+    if takes_facts {
+        package = resolve.push_str("0.2.0/policy.wit", leasehold_ready_policies::WIT_WITH_FACTS);
+    }
+    let world = package.and_then(|package| resolve.select_world(&[package], Some("policy")));
     let added = world
         .and_then(|world| embed_component_metadata(module, &resolve, world, StringEncoding::UTF8));
     added.map_err(|error| format!("{error:#}"))
@@ -76,9 +103,17 @@ struct Found {
     resources: usize,
     import: Option<String>,
     component_type: bool,
+    takes_facts: bool,
+    has_utf16: bool,
 }
 
 impl Found {
+    fn of(binary: &[u8]) -> wasmparser::Result<Self> {
+        let mut found = Self::default();
+        Parser::new(0).parse_all(binary).try_for_each(|part| found.add(part?))?;
+        Ok(found)
+    }
+
     fn add(&mut self, part: Payload<'_>) -> wasmparser::Result<()> {
         match part {
             Payload::CodeSectionEntry(body) => self.add_function(&body)?,
@@ -111,13 +146,24 @@ impl Found {
             }
             Payload::ComponentCanonicalSection(section) => {
                 for function in section {
-                    self.resources +=
-                        usize::from(matches!(function?, CanonicalFunction::ResourceNew { .. }));
+                    match function? {
+                        CanonicalFunction::ResourceNew { .. } => self.resources += 1,
+                        CanonicalFunction::Lift { options, .. } => {
+                            self.has_utf16 |= options.contains(&CanonicalOption::UTF16)
+                                || options.contains(&CanonicalOption::CompactUTF16);
+                        }
+                        _ => {}
+                    }
                 }
             }
             Payload::ImportSection(section) => {
                 let first = section.into_imports().next().transpose()?;
                 self.import = first.map(|import| format!("{}::{}", import.module, import.name));
+            }
+            Payload::ExportSection(section) => {
+                for export in section {
+                    self.takes_facts |= export?.name == EVALUATE_WITH_FACTS;
+                }
             }
             Payload::CustomSection(section) => {
                 self.component_type |= section.name().starts_with("component-type");

@@ -45,7 +45,7 @@ impl Tier {
 /// How long one call may run, the start of its instance included.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Budget {
-    /// CPU time of the calling thread.
+    /// CPU time of the calling thread, from the first tick on.
     pub cpu: Duration,
     /// Elapsed time. Only a call that is starved of CPU reaches it.
     pub wall: Duration,
@@ -93,7 +93,7 @@ pub struct Limits {
 const STANDARD: Limits = Limits {
     upload_bytes: MIB,
     memory_bytes: 4 * MIB,
-    evaluate: budget(2, 250, 5_000_000),
+    evaluate: budget(4, 250, 5_000_000),
     setup: budget(50, 5_000, 125_000_000),
     slots: 64,
     tier: Tier::Standard,

@@ -1,4 +1,7 @@
 //! Holds one call to its time, fuel and memory, and names what ended it.
+//!
+//! Fuel is the limit that authors rely on, since it is the same on every machine. The clocks are a
+//! backstop for what fuel does not see, such as page faults.
 
 use super::errors::FailureKind::{self, BadValue, Busy, Cpu, Memory, Stack};
 use super::errors::{Failure, MESSAGE_BYTES, Problem, clean};
@@ -16,9 +19,11 @@ pub(super) struct Meter {
     memory_limit: usize,
     table_limit: usize,
     budget: Budget,
-    began: Instant,
-    cpu_before: Duration,
-    ticks: u32,
+    /// The time and the thread's CPU time at the first tick. Most calls end before it, and so make
+    /// no system call.
+    first_tick: Option<(Instant, Duration)>,
+    /// Whether a clock has ended the call.
+    pub(super) timed_out: bool,
 }
 
 fn thread_cpu() -> Duration {
@@ -32,9 +37,8 @@ pub(super) fn store(runtime: &Runtime, budget: Budget) -> Result<Store<Meter>> {
         memory_limit: runtime.limits.memory_bytes,
         table_limit: runtime.limits.table_elements,
         budget,
-        began: Instant::now(),
-        cpu_before: thread_cpu(),
-        ticks: 0,
+        first_tick: None,
+        timed_out: false,
     };
     let mut store = Store::new(&runtime.engine, meter);
     store.limiter(|meter| meter);
@@ -50,13 +54,12 @@ pub(super) fn store(runtime: &Runtime, budget: Budget) -> Result<Store<Meter>> {
 
 impl Meter {
     fn tick(&mut self) -> Result<(), Failure> {
-        self.ticks += 1;
-        // Even CPU time jumps when a hypervisor takes the core, so the first tick ends no call.
-        if self.ticks == 1 {
+        let Some((began, cpu_before)) = self.first_tick else {
+            self.first_tick = Some((Instant::now(), thread_cpu()));
             return Ok(());
-        }
+        };
         let Budget { cpu, wall, .. } = self.budget;
-        let (used, elapsed) = (thread_cpu().saturating_sub(self.cpu_before), self.began.elapsed());
+        let (used, elapsed) = (thread_cpu().saturating_sub(cpu_before), began.elapsed());
         let (kind, what, measured, limit) = if used > cpu {
             (Cpu, "of CPU time", used, cpu)
         } else if elapsed > wall {
@@ -64,6 +67,7 @@ impl Meter {
         } else {
             return Ok(());
         };
+        self.timed_out = true;
         let (ms, limit) = (measured.as_secs_f64() * 1e3, limit.as_millis());
         Err(kind.with(format!("took {ms:.2} ms {what}; the limit is {limit} ms")))
     }
@@ -112,6 +116,10 @@ pub(super) fn panic_text(error: &Error, store: &Store<Meter>) -> Option<String> 
     Some(clean(String::from_utf8_lossy(&text).into_owned(), MESSAGE_BYTES))
 }
 
+pub(super) fn too_large(result_bytes: usize) -> Failure {
+    BadValue.with(format!("gave too large an answer; the limit is {result_bytes} bytes"))
+}
+
 pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budget) -> Failure {
     let Limits { slots, stack_bytes, result_bytes, .. } = limits;
     if let Some(failure) = error.downcast_ref::<Failure>() {
@@ -138,9 +146,7 @@ pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budge
             Busy.with(format!("the machine could not start it: {text}"))
         }
         // Wasmtime does not export the type of this error.
-        None if text.contains("fuel allocated for hostcalls") => {
-            BadValue.with(format!("gave too large an answer; the limit is {result_bytes} bytes"))
-        }
+        None if text.contains("fuel allocated for hostcalls") => too_large(*result_bytes),
         None => BadValue.with(format!("gave a malformed answer: {text}")),
     }
 }

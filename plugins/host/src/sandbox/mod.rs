@@ -5,7 +5,9 @@
 
 mod checkpoints;
 mod child;
+mod code;
 mod compile;
+mod direct;
 mod errors;
 mod inspect;
 mod limits;
@@ -23,7 +25,7 @@ pub use child::{COMPILE_COMMAND, compile_main};
 pub use errors::{Failure, FailureKind, Problem, Rejection, Step};
 pub use limits::{Budget, Limits, Tier};
 pub use policy::{Evaluation, Policy};
-pub use values::Prepared;
+pub use values::{Needs, Prepared};
 
 use parking_lot::Mutex;
 use runtime::Runtime;

@@ -1,18 +1,15 @@
 //! A compiled policy and its calls, each in a new instance.
 
+use super::code::Code;
 use super::compile::Artifact;
 use super::errors::{Failure, FailureKind, Rejection, Step};
-use super::inspect::NO_IMPORTS;
-use super::limits::{Budget, Tier};
-use super::meter::{self, Meter};
+use super::limits::Tier;
+use super::meter;
 use super::runtime::Runtime;
-use super::values::{self, Prepared, world};
-use leasehold_wire::policy::{PolicyAbout, PolicyInput, PolicyOutcome};
-use rustix::io::Errno;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use super::values::{self, DATA_BYTES, Input, Needs, Prepared, facts_wit};
+use leasehold_wire::{PolicyAbout, PolicyFacts, PolicyInput, PolicyOutcome};
+use std::fmt;
 use std::sync::Arc;
-use std::{fmt, io};
-use wasmtime::{Store, component::Linker};
 
 /// A policy that is ready to run. Calls run on the caller's thread and share no state.
 pub struct Policy {
@@ -34,11 +31,10 @@ pub struct Evaluation {
 
 impl Policy {
     pub(super) fn new(runtime: Arc<Runtime>, artifact: &Artifact) -> Result<Self, Rejection> {
-        let linked = catch_unwind(AssertUnwindSafe(|| link(&runtime, artifact)))
-            .unwrap_or_else(|_| Err(unlinkable("the linker failed on it".to_owned())))?;
-        let code = Code { runtime, linked };
-        let described =
-            code.call(code.runtime.limits.setup, |guest, store| guest.call_describe(store));
+        let mut code = Code::link(runtime, artifact)?;
+        let described = code.link_directly().and_then(|()| {
+            code.call(code.runtime.limits.setup, |guest, store| guest.call_describe(store))
+        });
         let about = described.map_err(|failure| match failure.kind {
             FailureKind::Busy => Rejection::transient(Step::Describe, failure.message),
             _ => Rejection::new(
@@ -72,85 +68,80 @@ impl Policy {
     /// What the policy finds wrong with these settings, as keys and messages.
     pub fn check(&self, settings: &Prepared) -> Result<Vec<(String, String)>, Failure> {
         self.code.call(self.code.runtime.limits.setup, |guest, store| {
-            guest.call_check(store, &settings.0).map(values::problems)
+            guest.call_check(store, &settings.given).map(values::problems)
         })
+    }
+
+    /// The facts that it reads with these settings. It may call `prepare`.
+    pub fn needs(&self, settings: &Prepared) -> Result<Needs, Failure> {
+        let Some(prepared) = self.prepare(settings)? else { return Ok(Needs::default()) };
+        let facts_wit::Needs { holding, previous, held } = prepared.needs;
+        Ok(Needs { holding, previous, held })
+    }
+
+    /// Whether it may read the previous grant. It calls nothing, so it is true until `prepare` has run.
+    #[must_use]
+    pub fn may_need_previous(&self, settings: &Prepared) -> bool {
+        match settings.answer.get() {
+            Some(answer) => answer.as_ref().is_ok_and(|prepared| prepared.needs.previous),
+            None => self.code.additions.is_some(),
+        }
     }
 
     /// Judges one request.
     pub fn evaluate(
         &self,
-        input: &PolicyInput,
+        asked: &PolicyInput,
+        facts: &PolicyFacts,
         settings: &Prepared,
     ) -> Result<Evaluation, Failure> {
+        let prepared = self.prepare(settings)?;
+        let facts = prepared.map(|prepared| values::facts(facts, prepared.needs));
+        let input = Input {
+            asked,
+            facts: facts.as_ref(),
+            settings: prepared.map_or(&settings.given, |prepared| &prepared.settings),
+            data: prepared.map_or(&[], |prepared| &prepared.data),
+        };
         let budget = self.code.runtime.limits.evaluate;
-        let (request, load) = (values::request(&input.request), values::load(&input.load));
-        self.code.call(budget, |guest, store| {
-            let outcome =
-                values::outcome(guest.call_evaluate(&mut *store, &request, &load, &settings.0)?);
+        self.code.run(budget, |store| {
+            let outcome = values::outcome(self.code.evaluate(store, input)?);
             let fuel = budget.fuel.saturating_sub(store.get_fuel()?);
             Ok(Evaluation { outcome, fuel, memory_bytes: store.data().memory_bytes })
         })
+    }
+
+    /// Calls `prepare` unless its answer is known. `None` for a policy of version 0.1.0.
+    fn prepare<'a>(
+        &self,
+        settings: &'a Prepared,
+    ) -> Result<Option<&'a facts_wit::Prepared>, Failure> {
+        let Some(additions) = &self.code.additions else { return Ok(None) };
+        if let Some(known) = settings.answer.get() {
+            return known.as_ref().map(Some).map_err(Failure::clone);
+        }
+        let answer = self.code.run(self.code.runtime.limits.setup, |store| {
+            let guest = additions.instantiate(&mut *store)?;
+            let prepared = guest.call_prepare(store, &settings.given)?;
+            if prepared.data.len() > DATA_BYTES {
+                return Err(meter::too_large(DATA_BYTES).into());
+            }
+            Ok(prepared)
+        });
+        match answer {
+            // These can be the machine's fault, so the next call tries again.
+            Err(failure) if matches!(failure.kind, FailureKind::Busy | FailureKind::Cpu) => {
+                Err(failure)
+            }
+            lasting => {
+                settings.answer.get_or_init(|| lasting).as_ref().map(Some).map_err(Failure::clone)
+            }
+        }
     }
 }
 
 impl fmt::Debug for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Policy").field("name", &self.about.name).finish_non_exhaustive()
-    }
-}
-
-fn link(runtime: &Runtime, artifact: &Artifact) -> Result<world::PolicyPre<Meter>, Rejection> {
-    let component = artifact.load(&runtime.engine).map_err(|error| unloadable(&error))?;
-    // Work that is done once must not count against a call.
-    component.initialize_copy_on_write_image().map_err(|error| unloadable(&error))?;
-    let closed = Linker::new(&runtime.engine).instantiate_pre(&component);
-    let closed = closed.map_err(|error| unlinkable(format!("{NO_IMPORTS}: {error}")))?;
-    world::PolicyPre::new(closed).map_err(|error| {
-        unlinkable(format!("its exports are not those of leasehold:policy@0.1.0: {error:#}"))
-    })
-}
-
-fn unlinkable(message: String) -> Rejection {
-    Rejection::new(Step::Link, message)
-}
-
-/// What the kernel refuses is no fault of the upload.
-fn unloadable(error: &wasmtime::Error) -> Rejection {
-    let refused = error.downcast_ref::<Errno>().map(|errno| errno.kind());
-    let advice = match refused.or_else(|| error.downcast_ref().map(io::Error::kind)) {
-        None => return unlinkable(format!("{error:#}")),
-        Some(io::ErrorKind::PermissionDenied) => {
-            "; this process may not run code that it made: start it without systemd's \
-             MemoryDenyWriteExecute=yes or a like rule"
-        }
-        Some(_) => "",
-    };
-    Rejection::transient(Step::Link, format!("{error:#}{advice}"))
-}
-
-pub(super) struct Code {
-    runtime: Arc<Runtime>,
-    linked: world::PolicyPre<Meter>,
-}
-
-impl Code {
-    pub(super) fn call<T>(
-        &self,
-        budget: Budget,
-        export: impl FnOnce(world::Policy, &mut Store<Meter>) -> wasmtime::Result<T>,
-    ) -> Result<T, Failure> {
-        let _awake = self.runtime.ticker.wake();
-        let run = AssertUnwindSafe(|| {
-            let explain = |error: &_| meter::explain(error, &self.runtime.limits, budget);
-            let mut store = meter::store(&self.runtime, budget).map_err(|error| explain(&error))?;
-            let answer =
-                self.linked.instantiate(&mut store).and_then(|guest| export(guest, &mut store));
-            answer.map_err(|error| Failure {
-                panic: meter::panic_text(&error, &store),
-                ..explain(&error)
-            })
-        });
-        catch_unwind(run)
-            .map_err(|_| FailureKind::Trap.with("made the Wasm runtime panic".to_owned()))?
     }
 }

@@ -78,7 +78,7 @@ impl Guest {
     }
 }
 
-pub(super) fn wat(text: &str) -> Vec<u8> {
+pub(crate) fn wat(text: &str) -> Vec<u8> {
     wat::parse_str(text).expect("valid WAT")
 }
 

@@ -1,4 +1,4 @@
-//! A thread that makes running guests look at their clocks every millisecond.
+//! A thread that makes running guests look at their clocks every few milliseconds.
 //!
 //! It sleeps while no guest runs. If it is starved or dead, fuel still ends every call.
 
@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-const TICK: Duration = Duration::from_millis(1);
+/// Each tick takes a core from the service for as long as a call does. Fuel ends most loops sooner.
+const TICK: Duration = Duration::from_millis(4);
 /// The thread stays awake this long, so that calls under traffic need no system call to wake it.
-const TICKS_AWAKE: usize = 50;
+const TICKS_AWAKE: usize = 12;
 
 pub(super) struct Ticker {
     running: Arc<AtomicUsize>,

@@ -1,17 +1,31 @@
 //! Converts between the wire shapes and the types of the WIT world, and bounds what a guest says.
 
-use super::errors::{MESSAGE_BYTES, Problem, clean};
-use leasehold_wire::Mode;
+use super::errors::{Failure, MESSAGE_BYTES, Problem, clean};
 use leasehold_wire::policy::{
     HOLDERS_MAX, PolicyAbout, PolicyLoad, PolicyOperation, PolicyOutcome, PolicyRequest,
     SettingHelp, SettingValue, Settings, Verdict,
 };
-use world::leasehold::policy::types as wit;
+use leasehold_wire::{EndedHow, Mode, PolicyFacts, PolicyInput};
+use std::sync::OnceLock;
+
+pub(super) use additions::leasehold::policy0_2_0::facts as facts_wit;
+pub(super) use world::leasehold::policy::types as wit;
 
 pub(super) mod world {
     wasmtime::component::bindgen!({ path: "../wit/policy.wit", world: "policy" });
 }
 
+/// What version 0.2.0 adds.
+pub(super) mod additions {
+    wasmtime::component::bindgen!({
+        path: ["../wit/policy.wit", "../wit/0.2.0"],
+        world: "leasehold:policy/additions@0.2.0",
+        with: { "leasehold:policy/types@0.1.0": super::world::leasehold::policy::types },
+    });
+}
+
+/// The data of `prepare` is copied for every call.
+pub(super) const DATA_BYTES: usize = 48 << 10;
 const NAME_BYTES: usize = 64;
 const NOTES: usize = 8;
 const NOTE_BYTES: usize = 256;
@@ -22,9 +36,34 @@ const SETTINGS_BYTES: usize = 4 << 10;
 /// The descriptions of all versions of a policy share one catalog entry.
 const ABOUT_BYTES: usize = 8 << 10;
 
-/// Settings that are within their limits, in the form that a call takes.
+/// Settings that are within their limits, in the form that a call takes. Use them with one policy only.
 #[derive(Debug, Clone, Default)]
-pub struct Prepared(pub(super) Vec<wit::Setting>);
+pub struct Prepared {
+    pub(super) given: Vec<wit::Setting>,
+    /// The answer of the policy's `prepare`.
+    pub(super) answer: OnceLock<Result<facts_wit::Prepared, Failure>>,
+}
+
+/// The facts that a policy reads with some settings.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Needs {
+    /// The locks that the caller holds.
+    pub holding: bool,
+    /// The previous grant.
+    pub previous: bool,
+    /// The age of a grant, which only a renewal has.
+    pub held: bool,
+}
+
+/// The arguments of one evaluation. A policy of version 0.1.0 gets no facts and no data.
+#[derive(Clone, Copy)]
+pub(super) struct Input<'a> {
+    pub(super) asked: &'a PolicyInput,
+    pub(super) facts: Option<&'a facts_wit::Facts>,
+    pub(super) settings: &'a [wit::Setting],
+    pub(super) data: &'a [u8],
+}
 
 impl Prepared {
     /// Fails above 32 keys or 4 KiB of JSON.
@@ -40,7 +79,12 @@ impl Prepared {
             };
             wit::Setting { key, value }
         });
-        Ok(Self(settings.collect()))
+        Ok(Self { given: settings.collect(), answer: OnceLock::new() })
+    }
+
+    /// Whether calls with these settings get `holding`. It is false until `prepare` has run.
+    pub(crate) fn reveals_holding(&self) -> bool {
+        matches!(self.answer.get(), Some(Ok(prepared)) if prepared.needs.holding)
     }
 }
 
@@ -91,6 +135,32 @@ pub(super) fn load(load: &PolicyLoad) -> wit::Load {
         p50_us: load.p50_us,
         p99_us: load.p99_us,
         raft_lag: load.raft_lag,
+    }
+}
+
+/// Leaves out what the policy does not need, so that its input does not depend on other bindings.
+pub(super) fn facts(facts: &PolicyFacts, needs: facts_wit::Needs) -> facts_wit::Facts {
+    let previous = facts.previous.filter(|_| needs.previous).map(|previous| {
+        facts_wit::PreviousGrant { how: ended_how(previous.how), ended_ms: previous.ended_ms }
+    });
+    facts_wit::Facts {
+        holding: if needs.holding { facts.holding.clone() } else { Vec::new() },
+        previous,
+        waited_ms: facts.waited_ms,
+        held_ms: facts.held_ms,
+        permits: facts.permits,
+    }
+}
+
+fn ended_how(how: EndedHow) -> facts_wit::EndedHow {
+    match how {
+        // Only waits are cancelled.
+        EndedHow::Released | EndedHow::Cancelled => facts_wit::EndedHow::Released,
+        EndedHow::Expired => facts_wit::EndedHow::Expired,
+        EndedHow::Forced => facts_wit::EndedHow::Forced,
+        EndedHow::Revoked => facts_wit::EndedHow::Revoked,
+        EndedHow::PassedOn => facts_wit::EndedHow::PassedOn,
+        EndedHow::Restored => facts_wit::EndedHow::Restored,
     }
 }
 

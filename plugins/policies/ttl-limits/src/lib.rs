@@ -1,17 +1,21 @@
-//! Keeps the TTL and the wait within limits.
+//! Keeps the TTL, the wait and the hold within limits.
 
-use leasehold_policy::{Changes, Key, Load, Outcome, Policy, Problem, Request, Settings};
+use leasehold_policy::{
+    Changes, Facts, Key, Load, Needs, Operation, Outcome, Policy, PolicyWithFacts, Prepared,
+    Problem, Request, Settings,
+};
 
 const MAX_TTL: Key = Key::int("max_ttl_ms", "The longest TTL.").at_least(1).default_int(60_000);
 const MIN_TTL: Key = Key::int("min_ttl_ms", "A shorter TTL is denied.");
 const MAX_WAIT: Key = Key::int("max_wait_ms", "The longest wait. 0 forbids waiting.");
+const MAX_HOLD: Key = Key::int("max_hold_ms", "Renewals are denied after this time.").at_least(1);
 const DENY_ABOVE: Key = Key::flag("deny_above", "Deny what is too long instead of shortening it.");
 
 struct TtlLimits;
-leasehold_policy::export_policy!(TtlLimits);
+leasehold_policy::export_policy_with_facts!(TtlLimits);
 
 impl Policy for TtlLimits {
-    const KEYS: &[Key] = &[MAX_TTL, MIN_TTL, MAX_WAIT, DENY_ABOVE];
+    const KEYS: &[Key] = &[MAX_TTL, MIN_TTL, MAX_WAIT, MAX_HOLD, DENY_ABOVE];
 
     fn check(settings: &Settings) -> Vec<Problem> {
         let max = settings.int(&MAX_TTL);
@@ -25,27 +29,59 @@ impl Policy for TtlLimits {
         }
     }
 
-    fn evaluate(request: &Request, _: &Load, settings: &Settings) -> Outcome {
-        let (ttl, wait) = (request.ttl_ms, request.wait_ms);
-        if let Some(min) = settings.optional_int(&MIN_TTL).filter(|&min| ttl < min) {
-            let reason = format!("the TTL is {ttl} ms; ask for at least {min} ms");
-            return Outcome::deny("ttl_too_short", reason);
-        }
-        let max_ttl = settings.int(&MAX_TTL);
-        let wait_ms = settings.optional_int(&MAX_WAIT).filter(|&max| wait > max);
-        if settings.flag(&DENY_ABOVE) {
-            if ttl > max_ttl {
-                let reason = format!("the TTL is {ttl} ms; ask for at most {max_ttl} ms");
-                return Outcome::deny("ttl_too_long", reason);
-            }
-            if let Some(max) = wait_ms {
-                let reason = format!("the wait is {wait} ms; ask for at most {max} ms");
-                return Outcome::deny("wait_too_long", reason);
-            }
-        }
-        // Also for a short TTL: after a plain allow, no renewal could exceed the TTL asked for.
-        Outcome::adjust(Changes { ttl_ms: Some(max_ttl), wait_ms, priority: None })
+    fn evaluate(request: &Request, load: &Load, settings: &Settings) -> Outcome {
+        // A node without facts tells the age of a grant only among the first holders.
+        let own = load.resource_holders.iter().find(|it| it.client_id == request.client_id);
+        let renewed = own.filter(|_| request.operation == Operation::Renew);
+        let held_ms = renewed.map_or(0, |holder| holder.held_ms);
+        judge(request, &Facts { held_ms, ..Facts::NONE }, settings)
     }
+}
+
+impl PolicyWithFacts for TtlLimits {
+    fn prepare(settings: Settings) -> (Needs, Prepared) {
+        let held = settings.optional_int(&MAX_HOLD).is_some();
+        (Needs { held, ..Needs::NONE }, Prepared::new(settings, Vec::new()))
+    }
+
+    fn evaluate_with_facts(
+        request: &Request,
+        _: &Load,
+        facts: &Facts,
+        prepared: &Prepared,
+    ) -> Outcome {
+        judge(request, facts, &prepared.settings)
+    }
+}
+
+fn judge(request: &Request, facts: &Facts, settings: &Settings) -> Outcome {
+    let (ttl, wait, held) = (request.ttl_ms, request.wait_ms, facts.held_ms);
+    if let Some(min) = settings.optional_int(&MIN_TTL).filter(|&min| ttl < min) {
+        let reason = format!("the TTL is {ttl} ms; ask for at least {min} ms");
+        return Outcome::deny("ttl_too_short", reason);
+    }
+    if let Some(max) = settings.optional_int(&MAX_HOLD).filter(|&max| held >= max) {
+        let reason = format!("the lock has been held for {held} ms; the limit is {max} ms");
+        return Outcome::deny("held_too_long", reason);
+    }
+    let max_ttl = settings.int(&MAX_TTL);
+    let max_wait = settings.optional_int(&MAX_WAIT);
+    if settings.flag(&DENY_ABOVE) {
+        if ttl > max_ttl {
+            let reason = format!("the TTL is {ttl} ms; ask for at most {max_ttl} ms");
+            return Outcome::deny("ttl_too_long", reason);
+        }
+        if let Some(max) = max_wait.filter(|&max| wait > max) {
+            let reason = format!("the wait is {wait} ms; ask for at most {max} ms");
+            return Outcome::deny("wait_too_long", reason);
+        }
+    }
+    // A long wait comes in parts, and the limit is for all of them. The last part is shortened also
+    // with `deny_above`: the pauses between the parts must not deny a wait that was within the limit.
+    let wait_left = max_wait.map(|max| max.saturating_sub(facts.waited_ms));
+    let wait_ms = wait_left.filter(|&left| wait > left);
+    // Also for a short TTL: after a plain allow, no renewal could exceed the TTL asked for.
+    Outcome::adjust(Changes { ttl_ms: Some(max_ttl), wait_ms, priority: None })
 }
 
 #[test]

@@ -12,10 +12,12 @@ A policy is a WebAssembly program that allows, denies, adjusts or sheds a reques
 version of it, with settings, in front of the resources that match a pattern. new, check, test and
 bench need no server.
 
-Seven ready policies need no upload: allow-list, client-quota, hours, load-shedding, priority-class,
-required-metadata and ttl-limits. `policy show NAME` lists their settings.
+Eight ready policies need no upload: allow-list, cel, client-quota, hours, load-shedding,
+priority-class, required-metadata and ttl-limits. `policy show NAME` lists their settings. cel runs
+the rules that you give with --rule.
 
-Example:
+Examples:
+  leasehold policy bind ticket --pattern 'prod/**' --rule 'has(metadata.ticket)'
   leasehold policy bind short --pattern 'payments/**' --policy ttl-limits --set max_ttl_ms=30s
   leasehold policy show short
   leasehold policy enforce short
@@ -24,9 +26,13 @@ Exit codes: 0 done, whatever the verdict of a test; 1 refused, a case failed, or
 answer; 64 wrong use or an invalid policy; 69 no server could serve; 74 the output could not be written.";
 
 const AFTER_BIND: &str = "\
-A new binding needs --pattern and --policy, and starts in shadow mode. An existing one keeps all that
-you do not name, so a change to an enforced binding applies at once. Its settings are dropped if it
-gets another policy.";
+A new binding needs --pattern and --policy, and starts in shadow mode. With --rule or --max-ttl, its
+policy is cel. An existing one keeps all that you do not name, so a change to an enforced binding
+applies at once. --rule replaces all its rules and messages. Its settings are dropped if it gets
+another policy.
+
+Example:
+  leasehold policy bind ticket --pattern 'prod/**' --rule 'has(metadata.ticket)' --message 'Name a ticket'";
 
 const AFTER_TEST: &str = "\
 A file of cases is a JSON list. `expect` names the fields of the outcome that must be equal:
@@ -38,7 +44,11 @@ The file has a table for each binding. What a table leaves out gets its default,
   pattern = \"payments/**\"
   policy = \"ttl-limits\"
   mode = \"enforce\"
-  settings = { max_ttl_ms = \"30s\" }";
+  settings = { max_ttl_ms = \"30s\" }
+
+  [bindings.ticket]
+  pattern = \"prod/**\"
+  rules = [{ rule = 'has(metadata.ticket)', message = 'Name a ticket' }]";
 
 /// `NAME` or `NAME@VERSION`.
 #[derive(Debug, Clone, Default)]
@@ -68,7 +78,9 @@ pub(crate) fn command() -> Command {
 fn local() -> [Command; 4] {
     let large = switch("large", "Allow the large tier, as `serve --large-policies` does")
         .alias("large-policies");
-    let command = |name, about| Command::new(name).about(about).args([file(), set()]).arg(&large);
+    let command = |name, about| {
+        Command::new(name).about(about).args([file(), set()]).args(rules()).arg(&large)
+    };
     let request = option(
         "request",
         "JSON",
@@ -84,9 +96,14 @@ fn local() -> [Command; 4] {
         .default_value("rust");
     let load =
         option("load", "JSON", "Like {\"queue_depth\":3}, or a file with that [default: idle]");
+    let facts = option(
+        "facts",
+        "JSON",
+        "Like {\"holding\":[\"a/b\"],\"waited_ms\":500}, or a file with that [default: none]",
+    );
     let cases = option("cases", "FILE", "Requests with their expected outcomes")
         .value_parser(value_parser!(PathBuf))
-        .conflicts_with_all(["set", "load", "at"]);
+        .conflicts_with_all(["set", "rule", "message", "max-ttl", "load", "facts", "at"]);
     let calls = option("calls", "N", "How many calls to time")
         .value_parser(value_parser!(u32).range(1..=10_000_000))
         .default_value("10000");
@@ -99,11 +116,11 @@ fn local() -> [Command; 4] {
         command("check", "Check a file as an upload is checked, and list its settings"),
         command("test", "Run a file on one request or on a list of cases")
             .after_help(AFTER_TEST)
-            .args([&request, &load, &at, &cases])
+            .args([&request, &load, &facts, &at, &cases])
             .group(ArgGroup::new("input").args(["request", "cases"]).required(true)),
         command("bench", "Measure the time and the fuel of one call")
             .arg(request.default_value(r#"{"resource":"a/b","ttl_ms":10000}"#).help("The request"))
-            .args([load, at, calls]),
+            .args([load, facts, at, calls]),
     ]
 }
 
@@ -134,7 +151,7 @@ fn versions() -> [Command; 6] {
                 "BINDING",
                 "In place of this one, with its pattern and settings",
             ))
-            .args([pattern(), set(), unset()]),
+            .args([pattern(), set(), unset()]).args(rules()),
     ]
 }
 
@@ -172,7 +189,10 @@ fn bindings() -> [Command; 5] {
             .hide_possible_values(true),
     ];
     [
-        command("bind", "Create or change a binding").after_help(AFTER_BIND).args(fields),
+        command("bind", "Create or change a binding")
+            .after_help(AFTER_BIND)
+            .args(rules())
+            .args(fields),
         command("shadow", "Count a binding's verdicts, but let them change no answer"),
         command("enforce", "Let a binding's verdicts decide"),
         command("rollback", "Return a binding to an earlier revision")
@@ -205,6 +225,16 @@ fn file() -> Arg {
 
 fn pattern() -> Arg {
     option("pattern", "PATTERN", "Which resources, like 'payments/**' or '*/nightly'")
+}
+
+fn rules() -> [Arg; 3] {
+    [
+        option("rule", "EXPR", "For the policy cel: what must be true; may be given several times")
+            .action(ArgAction::Append),
+        option("message", "TEXT", "What a client is told if the --rule before this denies it")
+            .action(ArgAction::Append),
+        option("max-ttl", "EXPR", "For the policy cel: the longest TTL, like 'duration(\"30s\")'"),
+    ]
 }
 
 fn set() -> Arg {

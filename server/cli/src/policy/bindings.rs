@@ -3,22 +3,28 @@
 //! Each reads the binding, and changes it only if nobody else has done so in between.
 
 use super::args::Named;
+use super::mistakes::point_at_mistakes;
+use super::rules::{self, RuleSet};
 use super::{input, render, versions};
 use crate::args::{all, text};
 use crate::failure::Failure;
 use crate::service::Service;
 use clap::ArgMatches;
-use leasehold_wire::{Binding, BindingMode, BindingRule};
+use leasehold_wire::{Binding, BindingMode, BindingRule, WithCoverage};
 
 pub(super) async fn bind(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let name = name(given);
-    let old = versions::if_found(service.client.binding(name).await)?;
-    let (pattern, policy) = (text(given, "pattern"), given.get_one::<Named>("policy"));
+    let old = versions::if_found(service.client.binding_with_coverage(name).await)?;
+    // Only a new binding gets its policy from a rule, so that none replaces another policy unasked.
+    let has_rules = !RuleSet::of_flags(given)?.is_empty();
+    let cel = Named { name: rules::POLICY.to_owned(), version: None };
+    let implied = (has_rules && old.is_none()).then_some(&cel);
+    let (pattern, policy) = (text(given, "pattern"), given.get_one::<Named>("policy").or(implied));
     if old.is_none() && (pattern.is_none() || policy.is_none()) {
-        let advice = "to create it, give --pattern and --policy";
+        let advice = "to create it, give --pattern and --policy or --rule";
         return Err(Failure::Usage(format!("there is no binding `{name}`; {advice}")));
     }
-    let mut new = old.clone().map(|old| BindingRule::from(old.current)).unwrap_or_default();
+    let mut new = old.clone().map(|old| BindingRule::from(old.inner.current)).unwrap_or_default();
     let bound = Named { name: new.policy, version: new.version };
     let policy = policy.unwrap_or(&bound);
     let version = versions::find(service, policy).await?;
@@ -47,7 +53,7 @@ pub(super) async fn switch(
     service: &Service,
     mode: BindingMode,
 ) -> Result<(), Failure> {
-    let old = service.client.binding(name(given)).await?.value;
+    let old = service.client.binding_with_coverage(name(given)).await?.value;
     put(given, service, &BindingRule { mode: Some(mode), ..old.current.clone().into() }, Some(&old))
         .await
 }
@@ -56,7 +62,7 @@ async fn put(
     given: &ArgMatches,
     service: &Service,
     new: &BindingRule,
-    old: Option<&Binding>,
+    old: Option<&WithCoverage<Binding>>,
 ) -> Result<(), Failure> {
     let expected = given.get_one("if-revision").copied().or(old.map(|old| old.current.revision));
     // A second, equal revision would turn the next rollback into no change.
@@ -64,11 +70,12 @@ async fn put(
         && expected == Some(old.current.revision)
         && *new == BindingRule::from(old.current.clone())
     {
-        return service.output.show(old, |old| render::binding(old) + " (no change)");
+        return service.output.show(old, |old| render::unchanged(old));
     }
-    let now = set(service, name(given), new, old, expected, text(given, "reason")).await?;
+    let replaced = old.map(|old| &old.inner);
+    let now = set(service, name(given), new, replaced, expected, text(given, "reason")).await?;
     // Whom a rehearsal would have refused is the last thing to know before it counts.
-    let is_rehearsed = |old: &&Binding| {
+    let is_rehearsed = |old: &&WithCoverage<Binding>| {
         old.current.mode == BindingMode::Shadow
             && *new
                 == BindingRule { mode: Some(BindingMode::Enforce), ..old.current.clone().into() }
@@ -95,7 +102,8 @@ pub(super) async fn set(
     let (mut new, old) = (new.clone(), old.map(|old| &old.current));
     new.except.take_if(|except| **except == *old.map_or(&[][..], |old| &old.except));
     new.count_by.take_if(|by| *by == old.map(|old| old.count_by).unwrap_or_default());
-    Ok(service.client.set_binding_rule(name, &new, expected, reason).await?.value)
+    let answer = service.client.set_binding_rule(name, &new, expected, reason).await;
+    Ok(answer.map_err(|error| point_at_mistakes(error.into(), &new.settings))?.value)
 }
 
 pub(super) async fn roll_back(given: &ArgMatches, service: &Service) -> Result<(), Failure> {

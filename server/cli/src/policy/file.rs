@@ -4,6 +4,8 @@
 //! without its rule in between. Each change is conditional on the revision that was compared.
 
 use super::args::{Named, named};
+use super::mistakes::point_at_mistakes;
+use super::rules::{self, Rule, RuleSet};
 use super::{bindings, input, render, versions};
 use crate::args::{text, value};
 use crate::failure::Failure;
@@ -35,7 +37,8 @@ struct Entry {
     pattern: String,
     #[serde(default, skip_serializing_if = "is_default")]
     except: Vec<String>,
-    /// `NAME` or `NAME@VERSION`.
+    /// `NAME` or `NAME@VERSION`. An entry with rules needs none.
+    #[serde(default)]
     policy: String,
     #[serde(default)]
     mode: BindingMode,
@@ -51,6 +54,27 @@ struct Entry {
     count_by: CountBy,
     #[serde(default, skip_serializing_if = "is_default")]
     settings: Settings,
+    #[serde(default, skip_serializing_if = "is_default")]
+    max_ttl: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    rules: Vec<Rule>,
+}
+
+impl Entry {
+    /// Turns `rules` and `max_ttl` into the policy and the settings that they stand for.
+    fn expand_rules(&mut self) -> Result<(), String> {
+        let written =
+            RuleSet { rules: std::mem::take(&mut self.rules), max_ttl: self.max_ttl.take() };
+        if self.policy.is_empty() {
+            if written.is_empty() {
+                return Err("it needs `policy` or `rules`".to_owned());
+            }
+            self.policy = rules::POLICY.to_owned();
+        }
+        written
+            .add_to(&mut self.settings)
+            .map_err(|key| format!("`{key}` is set twice: take it out of `settings`"))
+    }
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -59,7 +83,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 impl From<BindingRule> for Entry {
     fn from(rule: BindingRule) -> Self {
-        let BindingRule { pattern, role, order, on_failure, on_renew, settings, .. } = rule;
+        let BindingRule { pattern, role, order, on_failure, on_renew, mut settings, .. } = rule;
+        let RuleSet { rules, max_ttl } = RuleSet::take(&rule.policy, &mut settings);
         let policy = format!("{}@{}", rule.policy, rule.version.unwrap_or_default());
         let (except, mode, count_by) = (
             rule.except.unwrap_or_default(),
@@ -77,6 +102,8 @@ impl From<BindingRule> for Entry {
             on_renew,
             count_by,
             settings,
+            max_ttl,
+            rules,
         }
     }
 }
@@ -178,7 +205,8 @@ async fn make(
 
 /// The rules of a file, with their versions, and with settings that their policies accept.
 async fn read(path: &Path, service: &Service) -> Result<BTreeMap<String, BindingRule>, Failure> {
-    let text = input::text(path)?;
+    // A rule of several lines must not differ between two checkouts of one file.
+    let text = input::text(path)?.replace("\r\n", "\n");
     let at = |offset: usize, why: &str| {
         let line = text.get(..offset).unwrap_or_default().matches('\n').count() + 1;
         input::wrong(path, format!("line {line}: {why}"))
@@ -193,19 +221,21 @@ async fn read(path: &Path, service: &Service) -> Result<BTreeMap<String, Binding
         at(error.span().map_or(0, |span| span.start), why)
     })?;
     let mut rules = BTreeMap::new();
-    for (name, entry) in file.bindings {
+    for (name, mut entry) in file.bindings {
         let (start, name) = (name.span().start, name.into_inner());
         let wrong = |why: &str| at(start, &format!("binding `{name}`: {why}; nothing was changed"));
         if !is_name(&name) {
             return Err(wrong(&format!("a name has {NAME_ALLOWED}")));
         }
+        entry.expand_rules().map_err(|why| wrong(&why))?;
+        let settings = entry.settings.clone();
         let rule = checked(entry, service).await.map_err(|failure| match &failure {
             Failure::Service(error)
                 if error.problem().is_none_or(|it| !matches!(it.status, 400 | 404 | 422)) =>
             {
                 failure
             }
-            _ => wrong(&failure.detail()),
+            _ => point_at_mistakes(wrong(&failure.detail()), &settings),
         })?;
         rules.insert(name, rule);
     }
@@ -224,6 +254,7 @@ async fn checked(entry: Entry, service: &Service) -> Result<BindingRule, Failure
         on_renew,
         count_by,
         mut settings,
+        ..
     } = entry;
     Pattern::parse(&pattern)
         .and_then(|it| it.exceptions(&except))
@@ -239,6 +270,7 @@ async fn checked(entry: Entry, service: &Service) -> Result<BindingRule, Failure
         *value = input::typed(&version.about, key, value.clone())
             .map_err(|why| Failure::Usage(format!("`{key}`: {why}")))?;
     }
+    input::warn_of_doubt(&version.about, &settings);
     // A binding can be switched off while its policy is broken.
     if mode != BindingMode::Off {
         let request = PolicyRequest { resource: "a".into(), ..PolicyRequest::default() };
@@ -290,6 +322,13 @@ fn fields(rule: Option<BindingRule>) -> BTreeMap<String, Value> {
     if let Some(Value::Object(settings)) = all.remove("settings") {
         all.extend(settings.into_iter().map(|(key, value)| (format!("settings.{key}"), value)));
     }
+    if let Some(Value::Array(rules)) = all.remove("rules") {
+        for (index, rule) in rules.iter().enumerate() {
+            for (key, value) in rule.as_object().into_iter().flatten() {
+                all.insert(format!("rules.{}.{key}", index + 1), value.clone());
+            }
+        }
+    }
     all
 }
 
@@ -305,4 +344,28 @@ fn shown(step: &Step) -> String {
         .chain(lines)
         .map(|line| line + "\n")
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exported_rules_are_read_back_unchanged() {
+        for settings in [
+            json!({"rules": ["a == \"b\" &&\n  c.matches('\\\\d')", "d"], "messages": ["", "Nö, 'x'"]}),
+            json!({"rules": ["a"], "max_ttl": "duration(\"1s\")"}),
+            json!({"rules": [], "max_ttl": "ttl"}),
+            json!({"rules": ["a"], "messages": ["one", "too many"]}),
+        ] {
+            let settings: Settings = serde_json::from_value(settings).expect("settings");
+            let policy = rules::POLICY.to_owned();
+            let bound =
+                BindingRule { policy, settings: settings.clone(), ..BindingRule::default() };
+            let exported = toml::to_string(&Entry::from(bound)).expect("TOML");
+            let mut entry: Entry = toml::from_str(&exported).expect("an entry");
+            entry.expand_rules().expect("nothing is set twice");
+            assert_eq!(entry.settings, settings, "{exported}");
+        }
+    }
 }

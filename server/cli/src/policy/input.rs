@@ -1,10 +1,12 @@
 //! Reads what a `policy` command is given: files, and settings in the types that the policy names.
 
+use super::rules::{self, MESSAGES, RULES, RuleSet};
 use crate::args::value;
 use crate::duration::duration;
 use crate::failure::Failure;
 use crate::output::escape;
 use clap::ArgMatches;
+use leasehold_wire::pattern::doubt_of_settings;
 use leasehold_wire::{PolicyAbout, SettingValue, Settings};
 use std::fmt::Display;
 use std::fs::File;
@@ -63,7 +65,13 @@ pub fn typed(about: &PolicyAbout, key: &str, value: SettingValue) -> Result<Sett
     }
 }
 
-/// Applies `--unset` and then `--set` to `settings`.
+/// Whether the command line has a setting or a rule.
+#[must_use]
+pub fn has_settings(given: &ArgMatches) -> bool {
+    ["set", "rule", "message", "max-ttl"].into_iter().any(|flag| given.contains_id(flag))
+}
+
+/// Applies `--unset`, and then `--set` and the rules, to `settings`.
 pub fn settings(
     given: &ArgMatches,
     about: &PolicyAbout,
@@ -80,11 +88,47 @@ pub fn settings(
     for pair in all("set") {
         let (key, value) = setting(about, pair).map_err(|why| wrong("set", pair, why))?;
         if new.insert(key.to_owned(), value).is_some() {
-            return Err(wrong("set", pair, format!("`{key}` is set twice; a list is {key}=a,b")));
+            let list = if has_commas(about, key) { r#"'["a","b"]'"# } else { "a,b" };
+            return Err(wrong(
+                "set",
+                pair,
+                format!("`{key}` is set twice; a list is {key}={list}"),
+            ));
         }
     }
+    add_rules(given, about, &mut new)?;
+    // Messages go by position, so they must not outlive the rules that they were written for.
+    if about.name == rules::POLICY && (new.contains_key(RULES) || !settings.contains_key(RULES)) {
+        settings.remove(MESSAGES);
+    }
     settings.extend(new);
+    warn_of_doubt(about, &settings);
     Ok(settings)
+}
+
+/// Warns of a setting that is valid, but hardly does what its author meant.
+pub(super) fn warn_of_doubt(about: &PolicyAbout, settings: &Settings) {
+    if let Some(doubt) = doubt_of_settings(&about.name, settings) {
+        crate::notice::warning(&doubt);
+    }
+}
+
+fn add_rules(given: &ArgMatches, about: &PolicyAbout, new: &mut Settings) -> Result<(), Failure> {
+    let written = RuleSet::of_flags(given)?;
+    if !written.is_empty() && about.name != rules::POLICY {
+        let name = escape(&about.name);
+        return Err(Failure::Usage(format!(
+            "--rule and --max-ttl are for the policy `cel`, not `{name}`: name that policy, or use --set"
+        )));
+    }
+    written.add_to(new).map_err(|key| {
+        Failure::Usage(format!("`{key}` is set twice: by --set, and by --rule or --max-ttl"))
+    })
+}
+
+/// Whether commas belong to the items of this list, and so do not separate them.
+fn has_commas(about: &PolicyAbout, key: &str) -> bool {
+    about.name == rules::POLICY && [RULES, MESSAGES].contains(&key)
 }
 
 fn kind<'a>(about: &'a PolicyAbout, key: &str) -> Result<&'a str, String> {
@@ -108,6 +152,10 @@ fn setting<'a>(about: &PolicyAbout, pair: &'a str) -> Result<(&'a str, SettingVa
             SettingValue::Int(ms.ok_or("write whole milliseconds, or a time like 30s")?)
         }
         "int" => SettingValue::Int(text.parse().map_err(|_| "write a whole number")?),
+        // A rule can start with a bracket too, but is never a whole list of strings.
+        "texts" if has_commas(about, key) && !text.is_empty() => SettingValue::Texts(
+            serde_json::from_str(text).unwrap_or_else(|_| vec![text.to_owned()]),
+        ),
         "texts" if text.starts_with('[') => SettingValue::Texts(
             serde_json::from_str(text).map_err(|_| r#"write a,b or '["a","b"]'"#)?,
         ),
@@ -125,14 +173,72 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
+    fn about(name: &str, kinds: &[(&str, &str)]) -> PolicyAbout {
+        let settings: Vec<_> = kinds
+            .iter()
+            .map(|(key, kind)| json!({"key": key, "kind": kind, "required": false, "help": ""}))
+            .collect();
+        let about = json!({"name": name, "version": "1", "summary": "", "settings": settings});
+        serde_json::from_value(about).expect("a description")
+    }
+
     fn read(pair: &str) -> Result<Value, String> {
         let kinds =
             [("on", "flag"), ("n", "int"), ("max_ms", "int"), ("s", "text"), ("l", "texts")];
-        let settings = kinds
-            .map(|(key, kind)| json!({"key": key, "kind": kind, "required": false, "help": ""}));
-        let about = json!({"name": "p", "version": "1", "summary": "", "settings": settings});
-        let about = serde_json::from_value(about).expect("a description");
-        setting(&about, pair).map(|(_, value)| json!(value))
+        setting(&about("p", &kinds), pair).map(|(_, value)| json!(value))
+    }
+
+    /// The settings after `bind` with these flags, of a binding that had one rule with a message.
+    fn rebound(policy: &str, flags: &str) -> Result<Value, String> {
+        let about =
+            about(policy, &[("rules", "texts"), ("messages", "texts"), ("max_ttl", "text")]);
+        let line = ["policy", "bind", "b"].into_iter().chain(flags.split(' '));
+        let given = super::super::args::command().get_matches_from(line);
+        let given = given.subcommand_matches("bind").expect("the subcommand");
+        let old = json!({"rules": ["old"], "messages": ["Old"]});
+        let new = settings(given, &about, serde_json::from_value(old).expect("settings"));
+        new.map(|new| json!(new)).map_err(|failure| failure.detail())
+    }
+
+    #[test]
+    fn a_message_stays_with_its_own_rule() {
+        for (flags, new) in [
+            ("--rule a --rule b --message B", json!({"rules": ["a", "b"], "messages": ["", "B"]})),
+            ("--rule=a --message=A --rule=b", json!({"rules": ["a", "b"], "messages": ["A", ""]})),
+            ("--rule a", json!({"rules": ["a"]})),
+            ("--set rules=a", json!({"rules": ["a"]})),
+            ("--max-ttl t", json!({"rules": ["old"], "messages": ["Old"], "max_ttl": "t"})),
+            ("--max-ttl t --unset rules", json!({"max_ttl": "t"})),
+        ] {
+            assert_eq!(rebound("cel", flags), Ok(new), "{flags}");
+        }
+    }
+
+    #[test]
+    fn rules_and_messages_are_not_split_at_commas() {
+        for (policy, key, typed, list) in [
+            ("cel", "rules", "holding.all(h,h<resource)", json!(["holding.all(h,h<resource)"])),
+            ("cel", "rules", "[1,2].all(n,n>0)", json!(["[1,2].all(n,n>0)"])),
+            ("cel", "rules", r#"["a,b","c"]"#, json!(["a,b", "c"])),
+            ("cel", "messages", "No,sorry", json!(["No,sorry"])),
+            ("own", "rules", "a,b", json!(["a", "b"])),
+        ] {
+            let new = rebound(policy, &format!("--set {key}={typed}")).expect("settings");
+            assert_eq!(new[key], list);
+        }
+    }
+
+    #[test]
+    fn rules_that_could_be_misread_are_refused() {
+        for (policy, flags, advice) in [
+            ("cel", "--message A --rule a", "--message A: write each message after"),
+            ("cel", "--rule a --rule b --message A --message B", "--message B: "),
+            ("cel", "--rule a --set messages=A", "`messages` is set twice"),
+            ("cel", "--max-ttl a --set max_ttl=b", "`max_ttl` is set twice"),
+            ("hours", "--rule a", "not `hours`"),
+        ] {
+            assert!(rebound(policy, flags).is_err_and(|why| why.contains(advice)), "{flags}");
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! | `args` | the command line |
 //! | `versions`, `bindings` | the commands that call the service |
 //! | `file` | `apply` and `export`, and their TOML |
+//! | `rules`, `mistakes` | rules in CEL with their messages, and the caret under a wrong one |
 //! | `project` | `new` |
 //! | [`input`] | reads files and `--set` |
 //! | [`render`] | text for people |
@@ -15,11 +16,14 @@ mod args;
 mod bindings;
 mod file;
 pub mod input;
+mod mistakes;
 mod project;
 pub mod render;
+mod rules;
 mod versions;
 
 pub(crate) use args::command;
+pub use mistakes::point_at_mistakes;
 pub use project::new;
 
 use crate::failure::Failure;

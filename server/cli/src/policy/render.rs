@@ -1,12 +1,13 @@
 //! Policies, bindings and outcomes as text for people. All that a policy wrote is escaped.
 
+use super::rules::RuleSet;
 use crate::duration::human;
 use crate::output::escape;
 use crate::table::Table;
 use crate::when;
 use leasehold_wire::{
-    Backtested, Binding, BindingMode, BindingRevision, Policy, PolicyAbout, PolicyOnNode,
-    PolicyOutcome, PolicyUploaded, RefusedRequest, Settings, VerdictCounts,
+    Backtested, Binding, BindingMode, BindingRevision, Coverage, Policy, PolicyAbout, PolicyOnNode,
+    PolicyOutcome, PolicyUploaded, RefusedRequest, Settings, VerdictCounts, WithCoverage,
 };
 use serde_json::json;
 
@@ -89,6 +90,15 @@ pub(super) fn policy(policy: &Policy) -> String {
 }
 
 pub(super) fn binding(binding: &Binding) -> String {
+    with_remark(binding, "")
+}
+
+pub(super) fn unchanged(binding: &Binding) -> String {
+    with_remark(binding, " (no change)")
+}
+
+/// A line that ends with `remark`, and below it the binding's rules.
+fn with_remark(binding: &Binding, remark: &str) -> String {
     let (name, now) = (&binding.name, &binding.current);
     let BindingRevision { revision, policy, version, .. } = now;
     let mode = match now.mode {
@@ -96,15 +106,21 @@ pub(super) fn binding(binding: &Binding) -> String {
         BindingMode::Enforce => "is enforced",
         BindingMode::Off => "is off",
     };
-    let with = if now.settings.is_empty() { "" } else { " with " };
-    let what =
-        format!("{policy}@{version} {mode} on {}{with}{}", reach(now), settings(&now.settings));
+    let mut others = now.settings.clone();
+    let rules = RuleSet::take(policy, &mut others);
+    let with = if others.is_empty() { "" } else { " with " };
+    let what = format!("{policy}@{version} {mode} on {}{with}{}", reach(now), settings(&others));
     let counting = if now.count_by.is_service() {
         String::new()
     } else {
         format!(", counting by {}", now.count_by)
     };
-    escape(&format!("{name}, revision {revision}: {what}{counting}"))
+    let mut parts = vec![escape(&format!("{name}, revision {revision}: {what}{counting}{remark}"))];
+    for part in rules.labelled() {
+        let lines = part.lines().map(str::trim).filter(|line| !line.is_empty());
+        parts.push(join(lines.map(escape), "\n          "));
+    }
+    parts.join("\n  ")
 }
 
 fn reach(rule: &BindingRevision) -> String {
@@ -127,20 +143,38 @@ pub(super) fn changed(now: &Binding) -> String {
 }
 
 /// What a revision has said, and to whom it has said no.
-pub(super) fn activity(binding: &Binding) -> Option<String> {
+pub(super) fn activity(binding: &WithCoverage<Binding>) -> Option<String> {
     let did = binding.activity.as_ref()?;
     let VerdictCounts { allow, adjust, deny, shed, failed } = did.verdicts;
     let is_shadow = binding.current.mode == BindingMode::Shadow;
     let counts = format!(
-        "Revision {}{} on this leader: {allow} allow, {adjust} adjust, {deny} deny, {shed} shed, {failed} failed.",
+        "Revision {}{}: {allow} allow, {adjust} adjust, {deny} deny, {shed} shed, {failed} failed.",
         binding.current.revision,
         if is_shadow { ", in shadow mode" } else { "" },
     );
     let head = if is_shadow { "It would have refused:" } else { "It refused:" };
-    Some(join([counts].into_iter().chain(refused(head, &did.refused)), "\n"))
+    let covered = binding.coverage.as_ref();
+    let rows = refused(head, &did.refused, covered);
+    Some(join([counts, coverage(covered)].into_iter().chain(rows), "\n"))
 }
 
-fn refused(head: &str, all: &[RefusedRequest]) -> Option<String> {
+/// Since when a rehearsal counts, and a line for each thing that it may have missed.
+fn coverage(covered: Option<&Coverage>) -> String {
+    let Some(covered) = covered else {
+        return "Incomplete: The leader runs an earlier release, and counts only what it judged itself.".into();
+    };
+    let word = if covered.gaps.is_empty() { "Complete" } else { "Counted" };
+    let since = covered.since.map(|time| format!("{word} since {time} ({}).", when::ago(time)));
+    let gaps = covered.gaps.iter().map(|gap| format!("Incomplete: {}", escape(&gap.message)));
+    join(since.into_iter().chain(gaps), "\n")
+}
+
+fn refused(head: &str, all: &[RefusedRequest], covered: Option<&Coverage>) -> Option<String> {
+    let more = match covered.map_or(0, |covered| covered.more_refused) {
+        0 => String::new(),
+        1 => "\nand 1 more request".to_owned(),
+        count => format!("\nand {count} more requests"),
+    };
     let table = Table::of(all)
         .column("LAST", |one| when::ago(one.at))
         .column("TIMES", |one| one.count)
@@ -152,14 +186,14 @@ fn refused(head: &str, all: &[RefusedRequest]) -> Option<String> {
             one.outcome.as_ref().map(|said| said.notes.join("; ")).unwrap_or_default()
         })
         .table();
-    (!all.is_empty()).then(|| format!("{head}\n\n{table}"))
+    (!all.is_empty()).then(|| format!("{head}\n\n{table}{more}"))
 }
 
 fn said(answer: Option<&PolicyOutcome>, failure: Option<&str>) -> String {
     answer.map_or_else(|| format!("failed: {}", failure.unwrap_or_default()), outcome)
 }
 
-pub(super) fn history(one: &Binding) -> String {
+pub(super) fn history(one: &WithCoverage<Binding>) -> String {
     let all = [&one.current].into_iter().chain(&one.earlier).map(|revision| (&one.name, revision));
     let head = format!("{}\n\n{}", binding(one), revisions(all).without("BINDING"));
     join([head].into_iter().chain(activity(one)), "\n\n")
@@ -189,23 +223,33 @@ fn revisions<'a>(rows: impl Iterator<Item = (&'a String, &'a BindingRevision)>) 
         .column("RENEWALS", |(_, one)| if one.on_renew { "judged" } else { "" })
         .column("CHANGED", |(_, one)| when::ago(one.changed_at))
         .column("BY", |(_, one)| &one.changed_by)
-        .column("SETTINGS", |(_, one)| settings(&one.settings))
+        .column("SETTINGS", |(_, one)| rules_and_settings(one))
         .table()
+}
+
+fn rules_and_settings(revision: &BindingRevision) -> String {
+    let mut others = revision.settings.clone();
+    let mut parts = RuleSet::take(&revision.policy, &mut others).labelled();
+    if !others.is_empty() {
+        parts.push(settings(&others));
+    }
+    parts.join("; ")
 }
 
 pub(super) fn settings(settings: &Settings) -> String {
     join(settings.iter().map(|(key, value)| format!("{key}={}", json!(value))), " ")
 }
 
-pub(super) fn backtested(tested: &Backtested) -> String {
-    let Backtested { recorded, evaluated, changed, .. } = tested;
-    if *recorded == 0 {
-        return "No recorded request matches. A leader records once a policy is stored, and a new leader starts anew.".into();
+pub(super) fn backtested(tested: &WithCoverage<Backtested>) -> String {
+    let Backtested { recorded, evaluated, changed, .. } = tested.inner;
+    let covered = tested.coverage.as_ref();
+    if recorded == 0 {
+        return format!("No recorded request matches.\n{}", coverage(covered));
     }
-    let mut text = format!("{changed} of {evaluated} recorded requests would get another verdict.");
-    if evaluated < recorded {
-        text += &format!(" The time ran out before the other {}.", recorded - evaluated);
-    }
+    let text = format!(
+        "{changed} of {evaluated} recorded requests would get another verdict.\n{}",
+        coverage(covered)
+    );
     let counts = Table::of([("before", tested.before), ("after", tested.after)])
         .column("", |(name, _)| name)
         .column("ALLOW", |(_, of)| of.allow)
@@ -223,10 +267,11 @@ pub(super) fn backtested(tested: &Backtested) -> String {
         .table();
     let changes = (!changes.is_empty()).then(|| changes.to_string());
     join(
-        [text, counts.to_string()]
-            .into_iter()
-            .chain(changes)
-            .chain(refused("It would refuse:", &tested.refused)),
+        [text, counts.to_string()].into_iter().chain(changes).chain(refused(
+            "It would refuse:",
+            &tested.refused,
+            covered,
+        )),
         "\n\n",
     )
 }

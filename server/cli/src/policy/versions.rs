@@ -1,6 +1,7 @@
 //! `policy push`, `list`, `show`, `delete` and `backtest`.
 
 use super::args::Named;
+use super::mistakes::point_at_mistakes;
 use super::{input, render};
 use crate::args::{text, value};
 use crate::failure::Failure;
@@ -72,7 +73,7 @@ pub(super) async fn list(service: &Service) -> Result<(), Failure> {
 pub(super) async fn show(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let name = text(given, "name").unwrap_or_default();
     let policy = if_found(service.client.policy(name).await)?;
-    let binding = if_found(service.client.binding(name).await)?;
+    let binding = if_found(service.client.binding_with_coverage(name).await)?;
     let mut parts: Vec<_> =
         policy.iter().map(render::policy).chain(binding.iter().map(render::history)).collect();
     if parts.is_empty() {
@@ -107,9 +108,12 @@ pub(super) async fn backtest(given: &ArgMatches, service: &Service) -> Result<()
     };
     // The same settings that `bind` would keep.
     let kept = bound.filter(|bound| bound.policy == named.name).map(|bound| bound.settings);
-    let settings = Some(input::settings(given, &candidate.about, kept.unwrap_or_default())?);
-    let request = Backtest { binding, pattern: text(given, "pattern").map(Into::into), settings };
-    let tested = service.client.backtest(&named.name, candidate.version, &request).await?;
+    let settings = input::settings(given, &candidate.about, kept.unwrap_or_default())?;
+    let pattern = text(given, "pattern").map(Into::into);
+    let request = Backtest { binding, pattern, settings: Some(settings.clone()) };
+    let tested =
+        service.client.backtest_with_coverage(&named.name, candidate.version, &request).await;
+    let tested = tested.map_err(|error| point_at_mistakes(error.into(), &settings))?;
     if tested.redacted > 0 {
         let count = tested.redacted;
         notice::warning(&format!("live verdicts may differ for redacted requests: {count}"));

@@ -10,8 +10,8 @@ use actix_web::http::header::HeaderMap;
 use leasehold_core::command::Expected;
 use leasehold_core::{Command, Revision};
 use leasehold_node::Team;
-use leasehold_policy_host::{Catalog, Change, Policies};
-use leasehold_wire::{self as wire, Binding, Code, Problem};
+use leasehold_policy_host::{Catalog, Change, Inquiry, Policies};
+use leasehold_wire::{self as wire, Binding, Code, Problem, WithCoverage};
 use std::time::Instant;
 
 /// `GET /v1/bindings`
@@ -23,12 +23,14 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
         all.into_iter().map(|it| Binding::new(it.name.clone(), it.current.clone(), Vec::new()));
     let (mut page, caller) = (page(request, all, |binding| &binding.name)?, &request.caller);
     for binding in &mut page.items {
-        let activity = app.policies.engine.activity(binding, Instant::now());
-        binding.activity = activity.map(|it| wire::BindingActivity { refused: Vec::new(), ..it });
         let may_change =
             caller.role >= Role::Operator && rank(caller) >= catalog.value.rank(&binding.name);
         binding.read_only = !may_change || !is_within(&caller.scope, &binding.current.pattern);
     }
+    let survey = app.policies.survey(Inquiry::Verdicts).await;
+    let with_activity = |it| app.policies.engine.with_activity(it, &survey, Instant::now());
+    let items = page.items.into_iter().map(with_activity).collect();
+    let page = wire::Page { items, next_cursor: page.next_cursor, total: page.total };
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
 
@@ -38,8 +40,9 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
     let catalog = app.policies.read().await?;
     let binding = shown(&catalog.value, &name, &request.caller)?.clone();
-    let activity = app.policies.engine.activity(&binding, Instant::now());
-    Ok(tagged(Binding { activity, ..binding }, &request.caller, catalog.revision))
+    let survey = app.policies.survey(Inquiry::Binding(name)).await;
+    let binding = app.policies.engine.with_activity(binding, &survey, Instant::now());
+    Ok(tagged(binding, &request.caller, catalog.revision))
 }
 
 /// A binding, if the caller may see it.
@@ -102,7 +105,8 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
         app.node.check_level(Command::FOURTH)?;
     }
     let patterns = [&wanted.pattern].into_iter().chain(wanted.except.iter().flatten());
-    let warnings = patterns.filter_map(|pattern| wire::pattern::doubt(pattern)).collect();
+    let doubt = wire::pattern::doubt_of_settings(&wanted.policy, &wanted.settings);
+    let warnings = patterns.filter_map(|it| wire::pattern::doubt(it)).chain(doubt).collect();
     let (headers, caller, by) =
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let _portion = app.teams.take(&app.teams.changes, &request.caller)?;
@@ -127,10 +131,8 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
         Ok(_portion) => app.policies.rehearse(count).await.ok().and_then(|counted| counted.value),
         Err(_) => None,
     };
-    with_warnings(
-        Ok(tagged(Binding { matches, ..done.value }, &request.caller, done.revision)),
-        warnings,
-    )
+    let binding = WithCoverage::new(Binding { matches, ..done.value }, None);
+    with_warnings(Ok(tagged(binding, &request.caller, done.revision)), warnings)
 }
 
 /// `POST /v1/bindings/{name}/rollback`. It runs no policy, so no policy can prevent it.
@@ -154,7 +156,7 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
         });
     let done = app.teams.audited(&request.caller, change).await?;
     app.telemetry.recorder.changed(wire::ChangeKind::Binding, &done.value.name);
-    Ok(tagged(done.value, &request.caller, done.revision))
+    Ok(tagged(WithCoverage::new(done.value, None), &request.caller, done.revision))
 }
 
 /// `DELETE /v1/bindings/{name}`
@@ -210,7 +212,7 @@ fn with_target(change: Change<Binding>) -> (Change<Binding>, String) {
     (change, target)
 }
 
-fn tagged(mut binding: Binding, caller: &Caller, revision: u64) -> Answer {
-    binding.earlier.retain(|earlier| is_within(&caller.read_scope, &earlier.pattern));
+fn tagged(mut binding: WithCoverage<Binding>, caller: &Caller, revision: u64) -> Answer {
+    binding.inner.earlier.retain(|earlier| is_within(&caller.read_scope, &earlier.pattern));
     Answer::json(&binding).tagged(binding.current.revision).at(revision).no_store()
 }

@@ -13,7 +13,7 @@ use leasehold_core::Scope;
 use leasehold_node::Operator;
 use leasehold_node::Topic;
 use leasehold_policy_host::sandbox::{Policy, Rejection, Step};
-use leasehold_policy_host::{Catalog, Change, Rank, add_states};
+use leasehold_policy_host::{Catalog, Change, Inquiry, Rank, add_states};
 use leasehold_wire::parse::without_bom;
 use leasehold_wire::policy::HOLDERS_MAX;
 use leasehold_wire::policy_version::{NAME_ALLOWED, is_name};
@@ -147,24 +147,26 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
 /// `POST /v1/policies/{name}/versions/{version}/test`
 pub(crate) async fn test(app: &App, request: &Request<'_>) -> Answered {
     let (name, version) = name_and_version(request)?;
-    let mut asked: wire::TestPolicy = wire::parse(&request.body)?;
+    let mut asked: wire::TestPolicyWithFacts = wire::parse(&request.body)?;
     let given: serde_json::Value =
         serde_json::from_slice(without_bom(&request.body)).unwrap_or_default();
     asked.request.complete(|field| given["request"].get(field).is_some(), app.node.wall_clock_ms());
     from_wire::resource(&asked.request.resource)
         .map_err(|invalid| Invalid { field: Some("request.resource".into()), ..invalid })?;
-    if asked.load.resource_holders.len() > HOLDERS_MAX {
-        let allowed = format!("at most {HOLDERS_MAX} holders");
-        return Err(Invalid::field(
-            "load.resource_holders",
-            format!("must have {allowed}"),
-            allowed,
-        )
-        .into());
-    }
+    at_most("load.resource_holders", asked.load.resource_holders.len(), HOLDERS_MAX, "holders")?;
+    let holding = asked.facts.as_ref().map_or(0, |facts| facts.holding.len());
+    at_most("facts.holding", holding, wire::Acquire::HOLDING_MAX, "locks")?;
     let _portion = app.teams.take(&app.teams.rehearsals, &request.caller)?;
     let tested = app.policies.rehearse(move |all| all.test(&name, version, asked)).await?;
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())
+}
+
+fn at_most(field: &'static str, count: usize, max: usize, what: &str) -> Result<(), Invalid> {
+    if count <= max {
+        return Ok(());
+    }
+    let allowed = format!("at most {max} {what}");
+    Err(Invalid::field(field, format!("must have {allowed}"), allowed))
 }
 
 /// `POST /v1/policies/{name}/versions/{version}/backtest`
@@ -177,9 +179,10 @@ pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
     }
     let scope = request.caller.read_scope.clone();
     let _portion = app.teams.take(&app.teams.rehearsals, &request.caller)?;
+    let survey = app.policies.survey(Inquiry::Recording).await;
     let tested = app
         .policies
-        .rehearse(move |all| all.backtest(&name, version, asked, |it| scope.covers(it)))
+        .rehearse(move |all| all.backtest(&name, version, asked, &survey, |it| scope.covers(it)))
         .await?;
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())
 }

@@ -6,9 +6,12 @@ use crate::to_wire;
 use leasehold_core::command::{Acquire, Basis, Metadata, Mode};
 use leasehold_core::outcome::Grant;
 use leasehold_core::{Owner, ResourceName};
-use leasehold_node::{Call, group_of};
+use leasehold_node::{Call, Failure, group_of};
 use leasehold_policy_host::{Chain, Question};
-use leasehold_wire::{PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyRequest};
+use leasehold_wire::{
+    PolicyFacts, PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyRequest,
+    PreviousGrant,
+};
 use std::time::Instant;
 
 impl Judge {
@@ -35,7 +38,12 @@ impl Judge {
         input.request.priority = acquire.priority;
         input.load.client_held += earlier(Counted::Client(owner.clone()));
         let on_lease = matches!(acquire.basis, Basis::Explicit { .. });
+        let mut facts = PolicyFacts::default();
+        facts.holding =
+            acquire.holding.iter().map(|held| held.resource.as_str().to_owned()).collect();
+        facts.permits = acquire.permits;
         Question {
+            facts,
             address: acquire.address,
             needs_ttl_ms: self.needs(on_lease.then_some(input.request.ttl_ms)),
             counts: self.counts(chain, resource, owner, earlier),
@@ -54,12 +62,28 @@ impl Judge {
         let mut input = self.gather(call, resource, owner, *mode, metadata.as_ref());
         input.request.operation = PolicyOperation::Renew;
         input.request.ttl_ms = new_ttl_ms.unwrap_or(ttl_ms);
+        let mut facts = PolicyFacts::default();
+        facts.held_ms = input.request.received_ms.saturating_sub(grant.granted_at_ms);
+        facts.permits = grant.permit.map(|permit| permit.permits);
         Question {
+            facts,
             address: grant.address,
             needs_ttl_ms: self.needs(new_ttl_ms),
             counts: self.counts(chain, resource, owner, |_| 0),
             ..input.into()
         }
+    }
+
+    /// Adds the previous grant from the history.
+    pub(super) async fn add_previous(&self, question: &mut Question) -> Result<(), Failure> {
+        let resource = ResourceName::parse(&question.input.request.resource);
+        let resource = resource.map_err(|wrong| Failure::Internal(wrong.to_string()))?;
+        let record = self.node.previous_grant(resource).await?;
+        question.facts.previous = record.map(|record| {
+            PreviousGrant::new(to_wire::history::ended_word(record.how), record.ended_at_ms)
+        });
+        question.knows_previous = true;
+        Ok(())
     }
 
     /// No cap is below the shortest TTL.

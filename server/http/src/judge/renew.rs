@@ -58,6 +58,7 @@ impl Judge {
         let request = &mut question.input.request;
         (request.operation, request.ttl_ms) = (PolicyOperation::Acquire, ttl_ms);
         request.received_ms = grant.granted_at_ms;
+        question.backdated_ms = std::mem::take(&mut question.facts.held_ms);
         question.occasion = Occasion::LongerTtl;
         input::without_itself(&mut question);
         chain.judge(question, Instant::now().into_std()).ok().map(drop)

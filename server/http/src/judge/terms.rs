@@ -6,8 +6,12 @@ use leasehold_core::command::{Acquire, PolicyVerdict};
 use leasehold_core::{Command, Token};
 use leasehold_node::{Call, Failure};
 use leasehold_policy_host::{Chain, Question, Ruling, Terms};
-use leasehold_wire::{Code, Problem, Stage};
+use leasehold_wire::{Code, PolicyOperation, Problem, Stage};
 use std::time::Instant;
+
+/// Room for the full notes of six policies. A member that catches up gets 32 grants in one frame,
+/// which those of a whole chain would overflow.
+const ANNOTATED_BYTES_MAX: usize = 3_200;
 
 impl Judge {
     pub(super) async fn terms(
@@ -23,6 +27,7 @@ impl Judge {
             // Otherwise a renewal could raise the TTL to one that a policy would have denied.
             terms.ttl_cap_ms.get_or_insert(judged_ttl_ms);
             let cap_by = terms.ttl_by.as_ref().filter(|_| terms.verdicts.len() > 1);
+            let mut room = ANNOTATED_BYTES_MAX;
             let record = |ruling: Ruling| {
                 let set_cap = Some(&ruling) == cap_by;
                 let Ruling { policy: name, version, verdict, notes } = ruling;
@@ -31,7 +36,7 @@ impl Judge {
                 match (set_cap || !notes.is_empty())
                     && self.node.check_level(Command::FOURTH).is_ok()
                 {
-                    true => plain.annotated(&notes, set_cap),
+                    true => annotate(plain, &notes, set_cap, &mut room),
                     false => plain,
                 }
             };
@@ -45,8 +50,24 @@ impl Judge {
     }
 
     /// Runs a chain, and times it if it has a policy.
-    pub(super) async fn run(&self, call: Call, chain: Chain, question: Question) -> Verdict<Terms> {
+    pub(super) async fn run(
+        &self,
+        call: Call,
+        chain: Chain,
+        mut question: Question,
+    ) -> Verdict<Terms> {
         let began = (!chain.is_empty()).then(Instant::now);
+        if chain.needs_previous()
+            && let Err(failure) = Box::pin(self.add_previous(&mut question)).await
+            && chain.enforces_previous()
+        {
+            if question.input.request.operation == PolicyOperation::Acquire {
+                return Err(crate::failure::problem(failure).into());
+            }
+            // No failure blocks a renewal, and a rule could deny it for the missing fact.
+            self.renewals_unjudged.inc();
+            return Ok(Terms::default());
+        }
         let verdict = self.policies.judge(call.team, chain, question).await;
         if let Some(began) = began {
             self.recorder.stage(Stage::Policy, began.elapsed());
@@ -73,6 +94,21 @@ impl Judge {
     }
 }
 
+/// Leaves the notes out if they do not fit into the `room` that the grant has left.
+fn annotate(
+    plain: PolicyVerdict,
+    notes: &[String],
+    set_cap: bool,
+    room: &mut usize,
+) -> PolicyVerdict {
+    let noted = plain.clone().annotated(notes, set_cap);
+    if noted.verdict.len() > *room {
+        return plain.annotated(&[], set_cap);
+    }
+    *room -= noted.verdict.len();
+    noted
+}
+
 pub(super) fn fault(failure: Failure, terms: &Terms) -> Fault {
     let mut fault = Fault::from(failure);
     name_cause(&mut fault.problem, terms);
@@ -88,10 +124,32 @@ pub(super) fn name_cause(problem: &mut Problem<'static>, terms: &Terms) {
     };
     let Some(Ruling { policy, version, .. }) = cause else { return };
     let term = match terms.wait_ms.filter(|_| problem.code != Code::PolicyDenied) {
+        Some(wait_ms) if terms.waited_ms > 0 => {
+            format!("ended the wait after {} ms in all", terms.waited_ms + wait_ms)
+        }
         Some(wait_ms) => format!("shortened the wait to {wait_ms} ms"),
         None => "set that limit".to_owned(),
     };
     problem.detail = format!("{}; policy {policy} version {version} {term}", problem.detail).into();
     problem.policy = Some(policy.to_string().into());
     problem.version = Some(version.to_string().into());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_chain_keeps_its_first_notes_and_who_set_the_cap() {
+        let notes = vec!["n".repeat(64); 8];
+        let mut room = ANNOTATED_BYTES_MAX;
+        let record = |number: u32| {
+            let name = number.to_string().into();
+            let plain = PolicyVerdict { name, version: "1".into(), verdict: "adjust".into() };
+            annotate(plain, &notes, number == 24, &mut room)
+        };
+        let verdicts: Vec<_> = (1..=24).map(record).collect();
+        assert_eq!(verdicts.iter().flat_map(PolicyVerdict::notes).count(), 6 * notes.len());
+        assert_eq!(PolicyVerdict::of_cap(&verdicts).map(|it| &*it.name), Some("24"));
+    }
 }

@@ -32,8 +32,16 @@ impl Judge {
     ) -> Verdict<Terms> {
         let mut question = self.of_acquire((call, &chain), acquire, wait_ms, |_| 0);
         question.occasion = Occasion::Waiting;
+        if let Some(ticket) = self.node.ticket_of(acquire) {
+            question.facts.waited_ms =
+                question.input.request.received_ms.saturating_sub(ticket.asked_at_ms);
+        }
         input::without_itself(&mut question);
-        self.run(call, chain, question).await
+        let waited_ms = question.facts.waited_ms;
+        let mut terms = Terms { waited_ms, ..self.run(call, chain, question).await? };
+        // Without any wait the repeat would be a try, which leaves the ticket in its queue.
+        terms.wait_ms = terms.wait_ms.map(|wait_ms| wait_ms.max(1));
+        Ok(terms)
     }
 
     /// Runs an acquire that was judged by the catalog's version `seen`, with the result `terms`. The
@@ -93,7 +101,8 @@ impl Warden for Waiter<'_> {
             let call = Call::now();
             let left_ms = self.ends.saturating_duration_since(call.received).as_millis() as u64;
             match self.judge.again(call, chain, &self.asked, left_ms).await {
-                Ok(Terms { wait_ms: Some(wait_ms), wait_by, .. }) => {
+                Ok(Terms { wait_ms: Some(wait_ms), wait_by, waited_ms, .. }) => {
+                    self.terms.waited_ms = waited_ms;
                     self.ends = call.received + Duration::from_millis(wait_ms);
                     self.shortened = true;
                     (self.terms.wait_ms, self.terms.wait_by) = (Some(wait_ms), wait_by);

@@ -6,7 +6,7 @@
 use super::Host;
 use crate::failure::{self, Fault};
 use leasehold_node::{NodeView, Topic};
-use leasehold_policy_host::Lacks;
+use leasehold_policy_host::{Inquiry, Lacks};
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,9 @@ const PAUSE: Duration = Duration::from_secs(10);
 impl Host {
     /// Answers another member's question about this node's policies.
     pub(crate) fn report(&self, question: &[u8], is_ready: impl Fn() -> bool) -> Vec<u8> {
+        if let Ok(inquiry) = serde_json::from_slice::<Inquiry>(question) {
+            return self.engine.answer(&inquiry, self.counts_since);
+        }
         match question {
             OFFER => self.engine.offer(is_ready()),
             _ => self.engine.report(Instant::now()),
@@ -31,6 +34,7 @@ impl Host {
         let mut seen_before = false;
         loop {
             tokio::time::sleep(LOOK_AGAIN).await;
+            self.note_members();
             let better = self.better().await;
             let steady = std::mem::replace(&mut seen_before, better.is_some());
             let Some((to, why)) = better.filter(|_| steady) else { continue };

@@ -6,15 +6,20 @@
 mod change;
 mod lane;
 mod lead;
+mod members;
 
 use crate::failure::Fault;
 use crate::gate::Quota;
 use crate::settings::Settings;
 use bytes::Bytes;
 use lane::Lane;
-use leasehold_node::{AtRevision, Failure, Node, Team};
+use leasehold_node::{AtRevision, Failure, Node, Team, Topic};
 use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox};
-use leasehold_policy_host::{Catalog, Chain, Options, Policies, Question, Refusal, Terms};
+use leasehold_policy_host::{
+    Catalog, Chain, Inquiry, Options, Policies, Question, Refusal, Survey, Terms,
+};
+use leasehold_wire::Time;
+use members::Members;
 use prometheus::Registry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,6 +42,9 @@ pub(crate) struct Host {
     syncing: Mutex<()>,
     /// Never reset: a later change of the catalog would make all nodes unready at once.
     started: AtomicBool,
+    /// This node knows of no request before then.
+    counts_since: Time,
+    members: parking_lot::Mutex<Members>,
     changes: Lane,
     uploads: Lane,
     rehearsals: Lane,
@@ -56,6 +64,8 @@ impl Host {
         let sandbox = Sandbox::new(settings.large_policies);
         Ok(Self {
             engine: Policies::new(sandbox, Options { record, redact }, registry)?,
+            counts_since: Time(node.wall_clock_ms()),
+            members: parking_lot::Mutex::default(),
             node,
             syncing: Mutex::new(()),
             started: AtomicBool::new(false),
@@ -74,6 +84,7 @@ impl Host {
         let mut seen = 0;
         while let Some(catalog) = self.node.catalog_changed(seen).await {
             seen = catalog.version();
+            self.note_members();
             if let Err(Failure::Internal(cause)) = self.sync().await {
                 tracing::error!(cause, "the catalog of policies cannot be read");
             }
@@ -159,6 +170,21 @@ impl Host {
         let revision = self.node.read_catalog().await?.revision;
         self.sync().await?;
         Ok(AtRevision { value: self.engine.catalog(), revision })
+    }
+
+    /// Asks all members what they have counted while they led. It waits at most a second.
+    pub(crate) async fn survey(&self, inquiry: Inquiry) -> Survey {
+        let question = serde_json::to_vec(&inquiry).unwrap_or_default();
+        let answers = self.node.reports(Topic::Policies, question).await;
+        self.note_members();
+        let last_removed = self.members.lock().last_removed;
+        Survey::new(self.node.id(), answers, last_removed)
+    }
+
+    fn note_members(&self) {
+        let mut members = self.members.lock();
+        let present = self.node.other_members().into_iter().map(|(id, _)| id).collect();
+        members.update(present, Time(self.node.wall_clock_ms()));
     }
 
     /// Checks and compiles an upload, if the cluster could store it.

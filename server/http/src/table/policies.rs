@@ -27,7 +27,11 @@ pub(super) fn rows() -> Vec<Row> {
             .fails([(412, Code::PreconditionFailed), (428, Code::PreconditionRequired)])
     };
     let tagged = |route: Route| {
-        route.gives::<wire::Binding>().header("ETag", true, "The revision of the binding.")
+        route.gives::<wire::WithCoverage<wire::Binding>>().header(
+            "ETag",
+            true,
+            "The revision of the binding.",
+        )
     };
     vec![
         list("GET /v1/policies", "policies", "List policies")
@@ -68,7 +72,7 @@ pub(super) fn rows() -> Vec<Row> {
             .to(policies::delete),
         rehearse("POST /v1/policies/{name}/versions/{version}/test", "test-policy")
             .about("Test a policy", "Nothing is locked or recorded.")
-            .takes::<wire::TestPolicy>()
+            .takes::<wire::TestPolicyWithFacts>()
             .gives::<wire::PolicyTested>()
             .to(policies::test),
         rehearse("POST /v1/policies/{name}/versions/{version}/backtest", "backtest-policy")
@@ -77,11 +81,11 @@ pub(super) fn rows() -> Vec<Row> {
                 "Shows which of the leader's recent verdicts it would have changed.",
             )
             .may_take::<wire::Backtest>()
-            .gives::<wire::Backtested>()
+            .gives::<wire::WithCoverage<wire::Backtested>>()
             .fails([(409, Code::Conflict)])
             .to(policies::backtest),
         list("GET /v1/bindings", "bindings", "List bindings")
-            .gives::<wire::Page<'_, wire::Binding>>()
+            .gives::<wire::Page<'_, wire::WithCoverage<wire::Binding>>>()
             .to(bindings::list),
         tagged(one("GET /v1/bindings/{name}", "binding", Permission::Read, Class::Read))
             .scoped()

@@ -141,7 +141,7 @@ pub(crate) fn grant_record(
     super::with_slot(record, grant)
 }
 
-fn ended_word(how: command::EndedHow) -> wire::EndedHow {
+pub(crate) fn ended_word(how: command::EndedHow) -> wire::EndedHow {
     match how {
         command::EndedHow::Released => wire::EndedHow::Released,
         command::EndedHow::Expired => wire::EndedHow::Expired,

@@ -1,9 +1,9 @@
 //! What a policy may know about a request, from this node's memory and without a quorum round.
 
-use crate::answer::Holder;
+use crate::answer::{Failure, Holder};
 use crate::node::Node;
 use leasehold_core::command::Acquire;
-use leasehold_core::outcome::Grant;
+use leasehold_core::outcome::{Grant, GrantRecord};
 use leasehold_core::row::{Got, Ticket};
 use leasehold_core::{LeaseId, Owner, ResourceName, Token};
 use leasehold_util::group::Grouping;
@@ -113,6 +113,18 @@ impl Node {
     #[must_use]
     pub fn live_lease(&self, lease: LeaseId) -> Option<(Arc<Owner>, u64)> {
         self.table().lease(lease).ok().map(|(owner, ttl_ms)| (owner.clone(), ttl_ms))
+    }
+
+    /// The newest grant of a resource that has ended. Unlike the rest, it may read the disk.
+    pub async fn previous_grant(
+        &self,
+        resource: ResourceName,
+    ) -> Result<Option<Arc<GrantRecord>>, Failure> {
+        self.read_history(move |history| match history.last_token_of(&resource, false)? {
+            Some(token) => history.by_token(token),
+            None => Ok(None),
+        })
+        .await
     }
 
     /// The live grant with this token.

@@ -1,7 +1,7 @@
 //! Changes of a binding. Each is conditional on the revision that its form showed.
 
 use super::subject::Subject;
-use super::{binding_path, diff, fields};
+use super::{CountedBinding, binding_path, diff, fields};
 use crate::call::Call;
 use crate::pages::prelude::*;
 use serde::de::IgnoredAny;
@@ -14,7 +14,7 @@ pub(super) const SWITCHES: [(wire::BindingMode, &str); 3] = [
 ];
 
 /// The field `seen` is empty for a new binding.
-async fn change(cx: &Context<'_>, call: Call<'_>) -> Block<IgnoredAny> {
+pub(super) async fn change(cx: &Context<'_>, call: Call<'_>) -> Block<IgnoredAny> {
     let call = match cx.number("seen")? {
         Some(seen) => call.header("if-match", format!("\"{seen}\"")),
         None => call.header("if-none-match", "*"),
@@ -26,16 +26,27 @@ fn revision(binding: &wire::Binding, number: Option<u64>) -> Option<&wire::Bindi
     binding.earlier.iter().find(|kept| Some(kept.revision) == number)
 }
 
+/// The binding changed while its form was open. Once that is shown, saving may overwrite it.
+pub(super) struct Overtaken {
+    /// What changed, if the form's revision is still kept.
+    pub(super) differences: Option<Vec<diff::Difference>>,
+}
+
+impl Overtaken {
+    pub(super) fn find(subject: &Subject, seen: Option<u64>) -> Option<Self> {
+        let binding = subject.binding.as_ref()?;
+        let differences = revision(binding, seen).map(|old| diff::between(old, &binding.current));
+        (binding.current.revision != seen?).then_some(Self { differences })
+    }
+}
+
 #[derive(Template)]
 #[template(path = "policies/bind.html")]
 struct Bind<'a> {
     cx: &'a Context<'a>,
     subject: Subject,
     back: Link,
-    /// The binding changed while the form was open. Once that is shown, saving may overwrite it.
-    overtaken: bool,
-    /// What changed, if the form's revision is still kept.
-    meanwhile: Option<Vec<diff::Difference>>,
+    overtaken: Option<Overtaken>,
 }
 
 pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
@@ -69,17 +80,12 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
     if cx.attempt(save).await.is_some() {
         return cx.done(link("binding").with("name", name?), Notice::Bound);
     }
-    let seen = cx.number("seen")?;
-    let overtaken =
-        subject.binding.as_ref().zip(seen).is_some_and(|(now, seen)| now.current.revision != seen);
-    let meanwhile = subject.binding.as_ref().and_then(|binding| {
-        revision(binding, seen).map(|seen| diff::between(seen, &binding.current))
-    });
+    let overtaken = Overtaken::find(&subject, cx.number("seen")?);
     let back = match &subject.binding {
         Some(binding) => link("binding").with("name", &binding.name),
         None => link("policy").with("name", &subject.policy.name),
     };
-    cx.page(Bind { cx, subject, back, overtaken, meanwhile })
+    cx.page(Bind { cx, subject, back, overtaken })
 }
 
 /// Spaces around a pasted pattern are dropped, but those of the bound one are part of it.
@@ -92,9 +98,10 @@ pub(super) fn pattern<'a>(cx: &'a Context<'_>, subject: &Subject) -> &'a str {
 #[template(path = "policies/mode.html")]
 struct Mode<'a> {
     cx: &'a Context<'a>,
-    binding: wire::Binding,
+    binding: CountedBinding,
     mode: wire::BindingMode,
     verb: &'static str,
+    said: wire::VerdictCounts,
 }
 
 pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
@@ -102,11 +109,12 @@ pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     let invalid = || Failure::invalid("mode", format!("There is no mode `{word:.64}`."));
     let (mode, verb) =
         SWITCHES.into_iter().find(|(mode, _)| mode.as_str() == word).ok_or_else(invalid)?;
-    let binding: wire::Binding = cx.get(binding_path(name)).send().await?;
+    let binding: CountedBinding = cx.get(binding_path(name)).send().await?;
+    let said = binding.activity.as_ref().map(|did| did.verdicts).unwrap_or_default();
     let rule = wire::SetBinding { mode: Some(mode), ..binding.current.clone().into() };
     match cx.attempt(change(cx, cx.put(binding_path(name)).json(rule))).await {
         Some(_) => cx.done(link("binding").with("name", name), Notice::Bound),
-        None => cx.page(Mode { cx, binding, mode, verb }),
+        None => cx.page(Mode { cx, binding, mode, verb, said }),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The value of a setting as one line of text, in the forms of `--set`.
+//! A setting in a form: its label, and its value as one line of text, in the forms of `--set`.
 
 use crate::pages::prelude::*;
 use wire::SettingValue::{self, Flag, Int, Text, Texts};
@@ -10,6 +10,25 @@ pub(super) fn kind(value: &SettingValue) -> &'static str {
         Text(_) => "text",
         Texts(_) => "texts",
     }
+}
+
+/// A policy describes no labels, so they are made from its keys. The hint names a time's unit.
+pub(super) fn label(key: &str) -> String {
+    let words = key.strip_suffix("_ms").unwrap_or(key).split(['_', '-']).map(|word| match word {
+        "max" => "maximum",
+        "min" => "minimum",
+        "inflight" => "in-flight",
+        "p99" => "P99",
+        "raft" => "Raft",
+        "ttl" => "TTL",
+        "utc" => "UTC",
+        other => other,
+    });
+    let mut label = words.collect::<Vec<_>>().join(" ");
+    if let Some(first) = label.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    label
 }
 
 /// Plain text, or JSON where plain text would come back from a form as another value.
@@ -83,6 +102,12 @@ mod tests {
             assert!(!posted.is_empty(), "{value:?}");
             assert_eq!(parse("a_ms", kind(&value), &posted), Ok(value));
         }
+    }
+
+    #[test]
+    fn a_label_is_its_key_in_words() {
+        let labels = ["max_ttl_ms", "utc_offset", "time_zone", "é"].map(label);
+        assert_eq!(labels, ["Maximum TTL", "UTC offset", "Time zone", "é"]);
     }
 
     #[test]

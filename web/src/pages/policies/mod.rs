@@ -2,12 +2,16 @@
 
 mod changes;
 mod diff;
+mod editor;
 mod fields;
+mod mistakes;
 mod rehearsal;
+mod rules;
 mod subject;
 mod versions;
 
 pub(super) use changes::{bind, mode, rollback, unbind};
+pub(super) use editor::editor;
 pub(super) use rehearsal::{backtest, test};
 pub(super) use versions::{delete, upload};
 
@@ -17,11 +21,14 @@ use super::shedding;
 /// The service keeps no more bindings than this, and fewer policies.
 const CATALOG_MAX: usize = 1_024;
 
+type CountedBinding = wire::WithCoverage<wire::Binding>;
+type Report = wire::WithCoverage<wire::Backtested>;
+
 #[derive(Template)]
 #[template(path = "policies/list.html")]
 struct Catalog<'a> {
     cx: &'a Context<'a>,
-    bindings: Block<List<wire::Binding>>,
+    bindings: Block<List<CountedBinding>>,
     policies: Block<Vec<wire::Policy>>,
     ready: Vec<wire::Policy>,
 }
@@ -37,7 +44,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 struct PolicyPage<'a> {
     cx: &'a Context<'a>,
     policy: wire::Policy,
-    bindings: Block<Vec<wire::Binding>>,
+    bindings: Block<Vec<CountedBinding>>,
     refusals: Block<Vec<wire::Refusal>>,
 }
 
@@ -55,14 +62,15 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 #[template(path = "policies/binding.html")]
 struct BindingPage<'a> {
     cx: &'a Context<'a>,
-    binding: wire::Binding,
+    binding: CountedBinding,
+    rules: Option<rules::Rules>,
     /// The settings that the binding leaves to its policy.
     defaults: Vec<wire::SettingHelp>,
     refusals: Block<Vec<wire::Refusal>>,
 }
 
 pub(super) async fn binding(cx: &Context<'_>) -> Reply {
-    let binding: wire::Binding = cx.get(binding_path(cx.required("name")?)).send().await?;
+    let binding: CountedBinding = cx.get(binding_path(cx.required("name")?)).send().await?;
     let rule = &binding.current;
     let (refusals, version) = join!(
         shedding::recent(cx, Some(&rule.policy)),
@@ -70,7 +78,8 @@ pub(super) async fn binding(cx: &Context<'_>) -> Reply {
     );
     let mut defaults = version.map(|(_, version)| version.about.settings).unwrap_or_default();
     defaults.retain(|setting| !rule.settings.contains_key(&setting.key));
-    cx.page(BindingPage { cx, binding, defaults, refusals })
+    let rules = rules::Rules::of(rule);
+    cx.page(BindingPage { cx, binding, rules, defaults, refusals })
 }
 
 fn verdicts(counts: &wire::VerdictCounts) -> [(&'static str, u64); 5] {
@@ -80,6 +89,11 @@ fn verdicts(counts: &wire::VerdictCounts) -> [(&'static str, u64); 5] {
 
 fn refused_label(rule: &wire::BindingRevision) -> &'static str {
     if rule.mode == wire::BindingMode::Shadow { "Whom it would refuse" } else { "Whom it refused" }
+}
+
+/// The form that makes a new binding of a policy.
+fn bind_link(policy: &str) -> Link {
+    link(if policy == rules::POLICY { "rules" } else { "bind" }).with("policy", policy)
 }
 
 fn policy_path(name: &str) -> String {
@@ -101,7 +115,9 @@ async fn ready_policies(cx: &Context<'_>) -> Vec<wire::Policy> {
 
 /// What is probably wrong with the patterns of a binding.
 fn doubts(rule: &wire::BindingRevision) -> impl Iterator<Item = String> {
-    [&rule.pattern].into_iter().chain(&rule.except).filter_map(|it| wire::pattern::doubt(it))
+    let patterns = [&rule.pattern].into_iter().chain(&rule.except);
+    let of_settings = wire::pattern::doubt_of_settings(&rule.policy, &rule.settings);
+    patterns.filter_map(|it| wire::pattern::doubt(it)).chain(of_settings)
 }
 
 /// The bindings whose patterns cover a resource.
@@ -110,9 +126,9 @@ pub(super) async fn covering(cx: &Context<'_>, resource: &str) -> Block<Vec<wire
         |text: &String| wire::pattern::Pattern::parse(text).is_ok_and(|it| it.matches(resource));
     let mut all = all_bindings(cx).await?;
     all.retain(|it| covers(&it.current.pattern) && !it.current.except.iter().any(covers));
-    Ok(all)
+    Ok(all.into_iter().map(|binding| binding.inner).collect())
 }
 
-async fn all_bindings(cx: &Context<'_>) -> Block<Vec<wire::Binding>> {
+async fn all_bindings(cx: &Context<'_>) -> Block<Vec<CountedBinding>> {
     cx.get("/v1/bindings").all(CATALOG_MAX).await
 }

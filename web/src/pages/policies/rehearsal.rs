@@ -2,7 +2,7 @@
 
 use super::changes::pattern;
 use super::subject::Subject;
-use super::{fields, verdicts};
+use super::{Report, fields, verdicts};
 use crate::pages::instant;
 use crate::pages::prelude::*;
 
@@ -94,19 +94,26 @@ fn metadata(text: &str) -> Block<serde_json::Value> {
 struct Backtest<'a> {
     cx: &'a Context<'a>,
     subject: Subject,
-    report: Option<wire::Backtested>,
+    report: Option<Report>,
 }
 
 pub(crate) async fn backtest(cx: &Context<'_>) -> Reply {
     let subject = Subject::read(cx).await?;
-    let run = async {
-        let body = wire::Backtest {
-            binding: subject.binding.as_ref().map(|binding| binding.name.clone()),
-            pattern: Some(pattern(cx, &subject).to_owned()).filter(|typed| !typed.is_empty()),
-            settings: Some(subject.settings(cx)?),
-        };
-        cx.post(subject.path("backtest")).json(body).harmless().send().await
-    };
+    let run = async { replay(cx, &subject, subject.settings(cx)?).await };
     let report = cx.attempt(run).await;
     cx.page(Backtest { cx, subject, report })
+}
+
+/// Puts the recorded requests that match the form's pattern to a version with these settings.
+pub(super) async fn replay(
+    cx: &Context<'_>,
+    subject: &Subject,
+    settings: wire::Settings,
+) -> Block<Report> {
+    let body = wire::Backtest {
+        binding: subject.binding.as_ref().map(|binding| binding.name.clone()),
+        pattern: Some(pattern(cx, subject).to_owned()).filter(|typed| !typed.is_empty()),
+        settings: Some(settings),
+    };
+    cx.post(subject.path("backtest")).json(body).harmless().send().await
 }

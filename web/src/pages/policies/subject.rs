@@ -16,12 +16,18 @@ pub(super) struct Subject {
 impl Subject {
     /// Reads `binding`, `policy` and `version`. The version is the bound one, or else the newest.
     pub(super) async fn read(cx: &Context<'_>) -> Block<Self> {
+        Self::read_or(cx, None).await
+    }
+
+    /// As [`Self::read`], with the policy for a form that names neither one nor a binding.
+    pub(super) async fn read_or(cx: &Context<'_>, default: Option<&str>) -> Block<Self> {
         let binding: Option<wire::Binding> = match cx.value("binding") {
             "" => None,
             name => Some(cx.get(binding_path(name)).send().await?),
         };
         let bound = binding.as_ref().map(|binding| &binding.current);
-        let name = cx.required("policy").or_else(|e| bound.map(|b| &*b.policy).ok_or(e))?;
+        let implied = bound.map(|bound| &*bound.policy).or(default);
+        let name = cx.required("policy").or_else(|missing| implied.ok_or(missing))?;
         let bound = bound.filter(|bound| bound.policy == name);
         let (policy, chosen) =
             find_version(cx, name, cx.number("version")?.or(bound.map(|b| b.version))).await?;
@@ -62,6 +68,14 @@ impl Subject {
     /// The binding as it is now, or the defaults of a new one.
     pub(super) fn rule(&self) -> wire::BindingRule {
         self.binding.as_ref().map(|binding| binding.current.clone().into()).unwrap_or_default()
+    }
+
+    pub(super) fn is_enforced(&self) -> bool {
+        self.rule().mode == Some(wire::BindingMode::Enforce)
+    }
+
+    pub(super) fn takes_rules(&self) -> bool {
+        self.policy.name == super::rules::POLICY
     }
 
     pub(super) fn path(&self, action: &str) -> String {

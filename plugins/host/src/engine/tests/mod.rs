@@ -1,5 +1,6 @@
 //! The engine with real guests.
 
+mod facts;
 mod judging;
 mod lifecycle;
 mod rehearsing;

@@ -1,11 +1,78 @@
 //! Recording, back-tests and checks of settings.
 
 use super::*;
-use leasehold_wire::{Backtested, TestPolicy};
+use leasehold_wire::{Backtested, TestPolicy, Time, WithCoverage};
 
-fn backtest(node: &Node, version: u64, body: Value) -> Result<Backtested, Refusal> {
-    node.policies
-        .backtest("p", version, serde_json::from_value(body).expect("a back-test"), |_| true)
+fn backtest(node: &Node, version: u64, body: Value) -> Result<WithCoverage<Backtested>, Refusal> {
+    let asked = serde_json::from_value(body).expect("a back-test");
+    node.policies.backtest("p", version, asked, &Survey::default(), |_| true)
+}
+
+fn gaps<T>(answer: &WithCoverage<T>) -> Vec<&str> {
+    let coverage = answer.coverage.as_ref().expect("a coverage");
+    coverage.gaps.iter().map(|gap| gap.code.as_str()).collect()
+}
+
+#[test]
+fn a_job_that_asked_once_outlasts_a_stream_of_new_clients() -> Test {
+    let mut node = Node::recording(20, "none");
+    node.push("p", &guest::deny_ttl_above(1000));
+    node.ask(json!({"client_id": "web/1", "resource": "a/salaries", "ttl_ms": 2000}))?;
+    assert!(gaps(&backtest(&node, 1, json!({}))?).is_empty());
+    for n in 2..200 {
+        for client_id in [format!("web/{n}"), "x".repeat(n)] {
+            let resource = format!("a/{n}");
+            node.ask(json!({"client_id": client_id, "resource": resource, "received_ms": n}))?;
+        }
+    }
+    let report = backtest(&node, 1, json!({}))?;
+    assert_eq!(report.refused[0].resource, "a/salaries");
+    assert!(report.recorded <= 40, "{report:?}");
+    assert_eq!(gaps(&report), ["evicted"]);
+    assert_eq!(report.coverage.and_then(|it| it.since), Some(Time(190)));
+    Ok(())
+}
+
+#[test]
+fn the_renewal_of_an_old_grant_does_not_lengthen_the_covered_period() -> Test {
+    let mut node = Node::new();
+    node.add("p", &guest::allow(), json!({"mode": "shadow"}));
+    let granted = Question::from(input(json!({"received_ms": 5})));
+    let renewed = Question { occasion: Occasion::LongerTtl, backdated_ms: 95, ..granted };
+    node.chain("a/b").expect("it is bound").judge(renewed, node.now)?;
+    let coverage = backtest(&node, 1, json!({}))?.coverage;
+    assert_eq!(coverage.and_then(|it| it.since), Some(Time(100)));
+    Ok(())
+}
+
+#[test]
+fn the_counts_of_a_revision_are_merged_and_each_missing_member_is_named() -> Test {
+    let mut node = Node::new();
+    node.add("p", &guest::deny("no", "never"), json!({"mode": "shadow"}));
+    let inquiry = Inquiry::Binding("p".into());
+    let (early, late) = (Time(0), Time(author().now_ms + 1));
+    node.ask(json!({}))?;
+    let outdated = Some(node.policies.answer(&inquiry, early));
+    node.bind("p", json!({"mode": "shadow"}));
+    node.ask(json!({}))?;
+    let started = |at| Some(node.policies.answer(&inquiry, at));
+    let binding = node.store.0.binding("p")?;
+    let merge = |answers, removed_at| {
+        let survey = Survey::new(1, answers, Some((9, removed_at)));
+        node.policies.with_activity(binding.clone(), &survey, node.now)
+    };
+
+    let whole = merge(vec![(1, started(early)), (2, started(early)), (3, outdated)], early);
+    let did = whole.activity.as_ref().expect("it runs");
+    assert_eq!((did.verdicts.deny, did.refused.len(), did.refused[0].count), (2, 1, 2));
+    assert!(gaps(&whole).is_empty());
+    assert_eq!(whole.coverage.and_then(|it| it.since), Some(binding.current.changed_at));
+
+    let of_old_release = Some(node.policies.report(node.now));
+    let partial = merge(vec![(1, started(late)), (2, None), (3, of_old_release)], late);
+    assert_eq!(gaps(&partial), ["silent", "old_release", "restarted", "removed"]);
+    assert_eq!(partial.coverage.and_then(|it| it.since), Some(late));
+    Ok(())
 }
 
 #[test]
@@ -52,12 +119,12 @@ fn the_newest_requests_are_recorded_from_the_first_upload_on() -> Test {
     let mut node = Node::recording(60, "none");
     node.ask(json!({}))?;
     node.push("p", &guest::deny("no", "never"));
-    assert_eq!(backtest(&node, 1, json!({}))?.recorded, 0);
+    assert_eq!(gaps(&backtest(&node, 1, json!({}))?), ["nothing_recorded"]);
     for n in 1..=150 {
         node.ask(json!({"received_ms": n}))?;
     }
     let report = backtest(&node, 1, json!({}))?;
-    assert_eq!((report.recorded, report.changed), (60, 60));
+    assert_eq!((report.recorded, report.changed), (61, 61), "the ring and one sample");
     assert!(report.changes.iter().map(|change| change.at.0).eq((101..=150).rev()));
 
     let mut node = Node::recording(0, "none");
@@ -106,8 +173,8 @@ fn settings_that_the_policy_refuses_are_named() -> Test {
     refused(node.policies.check_settings(&next), 422, problem);
     refused(backtest(&node, 1, json!({"settings": next.settings})), 422, problem);
     let test = TestPolicy { settings: next.settings, ..TestPolicy::default() };
-    refused(node.policies.test("p", 1, test), 422, problem);
-    let tested = node.policies.test("p", 1, TestPolicy::default())?;
+    refused(node.policies.test("p", 1, test.into()), 422, problem);
+    let tested = node.policies.test("p", 1, TestPolicy::default().into())?;
     assert!(tested.outcome.is_some() && tested.fuel > 0, "{tested:?}");
     Ok(())
 }

@@ -30,7 +30,10 @@ fn a_guest_sees_the_request_and_recovers_from_a_trap() {
         [6, 5].map(|ttl_ms| {
             let mut input = PolicyInput::default();
             input.request.ttl_ms = ttl_ms;
-            policy.evaluate(&input, &Prepared::default()).ok().map(|one| one.outcome.verdict)
+            policy
+                .evaluate(&input, &leasehold_wire::PolicyFacts::default(), &Prepared::default())
+                .ok()
+                .map(|one| one.outcome.verdict)
         })
     };
     assert_eq!(verdicts(&denies), [Some(Verdict::Deny), Some(Verdict::Allow)]);

@@ -13,8 +13,8 @@ fn spinning(cpu: Duration, wall: Duration) -> Policy {
 #[test]
 fn each_clock_ends_a_loop() {
     let limit = STANDARD.evaluate.cpu;
-    fails(&spinning(limit, PATIENCE), FailureKind::Cpu, "ms of CPU time; the limit is 2 ms");
-    fails(&spinning(PATIENCE, limit), FailureKind::Busy, "ms on a busy machine; the limit is 2 ms");
+    fails(&spinning(limit, PATIENCE), FailureKind::Cpu, "ms of CPU time; the limit is 4 ms");
+    fails(&spinning(PATIENCE, limit), FailureKind::Busy, "ms on a busy machine; the limit is 4 ms");
 }
 
 #[test]
@@ -62,4 +62,25 @@ fn a_busy_machine_cuts_no_innocent_call() {
             });
         }
     });
+}
+
+#[test]
+fn a_call_is_blamed_only_if_a_clock_ends_it_twice() {
+    let policy = load(&allow());
+    let budget = Budget { wall: PATIENCE, ..STANDARD.evaluate };
+    let with_stalls = |stalls: u32| {
+        let attempts = std::cell::Cell::new(0);
+        let result = policy.code.call(budget, |guest, store| {
+            attempts.set(attempts.get() + 1);
+            // This loop stands for a stall that counts as CPU time. Only the clock ends it.
+            while attempts.get() <= stalls {
+                store.set_fuel(budget.fuel)?;
+                guest.call_describe(&mut *store)?;
+            }
+            Ok(())
+        });
+        (result.map_err(|failure| failure.kind), attempts.get())
+    };
+    assert_eq!(with_stalls(1), (Ok(()), 2));
+    assert_eq!(with_stalls(3), (Err(FailureKind::Cpu), 2));
 }

@@ -54,7 +54,9 @@ fn loops_outside_evaluate_are_cut() {
     let policy = load(&Guest { check: endless(), ..Guest::with("") }.build());
     assert_eq!(policy.check(&Prepared::default()).expect_err("is cut").kind, Cpu);
     let cleanup = r#"(func (export "cabi_post_evaluate") (param i32) (loop br 0))"#;
-    fails(&load_apart(&Guest::with(cleanup).build(), unhurried(STANDARD)), Cpu, "the limit is");
+    let mut component = load_apart(&Guest::with(cleanup).build(), unhurried(STANDARD));
+    component.code.direct = None;
+    fails(&component, Cpu, "the limit is");
 }
 
 /// Without a check on the way back, this guest would reach the division by zero in its top frame.
@@ -96,7 +98,10 @@ fn malformed_answers_are_refused() {
         (Guest::running("(return (i32.const 3))", ""), "not aligned"),
         (Guest::running("(return (i32.const -8))", ""), "out of bounds"),
     ] {
-        fails(&load(&guest.build()), BadValue, says);
+        let mut policy = load(&guest.build());
+        fails(&policy, BadValue, says);
+        policy.code.direct = None;
+        fails(&policy, BadValue, says);
     }
 }
 

@@ -3,6 +3,7 @@
 mod answers;
 mod bombs;
 mod clocks;
+mod facts;
 mod hostile;
 mod random;
 mod uploads;
@@ -35,7 +36,11 @@ fn load_into(guest: &[u8], runtime: Runtime) -> Policy {
 }
 
 fn call(policy: &Policy) -> Result<Evaluation, Failure> {
-    policy.evaluate(&PolicyInput::default(), &Prepared::default())
+    policy.evaluate(
+        &PolicyInput::default(),
+        &leasehold_wire::PolicyFacts::default(),
+        &Prepared::default(),
+    )
 }
 
 fn honest_call() {

@@ -66,14 +66,22 @@ fn random_bytes_are_an_answer_or_a_bad_value() {
     // Among millions of calls, a stall of a virtual machine can exceed the usual CPU limit.
     let evaluate = Budget { cpu: PATIENCE, wall: PATIENCE, ..STANDARD.evaluate };
     let policy = load_apart(&guest, Limits { evaluate, ..STANDARD });
+    let mut component = load_apart(&guest, Limits { evaluate, ..STANDARD });
+    assert!(component.code.direct.take().is_some());
     let (mut rng, mut input, mut ends) = (seeded(), PolicyInput::default(), BTreeSet::new());
     for _ in 0..count(10_000, 2_000_000) {
-        // Mostly small words, or hardly any would be a case or an address.
-        let words = (0..16).map(|_| rng.u32(..) & [0, 0, 1, 3, 0x3fc, 0xffff, !0][rng.usize(..7)]);
+        // Mostly small words, or hardly any would be a case or an address. None reaches the
+        // arguments, which the two ways of calling place differently.
+        let words = (0..16).map(|_| rng.u32(..) & [0, 0, 1, 3, 0x3fc, 0x1fff, !0][rng.usize(..7)]);
         let halves = words.flat_map(u32::to_le_bytes).flat_map(|byte| [byte & 15, byte >> 4]);
         input.request.resource = halves.map(|half| char::from(b'@' + half)).collect();
-        match policy.evaluate(&input, &Prepared::default()) {
-            Ok(Evaluation { outcome, .. }) => {
+        let [answer, by_wasmtime] = [&policy, &component].map(|policy| {
+            let answer = policy.evaluate(&input, &Default::default(), &Prepared::default());
+            answer.map(|answer| answer.outcome)
+        });
+        assert_eq!(answer.as_ref().ok(), by_wasmtime.as_ref().ok(), "{}", input.request.resource);
+        match answer {
+            Ok(outcome) => {
                 let mut texts = outcome.notes.iter().chain(&outcome.code).chain(&outcome.reason);
                 assert!(texts.all(|text| text.len() <= 512 && !text.contains(char::is_control)));
                 ends.insert(Some(outcome.verdict as u8))

@@ -1,0 +1,275 @@
+//! Puts the recorded requests to a version, and says what that may have missed. It blocks.
+
+use super::Policies;
+use super::question::{settle, terms};
+use super::recording::{Record, Redaction, Said, Step, hide_words};
+use super::refused::Refused;
+use super::snapshot::Snapshot;
+use super::survey::Survey;
+use crate::refusal::{Refusal, conflict, wrong};
+use crate::sandbox::{Failure, FailureKind, Needs};
+use leasehold_wire::pattern::Pattern;
+use leasehold_wire::{
+    Backtest, BacktestChange, Backtested, Coverage, CoverageGap, PolicyInput, PolicyOperation,
+    PolicyOutcome, Time, Verdict, VerdictCounts, WithCoverage,
+};
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+/// How long a back-test goes on calling.
+const TIME_FOR_ALL: Duration = Duration::from_secs(2);
+/// It goes on longer for requests unlike any before, so that a busy client cannot use up their time.
+const TIME_FOR_RARE: Duration = Duration::from_secs(3);
+/// How many of the changed requests it shows.
+const CHANGES_MAX: usize = 50;
+
+impl Policies {
+    /// Puts the recorded requests to a version, newest first. Compares its answers with those of
+    /// the named binding, or else of a binding of the same policy, an enforced one first. Where
+    /// there was none, the request counts as allowed.
+    pub fn backtest(
+        &self,
+        name: &str,
+        version: u64,
+        asked: Backtest,
+        survey: &Survey,
+        may_see: impl Fn(&str) -> bool,
+    ) -> Result<WithCoverage<Backtested>, Refusal> {
+        let snapshot = self.snapshot();
+        let binding = asked.binding.as_deref();
+        let rule =
+            binding.map(|name| snapshot.catalog.binding(name)).transpose()?.map(|b| &b.current);
+        let pattern = asked.pattern.as_ref().or(rule.map(|rule| &rule.pattern));
+        let pattern = Pattern::parse(pattern.map_or("**", String::as_str)).map_err(wrong)?;
+        let settings = asked.settings.or_else(|| rule.map(|rule| rule.settings.clone()));
+        let (policy, settings, needs) =
+            self.checked(name, version, &settings.unwrap_or_default())?;
+        if !snapshot.recording.is_on() {
+            return Err(conflict(
+                "this node records no requests: raise --policy-recording-max".into(),
+            ));
+        }
+        let bound = snapshot.catalog.bound().find(|bound| Some(&*bound.binding.name) == binding);
+        let is_tested = |resource: &str| {
+            let is_excepted = bound.is_some_and(|bound| bound.excepts(resource));
+            !is_excepted && pattern.matches(resource) && may_see(resource)
+        };
+
+        // The copy comes first, so that what is evicted meanwhile counts as a gap.
+        let records = snapshot.recording.records(is_tested);
+        let oldest = snapshot.recording.oldest();
+        let not_recorded = gaps_of_recording(&snapshot, oldest, survey);
+
+        let mut found = Findings::default();
+        let mut seen = HashSet::new();
+        let started = Instant::now();
+        for mut record in records {
+            hide_foreign_locks(&mut record, &may_see);
+            let step = rewind(&mut record, binding, name);
+            let counted_by = step.as_ref().map(|step| step.count_by).unwrap_or_default();
+            let is_acquire = record.input.request.operation == PolicyOperation::Acquire;
+            let before = match step.map(|step| step.said) {
+                Some(Said::Answer(outcome)) => Some(outcome),
+                Some(Said::Failed) => None,
+                None if is_acquire => Some(PolicyOutcome::default()),
+                Some(Said::NotAsked) | None => continue,
+            };
+            found.report.recorded += 1;
+            found.report.counted_otherwise +=
+                u64::from(rule.is_some_and(|it| it.count_by != counted_by));
+            found.without_previous += u64::from(!record.knows_previous);
+            found.without_holding += u64::from(!record.knows_holding);
+            found.has_renewal |= !is_acquire;
+
+            let time = if seen.insert(record.likeness()) { TIME_FOR_RARE } else { TIME_FOR_ALL };
+            if started.elapsed() >= time {
+                continue;
+            }
+            let after = match policy.evaluate(&record.input, &record.facts, &settings) {
+                Ok(said) => Ok(settle(said.outcome, &record.input.request, record.needs_ttl_ms)),
+                Err(failure) if failure.kind == FailureKind::Busy => continue,
+                Err(failure) => Err(failure),
+            };
+            name_refused(&mut found.refused, &record.input, &after);
+            compare(&mut found.report, record, before, after);
+        }
+
+        let since = oldest.filter(|_| found.report.recorded > 0);
+        let gaps = [found.gaps(needs), not_recorded].concat();
+        let coverage = Coverage::new(since, gaps, found.refused.more);
+        let report = Backtested { refused: found.refused.rows(), ..found.report };
+        Ok(WithCoverage::new(report, Some(coverage)))
+    }
+}
+
+#[derive(Default)]
+struct Findings {
+    report: Backtested,
+    refused: Refused,
+    without_previous: u64,
+    without_holding: u64,
+    has_renewal: bool,
+}
+
+impl Findings {
+    fn gaps(&self, needs: Needs) -> Vec<CoverageGap> {
+        let Backtested { recorded, evaluated, .. } = self.report;
+        if recorded == 0 {
+            let message = "Nothing was tested. A leader records requests once a policy is stored.";
+            return vec![CoverageGap::new("nothing_recorded", message)];
+        }
+        let mut gaps = Vec::new();
+        if evaluated < recorded {
+            let message = format!("The time ran out after {evaluated} of {recorded} requests.");
+            gaps.push(CoverageGap::new("out_of_time", message));
+        }
+        if needs.previous && self.without_previous > 0 {
+            let message = format!(
+                "The previous grant was not recorded for {} of the requests, because no binding \
+                 needed it. Bind the policy in shadow mode first.",
+                self.without_previous
+            );
+            gaps.push(CoverageGap::new("missing_facts", message));
+        }
+        if needs.holding && self.without_holding > 0 {
+            let message = format!(
+                "For {} of the requests, `holding` lacks locks that are outside your scope or were \
+                 too many to record.",
+                self.without_holding
+            );
+            gaps.push(CoverageGap::new("missing_facts", message));
+        }
+        if needs.held && !self.has_renewal {
+            let message = "No renewal was tested. Bind the policy in shadow mode first, and let \
+                           it judge renewals.";
+            gaps.push(CoverageGap::new("missing_facts", message));
+        }
+        gaps
+    }
+}
+
+/// The requests since the first stored policy that this node's recording lacks.
+fn gaps_of_recording(
+    snapshot: &Snapshot,
+    oldest: Option<Time>,
+    survey: &Survey,
+) -> Vec<CoverageGap> {
+    let mut gaps = Vec::new();
+    let kept_from = oldest.filter(|_| snapshot.recording.has_evicted());
+    if let Some(time) = kept_from {
+        let message = format!(
+            "The recording is full (--policy-recording-max), so it has only samples of the \
+             requests before {time}."
+        );
+        gaps.push(CoverageGap::new("evicted", message));
+    }
+    let first_stored = snapshot.catalog.versions().map(|(_, version)| version.uploaded_at).min();
+    if let Some(start) = kept_from.or(first_stored) {
+        gaps.extend(survey.other_recordings(start));
+        gaps.extend(survey.gaps(start));
+    }
+    gaps
+}
+
+/// A policy could quote or probe a name that the caller of the back-test may not see.
+fn hide_foreign_locks(record: &mut Record, may_see: impl Fn(&str) -> bool) {
+    let declared = record.facts.holding.len();
+    record.facts.holding.retain(|name| may_see(name));
+    record.knows_holding &= record.facts.holding.len() == declared;
+    for step in &mut record.steps {
+        if !record.knows_holding
+            && let Said::Answer(outcome) = &mut step.said
+        {
+            hide_words(outcome);
+        }
+    }
+}
+
+/// Finds the step to compare with, and makes the input what it was at that step.
+fn rewind(record: &mut Record, binding: Option<&str>, policy: &str) -> Option<Step> {
+    let steps = record.steps.drain(..).filter(|step| match binding {
+        Some(binding) => &*step.binding == binding,
+        // Two bindings of `cel` have no rule in common.
+        None => &*step.policy == policy && policy != "cel",
+    });
+    let step = steps.min_by_key(|step| !step.enforced)?;
+    record.input.request.priority = step.priority;
+    (record.input.load.client_held, record.input.load.client_queued) = step.counts;
+    Some(step)
+}
+
+/// The record is redacted already.
+fn name_refused(refused: &mut Refused, input: &PolicyInput, said: &Result<PolicyOutcome, Failure>) {
+    if said.as_ref().is_ok_and(|said| matches!(said.verdict, Verdict::Allow | Verdict::Adjust)) {
+        return;
+    }
+    let said = said.as_ref().map_err(|failure| (&*failure.message, failure.panic.as_deref()));
+    refused.add(Redaction::default().refused(input, said));
+}
+
+fn compare(
+    report: &mut Backtested,
+    record: Record,
+    before: Option<PolicyOutcome>,
+    after: Result<PolicyOutcome, Failure>,
+) {
+    let failure = after.as_ref().err().map(ToString::to_string);
+    let request = record.input.request;
+    let after = after.ok();
+    report.evaluated += 1;
+    report.redacted += u64::from(record.redacted);
+    count(&mut report.before, before.as_ref());
+    count(&mut report.after, after.as_ref());
+    // Other words for people are no change.
+    let effect =
+        |of: &PolicyOutcome| (of.verdict, of.code.clone(), of.retry_after_ms, terms(of, &request));
+    if before.as_ref().map(effect) == after.as_ref().map(effect) {
+        return;
+    }
+    report.changed += 1;
+    if report.changes.len() < CHANGES_MAX {
+        let (at, resource, client_id) =
+            (Time(request.received_ms), request.resource, request.client_id);
+        report.changes.push(BacktestChange { at, resource, client_id, before, after, failure });
+    }
+}
+
+fn count(counts: &mut VerdictCounts, outcome: Option<&PolicyOutcome>) {
+    match outcome.map(|outcome| outcome.verdict) {
+        Some(Verdict::Allow) => counts.allow += 1,
+        Some(Verdict::Deny) => counts.deny += 1,
+        Some(Verdict::Adjust) => counts.adjust += 1,
+        Some(Verdict::Shed) => counts.shed += 1,
+        None => counts.failed += 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::question::Question;
+    use crate::engine::recording::Recording;
+
+    #[test]
+    fn held_locks_are_replayed_only_within_the_callers_scope() {
+        let recording = Recording::new(1, Redaction::default());
+        let mut question = Question::default();
+        question.facts.holding = vec!["pay/1".into(), "hr/secret".into()];
+        recording.add(question, Vec::new());
+        let mut record = recording.records(|_| true).remove(0);
+        assert!(record.knows_holding);
+        hide_foreign_locks(&mut record, |name| name.starts_with("pay/"));
+        assert_eq!(record.facts.holding, ["pay/1"]);
+        assert!(!record.knows_holding);
+    }
+
+    #[test]
+    fn lack_of_time_is_a_gap_and_a_missing_fact_is_one_only_if_it_is_needed() {
+        let report = Backtested { recorded: 2, evaluated: 1, ..Backtested::default() };
+        let found = Findings { report, without_previous: 1, ..Findings::default() };
+        let codes = |needs| found.gaps(needs).into_iter().map(|gap| gap.code).collect::<Vec<_>>();
+        assert_eq!(codes(Needs::default()), ["out_of_time"]);
+        let previous = Needs { previous: true, ..Needs::default() };
+        assert_eq!(codes(previous), ["out_of_time", "missing_facts"]);
+    }
+}

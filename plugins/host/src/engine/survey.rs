@@ -1,0 +1,168 @@
+//! What all members have counted and recorded. Each does so only while it leads, and in memory.
+
+use super::Policies;
+use super::refused::Refused;
+use crate::catalog::json;
+use leasehold_wire::{
+    Binding, Coverage, CoverageGap, RefusedRequest, Time, VerdictCounts, WithCoverage,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+/// What the leader asks the members. It travels as JSON.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Inquiry {
+    /// The verdicts of all bindings.
+    Verdicts,
+    /// The verdicts of one binding, and whom it refused.
+    Binding(String),
+    /// When the member last recorded a request.
+    Recording,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Report {
+    started: Time,
+    last_recorded: Option<Time>,
+    bindings: BTreeMap<String, Counted>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Counted {
+    revision: u64,
+    verdicts: VerdictCounts,
+    /// The rows, and the number of requests that are in none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    refused: Option<(Vec<RefusedRequest>, u64)>,
+}
+
+/// The members' answers to an [`Inquiry`].
+#[derive(Debug, Default)]
+pub struct Survey {
+    leader: u64,
+    reports: BTreeMap<u64, Report>,
+    /// One for each member without a report.
+    unheard: Vec<CoverageGap>,
+    last_removed: Option<(u64, Time)>,
+}
+
+impl Survey {
+    /// `last_removed` is the member that last left the cluster, and when.
+    #[must_use]
+    pub fn new(
+        leader: u64,
+        answers: Vec<(u64, Option<Vec<u8>>)>,
+        last_removed: Option<(u64, Time)>,
+    ) -> Self {
+        let mut survey = Self { leader, last_removed, ..Self::default() };
+        for (node, answer) in answers {
+            match answer.map(|bytes| serde_json::from_slice::<Report>(&bytes)) {
+                Some(Ok(report)) => {
+                    survey.reports.insert(node, report);
+                }
+                // Release 0.3.0 answers an unknown question with the states of its policies.
+                Some(Err(_)) => {
+                    survey.unheard.push(gap("old_release", node, "runs an earlier release"));
+                }
+                None => survey.unheard.push(gap("silent", node, "does not answer")),
+            }
+        }
+        survey
+    }
+
+    /// The members that cannot account for all the time from `start` on.
+    pub(super) fn gaps(&self, start: Time) -> Vec<CoverageGap> {
+        let mut gaps = self.unheard.clone();
+        for (node, report) in self.reports.iter().filter(|(_, report)| report.started > start) {
+            let message = format!(
+                "Node {node} started at {}. If it led before, those requests are missing.",
+                report.started
+            );
+            gaps.push(CoverageGap::new("restarted", message));
+        }
+        if let Some((node, _)) = self.last_removed.filter(|(_, at)| *at > start) {
+            gaps.push(gap("removed", node, "was removed"));
+        }
+        gaps
+    }
+
+    /// The other members that have recorded requests from `start` on.
+    pub(super) fn other_recordings(&self, start: Time) -> impl Iterator<Item = CoverageGap> {
+        self.reports.iter().filter_map(move |(node, report)| {
+            let last = report.last_recorded.filter(|at| *at >= start && *node != self.leader)?;
+            let message =
+                format!("The requests that node {node} judged as leader until {last} are missing.");
+            Some(CoverageGap::new("other_leader", message))
+        })
+    }
+}
+
+fn gap(code: &str, node: u64, what: &str) -> CoverageGap {
+    CoverageGap::new(
+        code,
+        format!("Node {node} {what}. If it has led, those requests are missing."),
+    )
+}
+
+impl Policies {
+    /// This node's part of a [`Survey`].
+    #[must_use]
+    pub fn answer(&self, inquiry: &Inquiry, started: Time) -> Vec<u8> {
+        let snapshot = self.snapshot();
+        let mut bindings = BTreeMap::new();
+        for link in &snapshot.links {
+            let verdicts = link.tally.verdicts();
+            let refused = match inquiry {
+                Inquiry::Binding(name) if name.as_str() == &*link.name => {
+                    Some(link.tally.refused())
+                }
+                Inquiry::Verdicts if verdicts.total() > 0 => None,
+                _ => continue,
+            };
+            let revision = link.rule().revision;
+            bindings.insert(link.name.to_string(), Counted { revision, verdicts, refused });
+        }
+        json(&Report { started, last_recorded: snapshot.recording.newest(), bindings })
+    }
+
+    /// A binding with what its current revision did on all members.
+    #[must_use]
+    pub fn with_activity(
+        &self,
+        mut binding: Binding,
+        survey: &Survey,
+        now: Instant,
+    ) -> WithCoverage<Binding> {
+        let Some(mut activity) = self.activity(&binding, now) else {
+            return WithCoverage::new(binding, None);
+        };
+        let mut verdicts = VerdictCounts::default();
+        let mut refused = Refused::default();
+        let parts = survey.reports.values().filter_map(|report| report.bindings.get(&binding.name));
+        for part in parts.filter(|part| part.revision == binding.current.revision) {
+            add(&mut verdicts, part.verdicts);
+            if let Some((rows, more)) = &part.refused {
+                rows.iter().rev().for_each(|row| refused.add(row.clone()));
+                refused.more += more;
+            }
+        }
+        activity.verdicts = verdicts;
+        activity.refused = refused.rows();
+        binding.activity = Some(activity);
+
+        let changed_at = binding.current.changed_at;
+        let first_start = survey.reports.values().map(|report| report.started).min();
+        let since = first_start.max(Some(changed_at));
+        let coverage = Coverage::new(since, survey.gaps(changed_at), refused.more);
+        WithCoverage::new(binding, Some(coverage))
+    }
+}
+
+fn add(sum: &mut VerdictCounts, part: VerdictCounts) {
+    sum.allow += part.allow;
+    sum.deny += part.deny;
+    sum.adjust += part.adjust;
+    sum.shed += part.shed;
+    sum.failed += part.failed;
+}

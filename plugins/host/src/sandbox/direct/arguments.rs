@@ -1,0 +1,170 @@
+//! Writes the arguments of a call into the guest's memory. The order of the fields is that of `plugins/wit`.
+
+use crate::sandbox::meter::Meter;
+use crate::sandbox::values::{Input, facts_wit, wit};
+use leasehold_wire::Mode;
+use leasehold_wire::policy::{HOLDERS_MAX, PolicyLoad, PolicyOperation, PolicyRequest};
+use wasmtime::{Memory, Result, Store, TypedFunc, format_err};
+
+/// The alignment of whatever has a 64-bit field.
+const WIDE: usize = 8;
+/// The alignment of a string or list, which is an address and a length.
+const POINTER: usize = 4;
+/// Room for the arguments of either version.
+const ARGUMENTS_BYTES: usize = 256;
+
+/// The bytes of records in a row. Each number is aligned to its size.
+#[derive(Default)]
+struct Fields(Vec<u8>);
+
+impl Fields {
+    fn align(&mut self, alignment: usize) {
+        self.0.resize(self.0.len().next_multiple_of(alignment), 0);
+    }
+
+    fn put<const SIZE: usize>(&mut self, little_endian: [u8; SIZE]) {
+        self.align(SIZE);
+        self.0.extend_from_slice(&little_endian);
+    }
+
+    fn put_list(&mut self, address: u32, length: usize) {
+        self.put(address.to_le_bytes());
+        self.put((length as u32).to_le_bytes());
+    }
+
+    /// Starts a variant whose widest case has a 64-bit field.
+    fn put_case(&mut self, case: u8) {
+        self.align(WIDE);
+        self.put([case]);
+        self.align(WIDE);
+    }
+}
+
+pub(super) struct Writer<'a> {
+    pub(super) store: &'a mut Store<Meter>,
+    pub(super) memory: Memory,
+    pub(super) realloc: TypedFunc<(u32, u32, u32, u32), u32>,
+}
+
+impl Writer<'_> {
+    /// Returns their address: they are too many to be passed one by one.
+    pub(super) fn arguments(&mut self, input: Input<'_>) -> Result<u32> {
+        let mut out = Fields(Vec::with_capacity(ARGUMENTS_BYTES));
+        self.request(&mut out, &input.asked.request)?;
+        self.load(&mut out, &input.asked.load)?;
+        if let Some(facts) = input.facts {
+            self.facts(&mut out, facts)?;
+        }
+        self.list(&mut out, input.settings, WIDE, Self::setting)?;
+        if input.facts.is_some() {
+            self.bytes(&mut out, input.data)?;
+        }
+        self.copy(&out.0, WIDE)
+    }
+
+    fn request(&mut self, out: &mut Fields, request: &PolicyRequest) -> Result<()> {
+        out.put([u8::from(request.operation == PolicyOperation::Renew)]);
+        for text in [&request.resource, &request.domain, &request.client_id, &request.principal] {
+            self.bytes(out, text.as_bytes())?;
+        }
+        out.put([u8::from(request.mode == Mode::Shared)]);
+        out.put(request.ttl_ms.to_le_bytes());
+        out.put(request.wait_ms.to_le_bytes());
+        out.put([request.priority]);
+        self.list(out, &request.metadata.0, POINTER, |writer, out, (key, value)| {
+            writer.bytes(out, key.as_bytes())?;
+            writer.bytes(out, value.as_bytes())
+        })?;
+        out.put(request.received_ms.to_le_bytes());
+        Ok(())
+    }
+
+    fn load(&mut self, out: &mut Fields, load: &PolicyLoad) -> Result<()> {
+        out.put(load.queue_depth.to_le_bytes());
+        let holders = &load.resource_holders[..load.resource_holders.len().min(HOLDERS_MAX)];
+        self.list(out, holders, WIDE, |writer, out, holder| {
+            writer.bytes(out, holder.client_id.as_bytes())?;
+            out.put(holder.held_ms.to_le_bytes());
+            out.put(holder.remaining_ms.to_le_bytes());
+            Ok(())
+        })?;
+        for count in [load.client_held, load.client_queued, load.node_inflight, load.node_limit] {
+            out.put(count.to_le_bytes());
+        }
+        for number in [load.p50_us, load.p99_us, load.raft_lag] {
+            out.put(number.to_le_bytes());
+        }
+        Ok(())
+    }
+
+    fn facts(&mut self, out: &mut Fields, facts: &facts_wit::Facts) -> Result<()> {
+        self.texts(out, &facts.holding)?;
+        out.put_case(facts.previous.is_some().into());
+        out.put([facts.previous.map_or(0, |previous| previous.how as u8)]);
+        out.put(facts.previous.map_or(0, |previous| previous.ended_ms).to_le_bytes());
+        out.put(facts.waited_ms.to_le_bytes());
+        out.put(facts.held_ms.to_le_bytes());
+        out.put([u8::from(facts.permits.is_some())]);
+        out.put(facts.permits.unwrap_or(0).to_le_bytes());
+        out.align(WIDE);
+        Ok(())
+    }
+
+    fn setting(&mut self, out: &mut Fields, setting: &wit::Setting) -> Result<()> {
+        self.bytes(out, setting.key.as_bytes())?;
+        match &setting.value {
+            wit::Value::Flag(flag) => {
+                out.put_case(0);
+                out.put([u8::from(*flag)]);
+            }
+            wit::Value::Int(int) => {
+                out.put_case(1);
+                out.put(int.to_le_bytes());
+            }
+            wit::Value::Text(text) => {
+                out.put_case(2);
+                self.bytes(out, text.as_bytes())?;
+            }
+            wit::Value::Texts(texts) => {
+                out.put_case(3);
+                self.texts(out, texts)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn texts(&mut self, out: &mut Fields, texts: &[String]) -> Result<()> {
+        self.list(out, texts, POINTER, |writer, out, text| writer.bytes(out, text.as_bytes()))
+    }
+
+    fn list<T>(
+        &mut self,
+        out: &mut Fields,
+        items: &[T],
+        alignment: usize,
+        write: impl Fn(&mut Self, &mut Fields, &T) -> Result<()>,
+    ) -> Result<()> {
+        let mut fields = Fields::default();
+        for item in items {
+            write(self, &mut fields, item)?;
+            fields.align(alignment);
+        }
+        out.put_list(self.copy(&fields.0, alignment)?, items.len());
+        Ok(())
+    }
+
+    fn bytes(&mut self, out: &mut Fields, bytes: &[u8]) -> Result<()> {
+        out.put_list(self.copy(bytes, 1)?, bytes.len());
+        Ok(())
+    }
+
+    /// Each value gets a block of its own, because the guest may free it.
+    fn copy(&mut self, bytes: &[u8], alignment: usize) -> Result<u32> {
+        let wanted = (0, 0, alignment as u32, u32::try_from(bytes.len())?);
+        let address = self.realloc.call(&mut *self.store, wanted)?;
+        let written = self.memory.write(&mut *self.store, address as usize, bytes);
+        written
+            .map_err(|_| format_err!("`cabi_realloc` returned a block that is out of bounds"))?;
+        Ok(address)
+    }
+}

@@ -1,0 +1,37 @@
+//! The Gregorian calendar. Days count from 1970-01-01.
+
+/// In seconds.
+pub(crate) const DAY: i64 = 86_400;
+const DAYS_IN_400_YEARS: i64 = 146_097;
+const DAYS_BEFORE_MONTH: [i16; 13] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365];
+
+/// The first day of a month from 1 to 12. Month 13 gives the next new year.
+pub(crate) fn first_day(year: i64, month: i64) -> i64 {
+    let leap_days_through =
+        |year: i64| year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
+    let last_february = if month > 2 { year } else { year - 1 };
+    let leap_days = leap_days_through(last_february) - leap_days_through(1969);
+    (year - 1970) * 365 + leap_days + i64::from(DAYS_BEFORE_MONTH[month as usize - 1])
+}
+
+pub(crate) fn year(day: i64) -> i64 {
+    // The mean length of a year misses by one year at most.
+    let mut year = 1971 + (day * 400).div_euclid(DAYS_IN_400_YEARS);
+    while first_day(year, 1) > day {
+        year -= 1;
+    }
+    year
+}
+
+/// The year, with the month and the day of the month from 1.
+pub(crate) fn date(day: i64) -> (i64, i64, i64) {
+    let year = year(day);
+    let earliest = (day - first_day(year, 1)) / 31 + 1;
+    let month = earliest + i64::from(first_day(year, earliest + 1) <= day);
+    (year, month, day - first_day(year, month) + 1)
+}
+
+/// Sunday is 0, and 1970 began on a Thursday.
+pub(crate) fn weekday(day: i64) -> i64 {
+    (day + 4).rem_euclid(7)
+}

@@ -1,0 +1,325 @@
+//! Resolves names, checks types and costs, folds constants and writes the code, in one pass.
+//!
+//! What is not recursive is kept out of line, so that its variables are on the stack only once.
+
+use crate::code::{self, Word};
+use crate::evaluator::Evaluator;
+use crate::lexer::TOO_COSTLY;
+use crate::meter::{ELEMENT_STEPS, Meter, NODE_STEPS, STEPS_MAX};
+use crate::mistake::{Mistake, Result, quoted, unknown};
+use crate::op::Op;
+use crate::parser::{Expr, Tree, parse};
+use crate::types::{Kind, NESTING_MAX, Type};
+use crate::value::Value;
+use crate::{regex, signatures, zone};
+
+/// Half of what all settings of a binding may have.
+const SOURCE_BYTES_MAX: usize = 2_048;
+/// The code of all expressions. With their sources it stays below the 48 KiB of `prepare`.
+const CODE_BYTES_MAX: usize = 32 * 1_024;
+/// The estimate for a list whose length depends on the request. The meter covers longer ones.
+const USUAL_LENGTH: usize = 16;
+/// The cost of searching the variables for a name, for each of its parts.
+const NAME_STEPS: usize = 40;
+
+/// Compiles the expressions of one binding, which share all limits.
+pub struct Compiler<'a> {
+    variables: &'a [(&'a str, Type)],
+    used: Vec<usize>,
+    /// The variables of the enclosing macros, the innermost last.
+    locals: Vec<(&'a str, Type)>,
+    source: &'a str,
+    code: Vec<u8>,
+    /// The bytes and the estimated steps of the finished expressions.
+    earlier_bytes: usize,
+    earlier_steps: usize,
+    /// The work of compiling.
+    meter: Meter,
+}
+
+/// What is known about a compiled node.
+struct Node {
+    offset: Word,
+    of_type: Type,
+    /// The outermost scope that it reads: [`REQUEST`], the level of a macro from 1, or [`CONSTANT`].
+    scope: usize,
+    /// Estimates of its cost, and of its length if it is a list or a map.
+    steps: usize,
+    length: usize,
+}
+
+const REQUEST: usize = 0;
+const CONSTANT: usize = usize::MAX;
+
+impl<'a> Compiler<'a> {
+    /// A name may have dots. The evaluator asks for a variable by its index in this list.
+    pub fn new(variables: &'a [(&'a str, Type)]) -> Self {
+        Self {
+            variables,
+            used: Vec::new(),
+            locals: Vec::new(),
+            source: "",
+            code: Vec::new(),
+            earlier_bytes: 0,
+            earlier_steps: 0,
+            meter: Meter::default(),
+        }
+    }
+
+    /// The indexes of the variables that the last expression reads.
+    pub fn used(&self) -> &[usize] {
+        &self.used
+    }
+
+    /// The code for [`Evaluator::run`].
+    pub fn compile(&mut self, source: &'a str, wanted: Kind) -> Result<Vec<u8>> {
+        if source.len() > SOURCE_BYTES_MAX {
+            return Err(Mistake::new(0, &["the expression is too long: write at most 2048 bytes"]));
+        }
+        self.source = source;
+        self.used.clear();
+        self.locals.clear();
+        self.code.clear();
+        let tree = parse(source, &mut self.meter)?;
+        let root = self.expression(tree)?;
+        if !root.of_type.kind().fits(wanted) {
+            let found = root.of_type.name();
+            return Err(Mistake::new(
+                tree.span.start,
+                &["expected the type ", wanted.name(), ", but found ", &found],
+            ));
+        }
+        self.code.extend(root.offset);
+        self.earlier_bytes += self.code.len();
+        self.earlier_steps += root.steps;
+        Ok(std::mem::take(&mut self.code))
+    }
+
+    fn expression(&mut self, expr: Tree<'a>) -> Result<Node> {
+        if let Some(leaf) = self.leaf(expr)? {
+            return Ok(leaf);
+        }
+        let code_start = self.code.len();
+        let outer_locals = self.locals.len();
+        let mut operands: Vec<Node> = Vec::new();
+        for (index, operand) in operands_of(expr)?.iter().enumerate() {
+            match index {
+                1 if expr.op.is_comprehension() => self.declare(expr, &operands[0])?,
+                1 if expr.op == Op::Matches || expr.op.is_time_accessor() => {
+                    operands.push(self.pattern_or_zone(expr.op, operand)?)
+                }
+                _ => operands.push(self.expression(operand)?),
+            }
+        }
+        self.locals.truncate(outer_locals);
+        self.operation(expr, &operands, code_start)
+    }
+
+    /// Compiles a literal or a name. The longest name wins, so `load.p50` is one variable.
+    #[inline(never)]
+    fn leaf(&mut self, expr: Tree<'a>) -> Result<Option<Node>> {
+        if expr.op == Op::Literal {
+            return self.literal(expr, &expr.value);
+        }
+        if let (Op::Has, [field]) = (expr.op, &expr.operands[..])
+            && let Some(name) = path_of(field).map(|path| path.join("."))
+            && self.variables.iter().any(|variable| variable.0 == name)
+        {
+            return Err(Mistake::new(
+                expr.at,
+                &["`has` tests a key of a map, but `", &name, "` always has a value"],
+            ));
+        }
+        let Some(path) = path_of(expr) else { return Ok(None) };
+        self.charge(expr, NAME_STEPS * path.len())?;
+        if let Some(level) = self.locals.iter().rposition(|local| local.0 == path[0]) {
+            if path.len() > 1 {
+                return Ok(None);
+            }
+            // Counted from the innermost macro, it is the same when a part is folded on its own.
+            let distance = code::word(self.locals.len() - level);
+            let node = self.write(expr, Op::Local, &distance, self.locals[level].1)?;
+            return Ok(Some(Node { scope: level + 1, ..node }));
+        }
+        let name = path.join(".");
+        let mut known = self.variables.iter().map(|variable| variable.0);
+        if let Some(index) = known.clone().position(|known| known == name) {
+            self.used.push(index);
+            let node =
+                self.write(expr, Op::Variable, &code::word(index), self.variables[index].1)?;
+            return Ok(Some(Node { scope: REQUEST, ..node }));
+        }
+        if let Some(kind) = Kind::OF_VALUES.iter().find(|kind| kind.identifier() == name) {
+            return self.literal(expr, &Value::Type(*kind));
+        }
+        let is_parent = |known: &str| {
+            name.as_bytes().get(known.len()) == Some(&b'.') && name.starts_with(known)
+        };
+        if known.clone().any(is_parent) {
+            return Ok(None);
+        }
+        let is_group = known.clone().any(|known| known.split('.').next() == Some(path[0]));
+        Err(unknown(
+            expr.span.start,
+            "variable",
+            if is_group { &name } else { path[0] },
+            &mut known,
+        ))
+    }
+
+    /// Brings the variable of a macro into scope.
+    #[inline(never)]
+    fn declare(&mut self, call: Tree<'a>, range: &Node) -> Result<()> {
+        let Some(member) = range.of_type.member() else {
+            return Err(Mistake::new(
+                call.at,
+                &["expected a list or a map, but found ", &range.of_type.name()],
+            ));
+        };
+        self.locals.push((call.operands[1].name(), member));
+        Ok(())
+    }
+
+    /// The checker sees a string, and the evaluator gets its compiled form as bytes.
+    #[inline(never)]
+    fn pattern_or_zone(&mut self, op: Op, expr: &Expr) -> Result<Node> {
+        let (Op::Literal, Value::String(text)) = (expr.op, expr.value) else {
+            return Err(Mistake::new(
+                expr.span.start,
+                &["`", op.name(), "` takes a string literal"],
+            ));
+        };
+        let compile = if op == Op::Matches { regex::compile } else { zone::compile };
+        let compiled = compile(text, &mut self.meter);
+        self.charge(expr, NODE_STEPS)?;
+        let bytes =
+            compiled.map_err(|fault| Mistake::new(expr.at, &[&quoted(text), ": ", fault]))?;
+        let payload = code::encode(&Value::Bytes(&bytes)).unwrap_or_default();
+        self.write(expr, Op::Literal, &payload, Type::Plain(Kind::String))
+    }
+
+    #[inline(never)]
+    fn operation(&mut self, expr: &Expr, operands: &[Node], code_start: usize) -> Result<Node> {
+        let types: Vec<_> = operands.iter().map(|operand| operand.of_type).collect();
+        let of_type = signatures::check(expr, &types)?;
+        if of_type.nesting() > NESTING_MAX {
+            return Err(Mistake::new(
+                expr.at,
+                &["the lists or maps are too deep: write at most 16 levels"],
+            ));
+        }
+        let levels: usize = types.iter().map(|operand| operand.nesting()).sum();
+        self.charge(expr, NODE_STEPS + ELEMENT_STEPS * levels)?;
+        let (steps, length) = estimate(expr.op, operands);
+        if steps > STEPS_MAX.saturating_sub(self.earlier_steps) {
+            return Err(Mistake::new(expr.at, &[TOO_COSTLY]));
+        }
+        let scopes = operands.iter().map(|operand| operand.scope);
+        let scope = scopes.filter(|scope| *scope <= self.locals.len()).min().unwrap_or(CONSTANT);
+        let offsets: Vec<_> = operands.iter().map(|operand| operand.offset).collect();
+        let written = self.write(expr, expr.op, offsets.as_flattened(), of_type)?;
+        let node = Node { scope, steps, length, ..written };
+        if scope == CONSTANT && matches!(of_type, Type::Plain(_)) {
+            return self.fold(expr, node, code_start);
+        }
+        Ok(node)
+    }
+
+    /// Replaces the code of a constant with its value.
+    fn fold(&mut self, expr: &Expr, node: Node, code_start: usize) -> Result<Node> {
+        let mut evaluator = Evaluator::new(&|_| Value::Null);
+        evaluator.meter = std::mem::take(&mut self.meter);
+        let folded = evaluator.run_node(&self.code, node.offset).map(|value| code::encode(&value));
+        self.meter = evaluator.meter;
+        self.charge(expr, NODE_STEPS)?;
+        match folded {
+            Ok(Some(payload)) => {
+                self.code.truncate(code_start);
+                self.write(expr, Op::Literal, &payload, node.of_type)
+            }
+            // A time is written as a call, but to its author it is a literal with a typing error.
+            Err(error)
+                if matches!(expr.op, Op::Duration | Op::Timestamp)
+                    || expr.op.is_time_accessor() =>
+            {
+                Err(Mistake::new(expr.at, &[&error.explain(self.source)]))
+            }
+            // Any other error stays, since `||` and `&&` may ignore it.
+            _ => Ok(node),
+        }
+    }
+
+    fn literal(&mut self, expr: &Expr, value: &Value) -> Result<Option<Node>> {
+        let of_type = Type::Plain(value.kind());
+        code::encode(value)
+            .map(|payload| self.write(expr, Op::Literal, &payload, of_type))
+            .transpose()
+    }
+
+    fn write(&mut self, expr: &Expr, op: Op, payload: &[u8], of_type: Type) -> Result<Node> {
+        let offset = code::write(&mut self.code, op, &expr.span, payload);
+        if self.earlier_bytes + self.code.len() > CODE_BYTES_MAX {
+            return Err(Mistake::new(
+                expr.at,
+                &["the rules are too long: they compile to more than 32 KiB"],
+            ));
+        }
+        Ok(Node { offset, of_type, scope: CONSTANT, steps: NODE_STEPS, length: USUAL_LENGTH })
+    }
+
+    fn charge(&mut self, expr: &Expr, steps: usize) -> Result<()> {
+        self.meter.charge(steps).map_err(|_| Mistake::new(expr.at, &[TOO_COSTLY]))
+    }
+}
+
+/// Checks the form of a macro. The operands of `has(a.b)` are `a` and `b`.
+#[inline(never)]
+fn operands_of<'a>(expr: Tree<'a>) -> Result<&'a [Tree<'a>]> {
+    match (expr.op, &expr.operands[..]) {
+        (Op::Has, [field]) if field.op == Op::Select => Ok(&field.operands),
+        (Op::Has, _) => {
+            Err(Mistake::new(expr.at, &["write `has(metadata.key)` or `'key' in metadata`"]))
+        }
+        (op, operands) if !op.is_comprehension() => Ok(operands),
+        (_, [_, name, _]) | (Op::Transform, [_, name, _, _]) if name.op == Op::Variable => {
+            Ok(&expr.operands)
+        }
+        (op, _) => Err(Mistake::new(expr.at, &["write `list.", op.name(), "(name, expression)`"])),
+    }
+}
+
+/// The parts of a name such as `a.b.c`.
+fn path_of(mut expr: Tree<'_>) -> Option<Vec<&str>> {
+    let mut path = Vec::new();
+    while expr.op == Op::Select {
+        path.push(expr.operands[1].name());
+        expr = expr.operands[0];
+    }
+    (expr.op == Op::Variable).then(|| {
+        path.push(expr.name());
+        path.reverse();
+        path
+    })
+}
+
+/// The steps of an operation with its operands, and the length of its result.
+fn estimate(op: Op, operands: &[Node]) -> (usize, usize) {
+    let sum = |nodes: &[Node]| nodes.iter().map(|node| node.steps).sum::<usize>();
+    let steps = NODE_STEPS + sum(operands);
+    match (op, operands) {
+        (_, [range, body @ ..]) if op.is_comprehension() => {
+            let rounds = range.length.saturating_mul(sum(body));
+            (rounds.saturating_add(NODE_STEPS + range.steps), range.length)
+        }
+        (Op::List, _) => (steps, operands.len()),
+        (Op::Map, _) => {
+            // Each key is compared with those before it.
+            let length = operands.len() / 2;
+            (steps + length * length * ELEMENT_STEPS, length)
+        }
+        (Op::Add, [a, b]) => (steps, a.length + b.length),
+        (Op::Choose, [_, a, b]) => (steps, a.length.max(b.length)),
+        (Op::Dyn, [inner]) => (steps, inner.length),
+        _ => (steps, USUAL_LENGTH),
+    }
+}

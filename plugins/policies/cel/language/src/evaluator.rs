@@ -1,0 +1,184 @@
+//! Walks the code: the order of evaluation, the macros, and which errors are ignored.
+
+use std::ops::Range;
+
+use crate::code::{self, Word};
+use crate::meter::{ELEMENT_STEPS, Fault, Meter, NODE_STEPS};
+use crate::mistake::quoted;
+use crate::op::Op;
+use crate::operators;
+use crate::value::{Value, WRONG_TYPE};
+
+/// `replace` with a count has the most.
+const ARGUMENTS_MAX: usize = 4;
+
+/// Why an expression has no value.
+#[derive(Debug)]
+pub struct Error {
+    fault: Fault,
+    span: Range<usize>,
+}
+
+impl Error {
+    /// Quotes the part of the source that failed, and says why.
+    pub fn explain(&self, source: &str) -> String {
+        [&quoted(&source[self.span.clone()]), ": ", self.fault].concat()
+    }
+}
+
+type Result<T> = std::result::Result<T, Box<Error>>;
+
+/// Evaluates the expressions of one request, which share a budget of steps.
+pub struct Evaluator<'a> {
+    variable: &'a dyn Fn(usize) -> Value<'a>,
+    code: &'a [u8],
+    locals: Vec<Value<'a>>,
+    pub(crate) meter: Meter,
+}
+
+impl<'a> Evaluator<'a> {
+    /// `variable` is called at each use of a variable, and is not metered.
+    pub fn new(variable: &'a dyn Fn(usize) -> Value<'a>) -> Self {
+        Self { variable, code: &[], locals: Vec::new(), meter: Meter::default() }
+    }
+
+    /// Runs what the compiler has returned.
+    pub fn run(&mut self, code: &'a [u8]) -> Result<Value<'a>> {
+        self.run_node(code, *code.last_chunk().expect("the offset of the root"))
+    }
+
+    pub(crate) fn run_node(&mut self, code: &'a [u8], node: Word) -> Result<Value<'a>> {
+        self.code = code;
+        self.value(node)
+    }
+
+    fn value(&mut self, node: Word) -> Result<Value<'a>> {
+        self.charge(node, NODE_STEPS)?;
+        let (op, payload) = code::read(self.code, node);
+        let operands = payload.as_chunks().0;
+        match op {
+            Op::Literal => {
+                let value = code::decode(payload);
+                if let Value::String(text) = value {
+                    self.charge(node, text.len())?;
+                }
+                Ok(value)
+            }
+            Op::Variable => Ok((self.variable)(code::number(operands[0]))),
+            Op::Local => Ok(self.locals[self.locals.len() - code::number(operands[0])]),
+            Op::Choose => {
+                let branch = if self.truth(operands[0])? { operands[1] } else { operands[2] };
+                self.value(branch)
+            }
+            Op::And | Op::Or => {
+                self.until(op == Op::Or, operands.len(), |this, index| this.truth(operands[index]))
+            }
+            Op::List | Op::Map => self.collection(node, op, operands),
+            _ if op.is_comprehension() => self.comprehension(node, op, operands),
+            _ => self.call(node, op, operands),
+        }
+    }
+
+    fn truth(&mut self, node: Word) -> Result<bool> {
+        match self.value(node)? {
+            Value::Bool(truth) => Ok(truth),
+            _ => Err(self.error(node, WRONG_TYPE)),
+        }
+    }
+
+    /// One decisive test gives the result, whatever errors the others have.
+    fn until(
+        &mut self,
+        decisive: bool,
+        count: usize,
+        test: impl Fn(&mut Self, usize) -> Result<bool>,
+    ) -> Result<Value<'a>> {
+        let mut first_error = None;
+        for index in 0..count {
+            match test(self, index) {
+                Ok(truth) if truth == decisive => return Ok(Value::Bool(decisive)),
+                Ok(_) => {}
+                Err(error) if self.meter.is_spent() => return Err(error),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        first_error.map_or(Ok(Value::Bool(!decisive)), Err)
+    }
+
+    fn call(&mut self, node: Word, op: Op, operands: &[Word]) -> Result<Value<'a>> {
+        let mut arguments = [Value::Null; ARGUMENTS_MAX];
+        for (argument, operand) in arguments.iter_mut().zip(operands) {
+            *argument = self.value(*operand)?;
+        }
+        let result = operators::apply(op, &arguments[..operands.len()], &mut self.meter);
+        result.map_err(|fault| self.error(node, fault))
+    }
+
+    fn collection(&mut self, node: Word, op: Op, operands: &[Word]) -> Result<Value<'a>> {
+        // The memory is taken even if the first item fails.
+        self.charge(node, operands.len())?;
+        let mut items = Vec::with_capacity(operands.len());
+        for operand in operands {
+            items.push(self.value(*operand)?);
+        }
+        if op == Op::List {
+            return Ok(Value::List(items.leak()));
+        }
+        let map = operators::map(items.leak().as_chunks().0, &mut self.meter);
+        map.map_err(|fault| self.error(node, fault))
+    }
+
+    fn comprehension(&mut self, node: Word, op: Op, operands: &[Word]) -> Result<Value<'a>> {
+        let members = match self.value(operands[0])? {
+            Value::List(elements) => elements,
+            Value::Map(entries) => {
+                self.charge(node, entries.len() * ELEMENT_STEPS)?;
+                entries.iter().map(|[key, _]| *key).collect::<Vec<_>>().leak()
+            }
+            _ => return Err(self.error(node, WRONG_TYPE)),
+        };
+        self.locals.push(Value::Null);
+        let result = self.iterate(op, members, &operands[1..]);
+        self.locals.pop();
+        // The whole macro is what costs too much, and not the node that took the last step.
+        self.charge(node, NODE_STEPS)?;
+        result
+    }
+
+    fn iterate(&mut self, op: Op, members: &[Value<'a>], body: &[Word]) -> Result<Value<'a>> {
+        let local = self.locals.len() - 1;
+        if matches!(op, Op::All | Op::Exists) {
+            return self.until(op == Op::Exists, members.len(), |this, index| {
+                this.locals[local] = members[index];
+                this.truth(body[0])
+            });
+        }
+        let transform = body.last().filter(|_| op == Op::Transform);
+        let keeps_all = transform.is_some() && body.len() == 1;
+        let mut kept = Vec::new();
+        for member in members {
+            self.locals[local] = *member;
+            if keeps_all || self.truth(body[0])? {
+                kept.push(match transform {
+                    Some(node) => self.value(*node)?,
+                    None => *member,
+                });
+            }
+        }
+        Ok(if op == Op::ExistsOne {
+            Value::Bool(kept.len() == 1)
+        } else {
+            Value::List(kept.leak())
+        })
+    }
+
+    #[inline(always)]
+    fn charge(&mut self, node: Word, steps: usize) -> Result<()> {
+        self.meter.charge(steps).map_err(|fault| self.error(node, fault))
+    }
+
+    #[cold]
+    fn error(&self, node: Word, fault: Fault) -> Box<Error> {
+        Box::new(Error { fault, span: code::span(self.code, node) })
+    }
+}

@@ -1,0 +1,213 @@
+//! Seeded random input for each parser. `CEL_FUZZ_SEED` chooses other input.
+
+use crate::meter::Meter;
+use crate::value::WRONG_TYPE;
+use crate::{Compiler, Evaluator, Kind, Type, Value, regex, time};
+
+const ROUNDS: usize = 5_000;
+
+/// `#` and a letter stand for an expression of another sort. The first form of each is a leaf.
+const GRAMMAR: &[(char, &[&str])] = &[
+    (
+        'B',
+        &[
+            "true",
+            "!#B",
+            "#B && #B",
+            "#B || #B",
+            "#I < #I",
+            "#S >= #S",
+            "#L == #L",
+            "#S in #L",
+            "#T < #T",
+            "has({#S: #I}.a)",
+            "#S.matches(r'^(a|\\d)+')",
+            "#S.endsWith(#S)",
+            "#L.all(x, #L.exists(y, x < y || #B))",
+            "#L.exists_one(x, x == #S)",
+            "double(#S) > 1.5e0",
+        ],
+    ),
+    (
+        'I',
+        &[
+            "NUMBER",
+            "0x2",
+            "-#I",
+            "#I + #I",
+            "#I * #I",
+            "#I / #I",
+            "#I % #I",
+            "size(#L)",
+            "int(#S)",
+            "int(uint(#I) - 1u)",
+            "#S.indexOf(#S, #I)",
+            "#B ? #I : #I",
+            "#T.getDate('Europe/Berlin')",
+            "(#T - #T).getHours()",
+        ],
+    ),
+    (
+        'S',
+        &[
+            "TEXT",
+            "''",
+            "'\\u00e9,a'",
+            "#S + #S",
+            "#L[#I]",
+            "#L.join(#S)",
+            "string(#I)",
+            "string(#T)",
+            "#S.replace(#S, #S, #I)",
+            "#S.substring(#I, #I)",
+            "#S.trim().upperAscii()",
+            "string(bytes(#S) + b'''\\101''')",
+        ],
+    ),
+    (
+        'L',
+        &[
+            "[TEXT, 'a']",
+            "[#S, #S]",
+            "#L + #L",
+            "#S.split(#S)",
+            "#S.split(#S, #I)",
+            "#L.map(x, x + #S)",
+            "#L.map(x, #B, x)",
+            "{#S: 1, #S: 2}.filter(x, #B)",
+        ],
+    ),
+    (
+        'T',
+        &["timestamp('2026-12-24T18:00:00.5+01:00')", "timestamp(#I)", "#T - duration('1h2.5s')"],
+    ),
+];
+const VARIABLES: &[(&str, Type)] =
+    &[("NUMBER", Type::Plain(Kind::Int)), ("TEXT", Type::Plain(Kind::String))];
+
+/// Knuth's linear congruential generator.
+struct Random(u64);
+
+impl Random {
+    fn new() -> Self {
+        Self(std::env::var("CEL_FUZZ_SEED").map_or(1, |seed| seed.parse().expect("a number")))
+    }
+
+    fn below(&mut self, end: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.0 >> 33) as usize % end
+    }
+
+    fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len())]
+    }
+
+    /// Joins up to `most` of the words.
+    fn soup(&mut self, words: &str, most: usize) -> String {
+        let words: Vec<_> = words.split(' ').collect();
+        (0..self.below(most + 1)).map(|_| self.pick(&words)).collect()
+    }
+
+    fn expression(&mut self, forms: &[&str], depth: usize) -> String {
+        let mut parts = if depth == 0 { forms[0] } else { self.pick(forms) }.split('#');
+        let mut source = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (_, forms) = GRAMMAR.iter().find(|(sort, _)| part.starts_with(*sort)).expect(part);
+            let depth = self.below(depth);
+            source += &format!("({}){}", self.expression(forms, depth), &part[1..]);
+        }
+        source
+    }
+
+    fn source(&mut self) -> String {
+        let (_, forms) = self.pick(GRAMMAR);
+        self.expression(forms, 4)
+    }
+}
+
+/// The value or the error, unless the source is refused.
+fn run(source: &str, number: i64, text: &str) -> Option<Result<String, String>> {
+    let compiled = Compiler::new(VARIABLES).compile(source, Kind::Dyn);
+    let code = compiled
+        .inspect_err(|mistake| assert!(source.is_char_boundary(mistake.at), "{source}"))
+        .ok()?;
+    let variable = |index: usize| [Value::Int(number), Value::String(text)][index];
+    let result = Evaluator::new(&variable).run(&code);
+    Some(result.map(|value| format!("{value:?}")).map_err(|error| error.explain(source)))
+}
+
+#[test]
+fn checked_code_meets_no_wrong_type_and_folding_changes_no_value() {
+    let mut random = Random::new();
+    let mut values = 0;
+    for _ in 0..ROUNDS {
+        let source = random.source();
+        let number = random.pick(&[0, 1, 2, -1, 1_800_000_000, i64::MIN, i64::MAX]);
+        let text = random.soup("a 7 é ,", 3);
+        let Some(result) = run(&source, number, &text) else { continue };
+        assert!(!result.as_ref().is_err_and(|why| why.ends_with(WRONG_TYPE)), "{source}");
+        let constant =
+            source.replace("NUMBER", &number.to_string()).replace("TEXT", &format!("'{text}'"));
+        if let Some(folded) = run(&constant, 0, "") {
+            values += usize::from(result.is_ok());
+            assert_eq!(folded.ok(), result.ok(), "{constant}");
+        }
+    }
+    assert!(values > ROUNDS / 2, "{values}");
+}
+
+#[test]
+fn damaged_expressions_never_panic() {
+    let mut random = Random::new();
+    let mut accepted = 0;
+    for _ in 0..4 * ROUNDS {
+        let mut source = random.source();
+        let start = source.floor_char_boundary(random.below(source.len() + 1));
+        let end = source.floor_char_boundary(start + random.pick(&[0, 0, 1, 2, 8, 1_000]));
+        let damage = "( ) [ ] { } . , ? : ' \" ` \\ \\U é \n // - ! = 0 99999999999999999999 e+ u b r x dyn has null .map .size()";
+        source.replace_range(start..end, &random.soup(damage, 2));
+        accepted += usize::from(run(&source, 1, "a").is_some());
+    }
+    assert!((ROUNDS / 4..2 * ROUNDS).contains(&accepted), "{accepted}");
+}
+
+#[test]
+fn patterns_match_as_in_another_engine() {
+    let mut random = Random::new();
+    let mut outcomes = [0; 2];
+    let words = r"a b B é - . ^ $ | ( (?: ) ) (a|b*) (|a) * + ? {2} {0,2} {1,} {0} [ab] [^a] [A-b] []a-] [^\W1] \d \S \w \. \b \B";
+    for _ in 0..2 * ROUNDS {
+        let _ =
+            regex::compile(&random.soup(r"[ ] ^ - \ { } , 9 ( ) ? d é", 8), &mut Meter::default());
+        let pattern = random.soup("(?i) ^", 1) + &random.soup(words, 6);
+        let Ok(compiled) = regex::compile(&pattern, &mut Meter::default()) else { continue };
+        let other = regex_lite::Regex::new(&pattern).expect(&pattern);
+        for _ in 0..8 {
+            let text = random.soup("a a b A 1 - é . \n", 5);
+            let wanted = other.is_match(&text);
+            assert_eq!(
+                regex::search(&compiled, &text, &mut Meter::default()),
+                Ok(wanted),
+                "{pattern} on {text:?}"
+            );
+            outcomes[usize::from(wanted)] += 1;
+        }
+    }
+    assert!(outcomes.iter().all(|count| *count > ROUNDS), "{outcomes:?}");
+}
+
+#[test]
+fn times_are_read_and_printed_as_in_another_calendar() {
+    let mut random = Random::new();
+    for _ in 0..ROUNDS {
+        let day = random.below(3_650_000) as i64 - 719_000;
+        let seconds = day * 86_400 + random.below(86_400) as i64;
+        let text = jiff::Timestamp::from_second(seconds).expect("a time").to_string();
+        assert_eq!(time::print_timestamp(seconds, 0), text);
+        assert!(
+            matches!(time::parse_timestamp(&text), Some(Value::Timestamp(read, 0)) if read == seconds),
+            "{text}"
+        );
+        assert_eq!(time::parse_duration(&time::print_duration(seconds)), Some(seconds));
+    }
+}

@@ -1,0 +1,252 @@
+//! Compiles a pattern. What RE2 has beyond this subset is refused, and never read as something else.
+
+use super::instruction::{BOUNDARY, CLASS, END, FORK, Instruction, RANGE, START, encode};
+use crate::meter::{ELEMENT_STEPS, Fault, Meter};
+
+/// Enough for `[a-zA-Z0-9._-]{1,255}`, in 18 KiB.
+const INSTRUCTIONS_MAX: usize = 2_048;
+/// As in RE2.
+const COUNT_MAX: usize = 1_000;
+/// A pattern is compiled on top of the stack of its expression.
+const DEPTH_MAX: usize = 8;
+/// The cost of compiling one byte.
+const BYTE_STEPS: usize = 60;
+
+type Program = Vec<Instruction>;
+/// Ranges of code points, each with its first and its last.
+type Class = Vec<(i32, i32)>;
+
+pub(crate) fn compile(pattern: &str, meter: &mut Meter) -> Result<Vec<u8>, Fault> {
+    meter.charge(pattern.len() * BYTE_STEPS)?;
+    let mut parser = Parser { rest: pattern, ignores_case: false, meter };
+    parser.ignores_case = parser.eat("(?i)");
+    let program = parser.alternatives(0)?;
+    if parser.rest.is_empty() { Ok(program.into_flattened()) } else { Err("a `)` closes no group") }
+}
+
+struct Parser<'a> {
+    rest: &'a str,
+    ignores_case: bool,
+    meter: &'a mut Meter,
+}
+
+impl Parser<'_> {
+    fn eat(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix).inspect(|rest| self.rest = rest).is_some()
+    }
+
+    fn next(&mut self) -> Result<char, Fault> {
+        let character =
+            self.rest.chars().next().ok_or("the pattern ends inside a class or an escape")?;
+        self.rest = &self.rest[character.len_utf8()..];
+        Ok(character)
+    }
+
+    fn append(&mut self, program: &mut Program, part: &[Instruction]) -> Result<(), Fault> {
+        self.meter.charge(ELEMENT_STEPS + 2 * part.len())?;
+        program.extend_from_slice(part);
+        if program.len() > INSTRUCTIONS_MAX { Err("the pattern is too large") } else { Ok(()) }
+    }
+
+    fn alternatives(&mut self, depth: usize) -> Result<Program, Fault> {
+        let mut program = Vec::new();
+        let mut exits = Vec::new();
+        loop {
+            let start = program.len();
+            while !matches!(self.rest.as_bytes(), [] | [b'|' | b')', ..]) {
+                let body = if self.eat("(") { self.group(depth + 1)? } else { self.atom()? };
+                self.repeat(&mut program, &body)?;
+            }
+            if !self.eat("|") {
+                break;
+            }
+            program.insert(start, encode(FORK, 1, (program.len() - start) as i32 + 2));
+            exits.push(program.len());
+            program.push(Instruction::default());
+        }
+        for exit in exits {
+            let distance = (program.len() - exit) as i32;
+            program[exit] = encode(FORK, distance, distance);
+        }
+        Ok(program)
+    }
+
+    fn group(&mut self, depth: usize) -> Result<Program, Fault> {
+        if depth > DEPTH_MAX {
+            return Err("the groups are too deep: write at most 8 levels");
+        }
+        if self.eat("?") && !self.eat(":") {
+            return Err("only `(?:` and a leading `(?i)` are supported");
+        }
+        let inner = self.alternatives(depth)?;
+        if self.eat(")") { Ok(inner) } else { Err("a group has no `)`") }
+    }
+
+    /// Appends the body as often as the quantifier after it says.
+    #[inline(never)]
+    fn repeat(&mut self, program: &mut Program, body: &[Instruction]) -> Result<(), Fault> {
+        if !self.rest.starts_with(['*', '+', '?', '{']) {
+            return self.append(program, body);
+        }
+        let (least, most) = match self.next()? {
+            '*' => (0, None),
+            '+' => (1, None),
+            '?' => (0, Some(1)),
+            _ => self.counts().ok_or("write a count of at most 1000 as in {2}, {2,} or {2,5}")?,
+        };
+        // A lazy quantifier matches the same texts.
+        self.eat("?");
+        let length = body.len() as i32;
+        let copies = most.unwrap_or(least.max(1));
+        for copy in 0..copies {
+            if copy >= least {
+                let to_end = (copies - copy) as i32 * (length + 1);
+                program.push(encode(FORK, 1, to_end));
+            }
+            self.append(program, body)?;
+        }
+        if most.is_none() {
+            program.push(encode(FORK, -length, 1));
+        }
+        Ok(())
+    }
+
+    fn counts(&mut self) -> Option<(usize, Option<usize>)> {
+        let count = |text: &str| match text.as_bytes() {
+            b"0" | [b'1'..=b'9', ..] => text.parse().ok().filter(|count| *count <= COUNT_MAX),
+            _ => None,
+        };
+        let (inner, rest) = self.rest.split_once('}')?;
+        self.rest = rest;
+        let (least, most) = inner.split_once(',').unwrap_or((inner, inner));
+        let least = count(least)?;
+        let most = if most.is_empty() { None } else { Some(count(most)?) };
+        most.is_none_or(|most| least <= most).then_some((least, most))
+    }
+
+    #[inline(never)]
+    fn atom(&mut self) -> Result<Program, Fault> {
+        let (length, instruction) = match self.rest.as_bytes() {
+            [b'*' | b'+' | b'?' | b'{', ..] => {
+                return Err("a quantifier has nothing to repeat: write `.*` for any text");
+            }
+            [b'^', ..] => (1, encode(START, 0, 0)),
+            [b'$', ..] => (1, encode(END, 0, 0)),
+            [b'\\', b'A', ..] => (2, encode(START, 0, 0)),
+            [b'\\', b'z', ..] => (2, encode(END, 0, 0)),
+            [b'\\', b'b', ..] => (2, encode(BOUNDARY, 1, 0)),
+            [b'\\', b'B', ..] => (2, encode(BOUNDARY, 0, 0)),
+            _ => {
+                let class = self.class()?;
+                let head = (class.len() != 1).then(|| encode(CLASS, class.len() as i32, 0));
+                let ranges = class.iter().map(|(low, high)| encode(RANGE, *low, *high));
+                return Ok(head.into_iter().chain(ranges).collect());
+            }
+        };
+        self.rest = &self.rest[length..];
+        Ok(vec![instruction])
+    }
+
+    /// Anything that takes one character.
+    fn class(&mut self) -> Result<Class, Fault> {
+        if self.eat(".") {
+            return self.complement(&[('\n' as i32, '\n' as i32)]);
+        }
+        if !self.eat("[") {
+            return self.item(false);
+        }
+        let is_negated = self.eat("^");
+        let mut class = self.item(true)?;
+        while !self.eat("]") {
+            class.extend(self.item(true)?);
+        }
+        if is_negated { self.complement(&class) } else { Ok(class) }
+    }
+
+    /// A character, a class such as `\d`, or in brackets a range.
+    fn item(&mut self, in_brackets: bool) -> Result<Class, Fault> {
+        let ranges: &[(char, char)] = match self.rest.as_bytes() {
+            [b'[', b':', ..] => {
+                return Err("named classes are not supported: write ranges as in [a-z]");
+            }
+            [b'\\', b'd' | b'D', ..] => &[('0', '9')],
+            [b'\\', b's' | b'S', ..] => &[('\t', '\n'), ('\x0c', '\r'), (' ', ' ')],
+            [b'\\', b'w' | b'W', ..] => &[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')],
+            _ => {
+                let low = self.character()?;
+                let is_range = in_brackets && !self.rest.starts_with("-]") && self.eat("-");
+                let high = if is_range { self.character()? } else { low };
+                return if low <= high {
+                    self.with_cases(&[(low, high)])
+                } else {
+                    Err("a range ends before its start")
+                };
+            }
+        };
+        let class = self.with_cases(ranges)?;
+        self.eat("\\");
+        if self.next()?.is_ascii_uppercase() { self.complement(&class) } else { Ok(class) }
+    }
+
+    fn character(&mut self) -> Result<char, Fault> {
+        if !self.eat("\\") {
+            return self.next();
+        }
+        match self.next()? {
+            'n' => Ok('\n'),
+            'r' => Ok('\r'),
+            't' => Ok('\t'),
+            sign if sign.is_ascii() && !sign.is_ascii_alphanumeric() => Ok(sign),
+            _ => Err(
+                r"the escapes are \d \D \s \S \w \W \b \B \A \z \n \r \t and those of punctuation",
+            ),
+        }
+    }
+
+    fn with_cases(&mut self, ranges: &[(char, char)]) -> Result<Class, Fault> {
+        // Each is a range with the other case of its start. Unicode also folds the Kelvin sign and
+        // the long s to letters of ASCII.
+        const CASES: [(char, char, char); 6] = [
+            ('a', 'z', 'A'),
+            ('A', 'Z', 'a'),
+            ('k', 'k', '\u{212a}'),
+            ('K', 'K', '\u{212a}'),
+            ('s', 's', '\u{17f}'),
+            ('S', 'S', '\u{17f}'),
+        ];
+        let mut class = Vec::new();
+        for &(low, high) in ranges {
+            class.push((low as i32, high as i32));
+            if !self.ignores_case {
+                continue;
+            }
+            if !high.is_ascii() {
+                return Err("with `(?i)` the pattern must be ASCII");
+            }
+            self.meter.charge(BYTE_STEPS / 2)?;
+            for &(first, last, other) in CASES.iter().filter(|case| low <= case.1 && case.0 <= high)
+            {
+                let shift = other as i32 - first as i32;
+                class.push((low.max(first) as i32 + shift, high.min(last) as i32 + shift));
+            }
+        }
+        Ok(class)
+    }
+
+    fn complement(&mut self, class: &[(i32, i32)]) -> Result<Class, Fault> {
+        let mut gaps = Vec::new();
+        let mut start = 0;
+        loop {
+            self.meter.charge(ELEMENT_STEPS + 2 * class.len())?;
+            let Some(&(low, high)) = class.iter().filter(|(_, high)| *high >= start).min() else {
+                break;
+            };
+            if low > start {
+                gaps.push((start, low - 1));
+            }
+            start = high + 1;
+        }
+        gaps.push((start, char::MAX as i32));
+        Ok(gaps)
+    }
+}

@@ -1,0 +1,171 @@
+//! Which types each operation takes and gives.
+
+use crate::mistake::{Mistake, Result, unknown};
+use crate::op::Op;
+use crate::parser::Expr;
+use crate::types::Kind::{
+    self, Bool, Bytes, Double, Duration, Dyn, Int, List, Map, String, Timestamp, Uint,
+};
+use crate::types::Type;
+
+const BOOL: Type = Type::Plain(Bool);
+const STRINGS: Type = Type::List(&Type::Plain(String));
+
+/// The type of an operation whose operands have these types.
+#[inline(never)]
+pub(crate) fn check(expr: &Expr, operands: &[Type]) -> Result<Type> {
+    if let (Op::Select, [Type::Record(fields), _]) = (expr.op, operands) {
+        let name = expr.operands[1].name();
+        return match fields.iter().find(|field| field.0 == name) {
+            Some((_, kind)) => Ok(Type::Plain(*kind)),
+            None => Err(unknown(expr.at, "field", name, &mut fields.iter().map(|field| field.0))),
+        };
+    }
+    result(expr.op, operands).ok_or_else(|| mismatch(expr, operands))
+}
+
+fn result(op: Op, operands: &[Type]) -> Option<Type> {
+    let is_bool = |operand: &Type| operand.kind().fits(Bool);
+    match (op, operands) {
+        (Op::List, _) => Some(Type::List(common(operands.iter()).leak())),
+        (Op::Map, _) => {
+            let mut keys = operands.iter().step_by(2);
+            let value = common(operands.iter().skip(1).step_by(2));
+            let map = Type::Map(common(keys.clone()).kind(), value.leak());
+            keys.all(|key| key.kind().is_key()).then_some(map)
+        }
+        (Op::Select | Op::Index, [Type::Plain(Dyn), _]) => Some(Type::DYN),
+        (Op::Select | Op::Index, [Type::Map(key, value), given]) => {
+            key.fits(given.kind()).then_some(**value)
+        }
+        (Op::Index, [Type::List(element), index]) => index.kind().fits(Int).then_some(**element),
+        (Op::Has, _) => result(Op::Select, operands).and(Some(BOOL)),
+        (Op::Choose, [condition, a, b]) if is_bool(condition) => a.unify(*b),
+        (Op::And | Op::Or, _) => operands.iter().all(is_bool).then_some(BOOL),
+        (Op::Equal | Op::Unequal, [a, b]) => a.unify(*b).and(Some(BOOL)),
+        (Op::Less | Op::AtMost | Op::Greater | Op::AtLeast, [a, b]) => {
+            order(a.kind())?.fits(order(b.kind())?).then_some(BOOL)
+        }
+        (Op::In, [member, range]) => range.member()?.unify(*member).and(Some(BOOL)),
+        (Op::Add, [a, b]) if a.kind() == List || b.kind() == List => a.unify(*b),
+        (Op::Split, _) => resolve(op, operands).and(Some(STRINGS)),
+        (Op::Join, [list, ..]) => list.unify(STRINGS).and(resolve(op, operands)),
+        (Op::All | Op::Exists | Op::ExistsOne, [_, test]) if is_bool(test) => Some(BOOL),
+        (Op::Filter, [range, test]) if is_bool(test) => Some(Type::List(range.member()?.leak())),
+        (Op::Transform, [_, element]) => Some(Type::List(element.leak())),
+        (Op::Transform, [_, test, element]) if is_bool(test) => Some(Type::List(element.leak())),
+        _ => resolve(op, operands),
+    }
+}
+
+fn common<'a>(types: impl Iterator<Item = &'a Type>) -> Type {
+    types.copied().reduce(|a, b| a.unify(b).unwrap_or(Type::DYN)).unwrap_or(Type::DYN)
+}
+
+/// All numbers share one order.
+fn order(kind: Kind) -> Option<Kind> {
+    match kind {
+        Int | Uint | Double => Some(Double),
+        Bool | String | Bytes | Duration | Timestamp | Dyn => Some(kind),
+        _ => None,
+    }
+}
+
+/// With `dyn`, several overloads may fit.
+fn resolve(op: Op, operands: &[Type]) -> Option<Type> {
+    let results = overloads(op).iter().filter_map(|overload| {
+        let (result, wanted) = overload.split_last()?;
+        let fits = wanted.iter().zip(operands).all(|(kind, operand)| kind.fits(operand.kind()));
+        (fits && wanted.len() == operands.len()).then_some(*result)
+    });
+    results.reduce(|a, b| if a == b { a } else { Dyn }).map(Type::Plain)
+}
+
+/// Each overload lists its operands and then its result.
+fn overloads(op: Op) -> &'static [&'static [Kind]] {
+    match op {
+        Op::Not => &[&[Bool; 2]],
+        Op::Negate => &[&[Int; 2], &[Double; 2]],
+        Op::Add => &[
+            &[Int; 3],
+            &[Uint; 3],
+            &[Double; 3],
+            &[String; 3],
+            &[Bytes; 3],
+            &[Duration; 3],
+            &[Timestamp, Duration, Timestamp],
+            &[Duration, Timestamp, Timestamp],
+        ],
+        Op::Subtract => &[
+            &[Int; 3],
+            &[Uint; 3],
+            &[Double; 3],
+            &[Duration; 3],
+            &[Timestamp, Duration, Timestamp],
+            &[Timestamp, Timestamp, Duration],
+        ],
+        Op::Multiply | Op::Divide => &[&[Int; 3], &[Uint; 3], &[Double; 3]],
+        Op::Remainder => &[&[Int; 3], &[Uint; 3]],
+        Op::Dyn => &[&[Dyn; 2]],
+        Op::Type => &[&[Dyn, Kind::Type]],
+        Op::Bool => &[&[Bool; 2], &[String, Bool]],
+        Op::Int => &[&[Int; 2], &[Uint, Int], &[Double, Int], &[String, Int], &[Timestamp, Int]],
+        Op::Uint => &[&[Uint; 2], &[Int, Uint], &[Double, Uint], &[String, Uint]],
+        Op::Double => &[&[Double; 2], &[Int, Double], &[Uint, Double], &[String, Double]],
+        Op::String => &[
+            &[String; 2],
+            &[Bool, String],
+            &[Int, String],
+            &[Uint, String],
+            &[Double, String],
+            &[Bytes, String],
+            &[Duration, String],
+            &[Timestamp, String],
+        ],
+        Op::Bytes => &[&[Bytes; 2], &[String, Bytes]],
+        Op::Duration => &[&[Duration; 2], &[String, Duration]],
+        Op::Timestamp => &[&[Timestamp; 2], &[String, Timestamp], &[Int, Timestamp]],
+        Op::Size => &[&[String, Int], &[Bytes, Int], &[List, Int], &[Map, Int]],
+        Op::Matches | Op::Contains | Op::StartsWith | Op::EndsWith => &[&[String, String, Bool]],
+        Op::Split => &[&[String, String, List], &[String, String, Int, List]],
+        Op::Join => &[&[List, String], &[List, String, String]],
+        Op::LowerAscii | Op::UpperAscii | Op::Trim => &[&[String; 2]],
+        Op::Replace => &[&[String; 4], &[String, String, String, Int, String]],
+        Op::Substring => &[&[String, Int, String], &[String, Int, Int, String]],
+        Op::IndexOf => &[&[String, String, Int], &[String, String, Int, Int]],
+        // The specification gives a duration's milliseconds within the second, so a limit such as
+        // `ttl.getMilliseconds() <= 30000` would allow every request. That overload is left out.
+        Op::Hours | Op::Minutes | Op::Seconds => {
+            &[&[Timestamp, Int], &[Timestamp, String, Int], &[Duration, Int]]
+        }
+        _ if op.is_time_accessor() => &[&[Timestamp, Int], &[Timestamp, String, Int]],
+        _ => &[],
+    }
+}
+
+fn mismatch(expr: &Expr, operands: &[Type]) -> Box<Mistake> {
+    // No function has more than four operands, so five show what is wrong.
+    let names: Vec<_> = operands.iter().take(5).map(|operand| operand.name()).collect();
+    let has = |kind| operands.contains(&Type::Plain(kind));
+    let advice = match expr.op {
+        Op::Map => return Mistake::new(expr.at, &["a key must be a string, int, uint or bool"]),
+        Op::Select => return Mistake::new(expr.at, &["the type ", &names[0], " has no fields"]),
+        op if op.is_comprehension() || matches!(op, Op::And | Op::Or) => {
+            ": a condition must be a bool"
+        }
+        Op::Milliseconds if has(Duration) => ": compare with a duration as in duration('500ms')",
+        op if !(Op::Equal..=Op::Subtract).contains(&op) => "",
+        _ if has(Duration) && (has(Int) || has(String)) => {
+            ": write a duration as in duration('30s')"
+        }
+        _ if has(String) && (has(Int) || has(Double)) => {
+            ": convert with int(), double() or string()"
+        }
+        _ if has(Kind::Null) => ": test for a key with has()",
+        _ => "",
+    };
+    Mistake::new(
+        expr.at,
+        &["`", expr.op.name(), "` does not take (", &names.join(", "), ")", advice],
+    )
+}

@@ -1,0 +1,116 @@
+//! The methods of strings. Positions count characters.
+
+use crate::meter::{ELEMENT_STEPS, Fault, Meter, NODE_STEPS};
+use crate::op::Op;
+use crate::value::Value::{self, Bool, Int, List, String};
+use crate::value::WRONG_TYPE;
+
+/// The cost of one byte that is searched or decoded, and of one that is searched for.
+const TEXT_STEPS: usize = 4;
+const NEEDLE_STEPS: usize = 12;
+const NO_POSITION: Fault = "the position is outside of the text";
+
+pub(crate) fn apply<'a>(
+    op: Op,
+    arguments: &[Value<'a>],
+    meter: &mut Meter,
+) -> Result<Value<'a>, Fault> {
+    match (op, arguments) {
+        (Op::StartsWith | Op::EndsWith, [String(text), String(part)]) => {
+            meter.charge(part.len())?;
+            Ok(Bool(if op == Op::StartsWith {
+                text.starts_with(part)
+            } else {
+                text.ends_with(part)
+            }))
+        }
+        (Op::Join, [List(parts)]) => join(parts, "", meter),
+        (Op::Join, [List(parts), String(separator)]) => join(parts, separator, meter),
+        (_, [String(text), rest @ ..]) => {
+            let needle = rest.first().map_or(0, |needle| needle.bytes().len());
+            meter.charge(NODE_STEPS + text.len() * TEXT_STEPS + needle * NEEDLE_STEPS)?;
+            scan(op, text, rest, meter)
+        }
+        _ => Err(WRONG_TYPE),
+    }
+}
+
+/// The methods that may read the whole text.
+fn scan<'a>(
+    op: Op,
+    text: &'a str,
+    arguments: &[Value<'a>],
+    meter: &mut Meter,
+) -> Result<Value<'a>, Fault> {
+    Ok(match (op, arguments) {
+        (Op::Contains, [String(part)]) => Bool(text.contains(part)),
+        (Op::LowerAscii, []) => String(text.to_ascii_lowercase().leak()),
+        (Op::UpperAscii, []) => String(text.to_ascii_uppercase().leak()),
+        (Op::Trim, []) => String(text.trim()),
+        (Op::Split, [String(""), count @ ..]) => {
+            // Rust also finds the empty separator at both ends, and CEL does not.
+            let mut parts = split(text, "", limit(count)?.saturating_add(1), meter)?;
+            parts.remove(0);
+            parts.retain(|part| !part.bytes().is_empty());
+            List(parts.leak())
+        }
+        (Op::Split, [String(separator), count @ ..]) => {
+            List(split(text, separator, limit(count)?, meter)?.leak())
+        }
+        (Op::Replace, [String(old), String(new), count @ ..]) => {
+            let parts = split(text, old, limit(count)?.saturating_add(1), meter)?;
+            join(&parts, new, meter)?
+        }
+        (Op::Substring, [Int(start)]) => String(&text[offset(text, *start)?..]),
+        (Op::Substring, [Int(start), Int(end)]) => {
+            String(text.get(offset(text, *start)?..offset(text, *end)?).ok_or(NO_POSITION)?)
+        }
+        (Op::IndexOf, [String(part)]) => Int(index_of(text, part, 0)?),
+        (Op::IndexOf, [String(part), Int(start)]) => Int(index_of(text, part, *start)?),
+        _ => return Err(WRONG_TYPE),
+    })
+}
+
+/// A count that is absent or negative sets no limit.
+fn limit(count: &[Value]) -> Result<usize, Fault> {
+    match count {
+        [] => Ok(usize::MAX),
+        [Int(count)] => Ok(usize::try_from(*count).unwrap_or(usize::MAX)),
+        _ => Err(WRONG_TYPE),
+    }
+}
+
+fn split<'a>(
+    text: &'a str,
+    separator: &str,
+    limit: usize,
+    meter: &mut Meter,
+) -> Result<Vec<Value<'a>>, Fault> {
+    let mut parts = Vec::new();
+    for part in text.splitn(limit, separator) {
+        meter.charge(2 * ELEMENT_STEPS)?;
+        parts.push(String(part));
+    }
+    Ok(parts)
+}
+
+fn join<'a>(parts: &[Value], separator: &str, meter: &mut Meter) -> Result<Value<'a>, Fault> {
+    let mut texts = Vec::new();
+    for part in parts {
+        let String(text) = part else { return Err(WRONG_TYPE) };
+        meter.charge(ELEMENT_STEPS + text.len() + separator.len())?;
+        texts.push(*text);
+    }
+    Ok(String(texts.join(separator).leak()))
+}
+
+fn index_of(text: &str, part: &str, start: i64) -> Result<i64, Fault> {
+    let rest = &text[offset(text, start)?..];
+    Ok(rest.find(part).map_or(-1, |found| start + rest[..found].chars().count() as i64))
+}
+
+/// The offset in bytes of a character, or of the end.
+fn offset(text: &str, position: i64) -> Result<usize, Fault> {
+    let mut offsets = text.char_indices().map(|(offset, _)| offset).chain([text.len()]);
+    usize::try_from(position).ok().and_then(|position| offsets.nth(position)).ok_or(NO_POSITION)
+}

@@ -1,0 +1,107 @@
+//! The rules of a `cel` binding: as its settings hold them, and as the editor's form does.
+
+use super::mistakes::Mistake;
+use crate::pages::prelude::*;
+use wire::SettingValue::{Text, Texts};
+
+/// The ready policy that runs rules.
+pub(super) const POLICY: &str = "cel";
+/// The policy takes no more.
+const RULES_MAX: usize = 16;
+const KEYS: [&str; 3] = ["rules", "messages", "max_ttl"];
+
+#[derive(Default)]
+pub(super) struct Expression {
+    pub(super) source: String,
+    pub(super) mistakes: Vec<Mistake>,
+}
+
+impl Expression {
+    fn new(source: &str) -> Self {
+        // A browser posts each line break as CR LF.
+        Self { source: source.replace("\r\n", "\n"), mistakes: Vec::new() }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Rule {
+    pub(super) condition: Expression,
+    pub(super) message: String,
+}
+
+pub(super) struct Rules {
+    pub(super) list: Vec<Rule>,
+    pub(super) max_ttl: Expression,
+}
+
+impl Rules {
+    /// Absent if the binding has other settings: an admin can upload any policy under that name.
+    pub(super) fn of(bound: &wire::BindingRevision) -> Option<Self> {
+        let has_only_rules = bound.settings.keys().all(|key| KEYS.contains(&key.as_str()));
+        (bound.policy == POLICY && has_only_rules).then(|| Self::stored(&bound.settings))
+    }
+
+    pub(super) fn stored(settings: &wire::Settings) -> Self {
+        let messages = texts(settings, "messages");
+        let list = texts(settings, "rules").iter().enumerate().map(|(at, source)| Rule {
+            condition: Expression::new(source),
+            message: messages.get(at).cloned().unwrap_or_default(),
+        });
+        let max_ttl = texts(settings, "max_ttl").first().map(|source| Expression::new(source));
+        Self { list: list.collect(), max_ttl: max_ttl.unwrap_or_default() }
+    }
+
+    /// Empty rows are dropped, so that the form numbers the rules as the policy does.
+    pub(super) fn typed(cx: &Context<'_>) -> Self {
+        let rows = (1..=RULES_MAX).map(|number| Rule {
+            condition: Expression::new(cx.value(&format!("rule-{number}"))),
+            message: cx.value(&format!("message-{number}")).to_owned(),
+        });
+        let list = rows.filter(|row| !row.condition.source.is_empty() || !row.message.is_empty());
+        Self { list: list.collect(), max_ttl: Expression::new(cx.value("max_ttl")) }
+    }
+
+    pub(super) fn add_empty_row(&mut self) {
+        if self.list.len() < RULES_MAX {
+            self.list.push(Rule::default());
+        }
+    }
+
+    /// Replaces the rules in `settings`, and keeps whatever else is set.
+    pub(super) fn applied_to(&self, mut settings: wire::Settings) -> Block<wire::Settings> {
+        if let Some(at) = self.list.iter().position(|rule| rule.condition.source.is_empty()) {
+            let detail = format!("Message {} has no rule. Type one, or empty the message.", at + 1);
+            return Err(Failure::invalid("rules", detail));
+        }
+        settings.retain(|key, _| !KEYS.contains(&key.as_str()));
+        if !self.list.is_empty() {
+            let sources = self.list.iter().map(|rule| rule.condition.source.clone());
+            settings.insert("rules".into(), Texts(sources.collect()));
+        }
+        if let Some(last) = self.list.iter().rposition(|rule| !rule.message.is_empty()) {
+            let messages = self.list[..=last].iter().map(|rule| rule.message.clone());
+            settings.insert("messages".into(), Texts(messages.collect()));
+        }
+        if !self.max_ttl.source.is_empty() {
+            settings.insert("max_ttl".into(), Text(self.max_ttl.source.clone()));
+        }
+        Ok(settings)
+    }
+
+    /// Gives each expression the mistakes that the API's refusal names in it.
+    pub(super) fn mark(&mut self, failure: &Failure) {
+        for (at, Rule { condition, .. }) in self.list.iter_mut().enumerate() {
+            let prefix = format!("`rules`: rule {}, ", at + 1);
+            condition.mistakes = Mistake::find(&failure.detail, &prefix, &condition.source);
+        }
+        self.max_ttl.mistakes = Mistake::find(&failure.detail, "`max_ttl`: ", &self.max_ttl.source);
+    }
+}
+
+fn texts<'a>(settings: &'a wire::Settings, key: &str) -> &'a [String] {
+    match settings.get(key) {
+        Some(Texts(texts)) => texts,
+        Some(Text(text)) => std::slice::from_ref(text),
+        _ => &[],
+    }
+}

@@ -1,0 +1,58 @@
+//! A page that shows a rehearsal also shows what the rehearsal has missed.
+
+use super::fake::{answer, form, get, sample, visit};
+use crate::{Request, Response};
+use leasehold_wire::{Backtested, Coverage, CoverageGap, Time};
+use serde_json::{Value, json};
+
+const ENFORCE: &str = "mode?name=cel&mode=enforce";
+
+/// A new leader, which has judged nothing itself.
+fn api(call: &Request, coverage: Option<&Coverage>) -> Response {
+    let refused = json!([{"at": Time(0), "count": 1, "resource": "a", "client_id": "payroll"}]);
+    let mut body: Value = serde_json::from_slice(&sample(call, "cel", 0).body).expect("JSON");
+    if call.path.ends_with("/backtest") {
+        body = json!(Backtested { recorded: 1, ..Backtested::default() });
+        body["refused"] = refused;
+        body["coverage"] = json!(coverage);
+    } else if call.path == "/v1/bindings/cel" {
+        body["activity"]["refused"] = refused;
+        body["activity"]["p99_us"] = Value::Null;
+        body["coverage"] = json!(coverage);
+    }
+    answer(&body)
+}
+
+fn pages(coverage: Option<&Coverage>) -> [String; 4] {
+    let requests = [
+        get("binding?name=cel"),
+        get(ENFORCE),
+        form("backtest?policy=cel", &[]),
+        form("rules", &[("check", "1")]),
+    ];
+    requests.map(|request| visit(request, |call| api(call, coverage)).body)
+}
+
+#[test]
+fn the_period_and_the_gaps_are_shown() {
+    let gaps = vec![CoverageGap::new("silent", "Node 2 is silent.")];
+    for page in pages(Some(&Coverage::new(Some(Time(86_400_000)), gaps, 7))) {
+        for words in ["1970-01-02", "Node 2 is silent.", "And 7 more requests"] {
+            assert!(page.contains(words), "{words}: {page}");
+        }
+    }
+}
+
+#[test]
+fn counts_pass_for_complete_only_if_the_leader_says_so() {
+    let warns = |page: String| page.contains("may be incomplete");
+    assert_eq!(pages(None).map(warns), [true; 4]);
+    assert_eq!(pages(Some(&Coverage::default())).map(warns), [false; 4]);
+}
+
+#[test]
+fn enforce_shows_the_denials_of_earlier_leaders_above_its_button() {
+    let page = visit(get(ENFORCE), |call| api(call, None));
+    let (above, _) = page.body.split_once(">Enforce</button>").expect("the button");
+    assert!(above.contains("it would deny 1") && above.contains("payroll"));
+}
