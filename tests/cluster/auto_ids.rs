@@ -293,5 +293,5 @@ fn a_node_that_once_ran_alone_does_not_serve_beside_the_cluster_that_it_is_to_jo
     pods.nodes[2].kill9();
     Files::read(alone.data_dir()).put(pods.nodes[2].data_dir());
     let refused = pods.nodes[2].try_restart().expect_err("it would be a second service");
-    assert!(refused.output.contains("Both would grant the same locks"), "{}", refused.output);
+    assert!(refused.output.contains("clusters would grant the same locks"), "{}", refused.output);
 }

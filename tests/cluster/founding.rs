@@ -36,7 +36,7 @@ fn a_directory_of_another_node_is_refused() {
     let mut cluster = nodes().start(3);
     cluster.kill9(1);
     let refused = cluster.node_mut(1).try_restart_as("--node-id", 2).expect_err("not its files");
-    assert!(refused.output.contains("these are the files of node 1"), "{}", refused.output);
+    assert!(refused.output.contains("has the files of node 1"), "{}", refused.output);
 }
 
 /// The founders of a cluster of two, not started.
@@ -89,7 +89,7 @@ fn a_node_that_waits_for_others_answers_probes_and_says_what_it_waits_for() {
     first.begin_restart();
     let mut client = first.client();
     eventually("it names who is missing", || {
-        waits_for(&mut client).contains("a quorum of the 2 voters: [2] are unreachable")
+        waits_for(&mut client).contains("a quorum of the 2 voters: nodes [2] are unreachable")
     });
     assert_eq!(client.get("/livez").status, 200);
     second.restart();

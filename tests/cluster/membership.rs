@@ -193,7 +193,7 @@ fn what_must_not_happen_to_members_is_refused_with_a_reason() {
     let url = cluster.node(leader).url();
     let wiped = empty(others[0]).0.flag("--join", url).begin();
     within(PATIENCE, "it is told why", || {
-        wiped.read_log().contains("has other data").then_some(())
+        wiped.read_log().contains("a different data directory").then_some(())
     });
     // The quorum now needs the other follower.
     let refused = change(&mut client, "remove", &json!({ "id": others[1] }));

@@ -277,7 +277,7 @@ fn nothing_is_restored_that_could_issue_a_token_twice_or_is_not_whole() {
         (&damaged[..], "damaged"),
         (&newer[..], "format 9"),
         (b"no such thing", "not a backup"),
-        (b"", "it is empty"),
+        (b"", "the backup is empty"),
         (b"\x1f\x8b and the rest of an archive", "gunzip"),
     ] {
         fs::write(&other, content).expect("writable");

@@ -94,7 +94,7 @@ fn a_sole_voter_that_cannot_tell_jumps_its_tokens_and_holds_until_that_is_lifted
     let waiting = with(ask("kept", "b", 600_000), json!({"request_id": "w"}));
     let _waiter = server.enqueue(&waiting, 1);
     let (lost, revision) = cut_and_damage(&mut server, 600_000);
-    assert!(server.read_log().contains("tokens jump"), "{}", server.read_log());
+    assert!(server.read_log().contains("raised token floor"), "{}", server.read_log());
 
     // The hold outlasts a restart, and even a release grants nothing.
     for _ in 0..2 {

@@ -43,25 +43,43 @@ pub enum ImportError {
 impl fmt::Display for ImportError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoHead => write!(f, "the first row is not the head"),
-            Self::SecondHead => write!(f, "there is a second head"),
-            Self::NoLimits => write!(f, "the second row is not the limits"),
-            Self::OutOfOrder => write!(f, "a row is duplicated or out of order"),
-            Self::NoLease(id) => write!(f, "a row names {id:?}, which does not hold it"),
+            Self::NoHead => write!(f, "the first row of the lock state is not its header"),
+            Self::SecondHead => write!(f, "the lock state has a second header row"),
+            Self::NoLimits => {
+                write!(f, "the second row of the lock state does not contain the cluster's limits")
+            }
+            Self::OutOfOrder => write!(f, "a row of the lock state is duplicated or out of order"),
+            Self::NoLease(id) => write!(
+                f,
+                "a grant or ticket refers to the lease {id:?}, which is missing or belongs to \
+                 another owner or lock"
+            ),
             Self::EmptyLease(id) => {
                 write!(f, "{id:?} is a single-lock lease without a grant or ticket")
             }
             Self::TwoHolders(resource) => {
-                write!(f, "{resource:?} has holders that exclude each other")
+                write!(f, "the lock {resource:?} has several holders whose grants conflict")
             }
             Self::DanglingRequest => {
                 write!(f, "a request id and its grant, ticket or lease do not refer to each other")
             }
             Self::NotEnded => {
-                write!(f, "an item that is recorded as ended is still live, or is recorded twice")
+                write!(
+                    f,
+                    "a request or lease that is recorded as ended is still live, or is recorded \
+                     twice"
+                )
             }
-            Self::BeyondCounter => write!(f, "a number is above the counter that issues it"),
-            Self::Catalog => write!(f, "the catalog has no version or is too large"),
+            Self::BeyondCounter => write!(
+                f,
+                "a token or id is higher than the counter that issues it, or a counter exceeds \
+                 its limit"
+            ),
+            Self::Catalog => write!(
+                f,
+                "the catalog (the cluster's stored configuration) has entries but no version, or \
+                 exceeds its size limit"
+            ),
         }
     }
 }

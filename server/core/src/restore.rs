@@ -117,15 +117,15 @@ impl fmt::Display for RestoreError {
             }
             Self::ClockBehind { by_ms } => write!(
                 f,
-                "the clock of this machine is {by_ms} ms behind this state, and an automatic token \
-                 floor depends on the state's age: set the clock, or give a floor above every \
-                 token that was ever seen"
+                "the clock of this machine is {by_ms} ms behind the last timestamp in the data, \
+                 and an automatic token floor is computed from the data's age: set the clock, or \
+                 give --token-floor a number above every token that was ever issued"
             ),
             Self::NothingOpen => write!(
                 f,
-                "no lease is open in this state, so the TTL of locks that were granted after it is \
-                 unknown: set the grant pause to the longest TTL that clients use, or skip the \
-                 pause if no client can still hold a lock"
+                "no lease is open in this data, so the TTL of locks that were granted after it \
+                 was written is unknown: set the grant pause to the longest TTL that clients use, \
+                 or skip the pause if no client can still hold a lock"
             ),
             Self::NoRevision => write!(f, "the revision counter has reached its limit"),
         }

@@ -55,8 +55,8 @@ impl ClusterKeys {
         Reloaded::start(vec![path.clone()], move || {
             let keys = Self::parse(&file::text(&path)?).map_err(|why| file::wrong(&path, why))?;
             if keys.accepts_plain && !may_be_plain {
-                let why = "the line `none` lets anybody connect as a node: remove it on every node \
-                           before --auth required";
+                let why = "the line `none` in the cluster key file lets anybody connect as a \
+                    node: remove it on every node before you use --auth required";
                 return Err(file::wrong(&path, why));
             }
             Ok(keys)
@@ -74,7 +74,9 @@ impl ClusterKeys {
         let keys: Vec<_> = lines.iter().flatten().collect();
         if !(1..=KEYS_MAX).contains(&keys.len()) {
             let (count, cure) = (keys.len(), "`leasehold generate cluster-key` makes one");
-            return Err(format!("it has {count} keys, and must have 1 to {KEYS_MAX}: {cure}"));
+            return Err(format!(
+                "the cluster key file has {count} keys, and must have 1 to {KEYS_MAX}: {cure}"
+            ));
         }
         let pairs: Vec<_> = keys.iter().map(|key| Arc::new(key_pair(key))).collect();
         let accepted = Arc::new(Accepted(pairs.iter().map(|pair| pair.cert[0].clone()).collect()));
@@ -132,15 +134,15 @@ impl ClusterKeys {
 /// The error never quotes the line, which may be a secret.
 fn read_key(line: &str) -> Result<[u8; 32], &'static str> {
     let digits = line.strip_prefix(PREFIX).ok_or(
-        "is not a cluster key, and a password will not do: `leasehold generate cluster-key` makes \
-         one",
+        "is not a cluster key (a password cannot be used as a key): create a key with `leasehold \
+         generate cluster-key`",
     )?;
     let bytes = secret::from_hex::<36>(digits);
     let key = bytes.and_then(|bytes| {
         let (key, sum) = bytes.split_first_chunk::<32>()?;
         secret::sha256(key).starts_with(sum).then_some(*key)
     });
-    key.ok_or("is a truncated or corrupt key: copy it again")
+    key.ok_or("is a truncated or corrupt key: copy the cluster key again")
 }
 
 /// The checksum that ends the key's line, so that an operator can compare it with the file.
@@ -253,7 +255,7 @@ mod tests {
             ("correct horse battery staple", "line 1 is not a cluster key"),
             (&format!("{key}\n{changed}"), "line 2 is a truncated or corrupt key"),
             (&key[..60], "line 1 is a truncated or corrupt key"),
-            ("none", "it has 0 keys"),
+            ("none", "file has 0 keys"),
         ] {
             let error = ClusterKeys::parse(text).expect_err(text);
             assert!(error.starts_with(why) && !error.contains(&key[4..20]), "{error}");

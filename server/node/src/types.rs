@@ -115,8 +115,9 @@ pub(crate) struct Member {
 /// A node that is too old for its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the log of this cluster may hold commands of version {needs}, and this binary knows them up \
-     to version {knows}: start a newer release on this node. Its data is unchanged"
+    "the log of this cluster may hold commands of version {needs}, but this binary supports \
+     command versions only up to {knows}: start a newer release on this node. The node's data is \
+     unchanged"
 )]
 pub struct Outdated {
     /// The version that the cluster may use.

@@ -23,7 +23,9 @@ pub(super) fn inside(dir: &Path) -> PathBuf {
 pub(super) fn read(path: &Path) -> Result<Option<UsedFloor>, RestoreFailed> {
     let failed = |cause| RestoreFailed::FloorNote { path: path.to_owned(), cause };
     match File::open(path).and_then(|file| io::read_to_string(file.take(256))) {
-        Ok(text) => parse(&text).map(Some).ok_or_else(|| failed(io::Error::other("it is damaged"))),
+        Ok(text) => {
+            parse(&text).map(Some).ok_or_else(|| failed(io::Error::other("the file is damaged")))
+        }
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(cause) => Err(failed(cause)),
     }

@@ -68,7 +68,7 @@ impl<R: Read> Frames<R> {
             other => other,
         })?;
         if magic.starts_with(GZIP_MAGIC) {
-            let why = "it is compressed with gzip: pipe it through gunzip";
+            let why = "the file is compressed with gzip: pipe it through gunzip";
             return Err(BackupError::Read(io::Error::new(ErrorKind::InvalidData, why)));
         }
         if magic != *MAGIC {

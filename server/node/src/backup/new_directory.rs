@@ -20,9 +20,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-const NO_NOTE: &str = "a restore from a pipe neither reads nor writes a record of the token floor. \
-                       Any second restore of this data needs --fence-url URL, or --token-floor N \
-                       above every token of the first";
+const NO_NOTE: &str = "a restore from a pipe neither reads nor writes the file that records the \
+    last token floor. If you restore this backup again, give --fence-url URL, or --token-floor N \
+    above every token issued since this restore, or tokens may be issued twice";
 
 /// How a restore chooses the token floor. New tokens are above the floor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,7 +103,11 @@ pub enum RestoreFailed {
         path: PathBuf,
     },
     /// An earlier floor was noted, and no automatic floor can be put above it.
-    #[error("{}: the record of an earlier token floor cannot be used", path.display())]
+    #[error(
+        "{}: this file records the token floor of an earlier restore or recovery, and cannot be \
+         used to choose the next floor",
+        path.display()
+    )]
     FloorNote {
         /// The note.
         path: PathBuf,
@@ -121,7 +125,10 @@ pub enum RestoreFailed {
     #[error(transparent)]
     Storage(#[from] StorageFault),
     /// The database cannot create a file.
-    #[error("{}: the data directory could not be created", path.display())]
+    #[error(
+        "{}: this database file of the new data directory could not be created",
+        path.display()
+    )]
     Database {
         /// The file.
         path: PathBuf,
@@ -130,7 +137,7 @@ pub enum RestoreFailed {
         cause: Box<redb::Error>,
     },
     /// The backup's history is invalid.
-    #[error("the lock history cannot be imported")]
+    #[error("the lock history in the backup cannot be imported")]
     History(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
@@ -155,7 +162,10 @@ impl FloorChoice {
                 if let Some(note) = note
                     && above_used > FLOOR_MAX
                 {
-                    let cause = io::Error::other("it leaves no room below 2^53");
+                    let cause = io::Error::other(
+                        "a floor above the recorded one leaves no room below the token limit of \
+                         2^53",
+                    );
                     return Err(RestoreFailed::FloorNote { path: note.to_owned(), cause });
                 }
                 // Tokens above `seen` may have been issued and not written yet.
@@ -172,21 +182,24 @@ impl FloorChoice {
         // A new note could lower the floor of the next restore.
         if is_private {
             warnings.push(format!(
-                "this user may not read {path}, so the token floor is neither compared with the \
-                 one there nor noted. The next time, give --fence-url URL, or --token-floor N \
-                 above every token of this service"
+                "this user may not read {path}, which records the last token floor, so the new \
+                 floor is neither checked against it nor recorded. At the next restore or \
+                 recovery, give --fence-url URL, or --token-floor N above every token that this \
+                 cluster has issued"
             ));
             return Ok((restore, warnings));
         }
         match used {
             Some(UsedFloor { floor, .. }) if token_floor <= floor => warnings.push(format!(
-                "the token floor {token_floor} is not above {floor}, which was used before \
-                 ({path}): if that service granted locks, tokens may be issued twice"
+                "the token floor {token_floor} is not above {floor}, which was used before by a \
+                 restore or recovery (recorded in {path}): if that cluster granted locks, tokens \
+                 may be issued twice"
             )),
             None if self == (Self::Auto { seen: 0 }) => warnings.push(format!(
-                "no earlier token floor is noted in {path}. If this data was restored or recovered \
-                 elsewhere, only this machine's clock keeps the floor above that service's tokens: \
-                 in that case do it again with --fence-url URL or --token-floor N"
+                "no earlier token floor is noted in {path}. If this data was already restored or \
+                 recovered elsewhere, only this machine's clock keeps the new tokens above those \
+                 of that cluster: in that case run this command again with --fence-url URL or \
+                 --token-floor N"
             )),
             _ => {}
         }
@@ -197,8 +210,9 @@ impl FloorChoice {
         // Backups are often mounted read-only, which must not stop a restore.
         if let Err(cause) = floor_note::write(note, highest) {
             warnings.push(format!(
-                "could not note the token floor in {path}: {cause}. The next time, give \
-                 --fence-url URL, or --token-floor N above every token of this service"
+                "could not note the token floor in {path}: {cause}. At the next restore or \
+                 recovery, give --fence-url URL, or --token-floor N above every token that this \
+                 cluster has issued"
             ));
         }
         Ok((restore, warnings))
@@ -285,7 +299,7 @@ impl NewDirectory<'_> {
         let incarnation = runtime::random();
         let path = unfinished(self.dir, log::FILE);
         let made = Image::after(incarnation, self.node, last).and_then(|image| image.save(&path));
-        made.map_err(|cause| io_error(&path, "could not create the log", cause))?;
+        made.map_err(|cause| io_error(&path, "could not create the Raft log", cause))?;
 
         let path = unfinished(self.dir, state::FILE);
         directory::create_database(&path, slots::create).map_err(|cause| database(&path, cause))?;

@@ -17,12 +17,12 @@ pub enum BackupError {
     #[error("the backup could not be read")]
     Read(#[source] io::Error),
     /// The magic bytes are missing.
-    #[error("it is not a backup of Leasehold")]
+    #[error("the file is not a backup of Leasehold")]
     NoBackup,
     /// The format version is unknown.
     #[error(
-        "it is a backup of format {found}, and this binary reads format {reads}: use the version \
-         that wrote it, or a later one"
+        "the file is a backup of format {found}, and this binary reads format {reads}: use the \
+         Leasehold version that wrote it, or a later one"
     )]
     Version {
         /// The file's format.
@@ -40,7 +40,7 @@ pub enum BackupError {
         at: u64,
     },
     /// A checksum, a length or the structure is wrong.
-    #[error("it is damaged at byte {at}: {what}")]
+    #[error("the backup is damaged at byte {at}: {what}")]
     Damaged {
         /// The byte offset.
         at: u64,
@@ -48,7 +48,7 @@ pub enum BackupError {
         what: &'static str,
     },
     /// A frame cannot be decoded.
-    #[error("it is damaged at byte {at}")]
+    #[error("the backup is damaged at byte {at}")]
     Part {
         /// The byte offset.
         at: u64,
@@ -122,7 +122,10 @@ impl<R: Read> Reader<R> {
         let head = match frames.next()? {
             (HEAD, content, _) => codec::decode_backup_head(&content).map_err(part(at))?,
             _ => {
-                return Err(BackupError::Damaged { at, what: "it does not begin with its header" });
+                return Err(BackupError::Damaged {
+                    at,
+                    what: "the first frame is not the backup header",
+                });
             }
         };
         let knows = Command::NEWEST;
@@ -168,15 +171,25 @@ impl<R: Read> Reader<R> {
                 let end = codec::decode_backup_end(&content).map_err(part(at))?;
                 let state = Totals { chunks: self.counted.state.chunks, ..end.state };
                 if end != (BackupEnd { state, sum: before, ..self.counted }) {
-                    return Err(BackupError::Damaged { at, what: "its parts do not add up" });
+                    return Err(BackupError::Damaged {
+                        at,
+                        what: "the counts or the checksum in the last frame do not match the \
+                               frames before it",
+                    });
                 }
                 if !self.frames.is_over()? {
-                    return Err(BackupError::Damaged { at, what: "there is data after its end" });
+                    return Err(BackupError::Damaged {
+                        at,
+                        what: "there is data after the last frame",
+                    });
                 }
                 self.end = Some(end);
                 Ok(None)
             }
-            _ => Err(BackupError::Damaged { at, what: "its parts are not in order" }),
+            _ => Err(BackupError::Damaged {
+                at,
+                what: "a frame is out of order or of an unknown type",
+            }),
         }
     }
 
@@ -188,7 +201,7 @@ impl<R: Read> Reader<R> {
         if found != (end.state.rows, end.state.bytes, true) {
             return Err(BackupError::Damaged {
                 at,
-                what: "the size of its state does not match the recorded totals",
+                what: "the size of the lock state does not match the recorded totals",
             });
         }
         Ok(end.state.digest)
@@ -201,10 +214,10 @@ fn part(at: u64) -> impl Fn(DecodeError) -> BackupError + Copy {
 
 fn describe_cut(at: u64) -> String {
     if at == 0 {
-        return "it is empty: check the command that wrote it".to_owned();
+        return "the backup is empty: check the command that wrote it".to_owned();
     }
     format!(
-        "it is cut off after {at} bytes: the backup was not completed or not copied whole, or the \
-         length of its last part is damaged"
+        "the backup is cut off after {at} bytes: it was not completed or not copied whole, or the \
+         length field of its last frame is damaged"
     )
 }

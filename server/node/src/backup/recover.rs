@@ -68,7 +68,7 @@ fn make(
     let copy = unfinished(making, history::FILE);
     if recorded.is_some() {
         let copied = copy_content(&dir.join(history::FILE), &copy);
-        copied.map_err(|cause| io_error(&copy, "could not copy the history", cause))?;
+        copied.map_err(|cause| io_error(&copy, "could not copy the lock history", cause))?;
     }
     let history = open_history(&copy)?;
     let (head, table) = snapshot.unzip();
@@ -88,7 +88,7 @@ fn make(
             last = Some(id);
         })
     });
-    walked.map_err(|cause| io_error(dir, "could not read the log", cause))?;
+    walked.map_err(|cause| io_error(dir, "could not read the Raft log", cause))?;
     let (term, upto) = last.map_or((0, 0), |id| (id.leader_id.term, id.index));
     history.flush(upto)?;
 
@@ -101,8 +101,9 @@ fn make(
     let mut hold_ms = settings.hold_ms;
     if is_cut || index > upto || marks.end.doubt.is_some() {
         losses.push(format!(
-            "the log after entry {upto} is lost, with its tokens and its changes of policies, \
-             domains and limits: check those, or restore a backup instead"
+            "the Raft log after entry {upto} is lost, including any tokens issued and any changes \
+             to policies, domains and limits in that part: check those settings, or restore a \
+             backup instead"
         ));
         // The watermark still bounds what the lost entries have granted.
         table.apply(Header { term, at_ms: 0 }, &[Command::RaiseTokenFloor { floor: marks.token }]);
@@ -123,8 +124,10 @@ fn make(
 fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
     let kept = create_stamped_dir(dir, "before-recovery")?;
     let why = format!(
-        "a recovery of it was interrupted. Its own files are in {} or still here, and the recovered \
-         ones in {} or already here: move its own back, remove this file, and recover again",
+        "`leasehold recover` was interrupted while it replaced the data files. The original files \
+         are in {} or still in the data directory, and the recovered ones in {} or already in the \
+         data directory. Move the original files back, remove the file `barred`, and recover \
+         again",
         kept.display(),
         making.display()
     );

@@ -13,7 +13,8 @@ use std::fs::{self, File};
 use std::io::{BufReader, Read, Seek as _};
 use std::path::{Path, PathBuf};
 
-const UNFINISHED: &str = "a restore into it was not completed. Empty it, and restore again";
+const UNFINISHED: &str =
+    "a restore into this directory was not completed. Empty the directory, and restore again";
 
 /// The arguments of [`restore`].
 #[derive(Debug, Clone)]
@@ -173,7 +174,10 @@ fn read_state<R: Read + Send>(
 
 fn check_digest(table: &LockTable, digest: u128) -> Result<(), BackupError> {
     if table.freeze().digest() != digest {
-        return Err(BackupError::Damaged { at: 0, what: "its state does not match its digest" });
+        return Err(BackupError::Damaged {
+            at: 0,
+            what: "the lock state does not match the digest that the backup records",
+        });
     }
     Ok(())
 }

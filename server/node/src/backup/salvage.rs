@@ -46,7 +46,9 @@ impl Salvage {
         let own = files.map(|(_, is_strange)| !is_strange);
         let strange = files.into_iter().filter(|(_, is_strange)| *is_strange);
         losses.extend(
-            strange.map(|(name, _)| format!("{name} belongs to another node, and is skipped")),
+            strange.map(|(name, _)| {
+                format!("the file {name} belongs to another node, and is skipped")
+            }),
         );
         let (log, marks) = (log.filter(|_| own[0]), marks.filter(|_| own[1]));
         let snapshot = state.filter(|_| own[2]).and_then(|state| state.snapshot);

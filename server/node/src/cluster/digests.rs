@@ -140,9 +140,10 @@ impl DigestCheck {
     fn stop_diverged(&self, index: u64, ours: u128, theirs: u128) {
         self.metrics.diverged.set(1);
         let why = format!(
-            "at log entry {index} the state of node {} has the digest {ours:032x}, and that of the \
-             others {theirs:032x}: the same log did not give the same state. The data is kept as it \
-             is. Report it, remove this node from the cluster, and join an empty one under a new id",
+            "the state of node {} has diverged: at log entry {index} its digest is {ours:032x}, \
+             and that of the other nodes is {theirs:032x}, so the same log did not give the same \
+             state. The data is kept as it is. Report this error, remove this node from the \
+             cluster, and join an empty node under a new id",
             self.replica.id
         );
         tracing::error!(

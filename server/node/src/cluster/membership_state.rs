@@ -28,7 +28,7 @@ impl fmt::Display for Removed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {} was removed from its cluster", self.id)?;
         if let Some(by) = self.by {
-            write!(f, ", as node {by} says")?;
+            write!(f, ", as node {by} reports")?;
         }
         f.write_str("; to add it again, empty its data directory and join under a new id")
     }
@@ -123,6 +123,6 @@ mod tests {
         state.admit();
         let reason = state.waits_for().expect("it is not there any more");
         assert!(state.is_removed() && reason.contains("node 3 was removed"), "{reason}");
-        assert!(reason.contains("as node 1 says"), "the first word counts: {reason}");
+        assert!(reason.contains("as node 1 reports"), "the first word counts: {reason}");
     }
 }

@@ -11,17 +11,17 @@ fn way_out(config: &NodeConfig) -> String {
             "start it on an empty directory, and run `leasehold cluster replace`".to_owned()
         }
         id => format!(
-            "`leasehold cluster remove {id}`, then start an empty directory under a new id with \
-             `--peer-listen` and `--join`, and promote it"
+            "run `leasehold cluster remove {id}`, then start a node on an empty directory under a \
+             new id with `--peer-listen` and `--join`, and promote it"
         ),
     };
     let dir = config.dir.to_string_lossy();
     let is_plain = dir.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it));
     let dir = if is_plain { dir } else { format!("'{}'", dir.replace('\'', r"'\''")).into() };
     format!(
-        "If the other members of its cluster serve, replace this node: {replace}. If it is the \
-         only node, or the last: `leasehold recover --unsafe-from-one --data-dir {dir} \
-         --token-floor auto` keeps the intact data, and ends all leases"
+        "If the other members of the cluster still serve requests, replace this node: {replace}. \
+         If this is the only or the last surviving node, run `leasehold recover --unsafe-from-one \
+         --data-dir {dir} --token-floor auto`, which keeps the intact data and ends all leases"
     )
 }
 
@@ -81,9 +81,9 @@ pub enum StartError {
     },
     /// It is a cluster of one, and `--join` leads to another.
     #[error(
-        "this node is a cluster of one, and the node at {address} of `--join` belongs to another \
-         cluster. Both would grant the same locks: empty the data directories of the one that you \
-         do not need"
+        "this node is a cluster of one, but the node at the `--join` address {address} belongs to \
+         another cluster. Both clusters would grant the same locks: empty the data directories of \
+         the cluster that you do not need"
     )]
     Rival {
         /// Where that node is.

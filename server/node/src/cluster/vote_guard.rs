@@ -104,8 +104,8 @@ impl VoteGuard {
             tracing::warn!(
                 last = end.last.map(|id| id.index),
                 acknowledged = upto.map(|id| id.index),
-                "the end of the log may be lost: a power failure interrupted a write, or the file \
-                 is damaged or outdated"
+                "the end of the log may be lost: a power failure interrupted a write, or the WAL \
+                 file is damaged or is an outdated copy"
             );
         } else if end.last.is_none() {
             guard.take(Stance::Confirmed);
@@ -221,8 +221,9 @@ impl VoteGuard {
             tracing::warn!(
                 floor = hold.floor,
                 ttl_ms = hold.ttl_ms,
-                "no voter has the end of the log, which may have held acknowledged grants: tokens \
-                 jump above the floor, and grants are paused for the longest recent TTL"
+                "no voter has the end of the log, which may have held acknowledged grants: to be \
+                 safe, new tokens start above a raised token floor, and grants are paused for the \
+                 longest recent TTL"
             );
             let (history, upto) = (self.history.clone(), longest.map_or(0, |id| id.index));
             // A failure stops the node.

@@ -4,9 +4,9 @@ use super::{DecodeError, Format, read, write};
 use crate::codec::{BackupEnd, BackupHead, Parcel};
 use serde::{Deserialize, Serialize};
 
-const HEAD: Format = Format { what: "head of a backup", version: 1 };
-const PIECE: Format = Format { what: "piece of history in a backup", version: 1 };
-const END: Format = Format { what: "end of a backup", version: 1 };
+const HEAD: Format = Format { what: "backup header", version: 1 };
+const PIECE: Format = Format { what: "history frame of a backup", version: 1 };
+const END: Format = Format { what: "backup trailer", version: 1 };
 
 /// Holds rows in their stored form, each with its own version byte.
 #[derive(Serialize, Deserialize)]

@@ -7,8 +7,8 @@ use leasehold_core::outcome::{AuditRecord, Grant, GrantRecord};
 use std::sync::Arc;
 
 const RECORD: Format = Format { what: "history record", version: 1 };
-const AUDIT: Format = Format { what: "record of the audit", version: 1 };
-const CHANGES: Format = Format { what: "block of changes", version: 1 };
+const AUDIT: Format = Format { what: "record of the audit log", version: 1 };
+const CHANGES: Format = Format { what: "block of change events", version: 1 };
 
 pub(crate) fn encode_record(record: &GrantRecord, out: &mut Vec<u8>) {
     let GrantRecord { grant, how, ended_at_ms, renewed_at_ms, lease_metadata } = record;

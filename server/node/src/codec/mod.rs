@@ -75,9 +75,12 @@ pub(crate) struct Format {
 pub(crate) enum DecodeError {
     #[error("corrupt {what}: it is empty")]
     Empty { what: &'static str },
-    #[error("a {what} of version {found}; this binary reads version {reads}")]
+    #[error("the {what} has format version {found}, but this binary reads version {reads}")]
     Version { what: &'static str, found: u8, reads: u8 },
-    #[error("a {what} with commands of version {needs}; this binary knows them up to {knows}")]
+    #[error(
+        "the {what} needs command version {needs}, but this binary supports command versions only \
+         up to {knows}"
+    )]
     Commands { what: &'static str, needs: u16, knows: u16 },
     #[error("corrupt {what}: it ends too early or has values out of range")]
     Malformed {

@@ -53,9 +53,13 @@ impl Report {
         let health = self.health.unwrap_or(Health { led: true, ..Health::default() });
         let reasons = [
             (health.log.doubt.is_some(), "the end of its log may be lost"),
-            (health.spent, "its disk has no room for entries"),
+            (health.spent, "its disk has no room for log entries"),
             (health.stalled, "a write to its disk has stalled"),
-            (self.is_too_far(), "it is too far from the others for its --raft-profile"),
+            (
+                self.is_too_far(),
+                "it is too far from the others: its round-trip time is too long for its \
+                 --raft-profile",
+            ),
             (has_leader && !health.led, "it receives no heartbeats from the leader"),
             (has_leader && self.status.waits_for.is_some(), "it has not caught up"),
         ];

@@ -490,9 +490,9 @@ pub(crate) async fn await_commit(
     match runtime::timeout_at(give_up_at, resolution).await {
         Some(Ok(Resolution::Outcome(committed))) => Ok(committed),
         Some(Ok(Resolution::Failed(failure))) => Err(failure),
-        Some(Ok(Resolution::Granted(_))) => {
-            Err(Failure::Internal("a grant answered another question".to_owned()))
-        }
+        Some(Ok(Resolution::Granted(_))) => Err(Failure::Internal(
+            "a command that requests no lock was answered with a grant".to_owned(),
+        )),
         Some(Err(_)) | None => Err(Failure::UNKNOWN),
     }
 }

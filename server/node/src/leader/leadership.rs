@@ -205,7 +205,7 @@ impl Leadership {
         match (led, self.replica.stopped.is_set()) {
             (false, _) => {}
             (true, true) => tracing::info!("stopped leading"),
-            (true, false) => tracing::warn!("not leading any more"),
+            (true, false) => tracing::warn!("this node is no longer the leader"),
         }
     }
 }

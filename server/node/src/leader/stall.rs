@@ -80,8 +80,8 @@ impl StallWatch {
     async fn resign(&self, successor: u64) {
         let Ok(leader) = self.replica.raft.as_leader() else { return };
         tracing::warn!(
-            "heartbeats reach the other voters and log entries do not: stepping down. Check the \
-             MTU of this node's network"
+            "heartbeats reach the other voters but log entries do not, so this leader is stepping \
+             down. Check the MTU of this node's network"
         );
         self.metrics.step_downs.inc();
         let vote = self.replica.raft.server_metrics().borrow_watched().vote;

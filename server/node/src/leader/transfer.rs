@@ -51,15 +51,15 @@ pub enum TransferError {
         entries: u64,
     },
     /// There is no voter that could take over.
-    #[error("no other voter is reachable and has caught up")]
+    #[error("no other voter can take over as leader: none is both reachable and caught up")]
     NoCandidate,
     /// Another transfer is in progress.
-    #[error("leadership is being handed over already")]
+    #[error("a leadership transfer is already in progress")]
     UnderWay,
     /// The target did not take over in time, and this node stepped down.
     #[error(
-        "node {id} did not take over within {within_ms} ms: this node has stepped down, and the \
-         voters elect a leader among themselves"
+        "node {id} did not take over as leader within {within_ms} ms: this node has stepped down, \
+         and the voters elect a leader among themselves"
     )]
     NotDone {
         /// The node's id.

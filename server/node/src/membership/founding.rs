@@ -122,7 +122,7 @@ impl Founding<'_> {
             }
         }
         if members.len() < 3 || members.get(&us.id()) != Some(&us.member()) {
-            return unfit("its `--join` must resolve to three nodes or more, including itself");
+            return unfit("`--join` must resolve to three nodes or more, including this node");
         }
         if let Some(doubt) = &config.floor_doubt {
             return unfit(&format!("{doubt}. Fix that, and restart the nodes"));
@@ -148,12 +148,14 @@ impl Founding<'_> {
 
     async fn wait_to_be_taken_in(&self, config: &NodeConfig) -> Result<(), StartError> {
         self.replica.membership.wait_for(if config.has_auto_id() {
-            "a cluster at the addresses of `--join` to add it; the log says why none does. If there \
-             has never been one, run `leasehold cluster init` once. If most nodes have lost their \
-             data, see `leasehold recover` and `leasehold restore`"
+            "a cluster at the addresses of `--join` to add this empty node; this node's log \
+             output says why none has. If the cluster has never been bootstrapped, run `leasehold \
+             cluster init` once. If most nodes have lost their data, see `leasehold recover` and \
+             `leasehold restore`"
         } else {
-            "a cluster to add this empty node: `leasehold cluster add` there, or `--join` here; to \
-             bootstrap one, start it with `--peers`"
+            "a cluster to add this empty node: run `leasehold cluster add` against that cluster, \
+             or start this node with `--join`; to bootstrap a new cluster, start it with \
+             `--peers`"
         });
         while !self.is_initialized().await? {
             runtime::sleep(ASK_AGAIN).await;
@@ -202,7 +204,7 @@ impl Founding<'_> {
         let (mut members, mut absent) = (BTreeMap::new(), BTreeMap::new());
         for (id, address, greeting) in asked.await {
             let cause = match &greeting {
-                Ok(_) => format!("{address} is not empty"),
+                Ok(_) => format!("the node at {address} is not empty"),
                 Err(error) => leasehold_util::error_chain(error),
             };
             match self.founder(address, greeting)? {
@@ -312,8 +314,8 @@ impl Founding<'_> {
         let silent: Vec<u64> = silent.collect();
         let count = voters().count();
         if count > 1 && self.replica.identity.member().peer.is_empty() {
-            return "its cluster, which cannot reach it: it was started without `--peer-listen`, and \
-                    once had peers"
+            return "its cluster, which cannot reach this node: the node is a member of a \
+                    multi-node cluster, but was started without `--peer-listen`"
                 .to_owned();
         }
         // An earlier release does not tell how far its log goes.
@@ -324,9 +326,9 @@ impl Founding<'_> {
         if !unheard.is_empty() && self.replica.guard.log_end().doubt.is_some() {
             return format!(
                 "a leader with every entry that this node has acknowledged, or a reply from every \
-                 voter: the end of its log may be lost. Start the nodes {unheard:?} with this \
-                 release. If they are lost for good: `leasehold recover --unsafe-from-one` on the \
-                 node with the longest log"
+                 voter, because the end of its log may be lost. Start the nodes {unheard:?} with \
+                 this release. If they are lost for good, run `leasehold recover \
+                 --unsafe-from-one` on the node with the longest log"
             );
         }
         let unfit = self.survey.unfit();
@@ -335,7 +337,7 @@ impl Founding<'_> {
         }
         let unfit = unfit.iter().map(|(id, why)| format!("; node {id} is reachable, but {why}"));
         format!(
-            "a quorum of the {count} voters: {silent:?} are unreachable{}",
+            "a quorum of the {count} voters: nodes {silent:?} are unreachable{}",
             unfit.collect::<String>()
         )
     }

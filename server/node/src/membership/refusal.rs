@@ -7,16 +7,19 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// Only the leader changes members.
-    #[error("this node does not lead{}", leads(leader))]
+    #[error("this node is not the leader{}", leads(leader))]
     NotLeading {
         /// The leader, if known.
         leader: Option<u64>,
     },
     /// Other nodes cannot reach this one.
-    #[error("this node does not listen for peers: start it with peer_listen")]
+    #[error("this node does not listen for peers: start it with `--peer-listen`")]
     Alone,
     /// Another change is in progress.
-    #[error("{change} is in progress, and members change one at a time: try again once it is done")]
+    #[error(
+        "{change} is in progress, and only one membership change can run at a time: try again \
+         once it is done"
+    )]
     InProgress {
         /// What is being changed.
         change: String,
@@ -34,7 +37,10 @@ pub enum MembershipError {
         id: u64,
     },
     /// The new node is unreachable.
-    #[error("no node answers at {address}: {cause}. Is it running, with this as its peer_listen?")]
+    #[error(
+        "no node answers at {address}: {cause}. Check that the node is running, and that this is \
+         its `--peer-listen` address"
+    )]
     Unreachable {
         /// The address.
         address: String,
@@ -75,8 +81,8 @@ pub enum MembershipError {
     },
     /// The id belonged to a member that was removed.
     #[error(
-        "a node {id} was removed from this cluster, and ids cannot be reused: give the new node \
-         one that was never used"
+        "node id {id} belonged to a member that was removed from this cluster, and ids cannot be \
+         reused: give the new node an id that was never used"
     )]
     IdRetired {
         /// The id.
@@ -84,9 +90,9 @@ pub enum MembershipError {
     },
     /// The id belongs to a member.
     #[error(
-        "there is a node {id} already, at {address}, and the one to be added has other data. A \
-         node that lost its data joins under an id that was never used; remove node {id} if it \
-         is gone"
+        "there is a node {id} already, at {address}, and the node to be added has the same id but \
+         a different data directory. A node that lost its data must join under an id that was \
+         never used; remove node {id} if it is gone"
     )]
     IdTaken {
         /// The id.
@@ -96,8 +102,9 @@ pub enum MembershipError {
     },
     /// A cluster is founded once.
     #[error(
-        "the node at {address} belongs to a cluster already. Empty nodes join that one while it has \
-         a quorum; if that is lost for good, see `leasehold recover`"
+        "the node at {address} belongs to a cluster already, so no new cluster is bootstrapped. \
+         Empty nodes join the existing cluster while it has a quorum; if its quorum is lost for \
+         good, see `leasehold recover`"
     )]
     Founded {
         /// Its address.
@@ -110,16 +117,16 @@ pub enum MembershipError {
         why: String,
     },
     /// The cluster has not moved in a way that a command can confirm.
-    #[error("there is no move to confirm: {why}")]
+    #[error("there is no move to confirm (a move of the whole cluster to new addresses): {why}")]
     NoMove {
         /// What is missing.
         why: String,
     },
     /// The moved directories may be copies.
     #[error(
-        "an original node may still run at {address} ({sign}), and two clusters would grant the \
-         same locks. Stop it for good. For a second cluster, use `leasehold backup` and `leasehold \
-         restore`"
+        "the move is refused: an original node may still run at {address} ({sign}), and two \
+         clusters would grant the same locks. Stop that node for good. To make a second cluster, \
+         use `leasehold backup` and `leasehold restore`"
     )]
     OriginalAnswers {
         /// Where it is.
@@ -130,7 +137,7 @@ pub enum MembershipError {
     /// The node is not reachable at its advertised address.
     #[error(
         "node {id} advertises the address {advertised:?}, but is unreachable there: {cause}. Set \
-         its advertise_peer"
+         that node's `--advertise-peer` to an address that the other members can reach"
     )]
     Advertises {
         /// Its id.
@@ -141,7 +148,7 @@ pub enum MembershipError {
         cause: String,
     },
     /// The cluster has the maximum number of members.
-    #[error("a cluster has at most {max} nodes")]
+    #[error("no node can be added: a cluster has at most {max} nodes")]
     TooMany {
         /// The maximum.
         max: usize,
@@ -155,7 +162,9 @@ pub enum MembershipError {
         entries: u64,
     },
     /// The leader has no contact with the learner.
-    #[error("node {id} does not answer the leader: promote it once it does and has caught up")]
+    #[error(
+        "node {id} does not answer the leader: promote it once it is reachable and has caught up"
+    )]
     NotHeardOf {
         /// Its id.
         id: u64,
@@ -168,8 +177,9 @@ pub enum MembershipError {
     },
     /// The new voters would have no reachable quorum.
     #[error(
-        "of the {voters} voters after this change, {needed} have to be reachable and healthy, and \
-         {silent:?} are not: bring them back, or remove those first"
+        "this change would leave the cluster without a quorum: of the {voters} voters after it, \
+         {needed} have to be reachable and healthy, and nodes {silent:?} are not. Bring those \
+         nodes back, or remove them first"
     )]
     QuorumAtRisk {
         /// How many voters there would be.
@@ -194,7 +204,7 @@ pub enum MembershipError {
 }
 
 fn leads(leader: &Option<u64>) -> String {
-    leader.map_or_else(String::new, |id| format!("; node {id} does"))
+    leader.map_or_else(String::new, |id| format!("; the leader is node {id}"))
 }
 
 impl From<RaftError<TypeConfig, ClientWriteError<TypeConfig>>> for MembershipError {

@@ -28,9 +28,10 @@ const FOLLOW_EVERY: Duration = Duration::from_millis(500);
 
 /// What a moved node adds to the reason why it is not ready.
 pub(crate) const ADVICE: &str = "This node has a new address. If all nodes have moved and the old \
-    ones are stopped for good, run `leasehold cluster confirm-move` once. Never do that on a copy: \
-    it cannot see originals that are stopped or in another network. Data from a volume snapshot \
-    needs `leasehold recover` instead, or tokens are issued twice";
+    ones are stopped for good, run `leasehold cluster confirm-move` once. Never do that on a copy \
+    of a cluster: the command cannot detect original nodes that are stopped or in another \
+    network. Data from a volume snapshot needs `leasehold recover` instead, or tokens are issued \
+    twice";
 
 /// A move that an admin has confirmed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,7 +80,7 @@ impl Relocation<'_> {
         }
         if !self.has_moved() {
             return Err(no_move(
-                "this node is empty, or at the address that its cluster has stored",
+                "this node is empty, or its address is still the one that its cluster has stored",
             ));
         }
         let members = self.replica.members();
@@ -136,8 +137,8 @@ impl Relocation<'_> {
         let voters = members.voter_ids().filter(|id| arrived.contains_key(id)).count();
         if !has_this_node || voters <= members.voter_ids().count() / 2 {
             return Err(no_move(
-                "`--join` must resolve to this node, and to a majority of the voters with their \
-                 data. If those are lost, see `leasehold recover`",
+                "`--join` must resolve to this node, and to a majority of the voters, each with \
+                 its data directory. If those voters' data is lost, see `leasehold recover`",
             ));
         }
         Ok((arrived, unverified))

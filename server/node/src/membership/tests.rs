@@ -290,7 +290,7 @@ async fn a_node_whose_adding_was_never_decided_waits_and_was_not_removed() {
     cluster.leader().await;
 
     let waits = until("it is told that it is no member", || async {
-        new.waits_for().is_some_and(|what| what.contains("does not count it among the members"))
+        new.waits_for().is_some_and(|what| what.contains("does not list this node as a member"))
     });
     tokio::select! {
         placed = new.take_part(&config) => panic!("it has no place: {placed:?}"),

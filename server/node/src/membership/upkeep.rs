@@ -139,8 +139,14 @@ impl Upkeep {
         });
         let Some(to) = self.successors.choose(&able.collect(), runtime::now()) else { return };
         match transfer.run(Some(to)).await {
-            Ok(_) => tracing::warn!(to, "leadership was handed over to a member with disk space"),
-            Err(why) => tracing::warn!(%why, "leadership was not handed over"),
+            Ok(_) => tracing::warn!(
+                to,
+                "this node is low on disk space, so leadership was handed over to a member with \
+                 disk space"
+            ),
+            Err(why) => {
+                tracing::warn!(%why, "disk space is low, but leadership was not handed over")
+            }
         }
     }
 
@@ -254,8 +260,9 @@ fn note(set: &mut BTreeSet<u64>, id: u64, holds: bool) {
 /// What a node waits for if the leader does not list it.
 pub(crate) fn stranger(leader: u64) -> String {
     format!(
-        "its cluster: node {leader}, which leads, does not count it among the members. If it was \
-         being added, that change was never committed: empty its data directory and add it again"
+        "its cluster: the leader, node {leader}, does not list this node as a member. If this \
+         node was being added, that change was never committed: empty its data directory and add \
+         it again"
     )
 }
 

@@ -130,14 +130,15 @@ impl Node {
     #[must_use]
     pub fn unready(&self) -> Option<String> {
         if self.inner.replica.refusing.is_set() {
-            return Some("shutdown: it is stopping".to_owned());
+            return Some("shutdown: this node is stopping".to_owned());
         }
         self.inner.replica.note_leader();
         let since = self.inner.replica.last_leader.lock().map(|(at, _)| runtime::since(at));
         self.inner.replica.membership.waits_for().or_else(|| match since {
             Some(since) if since < READY_WITHOUT_LEADER => self.missing_vote(),
             Some(since) => Some(format!(
-                "a leader: it has had none for {} s, and cannot reach {} of the other members",
+                "a leader: this node has had none for {} s, and cannot reach {} of the other \
+                 members",
                 since.as_secs(),
                 self.inner.metrics.members_unreachable()
             )),
@@ -161,8 +162,8 @@ impl Node {
         let votes = self.inner.shared.membership().voter_ids().any(|voter| voter == id);
         (self.inner.cluster.reporter.config.has_auto_id() && !votes).then(|| {
             format!(
-                "promotion to voter: run `leasehold cluster replace` if it takes the place of a \
-                 lost node, else `leasehold cluster promote {id}`"
+                "promotion to voter: run `leasehold cluster replace` if this node takes the place \
+                 of a lost node, else `leasehold cluster promote {id}`"
             )
         })
     }

@@ -96,8 +96,8 @@ impl Node {
                 return Err(StartError::damaged(refusal, config));
             }
             Err(refusal @ (OpenError::Io { .. } | OpenError::Start(_))) => {
-                let way_out = "Check the permissions and the free space there, or repair and \
-                               remount the file system, and start again";
+                let way_out = "Check the permissions and the free space of the data directory, or \
+                    repair and remount the file system, and start again";
                 return Err(StartError::Damaged { what: refusal.into(), way_out: way_out.into() });
             }
             opened => opened?,
@@ -166,19 +166,21 @@ impl Node {
         if seen > table.last_token().0 {
             tracing::warn!(
                 token = seen,
-                "a fenced storage system or the token floor is ahead of this service's fencing \
-                 tokens: restart the leader with --token-floor"
+                "the token floor, or a token that fenced storage has seen, is higher than this \
+                 cluster's latest fencing token: restart the leader with --token-floor"
             );
         } else if table.last_token().0 == 0 {
             tracing::info!(
-                "tokens start at 1: storage that an earlier service has used needs --token-floor"
+                "tokens start at 1: if your storage has seen tokens of an earlier installation, \
+                 set --token-floor above them"
             );
         }
         if let Some(max) = config.command_version_max.filter(|max| *max < table.level()) {
             tracing::warn!(
                 max,
                 level = table.level(),
-                "the cluster is already above --command-version-max: going back needs a restore"
+                "the cluster's command version is already above --command-version-max: only a \
+                 restore from a backup can lower it"
             );
         }
         let in_force = Limits::clone(table.limits());
@@ -187,7 +189,8 @@ impl Node {
         if in_force != (Limits { ttl_min_ms, ..config.limits.clone() }) {
             tracing::warn!(
                 ?in_force,
-                "limits in the settings differ from those of the cluster, which take precedence"
+                "the limits in this node's settings differ from those stored in the cluster, \
+                 which take precedence"
             );
         }
     }
@@ -302,7 +305,8 @@ impl Node {
         runtime::spawn(async move {
             let ended = AssertUnwindSafe(task).catch_unwind().await;
             if !stopped.is_set() {
-                let what = if ended.is_ok() { "it ended" } else { "it panicked" };
+                let what =
+                    if ended.is_ok() { "the task ended unexpectedly" } else { "the task panicked" };
                 fatal.report(&StorageFault::new(name, "keep the task running", what));
             }
         });

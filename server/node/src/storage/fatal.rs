@@ -109,7 +109,11 @@ pub(crate) struct Sentinel {
 impl Drop for Sentinel {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.fatal.report(&StorageFault::new(self.file, "go on", "the writer thread panicked"));
+            self.fatal.report(&StorageFault::new(
+                self.file,
+                "continue writing",
+                "the writer thread panicked",
+            ));
         }
     }
 }

@@ -108,7 +108,8 @@ impl Reserve {
                     with_space,
                     short,
                     voters,
-                    "no quorum of members has disk space: acquires are refused, releases go on"
+                    "no quorum of members has disk space: acquires are refused, but releases \
+                     still work"
                 );
             } else {
                 tracing::info!(with_space, voters, "a quorum of members has disk space again");
@@ -158,7 +159,11 @@ impl Reserve {
         let Some(measured) = runtime::blocking(move || this.measure()).await else { return };
         let failed_before = self.status.failing.swap(measured.is_err(), Ordering::AcqRel);
         if let (Err(error), false) = (measured, failed_before) {
-            tracing::warn!(%error, "no disk space is reserved: releases may fail when other programs fill the disk");
+            tracing::warn!(
+                %error,
+                "could not maintain the disk space reserve: releases may fail when other programs \
+                 fill the disk"
+            );
         }
     }
 
@@ -212,7 +217,8 @@ impl Reserve {
             (false, true) => tracing::warn!(
                 free_bytes = free,
                 reserve_bytes = self.bytes,
-                "little disk space is left: acquires are refused, releases and expiries go on"
+                "little disk space is left: acquires are refused, but releases and expiries still \
+                 work"
             ),
             (true, false) => tracing::info!(free_bytes = free, "there is disk space again"),
             _ => {}

@@ -166,7 +166,7 @@ impl Watermark {
                 if is_due { this.file.sync_data() } else { Ok(()) }
             });
             if let Some(Err(cause)) = kept.await {
-                fatal.raise("the data directory", "keep its files", cause);
+                fatal.raise("the data directory", "verify and sync its files", cause);
             }
         }
     }
@@ -189,8 +189,9 @@ impl Watermark {
             let _ = write_both(&self.dir, &marks);
         }
         Err(io::Error::other(format!(
-            "{} was moved, replaced or deleted while the node ran. A copy of the files may lack the \
-             last commits: put the `{FILE}` from here into it before you start a node there",
+            "{} was moved, replaced or deleted while the node ran. A copy of the data files may \
+             lack the last commits: before you start a node on such a copy, put the file `{FILE}` \
+             from this data directory into it",
             path.display()
         )))
     }

@@ -86,7 +86,7 @@ impl Node {
                 let caller = Caller { principal: owner.unwrap_or(operator.by), client: None };
                 return Err(self.explain_gone(&GrantRef { resource, token, caller }).await?);
             }
-            outcome => return Err(self.explain_outcome("an operator", outcome)),
+            outcome => return Err(self.explain_outcome("an operator's command", outcome)),
         }
         let hub = self.hub();
         let value = match when {
@@ -116,7 +116,7 @@ impl Node {
             .await?;
         match entry.value {
             Outcome::Done { .. } => Ok(AtRevision { value: (), revision: entry.revision }),
-            outcome => Err(self.explain_outcome("an operator", outcome)),
+            outcome => Err(self.explain_outcome("an operator's command", outcome)),
         }
     }
 
@@ -137,7 +137,7 @@ impl Node {
             Outcome::DomainSet { version } => {
                 Ok(AtRevision { value: version, revision: entry.revision })
             }
-            outcome => Err(self.explain_outcome("an operator", outcome)),
+            outcome => Err(self.explain_outcome("an operator's command", outcome)),
         }
     }
 

@@ -61,7 +61,7 @@ pub(super) struct Reservation {
 pub(super) fn protocol_violation() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        "the peer sent an unexpected message in this session",
+        "the peer sent an unexpected message on the connection for forwarded requests",
     )
 }
 

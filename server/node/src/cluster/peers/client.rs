@@ -239,7 +239,12 @@ impl PeerClient {
         process: u64,
     ) -> Result<Greeted, PeerError> {
         if self.node_at(address, socket).await?.process() != process {
-            return Err(unreached(address, io::Error::other(format!("it is not at {socket}"))));
+            return Err(unreached(
+                address,
+                io::Error::other(format!(
+                    "a different process than the expected peer answers at {socket}"
+                )),
+            ));
         }
         self.connect_at(address, socket).await
     }
@@ -283,7 +288,8 @@ impl PeerClient {
     async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         let lookup = self.us.pools.resolver.resolve(host);
         let resolved = runtime::timeout_at(runtime::now() + self.connect_within(), lookup).await;
-        let silent = || io::Error::new(io::ErrorKind::TimedOut, "its DNS lookup gets no answer");
+        let silent =
+            || io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup of the host name timed out");
         let mut sockets = resolved.ok_or_else(silent)??;
         sockets.iter_mut().for_each(|socket| socket.set_port(port));
         Ok(sockets)
@@ -348,9 +354,9 @@ impl PeerClient {
                     }
                     Unwelcome::Forked if self.incarnation.is_some() => {
                         self.us.stop_barred(format!(
-                            "node {} never had the addresses that this directory has stored, so it \
-                             is from a copy of the cluster that has diverged. Start the original \
-                             directory of this node, or replace the node",
+                            "this data directory is from a copy of the cluster that has diverged: \
+                             it stores member addresses that the cluster of node {} never had. \
+                             Start this node on its original directory, or replace the node",
                             self.peer
                         ));
                     }

@@ -42,7 +42,10 @@ pub(crate) enum PeerError {
     Unwelcome { address: String, why: Unwelcome },
     #[error("{address} could not handle the request: {why}")]
     Unable { address: String, why: String },
-    #[error("{address} leads to a copy of the node that still runs at {original}")]
+    #[error(
+        "the process at {address} runs on a copy of a member's data directory, and the original \
+         node still runs at {original}"
+    )]
     Copy { address: String, original: SocketAddr },
     #[error("{address} sent a reply that does not match the request")]
     OtherAnswer { address: String },

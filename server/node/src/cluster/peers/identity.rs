@@ -188,8 +188,8 @@ impl Identity {
             if let Err(cause) = Barrier::put(&self.dir, &why) {
                 tracing::error!(
                     %cause,
-                    "could not write the file `barred`, which prevents a restart on this data \
-                     directory"
+                    "could not write the file `barred`, so nothing prevents a restart on this \
+                     data directory: do not start a node on it"
                 );
             }
             self.fatal.report(&StorageFault::barred(why));

@@ -23,7 +23,8 @@ pub(crate) type Keys = Option<Arc<Reloaded<ClusterKeys>>>;
 /// TCP keepalive frees the slot of a caller that has vanished, within a minute.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
-const OTHER_KEY: &str = "the first key in one node's --cluster-key-file is not in the other's";
+const OTHER_KEY: &str =
+    "cluster key mismatch: the first key in one node's --cluster-key-file is not in the other's";
 
 #[derive(Debug)]
 pub(crate) struct Link {
@@ -59,8 +60,8 @@ impl Link {
             None => io::Error::new(
                 io::ErrorKind::PermissionDenied,
                 format!(
-                    "the TLS handshake with the peer failed ({error}): if it runs, does it have a \
-                     --cluster-key-file?"
+                    "the TLS handshake with the peer failed ({error}): check that the peer is \
+                     running and has a --cluster-key-file"
                 ),
             ),
         })?;
@@ -151,8 +152,12 @@ impl AsyncWrite for Link {
 /// its answer. The cluster key is the credential.
 pub async fn ask_to_join(address: &str, keys: &Keys, body: Bytes) -> io::Result<Bytes> {
     let config = keys.as_ref().and_then(|keys| keys.get().client.clone());
-    let config =
-        config.ok_or_else(|| io::Error::other("--cluster-key-file does not start with a key"))?;
+    let config = config.ok_or_else(|| {
+        io::Error::other(
+            "the first entry of --cluster-key-file must be a cluster key to join through the peer \
+             port",
+        )
+    })?;
     let mut config = ClientConfig::clone(&config);
     config.alpn_protocols = vec![JOIN.to_vec()];
     let exchange = async {

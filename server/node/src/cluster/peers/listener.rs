@@ -68,8 +68,8 @@ impl PeerListener {
         // Debian's /etc/hosts gives the machine's own name the address 127.0.1.1.
         if is_name && bound.ip().is_loopback() && !address.starts_with("localhost:") {
             tracing::warn!(
-                "{address} resolves to {bound} here, which other machines cannot reach: correct \
-                 /etc/hosts, or give --peer-listen 0.0.0.0:{}",
+                "the peer address {address} resolves to the loopback address {bound}, which other \
+                 machines cannot reach: correct /etc/hosts, or give --peer-listen 0.0.0.0:{}",
                 bound.port()
             );
         }
@@ -95,7 +95,7 @@ async fn accept(listener: TcpListener, host: Host, stop: watch::Receiver<bool>) 
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "a peer could not be accepted");
+                tracing::warn!(%error, "could not accept a connection on the peer port");
                 runtime::sleep(ACCEPT_AGAIN).await;
                 continue;
             }
@@ -137,7 +137,7 @@ async fn connection(
         frames
             .send(Bytes::from(codec::encode_welcome(&Welcome::Refused(Unwelcome::NoKey))))
             .await?;
-        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it does not use TLS"));
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the peer does not use TLS"));
     }
     // Only now, so that strangers take none.
     let seat = seats.try_acquire();
@@ -168,8 +168,12 @@ async fn connection(
         Err(why) => {
             match why {
                 // Normal: the caller tries every known address of another node.
-                Unwelcome::OtherNode(_) => tracing::debug!(node = hello.from, "it is not here"),
-                _ => tracing::warn!(node = hello.from, %why, "a peer was rejected"),
+                Unwelcome::OtherNode(_) => {
+                    tracing::debug!(node = hello.from, "a peer asked for another node id")
+                }
+                _ => {
+                    tracing::warn!(node = hello.from, %why, "a peer was rejected at the handshake")
+                }
             }
             Welcome::Refused(why.clone())
         }

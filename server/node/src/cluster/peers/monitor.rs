@@ -59,7 +59,7 @@ fn publish(us: &Identity, members: &StoredMembership, state: &SharedNetworkState
     let fault_before = std::mem::replace(&mut state.dns_fault, dns_fault.clone());
     drop(state);
     if let (None, Some(fault)) = (fault_before, dns_fault) {
-        tracing::warn!(fault, "DNS fails or is slow for a member's name");
+        tracing::warn!(fault, "the DNS lookup of a member's host name fails or is slow");
     }
 }
 

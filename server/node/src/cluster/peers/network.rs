@@ -355,7 +355,7 @@ fn failed_to_send(cause: snapshot::SendError) -> RpcError {
 
 fn unexpected(response: &Reply) -> RpcError {
     RPCError::Network(NetworkError::from_string(format!(
-        "the reply does not match the request: {response:?}"
+        "the peer's reply does not match the request: {response:?}"
     )))
 }
 

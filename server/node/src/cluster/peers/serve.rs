@@ -155,7 +155,7 @@ impl Serving {
             return Some("the log index or term is out of range");
         }
         if self.lacks_space_for(ask) {
-            return Some("its disk is full");
+            return Some("the receiving node's disk is full");
         }
         match (self.host.us.trusts(&self.caller), ask) {
             // A removed node learns of its removal from the status, and may not know its cluster
@@ -216,7 +216,8 @@ impl Serving {
             PeerRequest::Parcel(parcel) => {
                 let Some(arriving) = &mut self.snapshot else {
                     return Some(Reply::Unable(
-                        "history arrived outside a snapshot transfer".to_owned(),
+                        "lock history data arrived while no snapshot transfer was in progress"
+                            .to_owned(),
                     ));
                 };
                 Some(respond(arriving.add_parcel(parcel).await, |()| Reply::GoOn))
@@ -231,9 +232,10 @@ impl Serving {
             PeerRequest::Report(topic, question) => {
                 Some(Reply::Report(self.host.sources.report(topic, question).await))
             }
-            PeerRequest::Session => {
-                Some(Reply::Unable("a session cannot be opened by this request".to_owned()))
-            }
+            PeerRequest::Session => Some(Reply::Unable(
+                "a session for forwarding client requests cannot be opened by this request"
+                    .to_owned(),
+            )),
         }
     }
 
@@ -287,7 +289,9 @@ impl Serving {
 
     async fn chunk(&mut self, chunk: Vec<u8>) -> Reply {
         let Some(arriving) = &mut self.snapshot else {
-            return Reply::Unable("a chunk arrived outside a snapshot transfer".to_owned());
+            return Reply::Unable(
+                "a snapshot chunk arrived while no snapshot transfer was in progress".to_owned(),
+            );
         };
         match arriving.add_chunk(chunk).await {
             Ok(None) => Reply::GoOn,
@@ -388,7 +392,9 @@ impl Host {
             Ok(history) if history.is_whole(upto) => {}
             Ok(_) => {
                 return Reply::Unable(
-                    "the snapshot's history is no longer available on this node".to_owned(),
+                    "the lock history that belongs to the snapshot is no longer available on this \
+                     node"
+                        .to_owned(),
                 );
             }
             Err(fatal) => return Reply::Unable(fatal.to_string()),
@@ -405,7 +411,10 @@ impl Host {
     fn check_snapshot(&self, vote: &Vote, last: Option<LogId>) -> Result<(), &'static str> {
         let Some(last) = last else { return Err("the snapshot has no last log entry") };
         if last.leader_id.term > vote.leader_id.term {
-            return Err("invalid snapshot: it is newer than the leader that sent it");
+            return Err(
+                "invalid snapshot: its last entry has a higher Raft term than the leader that \
+                 sent it",
+            );
         }
         self.check_committed(vote, [last].into_iter())
     }
@@ -429,11 +438,11 @@ impl Host {
             return Ok(());
         }
         self.us.stop_barred(format!(
-            "log entry {} is committed on node {}, and its leader, node {}, has another: other \
-             members have lost acknowledged writes, or were restored from copies. Tokens may be \
-             issued twice: restart the others with `--token-floor auto --fence-url URL` or \
-             `--token-floor N` above {}. Then `leasehold cluster remove {1}`, and join an empty \
-             node under a new id",
+            "log entry {} is committed on node {}, but the log of its leader, node {}, conflicts \
+             with it: other members have lost acknowledged writes, or were restored from copies. \
+             Tokens may be issued twice: restart the other members with `--token-floor auto \
+             --fence-url URL` or `--token-floor N` above {}. Then run `leasehold cluster remove \
+             {1}`, and join an empty node under a new id",
             ours.index,
             self.us.id(),
             leader.leader_id.voted_for,

@@ -86,7 +86,9 @@ impl Forwarder {
     ) -> Result<ForwardedAnswer, Failure> {
         if request.body.len() as u64 > BODY_BYTES_MAX {
             // The leader would end the session, and with it the other requests.
-            return Err(Failure::Internal("the request is too large to forward".to_owned()));
+            return Err(Failure::Internal(
+                "the request is too large to forward to the leader".to_owned(),
+            ));
         }
         let began = runtime::now();
         let session = self.session(leader, member).await?;
@@ -216,7 +218,7 @@ fn start(frames: Frames, leader: u64) -> Session {
             Ok(!theirs.lock().over)
         });
         if let Err(why) = running.await {
-            tracing::debug!(%why, leader, "the session with the leader ended");
+            tracing::debug!(%why, leader, "the forwarding connection to the leader ended");
         }
         let mut waiting = theirs.lock();
         waiting.over = true;

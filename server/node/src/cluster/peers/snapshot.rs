@@ -37,7 +37,7 @@ pub(super) enum SendError {
     Peer(#[from] PeerError),
     #[error("the snapshot could not be read")]
     Read(#[from] SnapshotError),
-    #[error("the history of the snapshot could not be read")]
+    #[error("the lock history that is sent with the snapshot could not be read")]
     History(#[from] StorageFault),
     #[error("internal error while reading the snapshot")]
     Lost,
@@ -149,9 +149,9 @@ async fn read(data: &Arc<SnapshotData>, number: u32) -> Result<Vec<u8>, SendErro
 pub(super) enum ArriveError {
     #[error("invalid snapshot: it has no data")]
     Empty,
-    #[error("a snapshot chunk arrived before the history was complete")]
+    #[error("a snapshot chunk arrived before the transfer of the lock history was complete")]
     TooEarly,
-    #[error("this node already has that part of the history")]
+    #[error("more lock history arrived after the snapshot's history was already complete")]
     TooLate,
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),

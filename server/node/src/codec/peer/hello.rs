@@ -88,12 +88,16 @@ pub(crate) enum Unwelcome {
     #[error("node id mismatch: the peer is node {0}")]
     OtherNode(u64),
     /// The peer knows an earlier incarnation of the caller, whose votes and entries are lost.
-    #[error("it knows node {0} from before that node lost its data; let it join under a new id")]
+    #[error(
+        "node {0} has lost its data since it became a member, and cannot come back under that id; \
+         let it join under a new id"
+    )]
     OtherIncarnation(u64),
     /// Two nodes without a cluster have different founders configured.
     #[error(
-        "it has a different list of initial members; `peers` must be the same on each of them, or \
-         else `join` and the token floor"
+        "the two nodes have a different list of initial members or different bootstrap settings: \
+         `--peers` must be the same on each node, or, with `--join`, the addresses and the token \
+         floor"
     )]
     OtherFounders,
     /// The nodes belong to different clusters.
@@ -104,15 +108,18 @@ pub(crate) enum Unwelcome {
     Full,
     /// One of the nodes is too old for the log's command level.
     #[error(
-        "the log of the cluster may hold commands of version {0}, which one of the two nodes does \
-         not know: upgrade that one"
+        "the cluster's log may hold commands of version {0}, which one of the two nodes does not \
+         support: upgrade the node with the older release"
     )]
     Commands(u16),
     /// Another process answers under the caller's identity, at this address.
-    #[error("another process runs as the calling node, at {0}")]
+    #[error("duplicate node id: another process already runs as the connecting node, at {0}")]
     Twin(String),
     /// The caller has committed addresses that this cluster never had.
-    #[error("the calling node has the data of a copy of the cluster")]
+    #[error(
+        "the data directory of the connecting node comes from a copy of the cluster, not from the \
+         cluster itself"
+    )]
     Forked,
     /// The caller speaks no TLS.
     #[error(

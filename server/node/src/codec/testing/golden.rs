@@ -336,7 +336,7 @@ fn an_unknown_version_says_what_this_binary_reads() {
     let mut bytes = encode_vote(&samples::vote());
     bytes[0] = 7;
     let error = decode_vote(&bytes).expect_err("version 7 does not exist");
-    assert_eq!(error.to_string(), "a vote of version 7; this binary reads version 1");
+    assert_eq!(error.to_string(), "the vote has format version 7, but this binary reads version 1");
     assert!(matches!(decode_log_id(&[]), Err(DecodeError::Empty { what: "log id" })));
 }
 
@@ -547,7 +547,8 @@ fn what_takes_a_newer_node_says_so_before_it_is_understood() {
     let error = decode_known_entry(&bytes, 6).expect_err("6 is below 7");
     assert_eq!(
         error.to_string(),
-        "a log entry with commands of version 7; this binary knows them up to 6"
+        "the log entry needs command version 7, but this binary supports command versions only up \
+         to 6"
     );
     assert!(matches!(decode_known_entry(&bytes, 7), Err(DecodeError::Malformed { .. })));
     assert_eq!(peek_entry(&bytes).expect("its head is whole").log_id, raise.log_id);

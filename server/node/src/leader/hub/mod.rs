@@ -150,8 +150,9 @@ impl Hub {
             hold_ms => {
                 tracing::warn!(
                     hold_ms,
-                    "grants are paused: nothing is granted until every lock that is not on record \
-                     has expired. `leasehold cluster lift-hold` ends that early"
+                    "grants are paused after a restore or a possible log loss, until any leases \
+                     that are missing from the data have expired. `leasehold cluster lift-hold` \
+                     ends the pause early"
                 );
                 let at = now + Duration::from_millis(hold_ms);
                 memory.due.add(at, Due::EndHold);

@@ -57,7 +57,9 @@ impl Backlog {
 
     /// Writes what fits, and returns whether that was all. An I/O error stops the node. Blocks.
     pub(crate) fn catch_up(&self) -> Result<bool, StorageFault> {
-        let closed = || StorageFault::new("the data directory", "write", "it is closed");
+        let closed = || {
+            StorageFault::new("the data directory", "write", "the data files are already closed")
+        };
         self.files().ok_or_else(closed)?.iter().try_fold(true, |all, file| {
             let failed = |cause| self.fatal.raise(file.name, "write and sync", cause);
             Ok(file.catch_up().map_err(failed)? && all)

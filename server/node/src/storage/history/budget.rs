@@ -187,8 +187,8 @@ impl Budget {
             if is_first {
                 tracing::warn!(
                     max_bytes = self.max_bytes(),
-                    "the history has reached its budget, so the oldest grants are dropped early: \
-                     see --history-max-bytes"
+                    "the lock history has reached its disk budget, so the oldest records of ended \
+                     grants are deleted early: see --history-max-bytes"
                 );
             }
         }

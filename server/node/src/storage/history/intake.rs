@@ -34,9 +34,9 @@ const BATCH_BYTES: usize = 2 << 20;
 pub(crate) enum IntakeError {
     #[error("a history record in the snapshot cannot be read")]
     Row(#[from] DecodeError),
-    #[error("the snapshot's history is not in order")]
+    #[error("the lock history records in the snapshot are not in order")]
     Order,
-    #[error("another transfer of the history has begun")]
+    #[error("this transfer of the lock history was superseded by another transfer")]
     Superseded,
     #[error(transparent)]
     Storage(#[from] StorageFault),

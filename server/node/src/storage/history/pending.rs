@@ -218,7 +218,11 @@ impl Pending {
                 return Err(fault.clone());
             }
             if state.closed {
-                return Err(StorageFault::new(FILE, "flush", "the history is closed"));
+                return Err(StorageFault::new(
+                    FILE,
+                    "flush",
+                    "the lock history database is closed",
+                ));
             }
             state.flush = true;
             self.work.notify_one();

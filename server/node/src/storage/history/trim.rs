@@ -102,7 +102,11 @@ pub(super) fn drop_rows(
     let mut last_ms = None;
     for _ in 0..count {
         let first = partition.by_time.pop_first()?.map(|(key, _)| key.value());
-        let unindexed = || redb::Error::Corrupted("a record has no end time".to_owned());
+        let unindexed = || {
+            redb::Error::Corrupted(
+                "a lock history record is missing from the index by end time".to_owned(),
+            )
+        };
         let (ended_ms, token) = first.ok_or_else(unindexed)?;
         tables::remove(partition, token)?;
         last_ms = Some(ended_ms);

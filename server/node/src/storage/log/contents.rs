@@ -66,11 +66,12 @@ impl Contents {
     fn append(&mut self, entry: &[u8], frame: u64, end: u64) -> io::Result<()> {
         // An unpurged log may start at any index; openraft chooses it.
         let expected = self.last().map(|id| id.index + 1);
-        let bad = |what| io::Error::other(format!("its entry {} {what}", expected.unwrap_or(0)));
+        let bad =
+            |what| io::Error::other(format!("Raft log entry {} {what}", expected.unwrap_or(0)));
         let codec::Peeked { log_id: id, needs } =
-            codec::peek_entry(entry).map_err(|cause| bad(format!("is not readable: {cause}")))?;
+            codec::peek_entry(entry).map_err(|cause| bad(format!("cannot be decoded: {cause}")))?;
         if expected.is_some_and(|index| index != id.index) {
-            return Err(bad(format!("is missing, and {} is there", id.index)));
+            return Err(bad(format!("is missing: the WAL has entry {} in its place", id.index)));
         }
         self.entries.push_back(Place { id, needs, frame, bytes: end - entry.len() as u64..end });
         Ok(())

@@ -67,7 +67,7 @@ impl Queue {
             return Err(fault.clone());
         }
         if state.closed {
-            return Err(StorageFault::new(super::FILE, "write", "the log is closed"));
+            return Err(StorageFault::new(super::FILE, "write", "the Raft log is closed"));
         }
         let urgent = op.is_urgent();
         let since = crate::runtime::now();

@@ -52,7 +52,12 @@ impl<'a> Record<'a> {
 
     /// Takes the first record off `bytes`.
     pub(super) fn take(bytes: &mut &'a [u8]) -> io::Result<Self> {
-        Self::parse(bytes).ok_or_else(|| io::Error::other("one of its records is not readable"))
+        Self::parse(bytes).ok_or_else(|| {
+            io::Error::other(
+                "a record in the Raft log (WAL) cannot be decoded: its type, length or content is \
+             invalid",
+            )
+        })
     }
 
     fn parse(bytes: &mut &'a [u8]) -> Option<Self> {

@@ -27,7 +27,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.submit(Op::Vote { vote: *vote, done })?;
         durable.await.unwrap_or_else(|_| {
             // The writer ended before it reached the vote.
-            let closed = || StorageFault::new(super::FILE, "write", "the log is closed");
+            let closed = || StorageFault::new(super::FILE, "write", "the Raft log is closed");
             Err(self.core.queue.fault().unwrap_or_else(closed).to_io())
         })
     }
@@ -58,7 +58,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let committed = *self.core.view.committed.lock();
         if let Some(lost) = committed.filter(|id| Some(id.index) > last_log_id.map(|id| id.index)) {
-            let why = format!("its entry {} is committed, and the leader lacks it", lost.index);
+            let why = format!(
+                "log entry {} is committed on this node, but the leader's log lacks it",
+                lost.index
+            );
             return Err(self.core.fatal.raise(super::FILE, "truncate", why).to_io());
         }
         self.core.view.tail.lock().truncate_after(last_log_id);

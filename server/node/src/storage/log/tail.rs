@@ -65,7 +65,7 @@ impl Tail {
             if self.last.is_some_and(|last| last.index + 1 != entry.log_id.index) {
                 let at = entry.log_id.index;
                 return Err(io::Error::other(format!(
-                    "a log entry at index {at} would leave a gap before index {}",
+                    "cannot append a log entry at index {at}: the next index of the Raft log is {}",
                     self.next_index()
                 )));
             }

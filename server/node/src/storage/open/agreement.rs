@@ -131,7 +131,9 @@ impl Files<'_> {
                 asked: self.node,
             });
         }
-        let unreadable = |cause| probe::refused(&self.dir.join(log::FILE), "it is damaged", cause);
+        let unreadable = |cause| {
+            probe::refused(&self.dir.join(log::FILE), "the Raft log (WAL) is damaged", cause)
+        };
         let marks = self.next_marks().map_err(unreadable)?;
         self.check_snapshot(&marks)?;
         if let Some(proof) = self.proof_of_loss()
@@ -139,8 +141,8 @@ impl Files<'_> {
         {
             let last = self.log.contents.last().map_or(0, |id| id.index);
             let what = format!(
-                "it ends at entry {last}, and {proof}: its end is damaged, or it is older than the \
-                 other files"
+                "the Raft log ends at entry {last}, but {proof}: the end of this file is damaged, \
+                 or the file is older than the other files"
             );
             return Err(self.refuse(log::FILE, what));
         }
@@ -151,7 +153,8 @@ impl Files<'_> {
         let files =
             strangers(Some(self.log), self.marks.as_ref(), Some(self.state), Some(self.history));
         let strange = files.into_iter().find(|(_, is_strange)| *is_strange);
-        let what = "it belongs to another node or cluster than the other files";
+        let what = "this file belongs to another node or cluster than the other files in the data \
+            directory";
         strange.map_or(Ok(()), |(name, _)| Err(self.refuse(name, what.to_owned())))
     }
 
@@ -162,18 +165,27 @@ impl Files<'_> {
         let snapshot = last.map_or(0, |id| id.index);
         let upto = self.history.upto;
         let (name, what) = if upto < snapshot {
-            (history::FILE, format!("it ends at log entry {upto}, and the snapshot at {snapshot}"))
+            (
+                history::FILE,
+                format!(
+                    "the lock history ends at log entry {upto}, but the snapshot reaches entry \
+                 {snapshot}"
+                ),
+            )
         } else if let Some(purged) = self.log.contents.purged.filter(|id| Some(*id) > last) {
-            let what = format!("it ends at log entry {snapshot}, and the log begins after");
+            let what = format!(
+                "the snapshot ends at log entry {snapshot}, but the Raft log begins only after \
+                 entry"
+            );
             (state::FILE, format!("{what} {}", purged.index))
         } else if let Some((last, vote)) = last.zip(marks.vote)
             && last.leader_id.term > vote.leader_id.term
         {
-            (log::FILE, "it ends in an earlier term than the snapshot".to_owned())
+            (log::FILE, "the Raft log ends in an earlier term than the snapshot".to_owned())
         } else {
             return Ok(());
         };
-        Err(self.refuse(name, what + ": it is damaged, or older than the other files"))
+        Err(self.refuse(name, what + ": this file is damaged, or older than the other files"))
     }
 
     /// Says which file is ahead of the log, if one is. That proves a loss only on a sole voter: on a
@@ -184,7 +196,7 @@ impl Files<'_> {
         match marked.filter(|marked| Some(*marked) > last) {
             Some(marked) => Some(format!("entry {} was acknowledged", marked.index)),
             None => (self.history.upto > last.map_or(0, |id| id.index))
-                .then(|| format!("the history at {}", self.history.upto)),
+                .then(|| format!("the lock history reaches entry {}", self.history.upto)),
         }
     }
 

@@ -84,9 +84,12 @@ async fn a_file_of_another_node_is_named() {
 async fn a_sole_voter_refuses_a_log_that_any_other_file_is_ahead_of() {
     let [young, _, purged, last] = lifetime(1).await;
     for (dir, proof) in [
-        (mixed(&last, &[log::FILE], &purged), "ends at entry 49, and entry 50 was acknowledged"),
-        (mixed(&damaged(&last), &[], &last), "ends at entry 49, and entry 50 was acknowledged"),
-        (mixed(&last, &[log::FILE, watermark::FILE], &young), "10, and the history at 49"),
+        (mixed(&last, &[log::FILE], &purged), "ends at entry 49, but entry 50 was acknowledged"),
+        (mixed(&damaged(&last), &[], &last), "ends at entry 49, but entry 50 was acknowledged"),
+        (
+            mixed(&last, &[log::FILE, watermark::FILE], &young),
+            "10, but the lock history reaches entry 49",
+        ),
     ] {
         let text = refused(dir.path());
         assert!(text.contains("log.wal") && text.contains(proof), "{text}");
@@ -97,7 +100,7 @@ async fn a_sole_voter_refuses_a_log_that_any_other_file_is_ahead_of() {
 async fn a_snapshot_that_the_log_does_not_continue_is_refused() {
     let [young, .., last] = lifetime(3).await;
     let text = refused(mixed(&last, &[state::FILE], &young).path());
-    assert!(text.contains("state.redb") && text.contains("the log begins after 40"), "{text}");
+    assert!(text.contains("state.redb") && text.contains("begins only after entry 40"), "{text}");
 }
 
 #[tokio::test]

@@ -68,7 +68,7 @@ pub(crate) fn take(dir: &Path) -> Result<DirHold, OpenError> {
     match lock.try_lock() {
         Ok(()) => Ok(DirHold { _lock: lock }),
         Err(TryLockError::WouldBlock) => Err(OpenError::InUse { path: dir.to_owned() }),
-        Err(TryLockError::Error(cause)) => Err(io_error(&path, "could not lock", cause)),
+        Err(TryLockError::Error(cause)) => Err(io_error(&path, "could not lock the file", cause)),
     }
 }
 
@@ -89,7 +89,7 @@ impl Barrier {
     /// Removes the barrier durably.
     pub(crate) fn lift(self) -> Result<(), OpenError> {
         let lifted = fs::remove_file(&self.path).and_then(|()| durable::sync_parent(&self.path));
-        lifted.map_err(|cause| io_error(&self.path, "could not remove", cause))
+        lifted.map_err(|cause| io_error(&self.path, "could not remove the file", cause))
     }
 
     /// Refuses a barred directory.
@@ -98,7 +98,7 @@ impl Barrier {
         let mut why = Vec::new();
         match File::open(&path).and_then(|file| file.take(WHY_BYTES_MAX).read_to_end(&mut why)) {
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(cause) => Err(io_error(&path, "could not read", cause)),
+            Err(cause) => Err(io_error(&path, "could not read the file", cause)),
             Ok(_) => {
                 let why = String::from_utf8_lossy(&why).trim().to_owned();
                 Err(OpenError::Barred { path, why })
@@ -147,7 +147,7 @@ pub(super) fn ensure_files(dir: &Path, files: [(&str, Create); 2]) -> Result<For
     let format = check(dir, &files.map(|(name, _)| name))?;
     if marker.exists() {
         let removed = fs::remove_file(&marker).and_then(|()| durable::sync_parent(&marker));
-        removed.map_err(|cause| io_error(&marker, "could not remove", cause))?;
+        removed.map_err(|cause| io_error(&marker, "could not remove the file", cause))?;
     }
     Ok(format)
 }
@@ -177,7 +177,7 @@ pub(crate) fn read_format(dir: &Path) -> Result<Format, OpenError> {
     let path = dir.join(FORMAT);
     let text = fs::read(&path).map_err(|cause| match cause.kind() {
         io::ErrorKind::NotFound => OpenError::NoFormat { path: path.clone() },
-        _ => io_error(&path, "could not read", cause),
+        _ => io_error(&path, "could not read the file", cause),
     })?;
     let text = String::from_utf8_lossy(&text);
     match text.trim_end().strip_prefix(FORMAT_PREFIX).and_then(|found| found.parse().ok()) {
@@ -188,7 +188,7 @@ pub(crate) fn read_format(dir: &Path) -> Result<Format, OpenError> {
         }
         _ => Err(OpenError::Refused {
             path,
-            what: "it does not contain a valid data format version".to_owned(),
+            what: "the file does not contain a valid data format version".to_owned(),
             cause: None,
         }),
     }
@@ -200,7 +200,7 @@ pub(super) fn write_format(dir: &Path) -> Result<(), OpenError> {
 
 fn write_line(path: &Path, text: &str) -> Result<(), OpenError> {
     durable::write_line(path, &unfinished(path), text)
-        .map_err(|cause| io_error(path, "could not write", cause))
+        .map_err(|cause| io_error(path, "could not write the file", cause))
 }
 
 /// If another file has content, `last` was lost and must not be recreated empty.

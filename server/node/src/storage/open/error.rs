@@ -47,8 +47,8 @@ pub enum OpenError {
     },
     /// A newer release wrote commands that this one does not know.
     #[error(
-        "{}: this file needs a binary that knows commands of version {}, and this one knows them \
-         up to version {}. Start a newer release on this directory. Nothing was changed",
+        "{}: this file contains commands of version {}, but this binary supports command versions \
+         only up to {}. Start a newer release on this directory. Nothing was changed",
         path.display(), outdated.needs, outdated.knows
     )]
     Outdated {
@@ -80,9 +80,9 @@ pub enum OpenError {
     },
     /// The directory of a node that ran here is gone.
     #[error(
-        "{0}: the files of this node were moved or deleted, and only its watermark is left. Move \
-         them back beside it with `mv -n PLACE/* {0}/`, or copy it to their new place and give that \
-         as `--data-dir`. Nothing was changed",
+        "{0}: the files of this node were moved or deleted, and only the file `watermark` is left \
+         in this data directory. Move them back with `mv -n PLACE/* {0}/`, or copy `watermark` to \
+         their new directory and give that as `--data-dir`. Nothing was changed",
         path.display()
     )]
     Gone {
@@ -91,8 +91,8 @@ pub enum OpenError {
     },
     /// Another node's files.
     #[error(
-        "{}: these are the files of node {found}, and this is node {asked}. Nothing was changed. \
-         Give `--node-id {found}`, or another `--data-dir`",
+        "{}: this data directory has the files of node {found}, but this node was started as node \
+         {asked}. Nothing was changed. Give `--node-id {found}`, or another `--data-dir`",
         path.display()
     )]
     OtherNode {

@@ -18,7 +18,9 @@ pub(super) fn read(path: &Path) -> Result<Image, OpenError> {
 fn convert(db: &Database) -> Result<Image, AnyError> {
     let txn = db.begin_read()?;
     let meta = txn.open_table(META)?;
-    let incarnation = meta.get("incarnation")?.ok_or("its incarnation is missing")?;
+    let incarnation = meta
+        .get("incarnation")?
+        .ok_or("the Raft log has no incarnation (the id that was created with the log)")?;
     let mut image = Image::new(u128::from_be_bytes(incarnation.value().try_into()?))?;
     if let Some(node) = meta.get("node")? {
         image.add(Record::Node(u64::from_be_bytes(node.value().try_into()?)))?;

@@ -14,10 +14,12 @@ pub(crate) fn read(dir: &Path, format: Format) -> Result<Found, OpenError> {
         Format::First => format1::read(&path)?.finish().and_then(|image| Found::read(image)),
         Format::Current => {
             let file = File::options().read(true).write(true).open(&path);
-            Found::read(Arc::new(file.map_err(|cause| io_error(&path, "could not open", cause))?))
+            Found::read(Arc::new(
+                file.map_err(|cause| io_error(&path, "could not open the file", cause))?,
+            ))
         }
     };
-    found.map_err(|cause| probe::refused(&path, "it is damaged", cause))
+    found.map_err(|cause| probe::refused(&path, "the Raft log (WAL) is damaged", cause))
 }
 
 /// Refuses a log with commands above version `knows`.
@@ -47,7 +49,8 @@ pub(super) fn migrate(dir: &Path, format: Format, mut found: Found) -> Result<Fo
     leasehold_util::durable::sync_parent(&old)
         .map_err(|cause| io_error(dir, "could not sync the directory", cause))?;
     if old.exists() {
-        fs::remove_file(&old).map_err(|cause| io_error(&old, "could not remove", cause))?;
+        fs::remove_file(&old)
+            .map_err(|cause| io_error(&old, "could not remove the file", cause))?;
     }
     Ok(found)
 }

@@ -160,7 +160,7 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     }
     found.contents.vote = marks.vote;
     // Saved before the log starts, which erases what raised a doubt.
-    let unwritten = |cause| io_error(&path(watermark::FILE), "could not write", cause);
+    let unwritten = |cause| io_error(&path(watermark::FILE), "could not write the file", cause);
     let watermark = Watermark::open(dir, marks, &[log::FILE, state::FILE, history::FILE]);
     let watermark = Arc::new(watermark.map_err(unwritten)?);
     setup.fatal.leave_to(watermark.clone());
@@ -170,7 +170,9 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     let open_file = |file, cache_bytes| {
         let opened = backlog.open(dir, file, cache_bytes).map_err(redb::Error::from);
         let claimed = opened.and_then(|db| agreement::claim(&db, incarnation).map(|()| db));
-        claimed.map_err(|cause| io_error(&path(file), "could not open", io::Error::other(cause)))
+        claimed.map_err(|cause| {
+            io_error(&path(file), "could not open the file", io::Error::other(cause))
+        })
     };
     let history = history_store(&setup, open_file(history::FILE, sizes.history_cache_bytes)?)?;
     let log_setup = LogSetup {

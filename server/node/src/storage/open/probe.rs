@@ -16,8 +16,10 @@ pub(crate) fn probe<T, E: Into<AnyError>>(
     path: &Path,
     look: impl FnOnce(&Database) -> Result<T, E>,
 ) -> Result<T, OpenError> {
-    let file = File::open(path).map_err(|cause| io_error(path, "could not open", cause))?;
-    let overlay = Overlay::new(file).map_err(|cause| io_error(path, "could not read", cause))?;
+    let file =
+        File::open(path).map_err(|cause| io_error(path, "could not open the file", cause))?;
+    let overlay =
+        Overlay::new(file).map_err(|cause| io_error(path, "could not read the file", cause))?;
     let run = || -> Result<T, AnyError> {
         let db = Database::builder()
             .set_cache_size(CACHE_BYTES)
@@ -31,7 +33,7 @@ pub(crate) fn probe<T, E: Into<AnyError>>(
         Ok(Err(cause)) => Err(refused(path, &cause.to_string(), cause)),
         Err(_) => Err(OpenError::Refused {
             path: path.to_owned(),
-            what: "it is damaged".to_owned(),
+            what: "the database file is damaged".to_owned(),
             cause: None,
         }),
     }

@@ -16,7 +16,7 @@ const PIECE_BYTES: u64 = 1 << 20;
 /// fsync Failures?" (Rebello et al., ATC 2020).
 pub(super) fn flush_cache(path: &Path, failed: bool) -> Result<(), OpenError> {
     let file = File::options().read(true).write(true).open(path);
-    let file = file.map_err(|cause| io_error(path, "could not open", cause))?;
+    let file = file.map_err(|cause| io_error(path, "could not open the file", cause))?;
     // This also reports a failure that the last process did not live to see.
     if !failed && file.sync_data().is_ok() {
         return Ok(());
@@ -60,8 +60,8 @@ pub(super) fn stop_copy_on_write(dir: &Path, name: &str) -> bool {
         let error = leasehold_util::error_chain(&error);
         tracing::warn!(
             error,
-            "the disk space reserve will not work on a full disk until this file can be copied at \
-             a restart"
+            "could not copy a data file to turn off copy-on-write for it: the disk space reserve \
+             will not work on a full disk until the copy succeeds at a restart"
         );
     }
     // Also after a failure, which may have come after the rename.

@@ -75,8 +75,8 @@ async fn what_a_newer_release_wrote_is_refused_by_the_log_and_by_the_snapshot() 
     opened.close().expect("nothing failed");
     drop(opened);
     let text = refused(dir.path());
-    let says = "needs a binary that knows commands of version 7, and this one knows them up to \
-                version 5";
+    let says = "contains commands of version 7, but this binary supports command versions only up \
+                to 5";
     assert!(text.contains("log.wal") && text.contains(says), "{text}");
 
     let mut opened = newer();

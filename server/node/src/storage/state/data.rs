@@ -30,15 +30,15 @@ enum Source {
 /// Why a snapshot cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SnapshotError {
-    #[error("chunk {number} of {of} is missing")]
+    #[error("snapshot chunk {number} of {of} is missing")]
     Missing { number: u32, of: u32 },
-    #[error("chunk {number} could not be read")]
+    #[error("snapshot chunk {number} could not be read")]
     Read {
         number: u32,
         #[source]
         cause: StorageFault,
     },
-    #[error("chunk {number} is damaged")]
+    #[error("snapshot chunk {number} is damaged")]
     Chunk {
         number: u32,
         #[source]
@@ -46,9 +46,9 @@ pub(crate) enum SnapshotError {
     },
     #[error("the snapshot has more than the expected {of} chunks")]
     Surplus { of: u32 },
-    #[error("the snapshot does not begin with its counters")]
+    #[error("the snapshot does not begin with its header row")]
     NoHead,
-    #[error("it contains {found:?}, but its header says {promised:?}")]
+    #[error("the snapshot contains {found:?}, but its header says {promised:?}")]
     Totals { found: Totals, promised: Totals },
     #[error("the snapshot's records are inconsistent")]
     Import(#[source] ImportError),

@@ -29,11 +29,11 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 pub(crate) enum StateFileError {
     #[error("the snapshot could not be read")]
     Read(#[source] Box<redb::Error>),
-    #[error("the header of its snapshot is not readable")]
+    #[error("the snapshot header cannot be decoded")]
     Head(#[source] DecodeError),
     #[error("the snapshot header is corrupt: slot {0} is invalid")]
     NoSuchSlot(u8),
-    #[error("its snapshot is damaged")]
+    #[error("the snapshot is damaged")]
     Snapshot(#[source] SnapshotError),
 }
 

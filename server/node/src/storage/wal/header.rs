@@ -33,7 +33,7 @@ impl Header {
         let found = bytes.chunks(COPY_BYTES as usize).zip(0..).find_map(|(bytes, copy)| {
             Some((postcard::from_bytes(frame::body(bytes, 0, MAGIC)?).ok()?, copy))
         });
-        found.ok_or_else(|| io::Error::other("both of its headers are damaged"))
+        found.ok_or_else(|| io::Error::other("both copies of the WAL header are damaged"))
     }
 
     /// Writes `whole_copy` last (W3).
@@ -42,7 +42,7 @@ impl Header {
         postcard::to_io(self, frame.buffer()).map_err(io::Error::other)?;
         let bytes = frame.seal(0, MAGIC)?;
         if bytes.len() as u64 > COPY_BYTES {
-            return Err(io::Error::other("its header is too large"));
+            return Err(io::Error::other("the WAL header exceeds its size limit"));
         }
         [1 - whole_copy, whole_copy].into_iter().try_for_each(|copy| {
             medium.store(copy * COPY_BYTES, bytes)?;

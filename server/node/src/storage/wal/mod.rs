@@ -139,7 +139,7 @@ impl Wal {
     /// Records the end, so that damage to the last frame cannot pass as a torn write.
     pub(crate) fn close(&mut self) -> io::Result<()> {
         let written = self.write_header();
-        self.stopped = Some("the log is closed".to_owned());
+        self.stopped = Some("the Raft log is closed".to_owned());
         written
     }
 

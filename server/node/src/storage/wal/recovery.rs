@@ -71,7 +71,9 @@ impl Replay {
             _ => End::Unmarked,
         };
         if at < self.wal.end() || self.has_tag_from(at + ALIGN as u64)? {
-            return Err(io::Error::other(format!("its commit at position {at} is damaged")));
+            return Err(io::Error::other(format!(
+                "the WAL frame at position {at} is damaged, although it had been synced to disk"
+            )));
         }
         self.wal.header.end = at;
         Ok(Recovered { wal: self.wal, synced: self.synced, end })

@@ -138,9 +138,10 @@ impl Identity {
     /// Member `by` has found another process under this node's identity at `address`.
     pub(in crate::cluster::peers) fn stop_as_copy(&self, by: u64, address: &str) {
         self.stop_barred(format!(
-            "node {} already runs at {address}, as node {by} says, so this directory is a copy of \
-             its data. For a cluster of its own, use `leasehold backup` and `leasehold restore`. If \
-             the other process is the copy, stop it, remove the file `barred` here and start again",
+            "node {} already runs at {address}, as node {by} reports, so this data directory is a \
+             copy of that node's data. To make a separate cluster, use `leasehold backup` and \
+             `leasehold restore`. If the other process is the copy, stop it, remove the file \
+             `barred` from this directory and start again",
             self.id
         ));
     }
