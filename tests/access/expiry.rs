@@ -115,6 +115,6 @@ fn a_credential_command_runs_again_after_a_401_and_its_failure_is_named() {
     assert!(output.status.success(), "{output:?}");
 
     let failing = format!("whoami --server {} --credential-command false", server.url());
-    files.fails(&failing, 64, &["the credential command failed: it exited with 1"]);
+    files.fails(&failing, 64, &["the credential command failed: it exited with status 1"]);
     files.fails(&format!("{failing} --credential-file admin"), 64, &["not both"]);
 }

@@ -131,7 +131,7 @@ test("the history answers for an instant, to the millisecond", async (t) => {
     [{ token, at: granted_at, resource: "other" }, /belongs to another lock/],
     [{ token: "999999" }, /never issued token 999999/],
     [{ token, at: "2999-01-01 03:12" }, /is in the future/],
-    [{ token, at: "teatime" }, /teatime is not one time/],
+    [{ token, at: "teatime" }, /teatime is not a valid time/],
   ];
   for (const [query, answer] of questions) {
     await page.goto(node.ui("history", query));

@@ -230,7 +230,7 @@ test("rules go from a mistake to enforcement on a phone", async (t) => {
 
   const rule = "client_id in ['a', 'b']";
   await submit(page, "Check rules", { "Rule 1": rule, "Longest TTL": "duration('1h')" });
-  await shows(page, "Of 1 recorded request, they would deny 1");
+  await shows(page, "Of 1 recorded request, these rules would deny 1");
   await shows(page, /payroll[^]*run-1[^]*rule_1:\s+Ask, then lock/);
   await assertNothingCut();
   await submit(page, "Save in shadow", { "Binding name": "pay", Reason: "rehearse" });

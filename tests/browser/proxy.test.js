@@ -59,6 +59,6 @@ test("the proxy's error page does not replace the data, and the page recovers", 
 test("a proxy that wants a sign-in is not taken for a dead node", async (t) => {
   const page = await open(t, `${base}ui/locks`, { allow: /Failed to load resource/ });
   await page.route("**/locks", (route) => route.fulfill({ status: 401, body: "Who are you?" }));
-  await shows(page, "A proxy asks who you are");
+  await shows(page, "A proxy requires you to sign in");
   await page.getByRole("link", { name: "Sign in again" }).waitFor();
 });

@@ -114,7 +114,7 @@
       }
       for (const table of region.querySelectorAll("table")) {
         if ((table.contains(pointed) || table.contains(focused)) && keepRows(table, freshRegion)) {
-          note = "The list has changed. Move off it to update.";
+          note = "The list has changed. Move the pointer or focus off the list to update it.";
         }
       }
       const fragment = fresh.createDocumentFragment();
@@ -162,7 +162,7 @@
     if (answer.includes('id="live-status"')) {
       show("Live", update(new DOMParser().parseFromString(answer, "text/html")));
     } else if (response?.type === "opaqueredirect" || [401, 403].includes(response?.status ?? 0)) {
-      show("Refused", "A proxy asks who you are. The page is out of date.");
+      show("Refused", "A proxy requires you to sign in. The page is out of date.");
     } else {
       show("Offline", "This node does not answer. The page is out of date. Retrying…");
     }

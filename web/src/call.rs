@@ -236,8 +236,10 @@ impl<'a> Call<'a> {
                 None => return Ok(items),
             }
         }
-        let detail =
-            format!("The limit is {} rows. Narrow the search.", format::number(max as u64));
+        let detail = format!(
+            "The result has more rows than the limit of {}. Narrow the search.",
+            format::number(max as u64)
+        );
         Err(Failure { title: "Too many rows", ..Failure::new(422, Code::TooLarge, detail) })
     }
 }

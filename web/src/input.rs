@@ -42,14 +42,17 @@ impl Input {
         } else if kind.to_ascii_lowercase().starts_with("application/x-www-form-urlencoded") {
             input.form = decode(&request.body)?;
         } else {
-            let detail = format!("This page takes a form, not `{kind:.64}`.");
+            let detail =
+                format!("This page accepts only form data, not the content type `{kind:.64}`.");
             return Err(Failure::new(415, Code::UnsupportedMediaType, detail));
         }
         Ok(input)
     }
 
     async fn read_parts(&mut self, body: Bytes, boundary: String) -> Block<()> {
-        let broken = |error| Failure::invalid("form", format!("The form is broken: {error}."));
+        let broken = |error| {
+            Failure::invalid("form", format!("The submitted form data cannot be parsed: {error}."))
+        };
         let mut parts = multer::Multipart::new(stream::iter([Ok::<_, Infallible>(body)]), boundary);
         let mut text_bytes = 0;
         while let Some(part) = parts.next_field().await.map_err(broken)? {
@@ -143,7 +146,7 @@ pub(crate) fn decode(encoded: &[u8]) -> Block<Vec<(String, String)>> {
 fn utf8(bytes: Vec<u8>) -> Block<String> {
     String::from_utf8(bytes).map_err(|error| {
         let shown = String::from_utf8_lossy(error.as_bytes());
-        Failure::invalid("form", format!("`{shown:.64}` is not UTF-8."))
+        Failure::invalid("form", format!("The submitted text `{shown:.64}` is not UTF-8."))
     })
 }
 
@@ -152,6 +155,8 @@ fn check_size(fields: usize, text_bytes: usize) -> Block<()> {
         return Ok(());
     }
     let kib = TEXT_BYTES_MAX >> 10;
-    let detail = format!("A form takes at most {FIELDS_MAX} fields and {kib} KiB of text.");
+    let detail = format!(
+        "The submitted form is too large: the limit is {FIELDS_MAX} fields and {kib} KiB of text."
+    );
     Err(Failure::new(413, Code::TooLarge, detail))
 }

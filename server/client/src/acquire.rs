@@ -348,7 +348,9 @@ impl Acquire {
             }
         }
         Err(Error::OutcomeUnknown {
-            detail: "the grant came too late to be of use".to_owned(),
+            detail: "the lock was granted, but the response arrived after the grant's validity \
+                     had run out"
+                .to_owned(),
             problem: None,
             request_id: Some(request_id.clone()),
         })

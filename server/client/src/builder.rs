@@ -199,7 +199,8 @@ impl Builder {
         }
         if let Some(url) = servers.bases().iter().find(|base| base.starts_with("http://")) {
             (self.on_warning)(&format!(
-                "the credential goes to {url} unencrypted, although TLS is set up: write https://"
+                "the credential is sent to {url} unencrypted, although TLS is configured: write \
+                 https:// in the server URL"
             ));
         }
     }

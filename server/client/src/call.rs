@@ -129,8 +129,12 @@ impl Call {
             Some(version) => ("if-match", format!("\"{version}\"")),
             None => ("if-none-match", "*".to_owned()),
         };
-        let value = HeaderValue::from_str(&value)
-            .map_err(|_| Error::invalid(name, format!("`{name}` cannot be sent in a header")))?;
+        let value = HeaderValue::from_str(&value).map_err(|_| {
+            Error::invalid(
+                name,
+                format!("the version contains characters that the `{name}` header cannot carry"),
+            )
+        })?;
         self.headers.insert(name, value);
         Ok(self)
     }
@@ -170,7 +174,9 @@ impl Done {
 
     pub(crate) fn read<T: DeserializeOwned>(self) -> Result<Answer<T>, Failure> {
         let value = serde_json::from_slice(&self.whole.body).map_err(|error| {
-            Failure::Malformed(format!("the answer is not from Leasehold: {error}"))
+            Failure::Malformed(format!(
+                "the answer is not from Leasehold, or its JSON cannot be parsed: {error}"
+            ))
         })?;
         let text = |name| transport::header(&self.whole.headers, name);
         let revision = text("leasehold-revision").map(str::to_owned);
@@ -281,7 +287,9 @@ impl Client {
     ) -> Result<(HeaderMap, Incoming), Failure> {
         let opened = timeout(patience, self.inner.transport.stream(request)).await;
         opened
-            .unwrap_or_else(|_| Err(Failure::Silent(format!("no answer within {patience:.1?}"))))
+            .unwrap_or_else(|_| {
+                Err(Failure::Silent(format!("no answer from the server within {patience:.1?}")))
+            })
             .map_err(|failure| self.blame_dns(choice, failure))
             .inspect_err(|failure| self.fail_over(choice, failure))
     }
@@ -342,9 +350,11 @@ impl Client {
             Ok(Err(failure)) => Err(failure),
             // The caller's limit cut the attempt short, so the server does not count as silent.
             Err(_) if within < patience => {
-                Err(Failure::Unanswered(format!("no answer within {within:.1?}")))
+                Err(Failure::Unanswered(format!("no answer from the server within {within:.1?}")))
             }
-            Err(_) => Err(Failure::Silent(format!("no answer within {within:.1?}"))),
+            Err(_) => {
+                Err(Failure::Silent(format!("no answer from the server within {within:.1?}")))
+            }
         }
     }
 }

@@ -135,7 +135,9 @@ impl FromCommand {
         thread::Builder::new()
             .name("credential".to_owned())
             .spawn(move || refresher.run())
-            .map_err(|error| format!("cannot start a thread: {error}"))?;
+            .map_err(|error| {
+                format!("cannot start the thread that refreshes the credential: {error}")
+            })?;
         Ok(Self { newest, refusals })
     }
 
@@ -181,7 +183,7 @@ impl Refresher {
                 }
                 Err(why) => {
                     if failures == 0 {
-                        (self.on_warning)(&format!("{why}; the last credential stays in use"));
+                        (self.on_warning)(&format!("{why}; the previous credential stays in use"));
                     }
                     failures = failures.saturating_add(1);
                     self.publisher.send_modify(|_| {});

@@ -91,7 +91,7 @@ fn credential_in(printed: &str) -> io::Result<String> {
     // A quote shows that the issuer's JSON was not unpacked.
     let is_word = text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"');
     let why = match status.trim_end_matches('\0').parse::<u8>() {
-        Ok(code @ 1..) => format!("it exited with {code}"),
+        Ok(code @ 1..) => format!("it exited with status {code}"),
         // `jq -r` prints `null` for an answer without the token.
         Ok(0) if matches!(text, "" | "null") => "it printed no credential".to_owned(),
         Ok(0) if is_word => return Ok(text.to_owned()),
@@ -110,7 +110,7 @@ mod tests {
     fn only_one_word_of_a_command_that_succeeds_is_a_credential() {
         assert_eq!(run("cat; printf 'sesame\\r\\n'", PATIENCE), Ok("sesame".to_owned()));
         for (command, words) in [
-            ("echo sesame; exit 3", "exited with 3"),
+            ("echo sesame; exit 3", "exited with status 3"),
             ("true", "no credential"),
             ("echo null", "no credential"),
             ("echo hello; echo sesame", "the credential alone"),

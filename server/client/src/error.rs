@@ -36,7 +36,7 @@ pub enum Error {
         problem: Option<Box<Problem<'static>>>,
     },
     /// The call may or may not have taken effect, and the budget was over before this was settled.
-    #[error("the outcome is not known: {detail}")]
+    #[error("the request may or may not have taken effect: {detail}")]
     OutcomeUnknown {
         /// The failure of the last attempt.
         detail: String,

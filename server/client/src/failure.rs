@@ -48,7 +48,9 @@ impl Failure {
     }
 
     pub(crate) fn of_other_request() -> Self {
-        let detail = "the answer belongs to another request: check any proxy or cache".to_owned();
+        let detail = "the answer belongs to another request: check any proxy or cache between \
+                      the client and the server"
+            .to_owned();
         Self::Foreign { detail, retry_after: None }
     }
 

@@ -68,7 +68,11 @@ impl Memory {
                 self.freed.notify_waiters();
                 Ok(json!({ "ended": true }))
             }
-            _ => Err(problem(404, Code::NotFound, format!("the fake has no {method} {path}"))),
+            _ => Err(problem(
+                404,
+                Code::NotFound,
+                format!("the in-memory fake service does not support {method} {path}"),
+            )),
         }
     }
 

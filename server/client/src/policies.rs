@@ -181,7 +181,7 @@ fn path(list: &str, name: &str) -> Result<String, Error> {
     if !is_name(name) {
         return Err(Error::invalid(
             "name",
-            format!("`{name}` is not a valid name: write {NAME_ALLOWED}"),
+            format!("`{name}` is not a valid name for a policy or binding: use {NAME_ALLOWED}"),
         ));
     }
     Ok(format!("/v1/{list}/{name}"))

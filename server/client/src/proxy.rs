@@ -37,7 +37,8 @@ impl Proxy {
             }
             _ => {
                 let shown = login.map_or_else(|| url.to_owned(), |it| url.replace(it, "..."));
-                let detail = format!("`{shown}` is not a URL like http://proxy.example:3128");
+                let detail =
+                    format!("the proxy `{shown}` is not a URL like http://proxy.example:3128");
                 Err(Error::invalid("proxy", detail))
             }
         }

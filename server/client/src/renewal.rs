@@ -181,7 +181,12 @@ impl Renewer {
             };
             if let (Renewal::Failed(error), 1) = (&renewal, self.failures) {
                 let resource = self.resource.as_deref();
-                tracing::warn!(resource, %error, "a renewal failed, so a lock is uncertain");
+                tracing::warn!(
+                    resource,
+                    %error,
+                    "a renewal failed, so a lock is uncertain: the lock is lost unless a retry \
+                     succeeds in time"
+                );
             }
             apply(&renewal);
             if renewal.is_final() {

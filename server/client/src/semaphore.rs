@@ -14,7 +14,10 @@ pub(crate) fn check(permits: u16, mode: Mode) -> Result<(), Error> {
         return Err(Error::invalid("permits", detail));
     }
     if mode == Mode::Exclusive {
-        return Err(Error::invalid("permits", "`permits` needs the shared mode, not exclusive"));
+        return Err(Error::invalid(
+            "permits",
+            "`permits` makes the lock a semaphore, which needs the shared mode, not exclusive",
+        ));
     }
     Ok(())
 }

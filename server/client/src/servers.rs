@@ -143,7 +143,9 @@ impl Servers {
         );
         let server = self.base(choice);
         match failure {
-            Some(cause) if !was_logged => tracing::warn!(server, cause, "a server is failing"),
+            Some(cause) if !was_logged => {
+                tracing::warn!(server, cause, "requests to a server are failing")
+            }
             None if was_logged => tracing::info!(server, "a server is back"),
             _ => {}
         }
@@ -257,12 +259,13 @@ fn base(url: &str) -> Result<String, Error> {
     // A password must not reach a log.
     let shown =
         url.rsplit_once('@').map_or_else(|| url.to_owned(), |(_, host)| format!("...@{host}"));
-    let refused = |why: &str| Err(Error::invalid("server", format!("`{shown}` {why}")));
+    let refused =
+        |why: &str| Err(Error::invalid("server", format!("the server address `{shown}` {why}")));
     let Ok(uri) = url.parse::<Uri>() else { return refused("is not a URL") };
     match (uri.scheme_str(), uri.authority()) {
         (Some("http" | "https"), Some(authority)) if !authority.as_str().contains('@') => {}
         (Some("http" | "https"), Some(_)) => {
-            return refused("must not contain a credential: set `credential`");
+            return refused("must not contain a credential: use the `credential` option instead");
         }
         _ => return refused("is not a URL like http://127.0.0.1:7070"),
     }
@@ -272,7 +275,7 @@ fn base(url: &str) -> Result<String, Error> {
         return refused("has an invalid port: it must be from 1 to 65535");
     }
     if url.contains('#') || url.matches("://").count() > 1 {
-        return refused("is not one URL like http://127.0.0.1:7070");
+        return refused("is not a single URL like http://127.0.0.1:7070");
     }
     if uri.query().is_some() {
         return refused("must not have a query string");
@@ -379,8 +382,8 @@ mod tests {
             ("http://a:70700", "port"),
             ("http://a:", "port"),
             ("http://[::1]:7o70", "port"),
-            ("http://a/;http://b", "not one URL"),
-            ("http://a#b", "not one URL"),
+            ("http://a/;http://b", "not a single URL"),
+            ("http://a#b", "not a single URL"),
             ("http://user:secret@a", "credential"),
             ("http://a/?b", "query"),
             ("http://", "not a URL"),

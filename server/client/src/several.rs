@@ -150,7 +150,10 @@ impl Guards {
     pub fn guard(&self, resource: &str) -> Result<&Guard, Error> {
         self.iter().find(|guard| guard.resource() == resource).ok_or_else(|| {
             let names: Vec<_> = self.iter().map(Guard::resource).collect();
-            Error::invalid("resource", format!("{resource:?} is not one of the locks {names:?}"))
+            Error::invalid(
+                "resource",
+                format!("the resource {resource:?} is not one of the acquired locks {names:?}"),
+            )
         })
     }
 
@@ -204,7 +207,10 @@ pub fn lock_order(mut resources: Vec<String>) -> Result<Vec<String>, Error> {
     resources.sort_unstable();
     resources.dedup();
     if !(1..=LOCKS_MAX).contains(&resources.len()) {
-        let detail = format!("name 1 to {LOCKS_MAX} different resources, not {}", resources.len());
+        let detail = format!(
+            "a request for several locks must name 1 to {LOCKS_MAX} different resources, not {}",
+            resources.len()
+        );
         return Err(Error::invalid("resources", detail));
     }
     if let Some(name) = resources.iter().find(|name| !(1..=NAME_BYTES_MAX).contains(&name.len())) {

@@ -52,7 +52,11 @@ impl Shutdown {
         if matches!(error, Error::Ended(_)) {
             return;
         }
-        tracing::warn!(resource, %error, "a release failed, so the lock ends with its TTL");
+        tracing::warn!(
+            resource,
+            %error,
+            "releasing a lock failed, so the lock may stay held until its TTL expires"
+        );
         if self.deadline.borrow().is_some() {
             self.has_failed.store(true, Ordering::SeqCst);
         }

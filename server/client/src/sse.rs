@@ -23,9 +23,9 @@ pub(crate) struct Block {
 /// Why a stream cannot be read on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Broken {
-    #[error("a line of the stream is longer than {LINE_BYTES_MAX} bytes")]
+    #[error("a line of the watch stream is longer than {LINE_BYTES_MAX} bytes")]
     LineTooLong,
-    #[error("an event of the stream is longer than {DATA_BYTES_MAX} bytes")]
+    #[error("an event of the watch stream is longer than {DATA_BYTES_MAX} bytes")]
     DataTooLong,
 }
 

@@ -212,7 +212,9 @@ impl Transport {
         request: Request<Full<Bytes>>,
     ) -> Result<(HeaderMap, Incoming), Failure> {
         if self.memory.is_some() {
-            return Err(Failure::Malformed("the fake has no watches and no backups".to_owned()));
+            return Err(Failure::Malformed(
+                "the in-memory fake service does not support watches or backups".to_owned(),
+            ));
         }
         let (head, body) = self.open(request).await?.into_parts();
         if !head.status.is_success() {
@@ -286,13 +288,13 @@ fn explain(error: &rustls::Error) -> String {
             "the server does not use TLS: write http:// instead of https://".to_owned()
         }
         rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
-            "its certificate is from a CA that is not trusted here: give the CA certificate \
-             (--server-ca, or `ca_file` in Rust)"
+            "the server's certificate is from a CA that is not trusted by this client: give the \
+             CA certificate (--server-ca, or `ca_file` in Rust)"
                 .to_owned()
         }
         rustls::Error::InvalidCertificate(why) => tls::explain(why),
         _ if is_of_certificate(error) => format!(
-            "the server refuses this client's certificate ({error}): check its \
+            "the server refuses this client's certificate ({error}): check the server's \
              --tls-client-ca, and that the certificate is neither marked as a CA nor \
              signed by ECDSA with SHA-512"
         ),
@@ -319,7 +321,7 @@ pub(crate) async fn next_chunk(
     body: &mut Incoming,
     silence: Duration,
 ) -> Result<Option<Bytes>, Failure> {
-    let silent = |_| Failure::Silent(format!("no data arrived for {silence:?}"));
+    let silent = |_| Failure::Silent(format!("no data arrived from the server for {silence:?}"));
     while let Some(frame) = timeout(silence, body.frame()).await.map_err(silent)? {
         let frame = frame.map_err(|error| Failure::Unanswered(error.to_string()))?;
         if let Ok(bytes) = frame.into_data() {

@@ -50,11 +50,15 @@ impl std::fmt::Display for Lost {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::ValidityOver => f.write_str("no renewal was confirmed in time"),
-            Self::Ended { how: Some(how), .. } => write!(f, "the service ended it: {how}"),
-            Self::Ended { code, how: None } => write!(f, "the service ended it: {code}"),
-            Self::MaxHold => f.write_str("it reached its maximum hold time"),
+            Self::Ended { how: Some(how), .. } => {
+                write!(f, "the service ended the grant or lease: {how}")
+            }
+            Self::Ended { code, how: None } => {
+                write!(f, "the service ended the grant or lease: {code}")
+            }
+            Self::MaxHold => f.write_str("the lock reached its maximum hold time"),
             Self::Closed => f.write_str("the client was closed"),
-            Self::Released => f.write_str("it was released"),
+            Self::Released => f.write_str("the grant or lease was released"),
         }
     }
 }

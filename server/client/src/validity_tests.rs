@@ -123,7 +123,7 @@ fn the_service_can_end_it_earlier_and_says_how() {
     validity.end(at(10), forced.clone());
     validity.end(at(20), Lost::Released);
     assert_eq!(validity.lost(at(5_000)), Some(forced.clone()));
-    assert_eq!(forced.to_string(), "the service ended it: forced");
+    assert_eq!(forced.to_string(), "the service ended the grant or lease: forced");
 }
 
 #[test]

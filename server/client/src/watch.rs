@@ -185,7 +185,9 @@ impl Reader {
                 }
             };
             match next {
-                Ok(None) => self.cut(Failure::Unanswered("the server ended the stream".to_owned())),
+                Ok(None) => {
+                    self.cut(Failure::Unanswered("the server ended the watch stream".to_owned()))
+                }
                 Ok(Some(bytes)) => self.broken = self.take(&bytes).err(),
                 Err(cut) => self.cut(cut),
             }
@@ -243,7 +245,9 @@ impl Reader {
         let (headers, body) = client.open_stream(choice, request, patience).await?;
         let text = |name| transport::header(&headers, name);
         if !text("content-type").is_some_and(|kind| kind.starts_with("text/event-stream")) {
-            let failure = Failure::Malformed("the response is not an event stream".to_owned());
+            let failure = Failure::Malformed(
+                "the response to a watch request is not an event stream".to_owned(),
+            );
             client.fail_over(choice, &failure);
             return Err(failure);
         }

@@ -219,7 +219,7 @@ fn missing(name: &'static str, kind: Kind) -> Invalid {
 }
 
 fn not_taken(name: &'static str, verb: &str) -> Invalid {
-    Invalid::field(name, format!("is not a field of {verb}"), "nothing")
+    Invalid::field(name, format!("is not a field of the operation {verb}"), "nothing")
 }
 
 /// One result per operation, in order.

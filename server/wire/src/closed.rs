@@ -78,7 +78,8 @@ impl ClusterAccess {
         let warning = |member: &MemberAccess| {
             let key = member.cluster_keys.first()?;
             let other = self.members.iter().find(|other| !other.cluster_keys.contains(key))?;
-            let cure = "Add it there: the next connection between them will fail.";
+            let cure = "Add the key to the node that lacks it, or the next connection between \
+                        the two nodes will fail.";
             Some(format!(
                 "Node {} presents the cluster key {key}, which node {} lacks. {cure}",
                 member.id, other.id

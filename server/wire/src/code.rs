@@ -57,13 +57,13 @@ codes! {
     /// Somebody else holds the lock, or is queued for it.
     Held = "held", "The lock is held";
     /// The wait is over without a grant.
-    WaitTimeout = "wait_timeout", "The wait is over";
+    WaitTimeout = "wait_timeout", "The wait for the lock timed out";
     /// The grant is somebody else's, or never was.
-    NotHolder = "not_holder", "Not the holder";
+    NotHolder = "not_holder", "The caller is not the holder";
     /// The wait would never end.
-    WouldDeadlock = "would_deadlock", "The wait would never end";
+    WouldDeadlock = "would_deadlock", "The wait would deadlock";
     /// The request does not fit the present state.
-    Conflict = "conflict", "In conflict with the present state";
+    Conflict = "conflict", "The request conflicts with the current state";
     /// The grant has ended.
     GrantEnded = "grant_ended", "The grant has ended";
     /// The lease has ended.
@@ -81,9 +81,9 @@ codes! {
     /// The policy cannot be accepted.
     InvalidPolicy = "invalid_policy", "The policy is not valid";
     /// The request id was used with other content.
-    RequestIdReused = "request_id_reused", "The request id was used with other content";
+    RequestIdReused = "request_id_reused", "The request id was used for a different request";
     /// A budget of a domain, resource or client is used up.
-    Shed = "shed", "Refused to protect others";
+    Shed = "shed", "Refused because of load or a quota";
     /// A fault of the service itself.
     Internal = "internal", "Internal error";
     /// The whole node has too much to do.
@@ -93,7 +93,7 @@ codes! {
     /// The node has not applied its log yet.
     NotReady = "not_ready", "Not ready";
     /// A policy could not be asked.
-    PolicyUnavailable = "policy_unavailable", "A policy could not be asked";
+    PolicyUnavailable = "policy_unavailable", "A policy could not be evaluated";
     /// The disk has only its reserve left.
     StorageFull = "storage_full", "The storage is full";
     /// The node is stopping.

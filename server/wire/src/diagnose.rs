@@ -44,7 +44,7 @@ pub(crate) fn find(body: &[u8], fields: &[Field]) -> Option<Invalid> {
 
 /// The table found nothing wrong although the typed parse did. Tests keep the two in step.
 fn vague(cause: &serde_json::Error) -> Invalid {
-    Invalid::body(format!("is not as expected: {cause}"))
+    Invalid::body(format!("does not have the expected JSON structure: {cause}"))
 }
 
 fn unreadable(body: &[u8], fields: &[Field], trail: &Trail, fault: &serde_json::Error) -> Invalid {
@@ -163,7 +163,11 @@ fn text_map(entries: &[(String, Loose)], path: &str) -> Option<Invalid> {
         }
         bytes += name.len() + text.len();
         if index >= metadata::ENTRIES_MAX || bytes > metadata::BYTES_MAX {
-            return Some(Invalid::field(path.to_owned(), "is too large", metadata::ALLOWED));
+            return Some(Invalid::field(
+                path.to_owned(),
+                "is too large: it has too many entries or bytes",
+                metadata::ALLOWED,
+            ));
         }
     }
     None
@@ -179,7 +183,7 @@ fn settings(entries: &[(String, Loose)], path: &str) -> Option<Invalid> {
         }
         match value {
             Loose::Count(number) if i64::try_from(*number).is_err() => {
-                Some(Invalid::field(at, "is too large", ALLOWED))
+                Some(Invalid::field(at, "is too large for a signed 64-bit integer", ALLOWED))
             }
             Loose::Flag | Loose::Count(_) | Loose::Negative | Loose::Text(_) => None,
             Loose::List(_) => misfit(value, Kind::Texts, &at),

@@ -43,7 +43,8 @@ impl Serialize for HexId {
 impl<'de> Deserialize<'de> for HexId {
     fn deserialize<D: Deserializer<'de>>(source: D) -> Result<Self, D::Error> {
         let text = Cow::<'_, str>::deserialize(source)?;
-        Self::parse(&text).ok_or_else(|| de::Error::custom("expected 32 hexadecimal digits"))
+        Self::parse(&text)
+            .ok_or_else(|| de::Error::custom("expected an id of 32 hexadecimal digits"))
     }
 }
 

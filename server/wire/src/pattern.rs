@@ -59,7 +59,8 @@ impl Pattern {
         // All revisions of a binding share one value of the catalog.
         let (count, bytes) = (texts.len(), texts.iter().map(String::len).sum::<usize>());
         if count > 16 || bytes > 2048 {
-            let problem = format!("has {count} patterns of {bytes} bytes");
+            let problem =
+                format!("has {count} patterns of {bytes} bytes in total, which is above the limit");
             return Err(Invalid::field(
                 "except",
                 problem,
@@ -80,7 +81,11 @@ impl Pattern {
     fn in_field(field: &'static str, text: &str) -> Result<Self, Invalid> {
         let refuse = |problem: &str| {
             let shown = format!("{text:.80}").replace(char::is_control, "?");
-            Err(Invalid::field(field, format!("is `{shown}`, which has {problem}"), ALLOWED))
+            Err(Invalid::field(
+                field,
+                format!("is `{shown}`, which is not a valid pattern, because it has {problem}"),
+                ALLOWED,
+            ))
         };
         if text.is_empty() || text.len() > BYTES_MAX {
             return refuse(&format!("{} bytes", text.len()));
@@ -165,12 +170,15 @@ pub fn doubt(pattern: &str) -> Option<String> {
     let sign = sign.or(["!", "^", ".*"].into_iter().find(|sign| pattern.starts_with(sign)))?;
     let cure = match sign {
         "!" => "leave resources out with `except`",
-        "," => "give each pattern by itself",
+        "," => "give each pattern separately, not as a comma-separated list",
         "{" | "|" | "[" => "make one binding for each name",
         _ => "only `*` and `**` are wildcards",
     };
     let sign = sign.trim_start_matches('/').trim_end_matches('*');
-    Some(format!("in `{pattern}`, `{sign}` matches only itself: {cure}"))
+    Some(format!(
+        "in the pattern `{pattern}`, `{sign}` matches only itself and has no special meaning: \
+         {cure}"
+    ))
 }
 
 /// Warns of a regular expression where a built-in policy knows only `*`. It is no error, because a
@@ -192,8 +200,8 @@ pub fn doubt_of_settings(policy: &str, settings: &Settings) -> Option<String> {
     let pattern =
         patterns.find(|pattern| looks_like_regex(pattern))?.replace(char::is_control, "?");
     Some(format!(
-        "`{pattern:.80}` looks like a regular expression, but only `*` is a wildcard here: use \
-         `*`, or a rule with `matches`"
+        "the setting value `{pattern:.80}` looks like a regular expression, but this policy's only \
+         wildcard is `*`: use `*`, or a CEL rule with `matches`"
     ))
 }
 

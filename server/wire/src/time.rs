@@ -124,7 +124,7 @@ impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(source: D) -> Result<Self, D::Error> {
         let text = Cow::<'_, str>::deserialize(source)?;
         Self::parse(&text)
-            .ok_or_else(|| de::Error::custom("expected RFC 3339 in UTC with milliseconds"))
+            .ok_or_else(|| de::Error::custom("expected an RFC 3339 time in UTC with milliseconds"))
     }
 }
 

@@ -53,7 +53,8 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
             ("", Some(_)) => {
                 return Err(Failure::invalid(
                     "subject",
-                    "A secret has no subject. Choose another authentication method.",
+                    "A credential that authenticates with a secret has no subject. Leave the \
+                     subject empty, or choose another authentication method.",
                 ));
             }
             ("claims", _) => {
@@ -112,7 +113,10 @@ pub(super) async fn sign_in(cx: &Context<'_>) -> Reply {
     let sign_in = async {
         let secret = cx.required("secret")?.trim_start_matches('\u{feff}').trim();
         if !secret.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Failure::invalid("secret", "A secret is one word of visible ASCII."));
+            return Err(Failure::invalid(
+                "secret",
+                "The secret must contain only visible ASCII characters, without spaces.",
+            ));
         }
         // The browser knows best, also behind a proxy.
         let origin = cx.header("origin").and_then(|origin| origin.split_once("://"));

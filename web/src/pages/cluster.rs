@@ -27,7 +27,7 @@ impl Quorum {
     pub(super) fn words(self) -> String {
         let Self { voters, up } = self;
         let margin = match (voters, self.spare()) {
-            (0, _) => return "There is no voter.".to_owned(),
+            (0, _) => return "The cluster has no voting member.".to_owned(),
             (1, Some(_)) => {
                 return "There is one voter. If it fails, the service stops.".to_owned();
             }
@@ -73,7 +73,11 @@ pub(super) fn warnings(cluster: &ClusterStatus<'_>) -> Vec<String> {
     for NodeStatus { node, unfit } in nodes {
         let wire::ClusterNode { id, unreachable, waits_for, storage_full, .. } = node;
         warnings.extend(unreachable.iter().map(|why| format!("Node {id} is unreachable: {why}")));
-        warnings.extend(unfit.iter().map(|why| format!("Node {id} does not count as up: {why}.")));
+        warnings.extend(
+            unfit
+                .iter()
+                .map(|why| format!("Node {id} is unhealthy and does not count as up: {why}.")),
+        );
         warnings.extend(
             waits_for.iter().map(|why| format!("Node {id} is not ready: it waits for {why}")),
         );

@@ -67,7 +67,10 @@ pub(super) async fn set(cx: &Context<'_>) -> Reply {
         let is = |key, word| match cx.value(key) {
             "" => Ok(false),
             other if other == word => Ok(true),
-            other => Err(Failure::invalid(key, format!("There is no {key} `{other:.64}`."))),
+            other => Err(Failure::invalid(
+                key,
+                format!("`{other:.64}` is not a valid value for the field `{key}`."),
+            )),
         };
         let (strict_latency, long_waits) = (is("latency", "strict")?, is("waits", "long")?);
         let (queue_max, share) = (cx.number("queue_max")?, cx.number("share")?);

@@ -78,16 +78,22 @@ fn read_time(cx: &Context<'_>, key: &str) -> Block<Option<Time>> {
     let latest = start.map_or(cx.now, |start| Time(start.0 + instant::DAY_MS - 1));
     let fault = match instant::read(text, latest, &cx.zone) {
         Some(at) if at > cx.now && key == "at" => {
-            format!("is in the future. It is {} {}", format::time(cx.zone.local(cx.now)), cx.zone)
+            format!(
+                "is in the future. The current time is {} {}",
+                format::time(cx.zone.local(cx.now)),
+                cx.zone
+            )
         }
         None if instant::read(text, cx.now, &Zone::UTC).is_some() => {
             format!(
-                "occurs twice or never in {}, as the clocks change. Add an offset, like `+01:00`",
+                "occurs twice or not at all in the time zone {}, because the clocks change then. \
+                 Add a UTC offset, like `+01:00`",
                 cx.zone
             )
         }
         None if !text.is_empty() => {
-            "is not one time. Try `03:12`, `2026-05-04 03:12:07 +01:00` or `10 min ago`".to_owned()
+            "is not a valid time. Try `03:12`, `2026-05-04 03:12:07 +01:00` or `10 min ago`"
+                .to_owned()
         }
         at => return Ok(at),
     };
@@ -101,12 +107,15 @@ fn search<'a>(cx: &'a Context<'_>) -> Block<Call<'a>> {
         Some(_) if until.is_some() => {
             return Err(Failure::invalid(
                 "until",
-                "A token is checked at one time. Leave Until empty.",
+                "A token is checked at one time, not over a period. Leave the field Until empty.",
             ));
         }
         Some(token) => call.query("at", cell(at)).query("token", token),
         None if at.zip(until).is_some_and(|(at, until)| until < at) => {
-            return Err(Failure::invalid("until", "The period ends before it begins."));
+            return Err(Failure::invalid(
+                "until",
+                "The time in the field Until is before the start of the period.",
+            ));
         }
         None if cx.has_any(&["until", "how"]) => {
             call.query("from", cell(at)).query("to", cell(until)).pass(&["how"]).pass(NAMES)
@@ -143,13 +152,13 @@ impl History<'_> {
             (Some(true), Some(EndedHow::Restored)) => (
                 "may have been valid",
                 "warn",
-                "It comes from a restored state, so it may have ended earlier than recorded.",
+                "The grant is from a restored state, so it may have ended earlier than recorded.",
             ),
             (Some(true), _) => ("was valid", "ok", ""),
             (Some(false), _) if self.at < Some(grant.granted_at) => {
-                ("was not valid", "bad", "It had not been granted yet.")
+                ("was not valid", "bad", "The token had not been granted yet.")
             }
-            (Some(false), _) => ("was not valid", "bad", "It had already ended."),
+            (Some(false), _) => ("was not valid", "bad", "The grant had already ended."),
         }
     }
 }

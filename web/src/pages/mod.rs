@@ -76,7 +76,9 @@ pub(crate) fn lacks(caller: &wire::Caller, page: &str) -> Option<&'static str> {
         Needs::Operator | Needs::Unscoped if caller.role < wire::Role::Operator => {
             Some("the role operator")
         }
-        Needs::Unscoped if !caller.scopes.is_empty() => Some("a role without a scope"),
+        Needs::Unscoped if !caller.scopes.is_empty() => {
+            Some("a credential that is not limited to a scope")
+        }
         _ => None,
     }
 }
@@ -237,10 +239,11 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
     let kind = route.map(|route| route.kind);
     let allowed = if kind == Some(Kind::Form) { "GET, HEAD, POST" } else { "GET, HEAD" };
     let reply = async {
-        let route =
-            route.ok_or_else(|| Failure::not_found(format!("No page is called `{name:.64}`.")))?;
+        let route = route.ok_or_else(|| {
+            Failure::not_found(format!("The dashboard has no page `{name:.64}`."))
+        })?;
         if !allowed.split(", ").any(|method| method == request.method) {
-            let detail = format!("This page takes {allowed}.");
+            let detail = format!("This page accepts only the HTTP methods {allowed}.");
             return Err(Failure::new(405, wire::Code::MethodNotAllowed, detail));
         }
         if let Some(what) = cx.who.as_ref().ok().and_then(|caller| lacks(caller, name)) {

@@ -61,7 +61,7 @@ fn an_edit_keeps_what_the_editor_does_not_show() {
 
 #[test]
 fn each_mistake_is_marked_and_nothing_typed_is_lost() {
-    let detail = "version 1 of `cel` refuses the settings: \
+    let detail = "version 1 of the policy `cel` refuses the settings: \
                   `rules`: rule 2, line 2, column 8: unknown: `mod`; \
                   `rules`: rule 1, line 9, column 0: nowhere; \
                   `max_ttl`: line 1, column 6: it ends early";
@@ -109,7 +109,7 @@ fn a_check_saves_nothing_and_accepts_no_concurrent_change() {
     assert_eq!(sent(&page), json!({"binding": "cel", "settings": {"rules": ["true"]}}));
     assert_eq!(page.writes()[0].path, "/v1/policies/cel/versions/1/backtest");
     assert!(page.body.contains("records nothing before its first policy"));
-    assert!(page.body.contains("Changed while you were editing"));
+    assert!(page.body.contains("changed while you were editing"));
     assert!(page.body.contains(r#"name="seen" value="1""#));
 }
 

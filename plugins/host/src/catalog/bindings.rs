@@ -32,9 +32,10 @@ struct Pool {
 const POOLS: [Pool; 3] = [
     Pool { ranks: &[Rank::Admin, Rank::Team], whose: "bindings", divisor: 1 },
     TEAMS,
-    Pool { ranks: &[Rank::Operator], whose: "bindings of operators without a scope", divisor: 2 },
+    Pool { ranks: &[Rank::Operator], whose: "bindings created by unscoped operators", divisor: 2 },
 ];
-const TEAMS: Pool = Pool { ranks: &[Rank::Team], whose: "bindings of teams", divisor: 2 };
+const TEAMS: Pool =
+    Pool { ranks: &[Rank::Team], whose: "bindings of teams (scoped callers)", divisor: 2 };
 
 impl Catalog {
     /// All bindings, by name.
@@ -114,7 +115,8 @@ impl Catalog {
         let target = match revision {
             None => binding.earlier.first().ok_or_else(|| {
                 conflict(format!(
-                    "`{name}` has no earlier revision: set its mode to `off`, or delete it"
+                    "the binding `{name}` has no earlier revision to roll back to: set its mode \
+                     to `off`, or delete the binding"
                 ))
             }),
             Some(asked) => {
@@ -129,8 +131,8 @@ impl Catalog {
         let BindingRevision { revision, policy, version, .. } = target;
         if self.stored_version(policy, Some(*version)).is_err() {
             return Err(conflict(format!(
-                "revision {revision} of `{name}` used version {version} of `{policy}`, which was \
-                 deleted: choose another revision"
+                "revision {revision} of the binding `{name}` used version {version} of the policy \
+                 `{policy}`, which was deleted: roll back to another revision"
             )));
         }
         self.bind(name, target.clone().into(), author)
@@ -223,7 +225,12 @@ impl Catalog {
         }
         let others = self.others_in(&TEAMS, name);
         let near = others.iter().filter(|b| b.pattern.first_segment() == pattern.first_segment());
-        at_most(near.count() + 1, TEAM_DOMAIN_MAX, "bindings of teams in one domain", "delete one")
+        at_most(
+            near.count() + 1,
+            TEAM_DOMAIN_MAX,
+            "bindings of teams (scoped callers) in one domain",
+            "delete one of these bindings",
+        )
     }
 
     fn check_count(
@@ -233,16 +240,23 @@ impl Catalog {
         whose: &str,
         room: impl Fn(usize) -> usize,
     ) -> Result<(), Refusal> {
-        at_most(others.len() + 1, room(STANDARD.bindings), whose, "delete one")?;
+        at_most(others.len() + 1, room(STANDARD.bindings), whose, "delete one of these bindings")?;
         let all = others.iter().map(|b| &b.binding.current).chain([new]);
         let large = all.filter(|revision| self.is_large(revision)).count();
-        at_most(large, room(LARGE.bindings), &format!("{whose} of large policies"), "delete one")
+        at_most(
+            large,
+            room(LARGE.bindings),
+            &format!("{whose} that use large policies"),
+            "delete one of these bindings",
+        )
     }
 }
 
 fn outranked(name: &str, by: Rank) -> Refusal {
     let (reason, who, rule) = match by {
-        Rank::Admin => ("role", "an admin", "only the role admin can change it"),
+        Rank::Admin => {
+            ("role", "an admin", "only a caller with the role admin can change that binding")
+        }
         _ => {
             ("scope", "an operator without a scope", "scoped callers lack permission to change it")
         }
@@ -263,7 +277,7 @@ fn check_chain(
     let is_near = |b: &&Bound| b.binding.current.mode == mode && b.pattern.overlaps(pattern);
     let near: Vec<_> = others.iter().copied().filter(is_near).collect();
     let Some(names) = overlapping(&near, max, &mut 0)? else { return Ok(()) };
-    let what = format!("{whose} in mode `{mode}` on one resource");
+    let what = format!("{whose} in mode `{mode}` that match the same resource");
     let names = listed(names.into_iter().rev().map(quoted));
     at_most(max + 1, max, &what, &format!("narrow the pattern, or switch off one of {names}"))
 }
@@ -284,7 +298,10 @@ fn overlapping<'a>(
         let mut rest = among[index + 1..].to_vec();
         *comparisons += rest.len();
         if *comparisons > COMPARISONS_MAX {
-            return Err(conflict("the pattern overlaps too many other bindings: narrow it".into()));
+            return Err(conflict(
+                "the binding's pattern overlaps too many other bindings: use a narrower pattern"
+                    .into(),
+            ));
         }
         rest.retain(|other| other.pattern.overlaps(&first.pattern));
         if let Some(mut names) = overlapping(&rest, count - 1, comparisons)? {

@@ -171,7 +171,8 @@ impl Catalog {
     pub(crate) fn readable(&self) -> Result<(), Refusal> {
         let Some(key) = &self.unreadable else { return Ok(()) };
         Err(unavailable(format!(
-            "this node cannot read `{key}` in the catalog of policies: run the release that wrote it"
+            "this node cannot read the entry `{key}` in the stored catalog of policies and \
+             bindings: run the Leasehold release that wrote the entry"
         )))
     }
 

@@ -137,7 +137,7 @@ fn a_version_in_use_cannot_be_deleted() -> Test {
     assert_eq!(store.0.policy_version("p", Some(1))?.bindings, ["b"]);
     store.bind("b", json!({}))?;
     store.apply(|c| c.delete_version("p", 1))?;
-    refused(store.0.rollback("b", None, &author()), 409, "version 1 of `p`, which was deleted");
+    refused(store.0.rollback("b", None, &author()), 409, "the policy `p`, which was deleted");
     Ok(())
 }
 
@@ -177,7 +177,7 @@ fn each_tier_has_its_limits() -> Test {
         }
         let bytes = vec![99; size];
         assert_eq!(
-            refused(store.upload("p", &bytes), 409, "versions of `p`").max,
+            refused(store.upload("p", &bytes), 409, "versions of the policy `p`").max,
             Some(versions.into())
         );
         for n in 1..policies {

@@ -85,18 +85,18 @@ impl Catalog {
         let about = json(&new.about).len();
         if about > ABOUT_BYTES_MAX {
             return Err(invalid_policy(format!(
-                "the policy's `describe` returned {about} bytes of JSON, and the limit is \
+                "the policy's `describe` function returned {about} bytes of JSON, and the limit is \
                  {ABOUT_BYTES_MAX}"
             )));
         }
-        let advice = "delete versions that no binding uses";
+        let advice = "delete policy versions that no binding uses";
         let all: Vec<_> = self.versions().chain([(name, new)]).collect();
         let large: Vec<_> = all.iter().copied().filter(|(_, v)| v.tier == Tier::Large).collect();
         for (versions, room, size) in [(&all, STANDARD, ""), (&large, LARGE, "large ")] {
             let names: BTreeSet<_> = versions.iter().map(|(name, _)| name).collect();
             at_most(names.len(), room.policies, &format!("{size}policies"), advice)?;
             let own = versions.iter().filter(|(policy, _)| *policy == name).count();
-            at_most(own, room.versions, &format!("{size}versions of `{name}`"), advice)?;
+            at_most(own, room.versions, &format!("{size}versions of the policy `{name}`"), advice)?;
         }
         let of_tier = all.iter().filter(|(_, version)| version.tier == new.tier);
         let sizes: BTreeMap<_, _> = of_tier.map(|(_, v)| (&v.sha256, v.bytes)).collect();
@@ -110,8 +110,8 @@ impl Catalog {
         let users = listed(self.users(name, version).take(8).map(quoted));
         if !users.is_empty() {
             return Err(conflict(format!(
-                "version {version} of `{name}` is in use by {users}: bind another version there, \
-                 or delete the binding"
+                "version {version} of the policy `{name}` is in use by {users}: switch these \
+                 bindings to another version, or delete them first"
             )));
         }
         let key = key(POLICY, name)?;

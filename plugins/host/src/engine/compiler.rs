@@ -69,7 +69,8 @@ impl Compiler {
             // The next change of the catalog tries again.
             Err(error) => {
                 for module in queue.modules.iter().filter_map(Weak::upgrade) {
-                    module.fail(format!("cannot start a thread: {error}"), Instant::now());
+                    module
+                        .fail(format!("cannot start the compiler thread: {error}"), Instant::now());
                 }
             }
         }

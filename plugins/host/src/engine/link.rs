@@ -176,14 +176,19 @@ impl Link {
         }
         self.quarantine.enter(|| question.caller(), now).map_err(|(stop, stopped)| {
             let (cause, why) = match stop {
-                Stop::Quarantine => {
-                    (Cause::Quarantined, "it is quarantined, because it kept failing".to_owned())
-                }
+                Stop::Quarantine => (
+                    Cause::Quarantined,
+                    "the policy kept failing, so it is quarantined (not run for a while)"
+                        .to_owned(),
+                ),
                 Stop::HeldBack => {
                     let caller = question.caller().name;
                     (
                         Cause::HeldBack,
-                        format!("{caller} is blocked, because its requests kept making it fail"),
+                        format!(
+                            "{caller} is blocked for a while, because its requests kept making \
+                             the policy fail"
+                        ),
                     )
                 }
             };
@@ -212,8 +217,12 @@ impl Link {
         let (caller, cut) = (question.caller(), failure.kind == FailureKind::Cpu);
         if let Some(stop) = self.quarantine.failed(&caller, &failure.message, cut, now) {
             let what = match stop {
-                Stop::HeldBack => "a caller is blocked",
-                Stop::Quarantine => "a policy is quarantined",
+                Stop::HeldBack => {
+                    "a caller is blocked for a while, because its requests made a policy fail"
+                }
+                Stop::Quarantine => {
+                    "a policy is quarantined (not run for a while), because it kept failing"
+                }
             };
             let (binding, policy, reason) = (&*self.name, &*self.policy, &failure.message);
             let (resource, client) =
@@ -275,7 +284,7 @@ impl Link {
             OnFailure::Open if no.cause == Cause::HeldBack => OnFailure::Closed,
             chosen => chosen,
         };
-        let detail = || format!("{} gave no answer: {}", self.title(), no.message);
+        let detail = || format!("{} could not evaluate the request: {}", self.title(), no.message);
         Err(self.signed(match on_failure {
             OnFailure::Open => return Ok(self.failed_open.clone()),
             OnFailure::Closed if no.cause != BUSY => Problem {

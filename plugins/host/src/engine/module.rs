@@ -94,7 +94,7 @@ impl Module {
     /// it.
     pub(super) fn attempt(&self, load: impl FnOnce(&[u8]) -> Result<Arc<Policy>, String>) {
         let loaded = catch_unwind(AssertUnwindSafe(|| load(&self.source()?)));
-        match loaded.unwrap_or_else(|_| Err("the sandbox panicked".to_owned())) {
+        match loaded.unwrap_or_else(|_| Err("the WebAssembly sandbox panicked".to_owned())) {
             Ok(policy) => self.succeed(policy),
             Err(message) => self.fail(message, Instant::now()),
         }

@@ -37,7 +37,8 @@ impl FromStr for Redaction {
             None if ["client", "principal", "metadata"].contains(&word) => Ok(word.to_owned()),
             Some(("metadata", key)) if !key.is_empty() => Ok(word.to_owned()),
             _ => Err(format!(
-                "cannot redact {}: write none, or a list of client, principal, metadata and metadata.KEY",
+                "cannot redact {}, which is not a field of recorded requests: give `none`, or a \
+                 comma-separated list of client, principal, metadata and metadata.KEY",
                 quoted(word)
             )),
         });
@@ -61,7 +62,7 @@ impl Redaction {
         let mut input = input.clone();
         let redacted = self.apply(&mut input);
         let failure = said.err().map(|(message, panic)| match panic.filter(|_| !redacted) {
-            Some(panic) => format!("panicked at {panic}"),
+            Some(panic) => format!("the policy panicked at {panic}"),
             None => message.to_owned(),
         });
         let mut outcome = said.ok().cloned();

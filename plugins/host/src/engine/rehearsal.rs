@@ -30,8 +30,8 @@ impl Policies {
         let (_, _, needs) = self.checked(&new.policy, new.version, &new.settings)?;
         if needs.held && !new.on_renew {
             let refusal = invalid_policy(format!(
-                "with these settings `{}` asks how long a lock has been held, which is only known \
-                 at a renewal: bind it with --on-renew (`on_renew`)",
+                "with these settings, the policy `{}` checks how long a lock has been held, which \
+                 is only known at a renewal: bind the policy with --on-renew (`on_renew`)",
                 new.policy
             ));
             return Err(signed(refusal, &new.policy, new.version));
@@ -91,7 +91,7 @@ impl Policies {
                 module.wait(COMPILE_WAIT).cloned().ok_or_else(|| module.why_not_ready())
             }
         };
-        let title = format!("version {version} of `{name}`");
+        let title = format!("version {version} of the policy `{name}`");
         let accepted = match compiled {
             Ok(policy) => accept(&policy, &settings, &title).map(|needs| (policy, settings, needs)),
             Err(why) => Err(unavailable(format!("{title} cannot be evaluated: {why}"))),

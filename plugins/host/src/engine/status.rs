@@ -58,7 +58,8 @@ fn quarantine(link: &Link, now: Instant) -> Option<String> {
     let stopped = link.quarantine.stopped(now)?;
     let seconds = stopped.until.duration_since(now).as_millis().div_ceil(1000);
     Some(format!(
-        "{} is quarantined, and is tried again in {seconds} s: {}",
+        "{} is quarantined because it kept failing, and is tried again in {seconds} s; the last \
+         failure: {}",
         link.title(),
         stopped.last_failure
     ))
@@ -70,7 +71,7 @@ fn held_back(link: &Link, now: Instant) -> Option<Concern<'static>> {
     let more = if held.len() > 1 { format!(" and {} more", held.len() - 1) } else { String::new() };
     let does = if link.enforced() { "blocks" } else { "would block" };
     let message = format!(
-        "{} {does} {first}{more}, whose requests make it fail: {}",
+        "{} {does} {first}{more}, whose requests make the policy fail: {}",
         link.title(),
         stopped.last_failure
     );
@@ -132,7 +133,7 @@ impl Policies {
         let first = left.next()?.title();
         Some(match left.count() {
             0 => format!("{first} to compile"),
-            more => format!("{first} to compile, and for those of {more} more bindings"),
+            more => format!("{first} to compile, and for the policies of {more} more bindings"),
         })
     }
 
@@ -175,7 +176,7 @@ impl Policies {
                 }
                 _ => "the node has not compiled the policy yet",
             };
-            let why = format!("it cannot run {}: {why}", link.title());
+            let why = format!("the node cannot run {}: {why}", link.title());
             lacks.insert(Some(Arc::clone(&link.name)), why);
         }
         Some(lacks)
@@ -208,7 +209,7 @@ impl Policies {
             let (code, what, advice) = match link.module.failure() {
                 Some(why) => (
                     "policy_not_compiled",
-                    format!("{} does not compile here: {why}", link.title()),
+                    format!("{} does not compile on this node: {why}", link.title()),
                     "the policy compiled when it was uploaded, so fix the cause on this node",
                 ),
                 None => (
@@ -225,12 +226,16 @@ impl Policies {
                 (
                     Severity::Critical,
                     format!(
-                        "the failure mode `{}` applies while this node leads",
+                        "while this node is the leader, the binding's failure mode `{}` decides \
+                         the requests that the binding covers",
                         link.rule().on_failure
                     ),
                 )
             } else {
-                (Severity::Warning, "in shadow mode, no request is affected".to_owned())
+                (
+                    Severity::Warning,
+                    "the binding is in shadow mode, so no request is affected".to_owned(),
+                )
             };
             let message = format!("{what}; {effect}; {advice}");
             Some(about(link, Concern::new(severity, code, message, 1, 0)))
@@ -256,7 +261,9 @@ pub fn add_states(policy: &mut Policy, reports: &[(u64, Option<Vec<u8>>)]) {
                 Some(None) => {
                     (Compiling, Some("the node has not received the policy yet".to_owned()))
                 }
-                None => (Unknown, Some("the node gave no report".to_owned())),
+                None => {
+                    (Unknown, Some("the node did not report the state of its policies".to_owned()))
+                }
             };
             version.nodes.push(PolicyOnNode { node: *node, state, detail });
         }

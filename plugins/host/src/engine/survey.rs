@@ -76,7 +76,8 @@ impl Survey {
         let mut gaps = self.unheard.clone();
         for (node, report) in self.reports.iter().filter(|(_, report)| report.started > start) {
             let message = format!(
-                "Node {node} started at {}. If it led before, those requests are missing.",
+                "Node {node} started at {}. If it was the leader before that, the requests that it \
+                 evaluated then are missing from these results.",
                 report.started
             );
             gaps.push(CoverageGap::new("restarted", message));
@@ -92,7 +93,8 @@ impl Survey {
         self.reports.iter().filter_map(move |(node, report)| {
             let last = report.last_recorded.filter(|at| *at >= start && *node != self.leader)?;
             let message = format!(
-                "The requests that node {node} evaluated as leader until {last} are missing."
+                "The requests that node {node} evaluated as leader until {last} are missing from \
+                 these results."
             );
             Some(CoverageGap::new("other_leader", message))
         })
@@ -102,7 +104,10 @@ impl Survey {
 fn gap(code: &str, node: u64, what: &str) -> CoverageGap {
     CoverageGap::new(
         code,
-        format!("Node {node} {what}. If it has led, those requests are missing."),
+        format!(
+            "Node {node} {what}. If it has been the leader, the requests that it evaluated are \
+             missing from these results."
+        ),
     )
 }
 

@@ -26,9 +26,9 @@ pub fn compile_main() -> ExitCode {
 
 fn serve() -> Result<(), Box<dyn Error>> {
     let mut parent = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    parent
-        .peer_addr()
-        .map_err(|_| "this command is internal; run `leasehold policy check FILE`")?;
+    parent.peer_addr().map_err(
+        |_| "this command is internal: to check a policy, run `leasehold policy check FILE`",
+    )?;
     platform::die_with_parent()?;
     // Work comes only in reply to this byte, so from a parent that outlived the line above.
     // The parent's id would not tell: a node in a container is process 1.

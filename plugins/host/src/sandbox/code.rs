@@ -112,8 +112,9 @@ impl Code {
                 }
             }
         });
-        catch_unwind(attempts)
-            .map_err(|_| FailureKind::Trap.with("made the Wasm runtime panic".to_owned()))?
+        catch_unwind(attempts).map_err(|_| {
+            FailureKind::Trap.with("the policy made the Wasm runtime panic".to_owned())
+        })?
     }
 }
 

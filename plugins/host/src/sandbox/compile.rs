@@ -40,7 +40,7 @@ impl Artifact {
 
 pub(super) fn in_child(upload: &[u8], limits: &Limits) -> Result<Artifact, Rejection> {
     run(upload, limits).unwrap_or_else(|error| {
-        Err(Rejection::transient(Step::Compile, format!("cannot run the compiler: {error}")))
+        Err(Rejection::transient(Step::Compile, format!("cannot run the policy compiler: {error}")))
     })
 }
 
@@ -107,7 +107,7 @@ fn exchange(mut child: UnixStream, upload: &[u8], limits: &Limits) -> io::Result
 }
 
 fn stopped(unit: &str, limit: u64) -> Problem {
-    let message = format!("the compiler was stopped at its limit of {limit} {unit}");
+    let message = format!("the policy compiler was stopped at its limit of {limit} {unit}");
     Problem { message, limit: Some(limit), measured: None }
 }
 

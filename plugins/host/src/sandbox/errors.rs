@@ -137,7 +137,7 @@ pub struct Failure {
 impl Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.panic {
-            Some(panic) => write!(f, "panicked at {panic}"),
+            Some(panic) => write!(f, "the policy panicked at {panic}"),
             None => f.write_str(&self.message),
         }
     }

@@ -13,7 +13,8 @@ use wasmparser::{
 };
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 
-pub(super) const NO_IMPORTS: &str = "a policy may import nothing, so build it without WASI";
+pub(super) const NO_IMPORTS: &str =
+    "a policy must not have WebAssembly imports, so build the policy without WASI";
 /// The export by which a policy of version 0.2.0 is known.
 pub(super) const EVALUATE_WITH_FACTS: &str = "evaluate-with-facts";
 
@@ -21,8 +22,10 @@ pub(super) const EVALUATE_WITH_FACTS: &str = "evaluate-with-facts";
 pub(super) fn inspect(upload: &[u8], limits: &Limits) -> Result<Vec<u8>, Rejection> {
     if !upload.starts_with(b"\0asm") {
         let start = upload[..upload.len().min(8)].escape_ascii();
-        let message =
-            format!("not a WebAssembly binary: it starts with \"{start}\"; give the .wasm file");
+        let message = format!(
+            "the file is not a WebAssembly binary: it starts with \"{start}\"; give the compiled \
+             .wasm file"
+        );
         return Err(Rejection::new(Step::Parse, message));
     }
     let invalid =
@@ -61,7 +64,7 @@ fn export_module(component: &mut Vec<u8>) -> wasmparser::Result<()> {
 
 fn wrap(module: &[u8], found: Found) -> Result<Vec<u8>, String> {
     if let Some(import) = found.import {
-        return Err(format!("{NO_IMPORTS}: it imports `{import}`"));
+        return Err(format!("{NO_IMPORTS}: the module imports `{import}`"));
     }
     let mut module = module.to_vec();
     if !found.component_type {
@@ -69,7 +72,11 @@ fn wrap(module: &[u8], found: Found) -> Result<Vec<u8>, String> {
     }
     let encoder = ComponentEncoder::default().validate(true).module(&module);
     encoder.and_then(|mut encoder| encoder.encode()).map_err(|error| {
-        format!("the module does not export the policy world: {error:#}; `leasehold policy new` writes one that does")
+        format!(
+            "the WebAssembly module does not export the policy world (the functions that every \
+             policy must have): {error:#}; `leasehold policy new` creates a project that \
+             exports them"
+        )
     })
 }
 

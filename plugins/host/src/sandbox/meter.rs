@@ -69,13 +69,13 @@ impl Meter {
         };
         self.timed_out = true;
         let (ms, limit) = (measured.as_secs_f64() * 1e3, limit.as_millis());
-        Err(kind.with(format!("took {ms:.2} ms {what}; the limit is {limit} ms")))
+        Err(kind.with(format!("the policy took {ms:.2} ms {what}; the limit is {limit} ms")))
     }
 }
 
 fn grant(what: &str, wanted: usize, limit: usize) -> Result<bool> {
     match Problem::above(what, wanted, limit) {
-        Some(problem) => Err(Memory.with(format!("asked for {problem}")).into()),
+        Some(problem) => Err(Memory.with(format!("the policy asked for {problem}")).into()),
         None => Ok(true),
     }
 }
@@ -92,11 +92,11 @@ impl ResourceLimiter for Meter {
     }
 
     fn memory_grow_failed(&mut self, error: Error) -> Result<()> {
-        Err(Memory.with(format!("could not grow its memory: {error:#}")).into())
+        Err(Memory.with(format!("the policy could not grow its memory: {error:#}")).into())
     }
 
     fn table_grow_failed(&mut self, error: Error) -> Result<()> {
-        Err(Memory.with(format!("could not grow a table: {error:#}")).into())
+        Err(Memory.with(format!("the policy could not grow a table: {error:#}")).into())
     }
 }
 
@@ -117,7 +117,8 @@ pub(super) fn panic_text(error: &Error, store: &Store<Meter>) -> Option<String> 
 }
 
 pub(super) fn too_large(result_bytes: usize) -> Failure {
-    BadValue.with(format!("gave too large an answer; the limit is {result_bytes} bytes"))
+    BadValue
+        .with(format!("the policy returned too large an answer; the limit is {result_bytes} bytes"))
 }
 
 pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budget) -> Failure {
@@ -126,27 +127,28 @@ pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budge
         return failure.clone();
     }
     if error.is::<PoolConcurrencyLimitError>() {
-        return Busy.with(format!("all {slots} slots for policies are in use"));
+        return Busy.with(format!("all {slots} sandbox slots for running policies are in use"));
     }
     // Without the core dump, which is the outermost context of an error.
     let causes = error.chain().skip(usize::from(error.is::<WasmCoreDump>()));
     let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
     match error.downcast_ref::<Trap>() {
         Some(Trap::OutOfFuel) => {
-            Cpu.with(format!("used up its CPU fuel; the limit is {fuel} units"))
+            Cpu.with(format!("the policy used up its CPU fuel; the limit is {fuel} units"))
         }
         Some(Trap::StackOverflow) => {
-            Stack.with(format!("used up its stack; the limit is {stack_bytes} bytes"))
+            Stack.with(format!("the policy used up its stack; the limit is {stack_bytes} bytes"))
         }
-        Some(Trap::UnreachableCodeReached) => {
-            FailureKind::Trap.with("trapped: it panicked or reached `unreachable`".to_owned())
+        Some(Trap::UnreachableCodeReached) => FailureKind::Trap
+            .with("the policy trapped: it panicked or reached `unreachable`".to_owned()),
+        Some(trap) => {
+            FailureKind::Trap.with(trap.to_string().replace("wasm trap", "the policy trapped"))
         }
-        Some(trap) => FailureKind::Trap.with(trap.to_string().replace("wasm trap", "trapped")),
         None if error.is::<rustix::io::Errno>() || error.is::<std::io::Error>() => {
             Busy.with(format!("this host could not start the policy: {text}"))
         }
         // Wasmtime does not export the type of this error.
         None if text.contains("fuel allocated for hostcalls") => too_large(*result_bytes),
-        None => BadValue.with(format!("gave a malformed answer: {text}")),
+        None => BadValue.with(format!("the policy returned a malformed answer: {text}")),
     }
 }

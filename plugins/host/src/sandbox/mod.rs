@@ -60,7 +60,9 @@ impl Sandbox {
     /// Blocks, also while another thread loads. The running program must answer
     /// [`COMPILE_COMMAND`] with [`compile_main`].
     pub fn load(&self, upload: &[u8]) -> Result<Policy, Rejection> {
-        if let Some(mut problem) = Problem::above("bytes", upload.len(), self.upload_bytes()) {
+        if let Some(mut problem) =
+            Problem::above("bytes in the policy file", upload.len(), self.upload_bytes())
+        {
             if upload.len() <= Tier::Large.limits().upload_bytes {
                 problem.message += "; a policy of this size needs --large-policies";
             }

@@ -39,7 +39,7 @@ impl Policy {
             FailureKind::Busy => Rejection::transient(Step::Describe, failure.message),
             _ => Rejection::new(
                 Step::Describe,
-                format!("the start function or `describe` {failure}"),
+                format!("the policy's start function or `describe` function failed: {failure}"),
             ),
         })?;
         let about =

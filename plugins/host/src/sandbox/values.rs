@@ -216,6 +216,6 @@ pub(super) fn about(about: wit::About) -> Result<PolicyAbout, Problem> {
         summary: line(about.summary),
         settings: settings.collect(),
     };
-    within("bytes of description", json_bytes(&about), ABOUT_BYTES)?;
+    within("bytes in the policy's description", json_bytes(&about), ABOUT_BYTES)?;
     Ok(about)
 }

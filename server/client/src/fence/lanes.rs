@@ -178,7 +178,7 @@ impl Lanes {
 }
 
 fn closed() -> Refused {
-    Refused::Storage(StorageFault::plain("the fence is closed"))
+    Refused::Storage(StorageFault::plain("the fence is closed and checks no more tokens"))
 }
 
 impl LaneTable {

@@ -139,17 +139,24 @@ impl fmt::Display for Refused {
                 write!(f, "token {token} is stale: {resource} has seen token {highest}")
             }
             Self::Used { resource, token, .. } => {
-                write!(f, "token {token} has written to {resource} already")
+                write!(
+                    f,
+                    "token {token} may write only once, and has written to {resource} already"
+                )
             }
             Self::Invalid { detail } => f.write_str(detail),
             Self::OlderInFlight { resource, token, .. } => {
                 write!(
                     f,
-                    "token {token} waits for older writes to {resource} that are, or may be, in flight"
+                    "token {token} is refused for now, because writes to {resource} with an older \
+                     token may still be in flight: retry later"
                 )
             }
             Self::Full { waiting_max, .. } => {
-                write!(f, "{waiting_max} writes are already waiting, which is the limit")
+                write!(
+                    f,
+                    "{waiting_max} writes are already waiting at the fence, which is the limit"
+                )
             }
             Self::Storage(fault) => fault.fmt(f),
         }

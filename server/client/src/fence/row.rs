@@ -109,7 +109,7 @@ pub(super) fn check(resource: &str, token: u64) -> Result<(), Refused> {
     if (1..=TOKEN_MAX).contains(&token) {
         return Ok(());
     }
-    let detail = format!("the token must be from 1 to {TOKEN_MAX}, and {token} is not");
+    let detail = format!("the token must be from 1 to {TOKEN_MAX}, not {token}");
     Err(Refused::Invalid { detail })
 }
 

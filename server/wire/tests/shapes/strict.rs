@@ -286,7 +286,7 @@ fn the_table_of_fields_explains_whatever_the_types_refuse() {
         match parse::<T>(body) {
             Ok(_) => assert!(serde_json::from_slice::<T>(body).is_ok()),
             Err(invalid) => assert!(
-                !invalid.problem.contains("is not as expected"),
+                !invalid.problem.contains("the expected JSON structure"),
                 "{invalid} for {}",
                 String::from_utf8_lossy(body)
             ),

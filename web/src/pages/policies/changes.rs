@@ -106,7 +106,12 @@ struct Mode<'a> {
 
 pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     let (name, word) = (cx.required("name")?, cx.required("mode")?);
-    let invalid = || Failure::invalid("mode", format!("There is no mode `{word:.64}`."));
+    let invalid = || {
+        Failure::invalid(
+            "mode",
+            format!("`{word:.64}` is not a binding mode. Use `enforce`, `shadow` or `off`."),
+        )
+    };
     let (mode, verb) =
         SWITCHES.into_iter().find(|(mode, _)| mode.as_str() == word).ok_or_else(invalid)?;
     let binding: CountedBinding = cx.get(binding_path(name)).send().await?;
@@ -134,7 +139,8 @@ pub(crate) async fn rollback(cx: &Context<'_>) -> Reply {
         return cx.done(link("binding").with("name", name), Notice::RolledBack);
     }
     let binding = &cx.get(binding_path(name)).send().await?;
-    let missing = || Failure::not_found(format!("`{name}` has no earlier revision {typed}."));
+    let missing =
+        || Failure::not_found(format!("The binding `{name}` has no earlier revision {typed}."));
     cx.page(Rollback { cx, binding, target: revision(binding, number).ok_or_else(missing)? })
 }
 

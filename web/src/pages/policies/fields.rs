@@ -62,7 +62,7 @@ fn parse(key: &str, kind: &str, text: &str) -> Result<SettingValue, &'static str
     match kind {
         "flag" => text.parse().map(Flag).or(Err("true or false")),
         "int" if key.ends_with("_ms") => {
-            milliseconds(text).map(Int).ok_or("a whole number of ms, s, m, h or d")
+            milliseconds(text).map(Int).ok_or("a duration, as a whole number of ms, s, m, h or d")
         }
         "int" => text.parse().map(Int).or(Err("a whole number")),
         "texts" if text.starts_with('[') => {

@@ -71,7 +71,7 @@ pub(crate) async fn test(cx: &Context<'_>) -> Reply {
 
 fn received(cx: &Context<'_>) -> Block<wire::Time> {
     let Ok(text) = cx.required("at") else { return Ok(cx.now) };
-    let detail = || format!("`{text:.64}` is not a time like 2026-05-04 03:12.");
+    let detail = || format!("`{text:.64}` is not a valid time. Write it like 2026-05-04 03:12.");
     instant::read(text, cx.now, &cx.zone).ok_or_else(|| Failure::invalid("at", detail()))
 }
 

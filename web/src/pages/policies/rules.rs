@@ -70,7 +70,10 @@ impl Rules {
     /// Replaces the rules in `settings`, and keeps whatever else is set.
     pub(super) fn applied_to(&self, mut settings: wire::Settings) -> Block<wire::Settings> {
         if let Some(at) = self.list.iter().position(|rule| rule.condition.source.is_empty()) {
-            let detail = format!("Message {} has no rule. Type one, or empty the message.", at + 1);
+            let detail = format!(
+                "Message {} has no rule. Enter the rule's condition, or clear the message.",
+                at + 1
+            );
             return Err(Failure::invalid("rules", detail));
         }
         settings.retain(|key, _| !KEYS.contains(&key.as_str()));

@@ -95,8 +95,9 @@ pub(super) async fn find_version(
         policy.ok_or_else(|| Failure::not_found(format!("There is no policy `{name:.64}`.")))?;
     match policy.versions.iter().rfind(|kept| number.is_none_or(|n| n == kept.version)).cloned() {
         Some(version) => Ok((policy, version)),
-        None => {
-            Err(Failure::not_found(format!("`{name}` has no version {}.", number.unwrap_or(1))))
-        }
+        None => Err(Failure::not_found(format!(
+            "The policy `{name}` has no version {}.",
+            number.unwrap_or(1)
+        ))),
     }
 }

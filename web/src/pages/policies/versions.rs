@@ -19,7 +19,9 @@ struct Upload<'a> {
 /// Shows the checks instead of redirecting. A reload is harmless: equal bytes are one version.
 pub(crate) async fn upload(cx: &Context<'_>) -> Reply {
     let upload = async {
-        let file = cx.file("file").ok_or_else(|| Failure::invalid("file", "Choose a file."))?;
+        let file = cx
+            .file("file")
+            .ok_or_else(|| Failure::invalid("file", "Choose a WebAssembly file to upload."))?;
         let name = cx.required("name").unwrap_or(file.name.trim_end_matches(".wasm"));
         let call = cx.post(policy_path(name) + "/versions").pass(&["reason"]);
         call.bytes("application/wasm", file.bytes.clone()).send().await

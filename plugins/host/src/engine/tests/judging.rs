@@ -57,7 +57,7 @@ fn a_failure_is_treated_as_the_binding_says() -> Test {
     node.add("p", &guest::trap(), json!({}));
     assert_eq!(refused(node.ask(json!({})), 503, "`p`").reason.as_deref(), Some("trap"));
     node.bind("p", json!({"on_failure": "shed"}));
-    refused(node.ask(json!({})), 429, "gave no answer");
+    refused(node.ask(json!({})), 429, "could not evaluate");
     node.bind("p", json!({"on_failure": "open"}));
     assert_eq!(verdicts(&node.ask(json!({}))?), ["p@1 failed_open"]);
     node.add("q", &guest::deny("no", "still asked"), json!({}));

@@ -97,5 +97,8 @@ fn the_large_tier_must_be_switched_on() {
     assert_eq!(policy.tier(), Tier::Large);
     assert_eq!(call(&policy).expect("answers").memory_bytes, 100 << 16);
     let rejection = Sandbox::new(true).load(&vec![0; (32 << 20) + 1]).expect_err("too large");
-    assert_eq!(rejection.to_string(), "size: 33554433 bytes; the limit is 33554432");
+    assert_eq!(
+        rejection.to_string(),
+        "size: 33554433 bytes in the policy file; the limit is 33554432"
+    );
 }

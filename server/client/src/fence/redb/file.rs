@@ -31,7 +31,7 @@ pub enum OpenError {
         cause: io::Error,
     },
     /// Another fence has the file, in this process or in another one.
-    #[error("{}: another process uses this fence", path.display())]
+    #[error("{}: the fence file is already open in this or another process", path.display())]
     InUse {
         /// The file.
         path: PathBuf,
@@ -46,7 +46,7 @@ pub enum OpenError {
         cause: Option<Box<dyn Error + Send + Sync>>,
     },
     /// Another release wrote it.
-    #[error("{}: the file has format {found}, and this release reads format {reads}", path.display())]
+    #[error("{}: the fence file has format {found}, and this release reads format {reads}", path.display())]
     Format {
         /// The file.
         path: PathBuf,
@@ -72,7 +72,7 @@ pub(super) type Opener = Box<dyn Fn() -> Result<(Database, bool), OpenError> + S
 pub(super) fn opener(path: &Path, sync_failed: Arc<AtomicBool>) -> Opener {
     let path = path.to_owned();
     Box::new(move || {
-        let doing = "could not open the file";
+        let doing = "could not open the fence file";
         let file = File::options().read(true).write(true).open(&path);
         let file = file.map_err(|cause| io_error(&path, doing, cause))?;
         if file.metadata().map_err(|cause| io_error(&path, doing, cause))?.len() == 0 {
@@ -88,7 +88,7 @@ pub(super) fn opener(path: &Path, sync_failed: Arc<AtomicBool>) -> Opener {
 pub(super) fn ensure(path: &Path) -> Result<(), OpenError> {
     if path
         .try_exists()
-        .map_err(|cause| io_error(path, "could not check whether the file exists", cause))?
+        .map_err(|cause| io_error(path, "could not check whether the fence file exists", cause))?
     {
         return Ok(());
     }
@@ -97,7 +97,7 @@ pub(super) fn ensure(path: &Path) -> Result<(), OpenError> {
     let unfinished = PathBuf::from(unfinished);
     let made = build(&unfinished).and_then(|()| link(&unfinished, path));
     let removed = fs::remove_file(&unfinished);
-    made.and(removed).map_err(|cause| io_error(path, "could not create the file", cause))
+    made.and(removed).map_err(|cause| io_error(path, "could not create the fence file", cause))
 }
 
 fn build(path: &Path) -> io::Result<()> {
@@ -176,7 +176,7 @@ fn open_error(path: &Path, cause: DatabaseError) -> OpenError {
 
 fn failed(path: &Path, cause: ::redb::Error) -> OpenError {
     match cause {
-        ::redb::Error::Io(cause) => io_error(path, "could not read or write the file", cause),
+        ::redb::Error::Io(cause) => io_error(path, "could not read or write the fence file", cause),
         cause => OpenError::Damaged { path: path.to_owned(), cause: Some(cause.into()) },
     }
 }

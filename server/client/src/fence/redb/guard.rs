@@ -60,11 +60,14 @@ pub fn seal(txn: &WriteTransaction, resource: &str, token: u64) -> Result<Option
 fn raise(txn: &WriteTransaction, resource: &str, token: u64, use_up: bool) -> Result<Row, Refused> {
     row::check(resource, token)?;
     let failed = |cause: ::redb::Error| {
-        Refused::Storage(StorageFault::new("the fence could not use its tables", cause))
+        Refused::Storage(StorageFault::new(
+            "the fence could not read or write its redb tables",
+            cause,
+        ))
     };
     let mut tables = Tables::open(txn).map_err(failed)?;
     if tables.format().map_err(failed)? != FORMAT {
-        let what = "the fence's tables were written by another release";
+        let what = "the fence's tables were written by a Leasehold release with another format";
         return Err(Refused::Storage(StorageFault::plain(what)));
     }
     let change = Change { token, clear: true, use_up };

@@ -87,11 +87,10 @@ pub enum CloseError {
 
 fn unclean(in_flight: u64) -> String {
     match in_flight {
-        0 => {
-            "newer tokens were delayed, since writes of an earlier process may be in flight".into()
-        }
-        1 => "1 write was in flight".into(),
-        more => format!("{more} writes were in flight"),
+        0 => "the fence was closed while writes of an earlier process could still be in flight"
+            .into(),
+        1 => "the fence was closed while 1 write was in flight".into(),
+        more => format!("the fence was closed while {more} writes were in flight"),
     }
 }
 

@@ -38,7 +38,9 @@ impl Storage {
         let mut state = self.state.lock();
         match &*state {
             Handle::Open(db) => return Ok(Arc::clone(db)),
-            Handle::Closed => return Err(StorageFault::plain("the fence is closed")),
+            Handle::Closed => {
+                return Err(StorageFault::plain("the fence is closed and checks no more tokens"));
+            }
             Handle::GivenUp => {}
         }
         if let Some(fault) = self.sync_failed() {
@@ -47,7 +49,7 @@ impl Storage {
         }
         let opened = (self.opener)();
         let (db, _) = opened.map_err(|cause| {
-            StorageFault::new("the fence could not open its file again", error_chain(&cause))
+            StorageFault::new("the fence could not reopen its file", error_chain(&cause))
         })?;
         let db = Arc::new(db);
         *state = Handle::Open(Arc::clone(&db));
