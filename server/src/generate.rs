@@ -141,7 +141,8 @@ fn certificates(dir: &Path, hosts: Vec<String>, client: Option<&str>) -> Result<
         rustls::pki_types::ServerName::try_from(name.trim_start_matches("*.")).is_err()
     }) {
         return Err(Failure::Usage(format!(
-            "{name:?} is neither a host name nor an IP address: leave out a scheme and a port"
+            "{name:?} is neither a host name nor an IP address: give the name without a scheme or \
+             a port"
         )));
     }
     std::fs::create_dir_all(dir).map_err(|error| failed(dir, error))?;

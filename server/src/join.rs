@@ -37,7 +37,11 @@ pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
                 return cause;
             }
             let why = match reason {
-                Some("missing" | "tls") => "the member requires authentication: give --join its peer address, and this node --cluster-key-file".to_owned(),
+                Some("missing" | "tls") => {
+                    "the member requires authentication: set --join to that member's peer \
+                     address, and give this node the cluster's --cluster-key-file"
+                        .to_owned()
+                }
                 _ => cause.to_string(),
             };
             if why != last_logged {

@@ -7,7 +7,8 @@ pub(crate) const CAN_RESERVE_PORTS: bool = cfg!(all(target_os = "linux", not(lea
 pub(crate) fn warn_of_missing_limits() {
     if cfg!(any(not(target_os = "linux"), leasehold_portable)) {
         tracing::warn!(
-            "the policy compiler's hard limits need Linux, so an upload can use up this machine's memory"
+            "the policy compiler's hard limits need Linux, so compiling an uploaded policy can \
+             use up this machine's memory"
         );
     }
 }

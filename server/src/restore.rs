@@ -67,8 +67,9 @@ Example:
 Exit codes: 0 success, 1 refused or failed (the data is unchanged), 64 usage error, 69 a --fence-url
 is unreachable.";
 
-const LOSS: &str = "writes that only the lost nodes had are gone. They must never come back: empty their \
-                    data directories, and let them join this cluster under new ids";
+const LOSS: &str = "writes that only the lost nodes had are gone. The lost nodes \
+                    must never come back with their old data: empty their data directories, \
+                    and let them join this cluster under new ids";
 
 /// Create a new single-node cluster from a backup
 #[derive(Debug, Parser)]
@@ -161,7 +162,7 @@ fn open(file: &Path) -> Result<File, Failure> {
     };
     match opened {
         Ok(source) if source.is_terminal() => Err(Failure::Usage(format!(
-            "{name}: a backup is not read from a terminal: pipe it in, or name a file"
+            "{name}: a backup cannot be read from a terminal: pipe it in, or name a file"
         ))),
         Ok(source) => Ok(source),
         Err(error) => Err(Failure::Local(format!("{name}: the backup could not be read: {error}"))),
@@ -216,7 +217,9 @@ fn floor(args: &NewCluster) -> Result<FloorChoice, Failure> {
     let exact = match asked {
         "auto" => None,
         digits => Some(digits.parse::<u64>().map_err(|_| {
-            Failure::Usage(format!("--token-floor {digits}: it must be a whole number, or auto"))
+            Failure::Usage(format!(
+                "--token-floor {digits}: the value must be a whole number, or auto"
+            ))
         })?),
     };
     let ca_file = args.ca_file.as_deref();
@@ -226,8 +229,8 @@ fn floor(args: &NewCluster) -> Result<FloorChoice, Failure> {
     match exact {
         None => Ok(FloorChoice::Auto { seen }),
         Some(floor) if floor < seen => Err(Failure::Usage(format!(
-            "--token-floor {floor} is below {seen}, which the storage of --fence-url number \
-             {number} has seen"
+            "--token-floor {floor} is below {seen}, the highest token that the storage of \
+             --fence-url number {number} has seen"
         ))),
         Some(floor) => Ok(FloorChoice::At(floor)),
     }

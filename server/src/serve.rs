@@ -44,7 +44,9 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
         Err(mistakes) => {
             // A misspelt variable may be the cause.
             for name in raw.unknown_variables() {
-                complain(&format!("{name} is not a known setting and is ignored"));
+                complain(&format!(
+                    "the environment variable {name} is not a known setting and is ignored"
+                ));
             }
             mistakes.iter().for_each(|mistake| complain(mistake));
             return ExitCode::from(exit::USAGE);
@@ -54,7 +56,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     log::STDERR.set_max_bytes(settings.log_queue_bytes);
     telemetry::start(settings.json_log);
     if !raw.unknown_variables().is_empty() {
-        tracing::warn!(variables = ?raw.unknown_variables(), "these variables are not known settings and are ignored");
+        tracing::warn!(variables = ?raw.unknown_variables(), "these environment variables are not known settings and are ignored");
     }
     if args.print_config {
         return ExitCode::SUCCESS;
@@ -359,14 +361,18 @@ fn connections_possible(wanted: usize) -> usize {
         tracing::warn!(
             limit,
             needed = wanted.saturating_add(OWN),
-            "there are fewer file descriptors than connections_max needs: connections beyond {possible} are refused"
+            "the open file limit (ulimit -n) allows fewer file descriptors than connections_max \
+             needs: connections beyond {possible} are refused"
         );
     }
     possible.min(wanted)
 }
 
 fn stopped_by(fault: &StorageFault) -> ExitCode {
-    tracing::error!(error = %error_chain(fault), "stopping at once");
+    tracing::error!(
+        error = %error_chain(fault),
+        "the node is stopping at once because of a fault in its storage or state"
+    );
     ExitCode::from(if fault.is_divergence() { exit::DIVERGED } else { exit::DISK })
 }
 

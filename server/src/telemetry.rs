@@ -43,7 +43,8 @@ pub fn start(json: bool) {
         tracing::warn!(
             ?typed,
             why,
-            "LEASEHOLD_LOG is ignored: write it like `info` or `warn,leasehold=info`"
+            "LEASEHOLD_LOG is ignored: the value must be a log filter like `info` or \
+             `warn,leasehold=info`"
         );
     }
 }

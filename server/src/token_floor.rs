@@ -31,7 +31,9 @@ pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<Doubt>) {
         (Some(Floor::Auto), Ok(seen)) => {
             if seen == 0 {
                 tracing::warn!(
-                    "no fence has seen a token: if your own tables store tokens, set --token-floor N"
+                    "no fence has seen a token at any --fence-url, so --token-floor auto assumes \
+                     that none was issued: if your own tables store tokens, set --token-floor N \
+                     above the highest"
                 );
             }
             (TokenFloor::above(seen), None)

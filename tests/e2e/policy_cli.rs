@@ -103,7 +103,7 @@ fn a_policy_goes_from_a_file_to_enforced_and_back() {
         ("policy backtest p --pattern pay/**", 0, "1 of 1 recorded"),
         ("policy backtest p", 0, "on ** with the default settings"),
         ("policy bind b --policy p", 64, "give --pattern"),
-        ("policy bind b --pattern pay/** --policy p@2", 1, "no version 2; it has 1"),
+        ("policy bind b --pattern pay/** --policy p@2", 1, "no version 2; its versions are: 1"),
         ("policy bind b --pattern pay/** --policy p --set max_ttl_ms=1m", 0, "shadow"),
         ("acquire pay/2", 0, "token"),
         ("policy enforce b --reason launch", 0, "is enforced on pay/** with max_ttl_ms=60000"),

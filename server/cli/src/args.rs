@@ -30,7 +30,8 @@ impl Sharing {
             return Ok(self.mode.unwrap_or(Mode::Exclusive));
         }
         if self.mode == Some(Mode::Exclusive) {
-            let why = "--permits takes a shared lock: leave out --mode exclusive";
+            let why = "--permits makes the lock a semaphore, which is always shared: \
+                       leave out --mode exclusive";
             return Err(Failure::Usage(why.to_owned()));
         }
         Ok(Mode::Shared)
@@ -53,7 +54,7 @@ pub(crate) struct Metadata {
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
+    let (name, value) = text.split_once('=').ok_or("the value has no `=`: write NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 

@@ -15,7 +15,11 @@ pub async fn read(
 ) -> Result<(u64, usize), (Failure, usize)> {
     let mut highest = (0, 0);
     for (number, url) in (1..).zip(urls) {
-        let silent = || leasehold_fences::Error::Unreachable(format!("timed out after {limit:?}"));
+        let silent = || {
+            leasehold_fences::Error::Unreachable(format!(
+                "reading the highest fencing token timed out after {limit:?}"
+            ))
+        };
         let found = tokio::time::timeout(limit, highest_at(url, ca_file)).await;
         let token = found.unwrap_or_else(|_| Err(silent().into())).map_err(|why| (why, number))?;
         highest = highest.max((token.unwrap_or(0), number));
@@ -34,7 +38,7 @@ async fn highest_at(url: &str, ca_file: Option<&Path>) -> Result<Option<u64>, Fa
     }
     let scheme = url.split_once("://").map_or("no scheme", |(scheme, _)| scheme);
     Err(Failure::Usage(format!(
-        "--fence-url with {scheme}: only postgres:// and redis:// storage can report its \
-         highest token; for other storage, look it up and pass --token-floor N"
+        "--fence-url with {scheme}: only postgres:// and redis:// storage can report its highest \
+         token; for other storage, look up the highest token yourself and pass --token-floor N"
     )))
 }

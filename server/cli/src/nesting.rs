@@ -124,7 +124,8 @@ fn inherited() -> Vec<Outer> {
     };
     let all: Vec<Outer> = serde_json::from_slice(text.as_encoded_bytes()).unwrap_or_else(|_| {
         notice::warning(&format!(
-            "{VARIABLE} is ignored: `leasehold exec` did not set it; unset it"
+            "{VARIABLE} is ignored: its value is not in the format that `leasehold exec` writes; \
+             unset the variable"
         ));
         Vec::new()
     });

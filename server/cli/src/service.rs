@@ -290,7 +290,7 @@ pub(crate) fn variable(name: &str) -> Result<Option<String>, Failure> {
         Ok(value) => Ok(Some(value)),
         Err(std::env::VarError::NotPresent) => Ok(None),
         Err(std::env::VarError::NotUnicode(_)) => {
-            Err(Failure::Usage(format!("{name} is not UTF-8")))
+            Err(Failure::Usage(format!("the environment variable {name} is not UTF-8")))
         }
     }
 }

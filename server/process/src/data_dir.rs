@@ -8,18 +8,20 @@ pub fn check(dir: &Path) -> Result<(), String> {
     let is_quote = |c| matches!(c, '"' | '\'' | '“' | '”');
     let why = match &*text {
         _ if dir.is_dir() => return Ok(()),
-        "" => "is empty",
+        "" => "is empty: give the path of a directory",
         text if text.trim() != text || text.contains(char::is_control) => {
-            "has a line break, a control character or a trailing space: remove it"
+            "has a line break, a control character or a leading or trailing space: remove that \
+             character from the path"
         }
         text if text.starts_with(is_quote) || text.ends_with(is_quote) => {
-            "has literal quotes: write it without them"
+            "has literal quotes: write the path without them"
         }
         text if text.starts_with(['~', '$']) || text.contains("/$") => {
             "has a ~ or a variable that no shell expanded: write the whole path"
         }
         text if text.contains(['\u{feff}', '\u{fffd}']) => {
-            "is not plain UTF-8: create the directory first if it is meant"
+            "is not plain UTF-8 (it has invalid bytes or a byte order mark): if this path is \
+             intended, create the directory first"
         }
         _ => return Ok(()),
     };

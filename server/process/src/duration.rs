@@ -4,7 +4,8 @@ use std::time::Duration;
 
 const UNITS: &[(&str, u64)] =
     &[("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
-const FORM: &str = "write each number with a unit, the largest first: 500ms, 1.5s, 1m30s, 2h, 1d";
+const FORM: &str = "the duration is not valid: write each number with a unit, \
+                    the largest first: 500ms, 1.5s, 1m30s, 2h, 1d";
 const TOO_LONG: &str = "the duration is too long";
 
 /// Parses a duration, including all output of [`human`]. Refuses a plain number, because a wrong
@@ -66,7 +67,7 @@ pub fn share(text: &str) -> Result<Share, String> {
     let percent = text.strip_suffix('%').and_then(|number| number.parse::<u32>().ok());
     match percent {
         Some(percent @ 5..=50) => Ok(Share(percent)),
-        _ => Err("write a whole number of percent from 5% to 50%, like 20%".to_owned()),
+        _ => Err("the value must be a whole percentage from 5% to 50%, like 20%".to_owned()),
     }
 }
 

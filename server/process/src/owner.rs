@@ -50,7 +50,8 @@ fn as_owner<T>(dir: &Path, found: &Metadata, work: impl FnOnce() -> T) -> io::Re
     let group_before = getegid();
     let failed = |cause: nix::Error| {
         io::Error::other(format!(
-            "could not switch to the data directory's owner: {cause}. Run this as user {user}"
+            "could not switch to the data directory's owner: {cause}. Run this command as user \
+             {user}"
         ))
     };
     platform::leave_supplementary_groups().map_err(failed)?;
@@ -96,8 +97,8 @@ pub fn refuse_foreign_links(path: &Path) -> io::Result<()> {
         let user = fs::symlink_metadata(link)?.uid();
         if user != 0 {
             return Err(io::Error::other(format!(
-                "{} is a symbolic link owned by user {user}, which root does not follow: \
-                 name its target",
+                "{} is a symbolic link owned by user {user}, and a command run as root does not \
+                 follow other users' links: give the path of the link's target",
                 link.display()
             )));
         }

@@ -65,7 +65,10 @@ pub(super) async fn download(client: &Client, to: &File) -> Result<BackupSummary
 async fn begin(client: &Client) -> Result<Backup, NotSaved> {
     match client.backup().await {
         Err(error) if error.code() == Some(Code::Overloaded) => {
-            complain("waiting: the node is busy, and sends one backup at a time");
+            complain(
+                "waiting: the node is busy, and sends one backup at a time; this backup starts \
+                 when the node is free",
+            );
             Ok(client.with_budget(TURN_WITHIN).backup().await?)
         }
         begun => Ok(begun?),

@@ -138,7 +138,10 @@ async fn report(service: &Service, file: &Path, checked: &Checked) -> Result<(),
     if let Some(error) =
         told.await.err().filter(|it| it.problem().is_none_or(|it| it.status != 404))
     {
-        complain(&format!("the backup is saved, but the service was not told of it: {error}"));
+        complain(&format!(
+            "the backup is saved, but reporting it to the cluster failed, so the alert on backup \
+             age may still fire: {error}"
+        ));
     }
     service.output.show(checked, |checked| render(checked, file))
 }
@@ -153,7 +156,10 @@ async fn open_pipe(path: PathBuf) -> io::Result<File> {
     let opening = tokio::task::spawn_blocking(move || File::options().write(true).open(path));
     let pipe = opening.await.map_err(io::Error::other)??;
     if pipe.metadata()?.is_file() {
-        return Err(io::Error::other("a regular file has taken its place"));
+        return Err(io::Error::other(
+            "the pipe or device at this path was replaced by a regular file while it was being \
+             opened",
+        ));
     }
     Ok(pipe)
 }
@@ -161,7 +167,7 @@ async fn open_pipe(path: PathBuf) -> io::Result<File> {
 /// The service is not told: the reader may still fail, and the alert must then fire.
 async fn stream(service: &Service, path: &Path, target: Target, to: &File) -> Result<(), Failure> {
     if to.is_terminal() {
-        let why = "a backup is not written to a terminal: redirect it, or name a file";
+        let why = "a backup cannot be written to a terminal: redirect the output, or name a file";
         return Err(Failure::Usage(format!("{}: {why}", path.display())));
     }
     let summary = download(&service.client, to).await.map_err(|why| match why {

@@ -40,9 +40,14 @@ impl Target {
             // If the name is unusable, the attempt to create the file says why.
             Err(_) => Ok(Self::File),
             Ok(entry) if entry.is_file() && force => Ok(Self::File),
-            Ok(entry) if entry.is_file() => Err(refuse("already exists; --force replaces it")),
+            Ok(entry) if entry.is_file() => {
+                Err(refuse("the file already exists; --force replaces it"))
+            }
             Ok(_) => Self::stream_at(path).ok_or_else(|| {
-                refuse("only a regular file is replaced; if this is a link, name its target")
+                refuse(
+                    "the path exists and is not a regular file, so a backup cannot replace it; if \
+                     it is a symbolic link, name its target",
+                )
             }),
         }
     }

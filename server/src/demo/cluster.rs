@@ -94,7 +94,8 @@ impl Cluster {
     /// Kills a node with SIGKILL, and returns the id that its process had.
     pub(super) fn kill(&mut self, id: u64) -> Result<u32, Failure> {
         let process = self.processes.remove(&id);
-        let mut process = process.ok_or_else(|| format!("node {id} is not one of the demo's"))?;
+        let mut process =
+            process.ok_or_else(|| format!("node {id} is not a running node of the demo"))?;
         process.kill()?;
         Ok(process.id())
     }
@@ -126,7 +127,11 @@ impl Cluster {
             let transferred = operator.transfer_leadership(&request).await;
             if began.elapsed() > PATIENCE {
                 transferred?;
-                return Err(format!("node {id} does not stay the leader").into());
+                return Err(format!(
+                    "node {id} did not become the leader in time, despite repeated leadership \
+                     transfers"
+                )
+                .into());
             }
             sleep(POLL_EVERY).await;
         }

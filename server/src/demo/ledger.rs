@@ -72,7 +72,9 @@ impl Ledger {
     pub(super) async fn payment_after(&self, token: u64) -> Result<(), Failure> {
         let mut books = self.books.subscribe();
         let paid = books.wait_for(|books| books.highest_token > token);
-        tokio::time::timeout(PATIENCE, paid).await.map_err(|_| "the payments have stopped")??;
+        tokio::time::timeout(PATIENCE, paid)
+            .await
+            .map_err(|_| "the demo's workers made no new payment in time")??;
         Ok(())
     }
 

@@ -99,6 +99,9 @@ fn loopback_address(text: &str) -> Result<SocketAddr, &'static str> {
         Ok(address) if address.ip().is_loopback() => Ok(address),
         Ok(_) => Err("the demo asks for no credentials, so it listens only on loopback: \
                       write an address like 127.0.0.1:7070"),
-        Err(_) => Err("write an address like 127.0.0.1:7070 or [::1]:7070"),
+        Err(_) => Err(
+            "the value is not an IP address with a port: write an address like 127.0.0.1:7070 or \
+             [::1]:7070",
+        ),
     }
 }

@@ -68,7 +68,9 @@ async fn write_late(
         "worker-1 wakes up and writes {read} + {LATE_AMOUNT}, which would erase that payment."
     ));
     let refusal = match ledger.write(grant, read, LATE_AMOUNT).await {
-        Ok(_) => return Err("the fence accepted a late write".into()),
+        Ok(_) => {
+            return Err("the demo failed: the fence accepted a write from a stale holder".into());
+        }
         Err(error) if error.is::<Refused>() => error,
         Err(error) => return Err(error),
     };

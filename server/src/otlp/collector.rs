@@ -35,7 +35,7 @@ pub(crate) fn parse_url(text: &str) -> Result<Uri, String> {
                 .to_owned(),
         );
     }
-    let wrong = || format!("{text:?} is not one URL like http://localhost:4318");
+    let wrong = || format!("{text:?} is not exactly one URL like http://localhost:4318");
     let mut url = Url::parse(text).map_err(|_| wrong())?;
     if !matches!(url.scheme(), "http" | "https") || text.contains([',', ' ', '\n']) {
         return Err(wrong());

@@ -57,7 +57,7 @@ impl Exporter {
         std::thread::Builder::new().name("otlp".to_owned()).spawn(move || {
             match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime.block_on(export(&sender, node, spans, stopped, &counters)),
-                Err(error) => tracing::error!(%error, "spans cannot be exported"),
+                Err(error) => tracing::error!(%error, "the OTLP trace exporter could not start"),
             }
             let _ = end.send(());
         })?;
@@ -70,7 +70,10 @@ impl Exporter {
         tracing::info!("sending the last spans");
         drop(self.stop);
         if tokio::time::timeout(FLUSH_MAX, self.ended).await.is_err() {
-            tracing::warn!("the last spans are lost: the collector did not accept them in time");
+            tracing::warn!(
+                "the last spans are lost: the OTLP collector did not accept them in time during \
+                 shutdown"
+            );
         }
     }
 }
@@ -102,7 +105,10 @@ async fn export(
             pause = loss.retry_after;
             if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
                 warned = Some(Instant::now());
-                tracing::warn!(why = loss.why, "spans were not exported (logged once a minute)");
+                tracing::warn!(
+                    why = loss.why,
+                    "trace spans were not exported to the OTLP collector (logged once a minute)"
+                );
             }
         }
         counters.with_label_values(&["failed"]).inc_by(failed as u64);

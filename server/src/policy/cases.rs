@@ -69,15 +69,19 @@ fn parse(text: &str) -> Result<Vec<(Case, PolicyInput)>, String> {
         let unknown = expect.keys().find(|key| !FIELDS.contains(&key.as_str()));
         if expect.is_empty() || unknown.is_some() {
             let what = unknown.map_or("nothing".to_owned(), |key| format!("`{key}`"));
-            return Err(format!("`{name}` expects {what}; an outcome has {}", FIELDS.join(", ")));
+            return Err(format!(
+                "the test case `{name}` expects {what}; `expect` must have one or more of these \
+                 fields: {}",
+                FIELDS.join(", ")
+            ));
         }
     }
     let with_input = |case: Case| match written::input(case.request.clone(), &json!(case.load)) {
         Ok(asked) => Ok((case, asked)),
-        Err((part, why)) => Err(format!("in the {part} of `{}`: {why}", case.name)),
+        Err((part, why)) => Err(format!("in the {part} of the test case `{}`: {why}", case.name)),
     };
     if cases.is_empty() {
-        Err("the list is empty".to_owned())
+        Err("the list of test cases is empty".to_owned())
     } else {
         cases.into_iter().map(with_input).collect()
     }

@@ -107,7 +107,7 @@ fn object(flag: &str, typed: Option<&str>) -> Result<Value, Failure> {
         false => input::text(Path::new(typed.strip_prefix('@').unwrap_or(typed)))?,
     };
     serde_json::from_str(&text)
-        .map_err(|error| Failure::Usage(format!("--{flag}: it is not valid JSON: {error}")))
+        .map_err(|error| Failure::Usage(format!("--{flag}: the value is not valid JSON: {error}")))
 }
 
 pub(super) fn load(source: &LocalPolicy, wasm: &[u8]) -> Result<Policy, Failure> {

@@ -62,13 +62,20 @@ impl Reader<'_> {
         let has_keys = self.optional("cluster_key_file").is_some();
         if is_required && node.peers.is_some() && !has_keys {
             let cure = "give each node the same --cluster-key-file; `leasehold generate cluster-key` makes one";
-            self.wrong("auth", &format!("peer traffic would still be unauthenticated: {cure}"));
+            self.wrong(
+                "auth",
+                &format!(
+                    "authentication is required, but without a cluster key peer traffic would \
+                     still be unauthenticated: {cure}"
+                ),
+            );
         }
         if !has_keys && let Some(address) = node.join.iter().find(|item| !item.contains("://")) {
             let other = if node.has_auto_id() {
                 "`leasehold generate cluster-key` makes one"
             } else {
-                "without one give a URL like http://10.0.0.1:7070"
+                "without a cluster key, reach a member's API instead: give a URL like \
+                 http://10.0.0.1:7070"
             };
             self.wrong(
                 "join",

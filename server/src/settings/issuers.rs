@@ -89,7 +89,10 @@ fn check(issuer: &Issuer, others: &[Issuer]) -> Result<(), String> {
         ));
     }
     if [Issuer::JWT, Issuer::SSO].contains(&name) || others.iter().any(|it| it.name == name) {
-        return Err("the name is taken, or reserved for --jwt-issuer or --oidc-issuer".to_owned());
+        return Err(
+            "the name is used by another issuer, or reserved for --jwt-issuer or --oidc-issuer"
+                .to_owned(),
+        );
     }
     if issuer.url.is_empty() || issuer.audience.is_empty() {
         return Err("an issuer's `url` and `audience` must not be empty".to_owned());

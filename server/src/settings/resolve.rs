@@ -145,7 +145,7 @@ impl Reader<'_> {
             return share.clamp(CACHE_BYTES_MIN, NodeConfig::CACHE_BYTES);
         }
         if given < CACHE_BYTES_MIN {
-            self.wrong("cache_bytes", &format!("{given} is below {CACHE_BYTES_MIN}"));
+            self.wrong("cache_bytes", &format!("{given} is below {CACHE_BYTES_MIN}, the minimum"));
         }
         given
     }
@@ -193,7 +193,10 @@ impl Reader<'_> {
                 // Not quoted: it is probably a secret.
                 self.wrong(
                     "otlp_headers",
-                    &format!("header {number} must be NAME=VALUE, and not a reserved header"),
+                    &format!(
+                        "header {number} must be NAME=VALUE, and not a reserved header (Content-* \
+                         or Transfer-Encoding)"
+                    ),
                 );
             }
         }
@@ -230,7 +233,8 @@ impl Reader<'_> {
             node.limits.ttl_min_ms = least;
         } else {
             let what = format!(
-                "{} is below {least}, the time for two leader elections",
+                "{} is below {least}, the time for two leader elections, which a lock's TTL must \
+                 outlast",
                 node.limits.ttl_min_ms
             );
             self.wrong("ttl_min_ms", &what);
@@ -243,7 +247,8 @@ impl Reader<'_> {
         if !founders.is_empty() && id == NodeConfig::AUTO_ID {
             self.wrong(
                 "peers",
-                "with node_id auto, give the addresses to join instead, without ids",
+                "with node_id auto, `peers` cannot be used: list the peer addresses in the `join` \
+                 setting instead, without node ids",
             );
         } else if !founders.is_empty() && ours.is_none() {
             self.wrong("peers", &format!("the list does not include this node (node {id})"));
@@ -269,19 +274,24 @@ impl Reader<'_> {
     fn join(&mut self, node: &NodeConfig) -> Vec<String> {
         let urls = self.list("join");
         if node.has_auto_id() && (urls.is_empty() || urls.iter().any(|it| it.contains("://"))) {
-            self.wrong("node_id", "auto needs the peer address of every node in join, and no URL");
+            self.wrong(
+                "node_id",
+                "auto needs the peer address of every node in the `join` setting, and no URL",
+            );
         }
         if urls.is_empty() {
             return urls;
         }
         match &node.peers {
-            None => {
-                self.wrong("join", "other nodes must be able to reach this one: set peer_listen")
-            }
+            None => self.wrong(
+                "join",
+                "a node that joins a cluster needs an address for peer traffic: set peer_listen",
+            ),
             Some(peers) if !peers.founders.is_empty() => {
                 self.wrong(
                     "join",
-                    "set join to join a cluster or peers to bootstrap one, not both",
+                    "set either `join` (to join an existing cluster) or `peers` (to bootstrap a \
+                     new cluster), not both",
                 );
             }
             Some(_) => {}
@@ -362,7 +372,7 @@ impl Reader<'_> {
         let or_time = if name.ends_with("_ms") { ", or a time like 30s" } else { "" };
         match text.parse().ok().and_then(|value| field.set(value)) {
             Some(()) if field.get() >= min => {}
-            Some(()) => self.wrong(name, &format!("{text} is below {min}")),
+            Some(()) => self.wrong(name, &format!("{text} is below {min}, the minimum")),
             None => self
                 .wrong(name, &format!("{text:?} is not a whole number of at least {min}{or_time}")),
         }

@@ -46,7 +46,9 @@ impl ExecOptions {
             (1, _) => named.clone(),
             (_, None) => leasehold_client::lock_order(named.clone())?,
             (count, Some(_)) => {
-                return Err(Failure::Usage(format!("--permits takes one --resource, not {count}")));
+                return Err(Failure::Usage(format!(
+                    "--permits takes one --resource, but {count} were given"
+                )));
             }
         };
         let connection: Connection = args::parsed(given)?;

@@ -43,14 +43,16 @@ pub(crate) async fn passes(client: &Client, patience: Duration) {
 pub(crate) async fn warn(client: &Client, credential: &Credential) {
     let cure = match credential {
         Credential::Text(_) => "use --credential-command",
-        Credential::File(_) => "have its file replaced in time, or use --credential-command",
+        Credential::File(_) => {
+            "replace the credential file before then, or use --credential-command"
+        }
         Credential::Command(_) | Credential::None => return,
     };
     if let Some(left) = client.credential_expires_in().await {
         let left = human(args::ms(left));
         notice::warning(&format!(
-            "the credential expires in {left}, and cannot renew or release the lock after that; \
-             for a longer job, {cure}"
+            "the credential expires in {left}, and `leasehold exec` cannot renew or release the \
+             lock after that; for a longer job, {cure}"
         ));
     }
 }

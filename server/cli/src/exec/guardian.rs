@@ -31,7 +31,10 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
     match guard(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            notice::plain("local_failure", &format!("the guardian failed: {error}"));
+            notice::plain(
+                "local_failure",
+                &format!("the guardian (the watchdog process of `leasehold exec`) failed: {error}"),
+            );
             ExitCode::FAILURE
         }
     }
@@ -42,7 +45,9 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     let link = Link::inherited()?;
     let Some((order, descriptors)) = link.receive()? else { return Ok(()) };
     let Order::Start { schedule, .. } = order else {
-        return Err(io::Error::other("the first message was not a start request"));
+        return Err(io::Error::other(
+            "the first message from `leasehold exec` was not a request to start the job",
+        ));
     };
     let mut children = SigSet::empty();
     children.add(Number::SIGCHLD);
@@ -215,7 +220,8 @@ impl Guardian {
         self.group.signal(Signal::KILL);
         notice::coded(
             "lost",
-            "`leasehold exec` died, so its guardian killed what was left of the job",
+            "`leasehold exec` died, so its guardian (watchdog process) killed the job's remaining \
+             processes",
         );
     }
 }

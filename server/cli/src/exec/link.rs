@@ -43,7 +43,9 @@ impl Link {
         let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(DESCRIPTORS_MAX))];
         let mut extra = SendAncillaryBuffer::new(&mut space);
         if !descriptors.is_empty() && !extra.push(SendAncillaryMessage::ScmRights(descriptors)) {
-            return Err(io::Error::other("too many descriptors for one message"));
+            return Err(io::Error::other(
+                "there are too many file descriptors for one message between exec's processes",
+            ));
         }
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         sendmsg(&self.0, &[IoSlice::new(&bytes)], &mut extra, flags)?;

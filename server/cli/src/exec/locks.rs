@@ -99,12 +99,17 @@ impl Locks {
             match renewal {
                 Renewal::Confirmed(reply) => self.confirm(index, reply.valid_until()),
                 Renewal::Failed(_) => {}
-                Renewal::Draining => break (index, "an operator requested its release".to_owned()),
+                Renewal::Draining => {
+                    break (
+                        index,
+                        "an operator requested its release with force-release".to_owned(),
+                    );
+                }
                 Renewal::Ended(_, why) => break (index, why),
             }
         };
         let resource = &self.held[index].grant.resource;
-        let detail = format!("{resource} was lost while waiting for another lock: {why}");
+        let detail = format!("the lock {resource} was lost while waiting for another lock: {why}");
         Problem::new(410, Code::GrantEnded, detail).into()
     }
 
@@ -116,7 +121,7 @@ impl Locks {
             if let Err(error) = client.release(resource, grant.token).await {
                 notice::plain(
                     "not_released",
-                    &format!("{resource} could not be released and will expire: {error}"),
+                    &format!("the lock {resource} could not be released and will expire: {error}"),
                 );
             }
         })

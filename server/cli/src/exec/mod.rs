@@ -232,8 +232,8 @@ async fn conclude(
                 notice::coded(
                     "stopped",
                     &format!(
-                        "{resource}: {leftovers}, left running by the job; \
-                     use setsid for processes that must outlive the lock"
+                        "{resource}: terminated {leftovers}, left running by the job; use setsid \
+                         for processes that must outlive the lock"
                     ),
                 );
             }

@@ -48,12 +48,14 @@ fn protect_and_ask() -> io::Result<Option<[OwnedFd; 3]>> {
 
 /// The job's descriptors; none if it must not begin.
 fn permission(link: &Link) -> io::Result<Option<[OwnedFd; 3]>> {
-    let guardian_died = || io::Error::other("the job's guardian process died");
+    let guardian_died = || io::Error::other("the job's guardian (watchdog) process died");
     let (order, descriptors) = link.receive()?.ok_or_else(guardian_died)?;
     let (Order::Start { schedule, terminal, guardian }, Ok(descriptors)) =
         (order, <[OwnedFd; 3]>::try_from(descriptors))
     else {
-        return Err(io::Error::other("the guardian did not send a start request"));
+        return Err(io::Error::other(
+            "the job's guardian (watchdog) process did not send a start request",
+        ));
     };
     // The guardian may have sent its order and died before the death signal was set.
     if getppid().map(Pid::as_raw_pid) != Some(guardian) {
@@ -92,6 +94,6 @@ mod tests {
         let parent = getppid().expect("a test has a parent").as_raw_pid();
         assert!(permission_from(parent).expect("the guardian lives").is_some());
         let refused = permission_from(parent + 1).expect_err("somebody else is the parent");
-        assert_eq!(refused.to_string(), "the job's guardian process died");
+        assert_eq!(refused.to_string(), "the job's guardian (watchdog) process died");
     }
 }

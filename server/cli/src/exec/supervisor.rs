@@ -246,10 +246,13 @@ impl<'a> Supervisor<'a> {
                 self.signal(Signal::KILL);
                 return Some(match self.group {
                     Some(_) => Verdict::Lost(
-                        "the guardian died, and nothing else could end the job in time; the job was killed"
+                        "the job's guardian (watchdog) process died, and could no longer stop the \
+                         job before its lock expires, so the job was killed"
                             .to_owned(),
                     ),
-                    None => Verdict::NotStarted("the job's guardian process exited".to_owned()),
+                    None => Verdict::NotStarted(
+                        "the job's guardian (watchdog) process exited".to_owned(),
+                    ),
                 });
             }
         }
@@ -279,10 +282,12 @@ impl<'a> Supervisor<'a> {
             _ => format!("{} is lost: ", self.resource(index)),
         };
         let reason = self.statuses[index].reason.as_deref();
-        let reason = reason.unwrap_or("exec could not run in time to renew the lock");
+        let reason = reason.unwrap_or(
+            "`leasehold exec` was paused or delayed, and did not renew the lock in time",
+        );
         let jump = BootInstant::now().jump_since(self.until).map(|jump| {
             format!(
-                "the wall clock jumped ahead by {}, which counts as time passed; ",
+                "the wall clock jumped ahead by {}, which counts against the lock's TTL; ",
                 human(args::ms(jump))
             )
         });
@@ -349,7 +354,7 @@ impl<'a> Supervisor<'a> {
             notice::coded(
                 word,
                 &format!(
-                    "{}: {why}; the job is stopped in {left} at the latest",
+                    "{}: {why}; the job will be stopped in {left} at the latest",
                     self.resource(index)
                 ),
             );
@@ -383,8 +388,14 @@ impl<'a> Supervisor<'a> {
     fn update_pause(&mut self) {
         let unguarded = self.statuses.iter().position(|it| it.unacknowledged > UNACKNOWLEDGED_MAX);
         if let Some(index) = unguarded {
-            self.warn(index, "unguarded", "the guardian does not answer");
-            self.set_reasons("the guardian did not answer, so the lock was not renewed");
+            self.warn(
+                index,
+                "unguarded",
+                "the job's guardian (watchdog) process does not answer, so renewal is paused",
+            );
+            self.set_reasons(
+                "the job's guardian (watchdog) process did not answer, so the lock was not renewed",
+            );
         }
         if self.asleep {
             self.set_reasons("the job was stopped by a signal, so its lock was not renewed");

@@ -110,17 +110,19 @@ impl Store {
                 if ca_file.is_some() && !database.requires_tls() && output == Output::Human {
                     complain(
                         "warning: --ca-file has no effect on a connection without TLS, which this \
-                         address allows: write sslmode=require",
+                         PostgreSQL address allows: add sslmode=require to the address",
                     );
                 }
                 Ok(Self::Postgres(database))
             }
             (None, Some(address)) => Ok(Self::Redis(redis::Server::new(&address, ca_file)?)),
             (None, None) => Err(Failure::Usage(format!(
-                "which store? Give --postgres or --redis, or set {POSTGRES} or {REDIS}"
+                "no database was specified: give --postgres or --redis, or set {POSTGRES} or \
+                 {REDIS}"
             ))),
             (Some(_), Some(_)) => Err(Failure::Usage(format!(
-                "which store? Both {POSTGRES} and {REDIS} are set: give --postgres or --redis"
+                "both {POSTGRES} and {REDIS} are set: choose the database with --postgres or \
+                 --redis"
             ))),
         }
     }

@@ -48,7 +48,10 @@ fn stop_on_signals(stop: &Stop) -> Result<(), Failure> {
         tokio::spawn(async move {
             while signals.recv().await.is_some() {
                 if stop.asked() {
-                    complain("stopped without cleaning up: the next test removes its tables");
+                    complain(
+                        "the test stopped without cleaning up: the next `fence test` removes the \
+                         leftover tables",
+                    );
                     std::process::exit(i32::from(exit::REFUSED));
                 }
                 complain("stopping; interrupt again to skip the cleanup");

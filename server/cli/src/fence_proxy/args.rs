@@ -228,7 +228,7 @@ pub(super) fn without_effect(
         }
     }
     if !args.makes_only.is_empty() && args.protect.is_empty() {
-        warn("makes-only", "without --protect: every write needs a token");
+        warn("makes-only", "without --protect, because every write then needs a fencing token");
     }
     warnings
 }
@@ -259,7 +259,7 @@ fn protect(texts: &[String]) -> Result<Vec<Pattern>, String> {
     match Rules::idle(&patterns) {
         None => Ok(patterns),
         Some((idle, before)) => Err(format!(
-            "`{}` never applies: `{}` comes before it and matches all of its paths",
+            "`{}` never applies: `{}` is an earlier pattern and matches all of its paths",
             texts[idle], texts[before]
         )),
     }

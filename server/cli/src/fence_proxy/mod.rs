@@ -32,7 +32,8 @@ pub fn main(given: &ArgMatches, start_log: fn(bool)) -> ExitCode {
     for variable in unknown_variables {
         tracing::warn!(
             variable,
-            "unknown variable ignored; `leasehold fence-proxy --help` lists the settings"
+            "this environment variable is not a known setting and is ignored; `leasehold \
+             fence-proxy --help` lists the settings"
         );
     }
     let Err(failure) = run(&given) else { return ExitCode::SUCCESS };
@@ -89,20 +90,22 @@ fn stopped(how: Stopped) -> Result<(), Failure> {
         // No write of this process was cut off, so the stop succeeded.
         Stopped::Settling => {
             complain(
-                "stopped while writes from the previous run may still be running: the next start waits \
-                 for them",
+                "the proxy stopped while writes from the previous run may still be running at the \
+                 upstream: the next start waits for them to finish",
             );
             Ok(())
         }
         Stopped::Unreported => {
             complain(
-                "stopped with nothing in flight, but the service could not be notified: the next \
-                 start waits as after an unclean stop",
+                "the proxy stopped with no writes in flight, but the service could not be \
+                 notified of the clean stop: the next start waits as after an unclean stop",
             );
             Ok(())
         }
         Stopped::Unclean => Err(Failure::Unclean(
-            "stopped while writes were in flight: the next start waits for them".to_owned(),
+            "the proxy stopped while writes were in flight to the upstream: the next start waits \
+             for them to finish"
+                .to_owned(),
         )),
     }
 }

@@ -71,8 +71,9 @@ pub(super) fn named(text: &str) -> Result<Named, &'static str> {
     let Some((name, version)) = text.split_once('@') else {
         return Ok(Named { name: text.to_owned(), version: None });
     };
-    let version =
-        version.parse().map_err(|_| "the version must be a whole number, as in hours@2")?;
+    let version = version
+        .parse()
+        .map_err(|_| "the policy version after `@` must be a whole number, as in hours@2")?;
     Ok(Named { name: name.to_owned(), version: Some(version) })
 }
 

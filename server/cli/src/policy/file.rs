@@ -69,9 +69,12 @@ impl Entry {
             }
             self.policy = rules::POLICY.to_owned();
         }
-        written
-            .add_to(&mut self.settings)
-            .map_err(|key| format!("`{key}` is set twice: take it out of `settings`"))
+        written.add_to(&mut self.settings).map_err(|key| {
+            format!(
+                "`{key}` is set twice, by the binding's `rules` or `max_ttl` and in its \
+                 `settings`: remove the key from `settings`"
+            )
+        })
     }
 
     /// The binding of an entry whose rules are expanded, for this version of its policy.
@@ -188,7 +191,8 @@ pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failur
         say(make(service, step, old(&step.binding), reason.text()).await.inspect_err(|_| {
             let (name, all) = (&step.binding, steps.len());
             crate::notice::warning(&format!(
-                "stopped at `{name}`, with {made} of {all} changes made"
+                "applying the file stopped at the binding `{name}`, with {made} of {all} changes \
+                 made"
             ));
         })?)?;
     }
@@ -228,7 +232,8 @@ async fn read(path: &Path, service: &Service) -> Result<BTreeMap<String, Binding
     let file: File<Spanned<String>> = toml::from_str(&text).map_err(|error| {
         let why = match error.message() {
             "missing field `bindings`" => {
-                "there is no table like [bindings.NAME]; for no bindings at all, write [bindings]"
+                "the file has no table like [bindings.NAME]; to declare no bindings at all, write \
+                 [bindings]"
             }
             other => other,
         };

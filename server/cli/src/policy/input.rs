@@ -105,7 +105,7 @@ pub fn settings(
             return Err(wrong_flag(
                 "set",
                 pair,
-                format!("`{key}` is set twice; a list is {key}={list}"),
+                format!("`{key}` is set twice; to give a list, write {key}={list}"),
             ));
         }
     }
@@ -131,7 +131,8 @@ fn add_rules(given: &ArgMatches, about: &PolicyAbout, new: &mut Settings) -> Res
     if !written.is_empty() && about.name != rules::POLICY {
         let name = escape(&about.name);
         return Err(Failure::Usage(format!(
-            "--rule and --max-ttl are for the policy `cel`, not `{name}`: name that policy, or use --set"
+            "--rule and --max-ttl are for the policy `cel`, not `{name}`: use the policy `cel`, \
+             or give settings with --set"
         )));
     }
     written.add_to(new).map_err(|key| {
@@ -149,29 +150,35 @@ fn kind<'a>(about: &'a PolicyAbout, key: &str) -> Result<&'a str, String> {
     found.map(|help| help.kind.as_str()).ok_or_else(|| {
         let keys: Vec<&str> = about.settings.iter().map(|help| help.key.as_str()).collect();
         let keys = if keys.is_empty() { "none".to_owned() } else { keys.join(", ") };
-        format!("the policy has no setting `{key}`; it has {keys}")
+        format!("the policy has no setting `{key}`; its settings are: {keys}")
     })
 }
 
 fn setting<'a>(about: &PolicyAbout, pair: &'a str) -> Result<(&'a str, SettingValue), String> {
-    let (key, text) =
-        pair.trim_start_matches('\u{feff}').split_once('=').ok_or("write KEY=VALUE")?;
+    let (key, text) = pair
+        .trim_start_matches('\u{feff}')
+        .split_once('=')
+        .ok_or("the setting has no `=`: write KEY=VALUE")?;
     let text = text.trim_start_matches('\u{feff}');
     let value = match kind(about, key)? {
-        "flag" => SettingValue::Flag(text.parse().map_err(|_| "write true or false")?),
+        "flag" => SettingValue::Flag(text.parse().map_err(|_| "the value must be true or false")?),
         "int" if key.ends_with("_ms") => {
             let span = || duration(text).ok()?.as_millis().try_into().ok();
             let ms = text.parse().ok().or_else(span);
-            SettingValue::Int(ms.ok_or("write whole milliseconds, or a time like 30s")?)
+            SettingValue::Int(
+                ms.ok_or("the value must be whole milliseconds, or a duration like 30s")?,
+            )
         }
-        "int" => SettingValue::Int(text.parse().map_err(|_| "write a whole number")?),
+        "int" => SettingValue::Int(text.parse().map_err(|_| "the value must be a whole number")?),
         // A rule can start with a bracket too, but is never a whole list of strings.
         "texts" if has_commas(about, key) && !text.is_empty() => SettingValue::Texts(
             serde_json::from_str(text).unwrap_or_else(|_| vec![text.to_owned()]),
         ),
-        "texts" if text.starts_with('[') => SettingValue::Texts(
-            serde_json::from_str(text).map_err(|_| r#"write a,b or '["a","b"]'"#)?,
-        ),
+        "texts" if text.starts_with('[') => {
+            SettingValue::Texts(serde_json::from_str(text).map_err(
+                |_| r#"the value is not a valid list of strings: write a,b or '["a","b"]'"#,
+            )?)
+        }
         "texts" => {
             let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
             SettingValue::Texts(items.map(str::to_owned).collect())

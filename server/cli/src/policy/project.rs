@@ -15,7 +15,8 @@ pub fn new(dir: &Path, language: &str, output: Output) -> Result<(), Failure> {
     let name = whole.file_name().and_then(|name| name.to_str()).filter(|name| is_name(name));
     let name = name.ok_or_else(|| {
         wrong(
-            "the policy is named after the folder: begin with a letter, and use a-z, 0-9, - and _",
+            "the policy is named after the folder, so the folder's name must begin with a letter \
+             and use only a-z, 0-9, - and _",
         )
     })?;
     if fs::read_dir(dir).is_ok_and(|files| files.flatten().any(|file| file.file_name() != ".git")) {

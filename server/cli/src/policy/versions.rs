@@ -23,7 +23,8 @@ pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Fa
         None => {
             let missing = || {
                 Failure::Usage(format!(
-                    "`{name}` is not a built-in policy: name its .wasm file too"
+                    "`{name}` is not a built-in policy: give the path of its .wasm file after the \
+                     name"
                 ))
             };
             leasehold_ready_policies::wasm(name).ok_or_else(missing)?.to_vec()
@@ -35,8 +36,9 @@ pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Fa
         let same = pushed.version;
         if newest != same {
             notice::warning(&format!(
-                "the newest version is still {name}@{newest}; to use this file, run \
-                 `leasehold policy bind BINDING --policy {name}@{same}`"
+                "this file was already uploaded as {name}@{same}, so the newest version is still \
+                 {name}@{newest}; to use this file, run `leasehold policy bind BINDING --policy \
+                 {name}@{same}`"
             ));
         }
     }
@@ -91,8 +93,11 @@ pub(super) async fn show(name: &str, service: &Service) -> Result<(), Failure> {
 
 pub(super) async fn delete(given: &args::Delete, service: &Service) -> Result<(), Failure> {
     let Named { name, version } = given.policy.clone();
-    let version = version
-        .ok_or_else(|| Failure::Usage(format!("name the version to delete, such as {name}@1")))?;
+    let version = version.ok_or_else(|| {
+        Failure::Usage(format!(
+            "the policy version is missing: name the version to delete, such as {name}@1"
+        ))
+    })?;
     let deleted = service.client.delete_policy(&name, version, given.reason.text()).await?;
     service.output.show(&deleted.value, |_| format!("{name}@{version} is deleted"))
 }
@@ -121,11 +126,15 @@ pub(super) async fn backtest(
     let tested = tested.map_err(|error| point_at_mistakes(error.into(), &settings))?;
     if tested.redacted > 0 {
         let count = tested.redacted;
-        notice::warning(&format!("live verdicts may differ for redacted requests: {count}"));
+        notice::warning(&format!(
+            "{count} of the recorded requests had fields removed by --policy-redact, so their \
+             live verdicts may differ from this back-test"
+        ));
     }
     if tested.counted_otherwise > 0 {
         notice::warning(&format!(
-            "a quota may answer differently for requests that were recorded under another --count-by: {}",
+            "{} of the requests were recorded under another --count-by, so a quota policy's live \
+             verdicts may differ from this back-test",
             tested.counted_otherwise
         ));
     }
@@ -146,7 +155,10 @@ pub(super) async fn find(service: &Service, named: &Named) -> Result<PolicyVersi
     let wanted = |one: &&PolicyVersion| named.version.is_none_or(|version| version == one.version);
     policy.versions.iter().rfind(wanted).cloned().ok_or_else(|| {
         let (version, kept) = (named.version.unwrap_or_default(), render::versions(&policy));
-        not_found(format!("the policy `{}` has no version {version}; it has {kept}", named.name))
+        not_found(format!(
+            "the policy `{}` has no version {version}; its versions are: {kept}",
+            named.name
+        ))
     })
 }
 

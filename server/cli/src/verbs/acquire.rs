@@ -128,7 +128,8 @@ fn render(grant: &WithSlot<Grant<'_>>, remaining: Duration) -> String {
 
 /// Splits at the last `=`, because a resource name may contain one.
 fn held(text: &str) -> Result<(String, u64), String> {
-    let (resource, token) = text.rsplit_once('=').ok_or("write RESOURCE=TOKEN")?;
+    let (resource, token) =
+        text.rsplit_once('=').ok_or("the value has no `=`: write RESOURCE=TOKEN")?;
     let token =
         token.parse().map_err(|_| "the fencing token must be a number: write RESOURCE=TOKEN")?;
     Ok((resource.to_owned(), token))

@@ -127,7 +127,8 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
 
 async fn sign_out(principal: &str, reason: Option<&str>, service: &Service) -> Result<(), Failure> {
     let done = service.client.end_sessions(principal, reason).await?;
-    let advice = "check the name, since nodes keep no list of sessions";
+    let advice = "check the spelling of the name: nodes keep no list of sessions, \
+                  so an unknown name is not reported";
     service
         .output
         .show(&done.value, |_| format!("any session of {} has ended; {advice}", escape(principal)))
@@ -142,7 +143,8 @@ async fn revoke(given: &Revoke, service: &Service) -> Result<(), Failure> {
         let done = service.client.revoke_credential(&id, given.reason.text()).await?;
         for node in &done.missing_nodes {
             complain(&format!(
-                "node {node} has not confirmed the revocation: see --credential-staleness-max-ms"
+                "node {node} has not confirmed the revocation, and may accept the credential for \
+                 up to --credential-staleness-max-ms"
             ));
         }
         service.output.show(&done.value, |done| format!("{} is revoked", escape(&done.id)))?;
@@ -165,7 +167,8 @@ async fn ids_of(principal: &str, service: &Service) -> Result<Vec<String>, Failu
         }
     }
     if ids.is_empty() {
-        let advice = "`credential list` shows them, and `credential sign-out` is for SSO users";
+        let advice = "`credential list` shows the stored credentials; \
+                      for an SSO user, run `credential sign-out`";
         return Err(Failure::Usage(format!(
             "no credential has the principal {principal:?}: {advice}"
         )));

@@ -109,8 +109,8 @@ fn render_move(confirmed: &MoveConfirmed) -> String {
     let mut lines = vec![format!("the nodes {:?} now run at their new addresses", confirmed.moved)];
     for id in &confirmed.missing {
         lines.push(format!(
-            "node {id} was not found: start it and confirm again there, or run `leasehold cluster \
-             replace {id} --by NODE`"
+            "node {id} was not found: start it and run `leasehold cluster confirm-move` against \
+             it, or run `leasehold cluster replace {id} --by NODE`"
         ));
     }
     for cause in &confirmed.unverified {
@@ -151,7 +151,8 @@ pub(super) async fn replace(given: &Replace, service: &Service) -> Result<(), Fa
         let promoted = wait.retry(is_behind, async || client.promote_node(&promote).await).await;
         promoted.inspect_err(|_| {
             crate::complain(&format!(
-                "node {} was removed; run `leasehold cluster promote {}` to finish",
+                "node {} was removed, but promoting its replacement failed; run `leasehold \
+                 cluster promote {}` to finish",
                 remove.id, promote.id
             ));
         })?;
@@ -183,27 +184,50 @@ pub(super) fn pairs(
     let (status, code, detail) = match (lost().next(), old, new) {
         _ if !pairs.is_empty() => return Ok(pairs),
         _ if leader.is_none() => {
-            let advice = "if most voters are lost for good, see `leasehold recover`";
-            (404, Code::NotFound, format!("there is no leader to change the members; {advice}"))
+            let advice = "if a majority of the voters is permanently lost, see `leasehold recover`";
+            (
+                404,
+                Code::NotFound,
+                format!("the cluster has no leader, so its members cannot be changed; {advice}"),
+            )
         }
-        (Some(_), _, Some(new)) => {
-            (404, Code::NotFound, format!("node {new} is unreachable, or is not a learner"))
-        }
+        (Some(_), _, Some(new)) => (
+            404,
+            Code::NotFound,
+            format!("node {new} is unreachable, or is not a learner, so it cannot replace a voter"),
+        ),
         (Some(lost), ..) => {
             let (id, address) = (lost.id, &lost.peer_addr);
             let other =
                 format!("to use a learner at another address, run `replace {id} --by NODE`");
-            (404, Code::NotFound, format!("no learner has joined at {address}; {other}"))
+            (
+                404,
+                Code::NotFound,
+                format!(
+                    "no learner has joined at {address}, the peer address of the unreachable \
+                     voter {id}; {other}"
+                ),
+            )
         }
         (None, Some(old), _) => (
             409,
             Code::Conflict,
-            format!("node {old} is reachable, or is not a voter: see `leasehold cluster status`"),
+            format!(
+                "node {old} is reachable, or is not a voter, and only an unreachable voter can be \
+                 replaced: see `leasehold cluster status`"
+            ),
         ),
         (None, ..) => {
-            let advice =
-                learners().map(|it| format!("; `leasehold cluster promote {}` adds one", it.id));
-            (409, Code::Conflict, format!("all voters are reachable{}", advice.collect::<String>()))
+            let advice = learners()
+                .map(|it| format!("; `leasehold cluster promote {}` adds a voter", it.id));
+            (
+                409,
+                Code::Conflict,
+                format!(
+                    "all voters are reachable, so there is none to replace{}",
+                    advice.collect::<String>()
+                ),
+            )
         }
     };
     Err(Box::new(Problem::new(status, code, detail)))

@@ -9,7 +9,10 @@ use std::os::unix::net::SocketAddr;
 const OPEN_MAX: u64 = 10_240;
 
 pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "an abstract socket needs Linux"))
+    Err(io::Error::new(
+        io::ErrorKind::Unsupported,
+        "NOTIFY_SOCKET names an abstract Unix socket, which needs Linux",
+    ))
 }
 
 /// macOS has no transparent huge pages.
