@@ -104,9 +104,9 @@ fn a_slip_in_a_credential_is_named() {
     files.fails(
         &format!("{serve} --admin-credential-file weak"),
         64,
-        &["weak: a secret must be", "generate credential"],
+        &["weak: the secret in the file must", "generate credential"],
     );
-    files.fails(&format!("{serve} --admin-credential-file key"), 64, &["this is a cluster key"]);
+    files.fails(&format!("{serve} --admin-credential-file key"), 64, &["a cluster key, not a"]);
     files.fails("serve --check-config --admin-credential-file admin", 64, &["--auth required"]);
     files.fails("generate credential admin", 64, &["is not replaced"]);
 }

@@ -64,13 +64,17 @@ fn a_wrong_file_is_named_with_its_cure() {
         assert!(files.run("openssl", line).status.success(), "{line}");
     }
     for (certificate, key, words) in [
-        ("tls/node.pem", "other/node.key", ["other/node.key: this is not the key", "tls/node.pem"]),
-        ("cert.der", "tls/node.key", ["cert.der: this is a certificate in DER", "openssl x509"]),
-        ("tls/node.pem", "key.der", ["key.der: this is a key in DER", "openssl pkey"]),
-        ("tls/node.pem", "locked.key", ["a key with a password", "openssl pkey"]),
+        ("tls/node.pem", "other/node.key", ["other/node.key: this private key is", "tls/node.pem"]),
+        (
+            "cert.der",
+            "tls/node.key",
+            ["cert.der: the file is a certificate in DER", "openssl x509"],
+        ),
+        ("tls/node.pem", "key.der", ["key.der: the file is a key in DER", "openssl pkey"]),
+        ("tls/node.pem", "locked.key", ["key with a password", "openssl pkey"]),
         ("store.p12", "store.p12", ["PKCS #12", "openssl pkcs12"]),
-        ("old.pem", "tls/node.key", ["old.pem: the certificate has expired", "renew it"]),
-        ("tls/node.key", "tls/node.pem", ["this is a private key", "give the certificate"]),
+        ("old.pem", "tls/node.key", ["old.pem: the certificate has expired", "renew the"]),
+        ("tls/node.key", "tls/node.pem", ["key but no certificate", "give the certificate"]),
     ] {
         files.fails(
             &format!("serve --check-config --tls-cert {certificate} --tls-key {key}"),
@@ -99,7 +103,7 @@ fn a_new_certificate_is_used_without_a_restart_and_a_bad_one_is_not() {
     };
     files.write("tls/node.pem", files.read("next/node.pem"));
     eventually("the old one stays, with a concern", || {
-        text(&attention("tls").stdout).contains("this is not the key")
+        text(&attention("tls").stdout).contains("is not the key")
     });
     files.write("tls/node.key", files.read("next/node.key"));
     eventually("the new one is shown", || {

@@ -81,7 +81,7 @@ pub(crate) fn judged(once: bool) -> Vec<(Race, Weight)> {
 pub(crate) fn check(courses: &[Course<'_>], parts: &[&str]) -> Result<(), Error> {
     if courses.is_empty() {
         return Err(Error::Usage(format!(
-            "unknown part for this store; the valid parts are {}",
+            "--only names an unknown part for this store; the valid parts are {}",
             parts.join(", ")
         )));
     }
@@ -91,7 +91,8 @@ pub(crate) fn check(courses: &[Course<'_>], parts: &[&str]) -> Result<(), Error>
     let races: Vec<&str> =
         courses.iter().flat_map(|course| course.possible()).map(Race::name).collect();
     Err(Error::Usage(format!(
-        "none of these races can run through {}: it has {}",
+        "none of the races selected with --race can run in the selected parts of the test ({}); \
+         the available races are {}",
         courses.iter().map(|course| course.schema).collect::<Vec<_>>().join(", "),
         races.join(", "),
     )))
@@ -109,16 +110,17 @@ pub(crate) fn fits(highest: u64, rounds: u64, times: usize) -> Result<(), Error>
         return Ok(());
     }
     Err(Error::Usage(format!(
-        "the test may use {used} tokens above {highest}, and the largest one is {TOKEN_MAX}: lower \
-         --token-from or --rounds"
+        "the test may use {used} tokens above {highest}, which would exceed the largest possible \
+         token, {TOKEN_MAX}: lower --token-from or --rounds"
     )))
 }
 
 /// The error for a named resource that is in use.
 pub(crate) fn in_use(resource: &str, why: &str) -> Error {
     Error::Usage(format!(
-        "{resource} is in use: {why}. A test overwrites its value, and from then on refuses \
-         whoever holds its lock; pass --overwrite to accept that"
+        "the resource {resource} is in use: {why}. The test would overwrite the resource's value \
+         and raise its highest token, so the fence could refuse the real holder of the lock \
+         afterwards; pass --overwrite to accept that"
     ))
 }
 
@@ -184,7 +186,7 @@ pub(crate) fn names(resources: &[(String, u64)]) -> String {
 
 /// Describes what remains if the user gave a setup and no cleanup.
 pub(crate) fn left_by_setup(resources: &[(String, u64)]) -> String {
-    format!("what --setup made for {}: give --cleanup", names(resources))
+    format!("what --setup made for {}: give --cleanup to have the test remove it", names(resources))
 }
 
 /// Tries a cleanup a few times. `attempt` learns whether it is a repeat.
@@ -194,7 +196,9 @@ pub(crate) async fn tidy<T>(
     let mut tries = 0;
     loop {
         let done = tokio::time::timeout(TIDY_TIME, attempt(tries > 0)).await;
-        let done = done.unwrap_or_else(|_| Err(Error::Unreachable("no answer".to_owned())));
+        let done = done.unwrap_or_else(|_| {
+            Err(Error::Unreachable("the store did not answer the cleanup in time".to_owned()))
+        });
         tries += 1;
         if done.is_ok() || tries == TIDY_TRIES {
             return done;

@@ -86,9 +86,11 @@ impl Dialer {
         }
         match race(attempts).await {
             Ok(stream) => Ok(stream),
-            Err(failures) => {
-                Err(failures.into_iter().next().ok_or("the host name has no address")?.into())
-            }
+            Err(failures) => Err(failures
+                .into_iter()
+                .next()
+                .ok_or("the host name resolves to no IP address")?
+                .into()),
         }
     }
 }

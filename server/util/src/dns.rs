@@ -158,7 +158,7 @@ impl Record {
     fn answer(&self) -> io::Result<Vec<SocketAddr>> {
         let mut addresses = self.addresses.clone();
         let Some(is_ipv4) = addresses.first().map(SocketAddr::is_ipv4) else {
-            let fault = self.fault.as_deref().unwrap_or("the name has no address in DNS");
+            let fault = self.fault.as_deref().unwrap_or("the host name has no address in DNS");
             return Err(io::Error::new(io::ErrorKind::NotFound, fault));
         };
         let preferred = addresses.iter().take_while(|it| it.is_ipv4() == is_ipv4).count();

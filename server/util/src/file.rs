@@ -18,7 +18,7 @@ pub fn wrong(path: &Path, what: impl Display) -> String {
 #[must_use]
 pub fn convert(path: &Path, what: &str, command: &str) -> String {
     let quoted = path.display().to_string().replace('\'', r"'\''");
-    wrong(path, format!("this is {what}; convert it: {command} '{quoted}' > converted.pem"))
+    wrong(path, format!("the file is {what}; convert it: {command} '{quoted}' > converted.pem"))
 }
 
 /// Reads a file whole.
@@ -26,7 +26,10 @@ pub fn bytes(path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
     if read.map_err(|error| wrong(path, error))? as u64 > BYTES_MAX {
-        return Err(wrong(path, "the file is too large for a credential, a key or certificates"));
+        return Err(wrong(
+            path,
+            "the file is too large for a credential, a key or certificates: the limit is 4 MiB",
+        ));
     }
     Ok(bytes)
 }
@@ -44,7 +47,7 @@ pub fn credential(path: &Path) -> Result<String, String> {
     match text(path)? {
         text if text.is_empty() => Err(wrong(path, "there is no credential in the file")),
         text if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) => Ok(text),
-        _ => Err(wrong(path, "a credential must be one line of visible ASCII")),
+        _ => Err(wrong(path, "the credential in the file must be one line of visible ASCII")),
     }
 }
 
@@ -52,13 +55,13 @@ pub fn credential(path: &Path) -> Result<String, String> {
 /// not protect.
 pub fn secret(path: &Path) -> Result<String, String> {
     let why = match credential(path)? {
-        text if text.starts_with("lhk_") => "this is a cluster key, not a credential",
+        text if text.starts_with("lhk_") => "the file contains a cluster key, not a credential",
         text if text.len() < 32 || text.contains(' ') => {
-            "a secret must be one word of 32 or more random characters"
+            "the secret in the file must have 32 or more random characters and no spaces"
         }
         text => return Ok(text),
     };
-    Err(wrong(path, format!("{why}: `leasehold generate credential` makes one")))
+    Err(wrong(path, format!("{why}: `leasehold generate credential` creates a valid credential")))
 }
 
 /// Writes a new file that only its owner can read. It never replaces one.

@@ -44,12 +44,13 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
     } else if text.contains("PRIVATE KEY-----") {
         wrong(
             path,
-            "this is a private key, and there is no certificate in it; give the certificate",
+            "the file contains a private key but no certificate; give the certificate file instead",
         )
     } else {
         wrong(
             path,
-            "there is no certificate in it: a PEM file has a line -----BEGIN CERTIFICATE-----",
+            "there is no certificate in the file: a PEM certificate begins with the line \
+             -----BEGIN CERTIFICATE-----",
         )
     })
 }
@@ -69,11 +70,14 @@ pub fn certified_key(certificate: &Path, key: &Path) -> Result<CertifiedKey, Str
     match pair.keys_match() {
         Ok(()) => Ok(pair),
         Err(rustls::Error::InconsistentKeys(_)) => {
-            let cure = "give the key that it was issued for, and put it before its CA certificates";
+            let cure = "give the key that the certificate was issued for, and put that \
+                        certificate before its CA certificates in the file";
             let file = certificate.display();
             Err(wrong(
                 key,
-                format!("this is not the key of the first certificate in {file}: {cure}"),
+                format!(
+                    "this private key is not the key of the first certificate in {file}: {cure}"
+                ),
             ))
         }
         Err(error) => {
@@ -86,7 +90,11 @@ pub fn certified_key(certificate: &Path, key: &Path) -> Result<CertifiedKey, Str
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let (bytes, text) = read(path)?;
     if text.contains("BEGIN ENCRYPTED") || text.contains("Proc-Type: 4,ENCRYPTED") {
-        return Err(convert(path, "a key with a password", "openssl pkey -in"));
+        return Err(convert(
+            path,
+            "a private key with a password, which is not supported",
+            "openssl pkey -in",
+        ));
     }
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
         if is_pkcs12(&bytes) {
@@ -96,9 +104,9 @@ fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
         } else {
             wrong(
                 path,
-                "there is no complete key in it: a PEM file has a line -----BEGIN PRIVATE \
-                 KEY-----. If the key has a file of its own, name that too, as with --tls-key or \
-                 --client-key",
+                "there is no complete key in the file: a PEM private key begins with a line such \
+                 as -----BEGIN PRIVATE KEY-----. If the key is in a separate file, give that file \
+                 too, for example with --tls-key or --client-key",
             )
         }
     })

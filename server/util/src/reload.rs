@@ -49,7 +49,9 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         let weak = Arc::downgrade(&this);
         let thread = std::thread::Builder::new().name("reload".to_owned());
         let spawned = thread.spawn(move || Self::follow(&weak, &paths, seen, answered, load));
-        spawned.map(|_| this).map_err(|error| format!("cannot start a thread: {error}"))
+        spawned
+            .map(|_| this)
+            .map_err(|error| format!("cannot start the thread that reloads changed files: {error}"))
     }
 
     fn follow(

@@ -113,22 +113,29 @@ pub fn explain(error: &CertificateError) -> String {
     match error {
         // rustls has no variant for this error of its verifier.
         CertificateError::Other(other) if other.to_string() == "CaUsedAsEndEntity" => {
-            "its certificate is marked as a CA, as `openssl req -x509` does by default: make it \
-             again with `-addext basicConstraints=critical,CA:FALSE`, or with `leasehold generate \
-             certificates`"
+            "the server's certificate is marked as a CA, as `openssl req -x509` does by default: \
+             create the certificate again with `-addext basicConstraints=critical,CA:FALSE`, or \
+             with `leasehold generate certificates`"
                 .to_owned()
         }
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "its chain has a signature that is not supported, such as ECDSA with SHA-512 or P-521, \
-             or SHA-1: have it signed with SHA-256 or SHA-384, by an RSA, P-256 or P-384 key"
+            "the server's certificate chain has a signature that is not supported, such as ECDSA \
+             with SHA-512 or P-521, or SHA-1: have it signed with SHA-256 or SHA-384, by an RSA, \
+             P-256 or P-384 key"
                 .to_owned()
         }
         CertificateError::NotValidForNameContext { .. } => {
-            format!("{error}: use one of its names, or have this one added to its subjectAltName")
+            format!(
+                "{error}: connect with a host name that the server's certificate lists, or have \
+                 this host name added to its subjectAltName"
+            )
         }
         CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => {
-            format!("{error}: renew the server's chain, or set this machine's clock")
+            format!(
+                "{error}: renew the server's certificate chain, or correct this machine's clock \
+                 if it is wrong"
+            )
         }
         _ => format!("invalid peer certificate: {error}"),
     }

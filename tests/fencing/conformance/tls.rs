@@ -143,7 +143,7 @@ fn a_ca_file_in_another_form_is_read_or_named() {
         ("head -c 200 ca", "number 1 is cut off"),
         ("cat ca; sed 3d ca", "number 2 is damaged"),
         ("cat key.pem", "a private key"),
-        ("true", "no certificate in it"),
+        ("true", "no certificate in the file"),
     ] {
         shell(home.path(), &format!("({make}) > given"));
         let (_, detail, exit) = refused(&["status", "--redis", &url, "--ca-file", &given]);

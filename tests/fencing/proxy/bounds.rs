@@ -158,7 +158,7 @@ fn resources_beyond_the_bound_share_a_floor() {
     let problem = begin_put(&proxy, "/d", "d", 9).finish().problem(412, "stale_token");
     assert_eq!(problem["highest_token"], 10);
     let detail = problem["detail"].as_str().unwrap_or_default();
-    assert!(detail.contains("token 9 is older than 10, the floor"), "{detail}");
+    assert!(detail.contains("token 9 is older than 10, the token floor"), "{detail}");
     begin_put(&proxy, "/a", "a", 9).finish().problem(412, "stale_token");
     assert_eq!(begin_put(&proxy, "/d", "d", 11).finish().status, 201);
 }

@@ -255,7 +255,7 @@ fn a_stop_after_the_lock_was_lost_speaks_of_no_writes() {
     let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "1s").start();
     service.kill9();
     eventually("the lock is lost", || proxy.ops("/readyz").status == 503);
-    eventually("and known to be", || proxy.log().contains("is lost: no more writes"));
+    eventually("and known to be", || proxy.log().contains("is lost: writes are refused"));
     assert!(proxy.stop().success(), "{}", proxy.log());
     assert!(proxy.log().contains("could not be notified"), "{}", proxy.log());
 }

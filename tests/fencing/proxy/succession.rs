@@ -38,7 +38,7 @@ fn passes(proxy: &Proxy, upstream: &Scripted, token: u64) {
 pub(super) fn waits(proxy: &Proxy, upstream: &Scripted, token: u64) {
     let problem = begin_put(proxy, "/a", "r", token).finish().problem(503, "older_in_flight");
     let detail = problem["detail"].as_str().unwrap_or_default();
-    assert!(detail.contains("every newer token waits for another"), "{detail}");
+    assert!(detail.contains("newer token must wait for another"), "{detail}");
     assert!(upstream.try_accept().is_none());
 }
 

@@ -161,7 +161,8 @@ async fn ask(
     let verdict = match timeout(within, permits.acquire_owned()).await {
         Err(_) => {
             let why = format!(
-                "timed out after {} ms at the limit on concurrent token checks",
+                "the check timed out after {} ms of waiting at the limit on concurrent token \
+                 checks (--checks-max)",
                 within.as_millis()
             );
             Err(unavailable(&fencing, &why).retry_after(AGAIN))
@@ -195,11 +196,14 @@ fn judge(fencing: &Fencing, highest: Option<u64>) -> Result<(), Problem> {
         highest => {
             let (resource, token) = (&fencing.resource, fencing.token);
             let detail = match highest {
-                Some(_) => format!("no exclusive grant of {resource} with token {token} is known"),
+                Some(_) => format!(
+                    "no exclusive grant of {resource} with token {token} is known to the lock \
+                     service"
+                ),
                 None => format!(
-                    "the service cannot confirm that token {token} is the newest of {resource}: it \
-                     never issued that token, or may have lost a newer one, for example in a \
-                     restore"
+                    "the lock service cannot confirm that token {token} is the newest of \
+                     {resource}: the service never issued that token, or may have lost a newer \
+                     one, for example in a restore"
                 ),
             };
             let problem =

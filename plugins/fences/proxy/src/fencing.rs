@@ -42,7 +42,10 @@ impl Headers {
             None | Some(b"exclusive") => {}
             Some(b"shared") => return Ok(Self::Shared),
             Some(_) => {
-                return Err(Problem::invalid("Fencing-Mode", "it must be exclusive or shared"));
+                return Err(Problem::invalid(
+                    "Fencing-Mode",
+                    "the Fencing-Mode header must be exclusive or shared",
+                ));
             }
         }
         match (resource, token) {
@@ -59,8 +62,8 @@ impl Headers {
 
 pub(crate) fn required(field: &'static str) -> Problem {
     let detail = format!(
-        "{field} is missing: a write must name the resource and the token of its grant, such as \
-         `Fencing-Resource: invoice/42` and `Fencing-Token: 34`"
+        "the header {field} is missing: a write must name the resource and the token of its \
+         grant, such as `Fencing-Resource: invoice/42` and `Fencing-Token: 34`"
     );
     Problem { field: Some(field), ..Problem::new(Code::TokenRequired, detail) }
 }
@@ -84,19 +87,25 @@ fn read_resource(value: &HeaderValue) -> Result<String, Problem> {
     let refused = |why: &str| Err(Problem::invalid("Fencing-Resource", why));
     let encoded = value.as_bytes();
     if !encoded.iter().all(u8::is_ascii_graphic) {
-        return refused("Fencing-Resource is not percent-encoded");
+        return refused(
+            "the header Fencing-Resource is not percent-encoded: spaces and non-ASCII characters \
+             must be written as %XX",
+        );
     }
     if !encodings_are_whole(encoded) {
-        return refused("Fencing-Resource has an invalid percent-encoding");
+        return refused(
+            "the header Fencing-Resource has an invalid percent-encoding: each % must be followed \
+             by two hex digits",
+        );
     }
     let Ok(resource) = percent_decode(encoded).decode_utf8() else {
-        return refused("Fencing-Resource is not UTF-8");
+        return refused("the header Fencing-Resource is not UTF-8 after percent-decoding");
     };
     if resource.is_empty() || resource.len() > RESOURCE_BYTES_MAX {
-        return refused("Fencing-Resource must have 1 to 512 bytes");
+        return refused("the lock name in the header Fencing-Resource must have 1 to 512 bytes");
     }
     if resource.chars().any(char::is_control) {
-        return refused("Fencing-Resource must not contain a control character");
+        return refused("the header Fencing-Resource must not contain a control character");
     }
     Ok(resource.into_owned())
 }
@@ -108,7 +117,10 @@ fn read_token(value: &HeaderValue) -> Result<u64, Problem> {
     match text.parse() {
         Ok(token @ 1..=TOKEN_MAX) if plain => Ok(token),
         _ => {
-            let detail = format!("Fencing-Token must be a whole number from 1 to {TOKEN_MAX}");
+            let detail = format!(
+                "the header Fencing-Token must be a whole number from 1 to {TOKEN_MAX}, without a \
+                 sign or leading zeros"
+            );
             Err(Problem::invalid("Fencing-Token", detail))
         }
     }

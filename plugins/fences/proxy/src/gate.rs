@@ -81,8 +81,8 @@ impl Gate {
 }
 
 fn closed() -> Problem {
-    let detail = "the proxy does not hold its own lock on the upstream, or lost it while this \
-                  request waited: nothing was written";
+    let detail = "the fence proxy does not hold the lock that makes it the only proxy of its \
+                  upstream, or lost that lock while this request waited: nothing was written";
     Problem::new(Code::NotReady, detail).retry_after(AGAIN)
 }
 

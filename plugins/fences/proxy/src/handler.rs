@@ -115,7 +115,10 @@ impl Handler {
             &Forwarded { client, host: &origin.host, fencing },
         );
         let Some(body) = body.take() else {
-            return Err(Problem::new(Code::InvalidRequest, "no body"));
+            return Err(Problem::new(
+                Code::InvalidRequest,
+                "internal error in the fence proxy: the request body was already consumed",
+            ));
         };
         self.exchange(sent, body, write).await
     }
@@ -132,7 +135,8 @@ impl Handler {
                 method = %head.method,
                 path = head.uri.path(),
                 count,
-                "a write with a Fencing-Token passes unchecked: no --protect pattern covers it"
+                "a write with a Fencing-Token header passes unchecked to the upstream: no \
+                 --protect pattern covers its path"
             );
         }
     }
@@ -158,8 +162,8 @@ impl Handler {
         Arc::clone(&self.write_permits).try_acquire_owned().map_err(|_| {
             let max = self.limits.connections_max;
             let detail = format!(
-                "the concurrency limit is reached: {max} writes are in flight or have not \
-                 settled yet"
+                "the fence proxy's concurrency limit is reached (--connections-max): {max} writes \
+                 are in flight, or were interrupted and may still be running on the upstream"
             );
             Problem::new(Code::Overloaded, detail).retry_after(Duration::from_secs(1))
         })
@@ -303,7 +307,8 @@ fn refused(refused: Refused) -> Problem {
         Refused::Invalid { .. } => Problem::new(Code::InvalidRequest, detail),
         Refused::Full { .. } => Problem::new(Code::Overloaded, detail),
         other => {
-            tracing::error!(error = %other, "the highest token could not be recorded");
+            tracing::error!(error = %other, "the highest token could not be recorded in the \
+                proxy's data directory, so the request is refused");
             Problem::new(Code::StorageFailed, detail)
         }
     };
@@ -318,21 +323,29 @@ fn refused(refused: Refused) -> Problem {
 fn failed(failure: Failure, exchange: &Exchange) -> Problem {
     let fate = match (exchange.has_begun(), exchange.is_write()) {
         (false, _) => "nothing was sent to the upstream",
-        (true, true) => "the write may have happened; a newer token waits until it has settled",
-        (true, false) => "the outcome is unknown",
+        (true, true) => {
+            "the write may have happened, so requests with a newer token wait until the upstream \
+             has had time to finish it"
+        }
+        (true, false) => "the outcome of the request is unknown",
     };
     match (exchange.why_cut(), failure) {
-        (Some(Cut::ClientSilent), _) => {
-            Problem::new(Code::RequestTimeout, format!("the body did not arrive in time: {fate}"))
-        }
-        (Some(Cut::ClientGone), _) => {
-            Problem::new(Code::InvalidRequest, format!("the body ended early: {fate}"))
-        }
-        (Some(Cut::TooLong), _) => {
-            Problem::new(Code::UpstreamTimeout, format!("the write took too long: {fate}"))
-        }
+        (Some(Cut::ClientSilent), _) => Problem::new(
+            Code::RequestTimeout,
+            format!("the client's request body did not arrive in time (--client-timeout): {fate}"),
+        ),
+        (Some(Cut::ClientGone), _) => Problem::new(
+            Code::InvalidRequest,
+            format!("the client's request body ended early: {fate}"),
+        ),
+        (Some(Cut::TooLong), _) => Problem::new(
+            Code::UpstreamTimeout,
+            format!("the write took too long (--write-max) and was aborted: {fate}"),
+        ),
         (Some(Cut::NotReady), _) => {
-            let detail = format!("the proxy lost its lock on the upstream: {fate}");
+            let detail = format!(
+                "the proxy lost the lock that makes it the only proxy of its upstream: {fate}"
+            );
             Problem::new(Code::NotReady, detail).retry_after(Duration::from_secs(1))
         }
         (None, Failure::Closed(problem)) => problem,

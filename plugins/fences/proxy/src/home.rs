@@ -66,7 +66,8 @@ impl Home {
         if known.is_some() && !in_place {
             tracing::warn!(
                 data_dir = %dir.display(),
-                "the fence's file has changed: this data directory is a copy, was restored, or is \
+                "fence.redb, the file of the highest tokens, is missing or is not the file that \
+                 this proxy last used: the data directory is a copy, was restored, or is \
                  incomplete, so it is treated as a new one"
             );
         }
@@ -147,8 +148,8 @@ impl Home {
         if let Err(error) = self.forget_last_request() {
             tracing::warn!(
                 %error,
-                "could not clear the record of the last lock request: the next start will look for \
-                 a grant that does not exist"
+                "could not delete the record of the proxy's last request for its own lock: the \
+                 proxy's next start will look for a grant that does not exist"
             );
         }
     }
@@ -158,8 +159,9 @@ impl Home {
         if let Err(error) = self.set_last_request(&LastRequest { unused: true, ..request }) {
             tracing::warn!(
                 %error,
-                "could not mark the last lock request as abandoned: the next start will assume \
-                 that its grant was in use"
+                "could not record that the proxy's last request for its own lock was abandoned: \
+                 the proxy's next start will assume an unclean shutdown and delay writes with \
+                 newer tokens"
             );
         }
     }
@@ -268,7 +270,13 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
 }
 
 fn no_id(path: &Path) -> io::Error {
-    named(path, &io::Error::other("the file does not contain a valid proxy id"))
+    named(
+        path,
+        &io::Error::other(
+            "this state file of the fence proxy is corrupt: its content is empty, too long or \
+             malformed",
+        ),
+    )
 }
 
 fn named(path: &Path, error: &io::Error) -> io::Error {

@@ -17,12 +17,17 @@ impl Origin {
     /// Refuses a request that two parsers could read differently.
     pub(crate) fn of(head: &Parts, upstream: &str) -> Result<Self, Problem> {
         if head.method == Method::CONNECT {
-            return Err(Problem::new(Code::NotSupported, "CONNECT: a tunnel cannot be fenced"));
+            return Err(Problem::new(
+                Code::NotSupported,
+                "the CONNECT method is not supported: the proxy cannot check fencing tokens \
+                 inside a tunnel",
+            ));
         }
         if head.headers.contains_key(UPGRADE) {
             return Err(Problem::new(
                 Code::NotSupported,
-                "Upgrade: another protocol cannot be fenced",
+                "the Upgrade header is not supported: the proxy cannot check fencing tokens after \
+                 a switch to another protocol",
             ));
         }
         check_framing(&head.headers)?;
@@ -30,7 +35,7 @@ impl Origin {
         if !head.headers.get_all(EXPECT).iter().all(expects) {
             return Err(Problem::new(
                 Code::ExpectationFailed,
-                "Expect: only 100-continue is supported",
+                "the Expect header has an unsupported value: only 100-continue is supported",
             ));
         }
         Ok(Self { target: target(&head.uri)?, host: host(head, upstream)? })
@@ -44,7 +49,8 @@ fn check_framing(headers: &HeaderMap) -> Result<(), Problem> {
     let coding = codings.next();
     let chunked = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"chunked");
     if !coding.is_none_or(chunked) || codings.next().is_some() {
-        let detail = "Transfer-Encoding: only chunked, once, is supported";
+        let detail = "the Transfer-Encoding header must appear at most once, and only the value \
+                      chunked is supported";
         return Err(Problem::new(Code::NotSupported, detail));
     }
     for (name, field) in
@@ -66,7 +72,7 @@ fn target(uri: &Uri) -> Result<Uri, Problem> {
     if !matches!(uri.scheme_str(), None | Some("http" | "https")) {
         return Err(Problem::new(
             Code::InvalidRequest,
-            "the URL in the request line has an unsupported scheme",
+            "the URL in the request line has an unsupported scheme: use http or https",
         ));
     }
     let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
@@ -91,11 +97,11 @@ fn host(head: &Parts, upstream: &str) -> Result<HeaderValue, Problem> {
             return Err(wrong("the URL in the request line must not contain a credential"));
         }
         return HeaderValue::from_str(authority.as_str())
-            .map_err(|_| wrong("the request's host is invalid"));
+            .map_err(|_| wrong("the host name in the request's URL or Host header is invalid"));
     }
     match named {
         Some(named) if named.as_bytes().iter().any(|byte| b"/\\@?# ,".contains(byte)) => {
-            Err(wrong("the request's host is invalid"))
+            Err(wrong("the host name in the request's URL or Host header is invalid"))
         }
         Some(named) => Ok(named.clone()),
         None => HeaderValue::from_str(upstream)

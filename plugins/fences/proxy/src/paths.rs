@@ -12,7 +12,9 @@ pub(crate) type Ambiguous = &'static str;
 impl Path {
     /// Reads the path of a request, without its query.
     pub(crate) fn read(path: &str) -> Result<Self, Ambiguous> {
-        let Some(rest) = path.strip_prefix('/') else { return Err("a path must begin with /") };
+        let Some(rest) = path.strip_prefix('/') else {
+            return Err("the URL path must begin with /");
+        };
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         if rest.is_empty() && path.len() <= 1 {
             return Ok(Self(Vec::new()));
@@ -23,30 +25,34 @@ impl Path {
 
 fn segment(encoded: &str) -> Result<String, Ambiguous> {
     if encoded.is_empty() {
-        return Err("a path must not have an empty segment");
+        return Err("the URL path must not have an empty segment (//)");
     }
     // To some servers `42;v=1` is the same as `42`.
     if encoded.contains(';') {
-        return Err("a path must not have a parameter after a semicolon");
+        return Err("the URL path must not contain a semicolon, which some servers read as the \
+                    start of a parameter");
     }
     if !encodings_are_whole(encoded.as_bytes()) {
-        return Err("the path has an invalid percent-encoding");
+        return Err(
+            "the URL path has an invalid percent-encoding: each % must be followed by two hex \
+             digits",
+        );
     }
     let Ok(decoded) = percent_decode_str(encoded).decode_utf8() else {
-        return Err("a path must be valid UTF-8");
+        return Err("the percent-encoded bytes (%XX) in the URL path must decode to valid UTF-8");
     };
     if decoded.contains(['/', '\\']) {
-        return Err("a path must not have an encoded slash or a backslash");
+        return Err("the URL path must not have an encoded slash (%2F) or a backslash");
     }
     if decoded.chars().any(char::is_control) {
-        return Err("a path must not have a control character");
+        return Err("the URL path must not have a control character");
     }
     // Some servers strip parameters before they resolve dot segments.
     if matches!(decoded.split(';').next(), Some("." | ".." | "")) {
-        return Err("a path must not have a dot segment (. or ..)");
+        return Err("the URL path must not have a dot segment (. or ..)");
     }
     if has_encoding(&decoded) {
-        return Err("a path must not be percent-encoded twice");
+        return Err("the URL path must not be percent-encoded twice, as in %252F");
     }
     Ok(decoded.into_owned())
 }

@@ -78,7 +78,8 @@ impl Pattern {
             Some((path, resource)) => (path, Some(resource)),
             None => (text, None),
         };
-        let path = Path::read(path).map_err(|why| wrong(&format!("the path is refused: {why}")))?;
+        let path =
+            Path::read(path).map_err(|why| wrong(&format!("the pattern is invalid: {why}")))?;
         let mut segments = path.0;
         let rest = segments.last().is_some_and(|last| last == "**");
         if rest {
@@ -182,7 +183,8 @@ impl Pattern {
                 && !names.contains(name)
             {
                 return Err(format!(
-                    "the placeholder {{{name}}} is in the resource and not in the path"
+                    "the placeholder {{{name}}} is used in the resource name (after =) but is not \
+                     in the path (before =)"
                 ));
             }
         }
@@ -203,7 +205,7 @@ fn segment(text: String) -> Result<Segment, String> {
     }
     if text.contains(['*', '{', '}']) {
         return Err(format!(
-            "`{text}`: a segment must be literal text, *, {{name}}, or ** at the end"
+            "`{text}`: a path segment must be literal text, *, {{name}}, or ** at the end"
         ));
     }
     Ok(Segment::Is(text))
@@ -214,7 +216,7 @@ fn pieces(template: &str) -> Result<Vec<Piece>, String> {
     let mut rest = template;
     while let Some((text, after)) = rest.split_once('{') {
         let Some((name, after)) = after.split_once('}') else {
-            return Err("a { in the resource has no }".to_owned());
+            return Err("the resource name (after =) has a { without a closing }".to_owned());
         };
         if !is_name(name) {
             return Err(format!(
@@ -227,7 +229,11 @@ fn pieces(template: &str) -> Result<Vec<Piece>, String> {
     }
     pieces.push(Piece::Text(rest.to_owned()));
     pieces.retain(|piece| *piece != Piece::Text(String::new()));
-    if pieces.is_empty() { Err("the resource must not be empty".to_owned()) } else { Ok(pieces) }
+    if pieces.is_empty() {
+        Err("the resource name (after =) must not be empty".to_owned())
+    } else {
+        Ok(pieces)
+    }
 }
 
 fn is_name(name: &str) -> bool {

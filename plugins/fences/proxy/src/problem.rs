@@ -136,8 +136,9 @@ impl Problem {
     #[must_use]
     pub fn below_floor(resource: &str, token: u64, floor: u64) -> Self {
         let detail = format!(
-            "token {token} is older than {floor}, the floor for resources that this fence does not \
-             track individually: a newer holder of {resource} may already have written"
+            "token {token} is older than {floor}, the token floor that this fence applies to \
+             resources whose highest token it does not track individually: a newer holder of \
+             {resource} may already have written"
         );
         let highest_token = Some(floor);
         Self { highest_token, ..Self::about(Code::StaleToken, resource, token, detail) }
@@ -147,9 +148,10 @@ impl Problem {
     /// the higher token, it is not new.
     pub(crate) fn or_new_service(mut self) -> Self {
         self.detail.push_str(
-            "; if a fresh grant is refused too, a new Leasehold service may be in front of used \
-             storage: restart its nodes with `leasehold serve --token-floor N`, \
-             where N is at least the highest token of the old service",
+            "; if the token of a fresh grant is refused too, the Leasehold service may have been \
+             reinstalled and be issuing tokens below those that this storage has seen: restart \
+             its nodes with `leasehold serve --token-floor N`, where N is at least the highest \
+             token of the old service",
         );
         self
     }
@@ -158,8 +160,9 @@ impl Problem {
     #[must_use]
     pub fn on_hold(resource: &str, token: u64, left: Duration) -> Self {
         let detail = format!(
-            "every newer token waits for another {} s: no clean shutdown of the previous proxy is \
-             on record, so writes to {resource} with an older token may still be in flight",
+            "requests with a newer token must wait for another {} s: no clean shutdown of the \
+             previous proxy is on record, so writes to {resource} with an older token may still \
+             be in flight",
             whole_seconds(left)
         );
         Self::about(Code::OlderInFlight, resource, token, detail)

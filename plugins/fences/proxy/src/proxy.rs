@@ -171,8 +171,8 @@ impl Proxy {
             }
             (Ok(()), None) if drained => {
                 tracing::warn!(
-                    "the lock on the upstream was already lost, so a clean shutdown cannot be \
-                     recorded"
+                    "the proxy's lock on the upstream was already lost, so a clean shutdown \
+                     cannot be recorded"
                 );
                 Stopped::Unreported
             }
@@ -189,7 +189,8 @@ fn unclean(closed: Result<(), CloseError>) -> Stopped {
     match closed {
         Err(CloseError::Unclean { in_flight: 0 }) => Stopped::Settling,
         Err(CloseError::Storage(error)) => {
-            tracing::error!(%error, "the fence's file could not be closed cleanly");
+            tracing::error!(%error, "fence.redb, the proxy's file of the highest tokens, could \
+                not be closed cleanly");
             Stopped::Unclean
         }
         _ => Stopped::Unclean,
@@ -211,12 +212,15 @@ pub enum Stopped {
 
 fn warn_of(settings: &Settings) {
     if !settings.check_tokens {
-        tracing::warn!("tokens are not checked with the service: any client can invent one");
+        tracing::warn!(
+            "--check-tokens is off, so fencing tokens are not checked with the lock service: any \
+             client can invent one"
+        );
     }
     if settings.limits.upstream_settle.is_zero() {
         tracing::warn!(
-            "--upstream-settle is 0s: a write whose connection broke counts as over at once, and \
-             the upstream may finish it after a newer one"
+            "--upstream-settle is 0s: the proxy treats a write whose connection broke as finished \
+             at once, so the upstream may still apply that write after one with a newer token"
         );
     }
 }
@@ -228,8 +232,8 @@ fn lock_of(settings: &Settings) -> Result<String, StartError> {
     let most = UPSTREAM_NAME_BYTES_MAX;
     if name.len() > most {
         let detail = format!(
-            "the name of the upstream has {} bytes, and at most {most} fit into its lock name: \
-             give it a shorter one with --upstream-name",
+            "the name of the upstream has {} bytes, and at most {most} fit into the name of the \
+             proxy's lock: set a shorter name with --upstream-name",
             name.len()
         );
         return Err(StartError::Setting(detail));

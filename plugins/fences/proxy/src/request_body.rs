@@ -25,7 +25,7 @@ pub(crate) enum Broken {
     Silent,
     #[error("the proxy lost its lock on the upstream and may not write any more")]
     Closed,
-    #[error("the body ended early: {0}")]
+    #[error("the client's request body ended early: {0}")]
     Gone(#[from] hyper::Error),
 }
 

@@ -31,7 +31,7 @@ struct Reading {
 pub(crate) enum Broken {
     #[error("the upstream stalled while sending the response")]
     Silent,
-    #[error("the answer ended early: {0}")]
+    #[error("the upstream's response body ended early: {0}")]
     Gone(#[from] hyper::Error),
 }
 
@@ -88,7 +88,7 @@ impl Reading {
     }
 
     fn broken(&mut self, why: Broken) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
-        tracing::info!(error = %why, "a response was cut off");
+        tracing::info!(error = %why, "a response was cut off on its way from the upstream");
         self.connection = None;
         Poll::Ready(Some(Err(why)))
     }

@@ -63,11 +63,16 @@ impl MakesOnly {
     pub fn parse(text: &str) -> Result<Self, String> {
         let wrong = |why: &str| format!("`{text}`: {why}");
         let Some((name, path)) = text.trim().split_once(' ') else {
-            return Err(wrong("write a method and a path, such as `POST /invoices`"));
+            return Err(wrong(
+                "the value must be an HTTP method and a path, such as `POST /invoices`",
+            ));
         };
         let paths = Pattern::parse(path.trim())?;
         if paths.binds() {
-            return Err(wrong("use --protect to say which resource a path belongs to"));
+            return Err(wrong(
+                "the value must not contain =RESOURCE: use --protect to say which resource a path \
+                 belongs to",
+            ));
         }
         Ok(Self { method: method(name)?, paths })
     }
@@ -187,7 +192,10 @@ impl Rules {
 
 fn read(path: &str) -> Result<Path, Problem> {
     Path::read(path).map_err(|why| {
-        let detail = format!("writes to an ambiguous path are refused: {why}");
+        let detail = format!(
+            "the write is refused because the proxy and the upstream could interpret its path \
+             differently: {why}"
+        );
         Problem::new(Code::AmbiguousPath, detail)
     })
 }
@@ -207,24 +215,32 @@ fn check(protection: &Protection, fencing: &Fencing, head: &Parts) -> Result<(),
     match protection {
         Protection::None | Protection::Any => Ok(()),
         Protection::By(resource) if *resource == fencing.resource => Ok(()),
-        Protection::By(resource) => {
-            wrong(format!("this path belongs to {resource}, not to {}", fencing.resource))
-        }
+        Protection::By(resource) => wrong(format!(
+            "under the proxy's --protect patterns, this path belongs to {resource}, not to {}, \
+             the resource in the Fencing-Resource header",
+            fencing.resource
+        )),
         Protection::Many => wrong(several(head)),
     }
 }
 
 fn several(head: &Parts) -> String {
     format!(
-        "the paths below this one belong to other resources: change them one by one. If {method} \
-         here only creates something new, start the proxy with --makes-only '{method} {path}'",
+        "the write is refused because it could also change the paths below its target, which \
+         belong to other resources (--protect): change those paths one by one, each with its own \
+         token. If {method} here only creates something new, start the proxy with --makes-only \
+         '{method} {path}'",
         method = head.method,
         path = head.uri.path()
     )
 }
 
 fn shared() -> Problem {
-    Problem::new(Code::SharedToken, "a shared grant is for reading: its token does not fence")
+    Problem::new(
+        Code::SharedToken,
+        "the write has Fencing-Mode: shared, but a shared grant is only for reading: acquire the \
+         lock in exclusive mode and send that token",
+    )
 }
 
 #[cfg(test)]

@@ -117,10 +117,11 @@ impl Limits {
             ("--check-timeout", self.check_timeout),
         ];
         if let Some((name, _)) = named.iter().find(|(_, time)| time.is_zero()) {
-            return Err(format!("{name}: must be greater than zero"));
+            return Err(format!("{name}: the duration must be greater than zero"));
         }
         if self.lock_ttl < LOCK_TTL_MIN {
-            return Err("--lock-ttl: must be at least 1s, to leave time to abort writes in flight"
+            return Err("--lock-ttl: the TTL must be at least 1s, so that the proxy has time to \
+                        abort writes in flight before its own lock expires"
                 .to_owned());
         }
         let others = [
@@ -131,10 +132,13 @@ impl Limits {
         ];
         let mut all = named.iter().chain(&others);
         if let Some((name, _)) = all.find(|(_, time)| *time > TIME_MAX) {
-            return Err(format!("{name}: must not be longer than a day"));
+            return Err(format!("{name}: the duration must not be longer than a day"));
         }
         if self.head_max < HEAD_BYTES_MIN {
-            return Err(format!("--head-max: must be at least {HEAD_BYTES_MIN} bytes"));
+            return Err(format!(
+                "--head-max: the limit on the size of HTTP headers must be at least \
+                 {HEAD_BYTES_MIN} bytes"
+            ));
         }
         Ok(())
     }

@@ -14,8 +14,8 @@ pub enum StartError {
     },
     /// The data directory belongs to another upstream.
     #[error(
-        "{} belongs to the upstream {upstream}: give this one another --data-dir, or \
-         --upstream-name {upstream} if it is the same storage",
+        "the data directory {} belongs to the upstream {upstream}, not to the one given: use \
+         another --data-dir, or pass --upstream-name {upstream} if both are the same storage",
         dir.display()
     )]
     OtherUpstream {
@@ -25,7 +25,9 @@ pub enum StartError {
         upstream: String,
     },
     /// The service refused, or was unreachable.
-    #[error("the lock on the upstream was not acquired: {0}")]
+    #[error(
+        "the proxy could not acquire the lock that makes it the only proxy of its upstream: {0}"
+    )]
     Service(Box<leasehold_client::Error>),
     /// The data directory.
     #[error("{0}")]
@@ -44,10 +46,11 @@ pub enum StartError {
 impl StartError {
     /// `name` is the other proxy's client id, if it has written one yet.
     pub(crate) fn in_use(name: Option<&str>, dir: &Path) -> Self {
-        let (name, dir) = (name.unwrap_or("one that has just started"), dir.display());
+        let (name, dir) = (name.unwrap_or("a proxy that has just started"), dir.display());
         let detail = format!(
-            "another proxy runs on this data directory: {name}, on {dir}. One upstream has one \
-             proxy: send clients to that one, or stop it; another upstream needs another --data-dir"
+            "another proxy runs on this data directory: {name}, on {dir}. An upstream can have \
+             only one proxy: send clients to the running proxy, or stop it first. A proxy for \
+             another upstream needs its own --data-dir"
         );
         Self::Held { detail }
     }

@@ -63,7 +63,7 @@ impl Takeover {
         last_ttl: Option<Duration>,
     ) -> Self {
         let stats = lock.client.stats().await.inspect_err(|error| {
-            tracing::warn!(%error, "the service did not report its cluster id");
+            tracing::warn!(%error, "the proxy could not read the cluster id from the lock service");
         });
         let cluster = stats.ok().and_then(|stats| stats.value.cluster_id).map(|id| id.into_owned());
         let grants = read_grants(lock, None).await.unwrap_or_default();
@@ -100,8 +100,9 @@ impl Takeover {
         if let Some(wait) = self.wait() {
             tracing::warn!(
                 ?wait,
-                "no clean shutdown with this data directory is on record: newer tokens wait for \
-                 earlier writes to settle"
+                "no clean shutdown with this data directory is on record: the proxy delays \
+                 requests with newer tokens until earlier writes have had time to finish on the \
+                 upstream"
             );
             fence.hold_newer_for(wait);
             checks.distrust_for(self.ttl);
@@ -110,7 +111,9 @@ impl Takeover {
                 Err(error) => {
                     tracing::error!(
                         %error,
-                        "could not read which tokens this proxy has seen: none is trusted"
+                        "could not read from the data directory which tokens this proxy has seen: \
+                         no stored token is trusted without a check with the lock service (if \
+                         --check-tokens is on)"
                     );
                     checks.suspect_below(u64::MAX);
                     return;
@@ -124,45 +127,47 @@ impl Takeover {
             if let Err(error) = home.suspect_also_below(below) {
                 tracing::error!(
                     %error,
-                    "the next start will not know which tokens to check with the service"
+                    "could not update the proxy's data directory: the next start will not know \
+                     which tokens to check with the lock service"
                 );
                 return;
             }
         }
         let recorded = self.cluster.as_deref().map_or(Ok(()), |id| home.set_cluster(id));
         if let Err(error) = recorded.and_then(|()| home.set_last_tenure(self.token)) {
-            tracing::error!(%error, "the next start will treat this data directory as a new one");
+            tracing::error!(%error, "could not record the cluster id or the token of the proxy's \
+                own lock: the next start will treat this data directory as a new one");
         }
     }
 
     fn warn_of_missed_tokens(&self, checks_on: bool, seen: u64, below: u64, home: &Home) {
         let why = match &self.predecessor {
             Predecessor::Absent | Predecessor::ThisDirectory => return,
-            Predecessor::OtherDirectory => {
-                "the previous proxy for this upstream had another data directory, so its highest \
-                 tokens are unknown"
-                    .to_owned()
-            }
-            Predecessor::Unknown => {
-                "the service has no record of the previous proxy for this upstream: it was \
-                 recently restored or recovered, or the record has expired (--history-max, \
-                 --history-ms)"
-                    .to_owned()
-            }
+            Predecessor::OtherDirectory => "the previous proxy for this upstream had another data \
+                directory, so the highest tokens that it saw are unknown"
+                .to_owned(),
+            Predecessor::Unknown => "the lock service has no record of the previous proxy for \
+                this upstream: the service was recently restored or recovered, or the record has \
+                expired (--history-max, --history-ms)"
+                .to_owned(),
             Predecessor::OtherCluster(before) => format!(
-                "this data directory was used with the cluster {}, and the service is the cluster \
-                 {}: it was restored, recovered, bootstrapped again, or is a different service",
+                "this data directory was used with the cluster {}, but the lock service is now \
+                 the cluster {}: the service was restored, recovered, bootstrapped again, or is a \
+                 different service",
                 before.as_deref().unwrap_or("(unknown)"),
                 self.cluster.as_deref().unwrap_or("(unknown)"),
             ),
         };
         let lower = matches!(self.predecessor, Predecessor::OtherCluster(_)) && self.token <= seen;
         let action = match (checks_on, lower) {
-            (true, false) => "older tokens are checked with the service: no action is needed",
-            (true, true) => "older tokens are checked with the service",
+            (true, false) => {
+                "older tokens are checked with the service before they are accepted: no action is \
+                 needed"
+            }
+            (true, true) => "older tokens are checked with the service before they are accepted",
             (false, _) => {
-                "stale tokens may pass here: start with --check-tokens on, or, if there is one, \
-                 with the data directory that was used last"
+                "stale tokens may pass this proxy: restart it with --check-tokens on, or with the \
+                 previous proxy's data directory if that still exists"
             }
         };
         tracing::warn!(data_dir = %home.dir().display(), below, "{why}; {action}");
@@ -171,8 +176,9 @@ impl Takeover {
                 token = self.token,
                 seen,
                 "the service issues lower tokens than this proxy has seen, and may issue the same \
-                 ones again. Resources that have seen a higher token refuse them: restore the \
-                 service with a --token-floor of at least the highest token seen"
+                 ones again. The proxy refuses these tokens for every resource on which it has \
+                 seen a higher one: restore the service with a --token-floor of at least the \
+                 highest token seen"
             );
         }
     }
@@ -215,7 +221,8 @@ async fn read_grants(lock: &UpstreamLock, at: Option<Time>) -> Option<Vec<GrantR
     let page = lock.client.grants(filter).next_page().await.inspect_err(|error| {
         tracing::warn!(
             %error,
-            "the history of the lock cannot be read: an unclean shutdown is assumed"
+            "the history of the proxy's own lock cannot be read from the lock service: an unclean \
+             shutdown of the previous proxy is assumed"
         );
     });
     Some(page.ok()?.map(|page| page.value.items).unwrap_or_default())

@@ -29,7 +29,10 @@ impl Target {
             return refused("must not contain a credential, which the proxy does not send");
         }
         if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
-            return refused("has a path: name the server alone, paths are passed on as they are");
+            return refused(
+                "has a path or a query: give only the scheme, host and port, because the proxy \
+                 forwards each request's path unchanged",
+            );
         }
         let Some(host) = host(url) else { return refused("names no host") };
         let port = match authority.port() {

@@ -107,7 +107,8 @@ impl Upstream {
                             exchange.unsent();
                             connection.unload();
                             if !reused {
-                                let why = "the server closes connections before any request";
+                                let why = "the upstream closed a new connection before the \
+                                    request could be sent";
                                 return Err(Failure::Unreachable(why.to_owned()));
                             }
                             request = unsent;

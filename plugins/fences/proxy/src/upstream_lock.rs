@@ -75,8 +75,8 @@ impl UpstreamLock {
         tracing::warn!(
             token = grant.token,
             lock = %self.resource,
-            "the previous process did not release the lock: ending its grant and acquiring a new \
-             one"
+            "the previous proxy process did not release the lock on the upstream: this process \
+             has ended that grant and acquires the lock again"
         );
         Ok(Some(Duration::from_millis(grant.ttl_ms)))
     }
@@ -140,7 +140,8 @@ impl UpstreamLock {
         match &released {
             Ok(_) => self.home.forget(),
             Err(error) => {
-                tracing::warn!(%error, "the lock on the upstream was not released, and will expire")
+                tracing::warn!(%error, "the proxy could not release its lock on the upstream: the \
+                    lock will expire after its TTL")
             }
         }
         released.is_ok()
@@ -152,7 +153,7 @@ impl UpstreamLock {
         let holder = holder.map_or("somebody", |holder| &*holder.client_id);
         let detail = format!(
             "another proxy already serves this upstream: {holder} holds {}. Send clients to that \
-             one, or stop it and wait until its lock is released or expires",
+             proxy, or stop it and wait until its lock is released or expires",
             self.resource
         );
         StartError::Held { detail }
@@ -172,7 +173,8 @@ impl UpstreamLock {
                 _ = &mut stop => return Some(guard),
             }
             let why = guard.lost().await;
-            tracing::error!(%why, lock = %self.resource, "the lock on the upstream is lost: no more writes");
+            tracing::error!(%why, lock = %self.resource, "the proxy's lock on the upstream is \
+                lost: writes are refused until the proxy has acquired the lock again");
             handler.gate.end_tenure();
             drop(guard);
             guard = tokio::select! {
@@ -184,7 +186,8 @@ impl UpstreamLock {
                 .await
                 .apply(&handler, &self.home)
                 .await;
-            tracing::warn!(token = guard.token(), lock = %self.resource, "the lock on the upstream is held again");
+            tracing::warn!(token = guard.token(), lock = %self.resource, "the proxy's lock on the \
+                upstream is held again");
         }
     }
 
@@ -193,7 +196,8 @@ impl UpstreamLock {
             match self.acquire_anew(WAIT).await {
                 Ok(guard) => return guard,
                 Err(error) => {
-                    tracing::warn!(%error, "the lock on the upstream has not been reacquired yet")
+                    tracing::warn!(%error, "the proxy's lock on the upstream has not been \
+                        reacquired yet: writes are still refused")
                 }
             }
             tokio::time::sleep(PAUSE).await;
@@ -211,7 +215,10 @@ async fn hold(guard: &Guard, gate: &Gate) {
         if guard.state() == State::Lost {
             return;
         }
-        tracing::warn!("the lock on the upstream was not renewed in time: writes are aborted");
+        tracing::warn!(
+            "the proxy's lock on the upstream was not renewed in time: writes are aborted, and \
+             refused until the proxy holds the lock safely again"
+        );
         while guard.remaining() <= gate.margin() {
             tokio::select! {
                 _ = guard.lost() => return,

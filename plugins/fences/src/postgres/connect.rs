@@ -47,9 +47,9 @@ impl Database {
         let mut config: Config = address.parse().map_err(|error: tokio_postgres::Error| {
             let why = error_chain(&error);
             let cure = if why.contains("sslrootcert") {
-                "; give that file as --ca-file"
+                "; give the CA file as --ca-file instead of sslrootcert"
             } else if why.contains("sslmode") {
-                "; write disable, prefer, require, verify-ca or verify-full"
+                "; sslmode must be disable, prefer, require, verify-ca or verify-full"
             } else {
                 ""
             };
@@ -103,8 +103,8 @@ impl Database {
         let most = self.config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
         let connected = tokio::time::timeout(most, self.open()).await;
         connected.unwrap_or_else(|_| {
-            let cause =
-                "no connection to the database: it accepts the connection but does not answer";
+            let cause = "no connection to the database: the server does not answer within the \
+                         connect timeout";
             Err(Error::Unreachable(cause.to_owned()))
         })
     }

@@ -137,14 +137,16 @@ pub(super) async fn of(
             "async_replica",
             "replication is asynchronous: there are replicas, and no commit waits for them",
             "after a failover the new primary may not know the highest tokens: set \
-             synchronous_standby_names, or seal again before anybody writes",
+             synchronous_standby_names, or have each holder call leasehold.seal again after a \
+             failover, before any write",
         ));
     }
     if is_true(client, SKIPS_STANDBYS).await? {
         found.push(Finding::new(
             Severity::Warning,
             "async_replica",
-            "synchronous_commit is local, so no commit waits for synchronous_standby_names",
+            "synchronous_commit is local, so no commit waits for the standbys in \
+             synchronous_standby_names",
             "set synchronous_commit = on, or a failover can lose the highest tokens",
         ));
     }
@@ -152,9 +154,9 @@ pub(super) async fn of(
         found.push(Finding::new(
             Severity::Note,
             "superuser",
-            "this role is a superuser, so it can bypass any fence",
+            "the connected database role is a superuser, so it can bypass any fence",
             "test with the role of the application: GRANT CREATE ON DATABASE to it for as long as \
-             the test runs, or test statements on a table of yours",
+             the test runs, or test your own statements on your own table with --read and --write",
         ));
     }
     found.extend(of_replicas(client).await?);
@@ -183,21 +185,23 @@ fn of_a_setting(name: &str, setting: &str) -> Option<Finding> {
         ("full_page_writes", "off") => (
             Severity::Warning,
             "full_page_writes_off",
-            "full_page_writes is off: a crash of the machine can tear pages of the fence",
+            "full_page_writes is off: a crash of the machine can corrupt the table that stores \
+             the highest tokens (torn pages)",
             "set full_page_writes = on",
         ),
         ("synchronous_commit", "off") => (
             Severity::Warning,
             "synchronous_commit_off",
             "synchronous_commit is off: a crash can lose commits that were acknowledged",
-            "the kit turns it on for its own transactions; statements of your own that record a \
-             token need SET LOCAL synchronous_commit = on",
+            "Leasehold's fence functions turn synchronous_commit on for their own transactions; \
+             statements of your own that record a token need SET LOCAL synchronous_commit = on",
         ),
         ("session_replication_role", "replica") => (
             Severity::Hole,
             "triggers_off",
-            "session_replication_role is replica: tables in trigger mode are not protected",
-            "leave it at origin for sessions that write",
+            "session_replication_role is replica, which turns triggers off: tables that are \
+             fenced by triggers (leasehold.protect) are not protected",
+            "leave session_replication_role at origin for sessions that write",
         ),
         _ => return None,
     };
@@ -209,7 +213,10 @@ async fn of_replicas(client: &Client) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     let mut add = |row: Vec<Option<String>>, does: &str, advice: &str| {
         let role = row.into_iter().next().flatten().unwrap_or_default();
-        let detail = format!("{role} {does}: tables in trigger mode are not protected from it");
+        let detail = format!(
+            "{role} {does}, which turns triggers off: tables that are fenced by triggers \
+             (leasehold.protect) are not protected from such sessions"
+        );
         found.push(Finding::new(Severity::Warning, "replica_role", detail, advice));
     };
     for row in rows(client, REPLICAS).await? {
@@ -219,7 +226,7 @@ async fn of_replicas(client: &Client) -> Result<Vec<Finding>, Error> {
     if is_true(client, HAS_PARAMETERS).await? {
         for row in rows(client, MAY_REPLICATE).await? {
             let does = "may set session_replication_role = replica";
-            add(row, does, "REVOKE SET ON PARAMETER session_replication_role FROM it");
+            add(row, does, "REVOKE SET ON PARAMETER session_replication_role FROM that role");
         }
     }
     Ok(found)
@@ -228,17 +235,22 @@ async fn of_replicas(client: &Client) -> Result<Vec<Finding>, Error> {
 async fn of_the_kit(client: &Client, version: i64) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     if version < VERSION {
-        let detail = format!("version {version} of the kit is installed, {VERSION} is current");
+        let detail = format!(
+            "version {version} of the fence kit (Leasehold's SQL functions and tables) is \
+             installed, but the current version is {VERSION}"
+        );
         let advice = "run `leasehold fence install`; sessions may go on while it runs";
         found.push(Finding::new(Severity::Warning, "kit_old", detail, advice));
     }
     if is_true(client, UNLOGGED).await? {
-        let detail = "leasehold.fence is not logged: a crash empties it";
+        let detail = "the table leasehold.fence is UNLOGGED: a crash empties it, and the highest \
+                      tokens are lost";
         let advice = "ALTER TABLE leasehold.fence SET LOGGED";
         found.push(Finding::new(Severity::Hole, "fence_unlogged", detail, advice));
     }
     if is_true(client, FORGETS).await? {
-        let detail = "the trigger that keeps rows in leasehold.fence is disabled or gone";
+        let detail = "the trigger that prevents the deletion of tokens from the table \
+                      leasehold.fence is disabled or missing";
         let advice = "run `leasehold fence install`, which repairs this";
         found.push(Finding::new(Severity::Warning, "fence_forgets", detail, advice));
     }
@@ -253,23 +265,26 @@ async fn of_rights(client: &Client) -> Result<Vec<Finding>, Error> {
     };
     for row in rows(client, WRITERS).await? {
         let [Some(table), Some(role), Some(advice)] = row.as_slice() else { continue };
-        let detail =
-            format!("{role} can change leasehold.{table} without calling the kit's functions");
+        let detail = format!(
+            "the role {role} can change leasehold.{table} directly, without the token checks of \
+             Leasehold's fence functions"
+        );
         add("fence_writable", detail, advice.clone());
     }
     for row in rows(client, MAKERS).await? {
         let role = row.into_iter().next().flatten().unwrap_or_default();
         let detail = format!(
-            "{role} can create functions in the schema leasehold that could be mistaken for the \
-             kit's"
+            "the role {role} can create functions in the schema leasehold that could be mistaken \
+             for Leasehold's fence functions"
         );
         let advice = format!("REVOKE CREATE ON SCHEMA leasehold FROM {role} CASCADE");
         add("schema_open", detail, advice);
     }
     for (what, owner) in pairs(client, FOREIGN).await? {
-        let detail = format!("{what} belongs to {owner}, but the schema has a different owner");
-        let advice = "check what it does, and drop it; `leasehold fence install` recreates what is \
-                      missing";
+        let detail =
+            format!("{what} belongs to {owner}, but the schema leasehold has a different owner");
+        let advice = "check what that object does, and drop it; `leasehold fence install` \
+                      recreates what is missing";
         add("schema_foreign", detail, advice.to_owned());
     }
     found.extend(integrity::all(client).await?.iter().map(Defect::finding));
@@ -280,14 +295,19 @@ async fn of_rights(client: &Client) -> Result<Vec<Finding>, Error> {
 async fn of_members(client: &Client) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     for (role, through) in pairs(client, REACHERS).await? {
-        let detail = format!("{role} can change leasehold.fence as a member of {through}");
+        let detail = format!(
+            "the role {role} can change leasehold.fence as a member of {through}, and so can \
+             bypass the fence"
+        );
         let advice =
             format!("REVOKE {through} FROM {role}, or from the role through which it is inherited");
         found.push(Finding::new(Severity::Warning, "fence_reachable", detail, advice));
     }
     if is_true(client, OWNS).await? {
-        let detail = "this role owns the fence, and can bypass it";
-        let advice = "let the application have another role, with USAGE on the schema alone";
+        let detail = "the connected database role owns the table leasehold.fence, so it can \
+                      bypass the fence";
+        let advice = "give the application another role that has only USAGE on the schema \
+                      leasehold";
         found.push(Finding::new(Severity::Note, "fence_owner", detail, advice));
     }
     Ok(found)
@@ -310,14 +330,22 @@ fn of_children(row: &[Option<String>]) -> Option<Finding> {
         (
             Severity::Hole,
             format!(
-                "{children} inherits from {table}, whose column guards only its own rows: UPDATE \
-                 and DELETE of {table} are refused, and {beside}"
+                "{children} inherits from {table}, which is fenced by a resource column, and that \
+                 kind of fence covers no child tables: UPDATE and DELETE of {table} are refused, \
+                 and {beside}"
             ),
-            format!("ALTER TABLE {children} NO INHERIT {table}, or protect without a column"),
+            format!(
+                "ALTER TABLE {children} NO INHERIT {table}, or call leasehold.protect without a \
+                 resource column"
+            ),
         )
     } else {
         let detail = format!("{children} inherits from {table} and is not protected: {beside}");
-        (Severity::Warning, detail, "protect each child as well".to_owned())
+        (
+            Severity::Warning,
+            detail,
+            "call leasehold.protect for each child table as well".to_owned(),
+        )
     };
     Some(Finding::new(severity, "trigger_inherited", detail, advice))
 }

@@ -42,12 +42,12 @@ pub(super) async fn findings(client: &Client, version: Option<i64>) -> Result<Ve
         && let Some(roles) = value(client, UNLIMITED).await?
     {
         let detail = format!(
-            "a holder that freezes inside its transaction blocks all later holders: no \
+            "a lock holder that freezes inside its transaction blocks all later holders: no \
              idle_in_transaction_session_timeout was found for {roles}"
         );
-        let advice = "run `leasehold fence install`: the current guard sets a limit; for SQL that \
-                      does not call the kit, ALTER ROLE name SET \
-                      idle_in_transaction_session_timeout = '30s'";
+        let advice = "run `leasehold fence install`: the current version of leasehold.guard sets \
+                      that timeout; for SQL that does not call Leasehold's fence functions, ALTER \
+                      ROLE name SET idle_in_transaction_session_timeout = '30s'";
         found.push(Finding::new(Severity::Warning, "idle_unlimited", detail, advice));
     }
     found.extend(rows(client, STALLED).await?.iter().filter_map(|row| stalled(row)));
@@ -59,8 +59,8 @@ fn stalled(row: &[Option<String>]) -> Option<Finding> {
         return None;
     };
     let detail = format!(
-        "backend {pid} of {role} locks a row of the fence and waits for its client ({state} for \
-         {seconds} s); sessions blocked: {blocked}"
+        "backend {pid} of {role} holds a row lock in the table leasehold.fence and waits for its \
+         client ({state} for {seconds} s); sessions blocked: {blocked}"
     );
     let advice = format!("if that client is frozen: SELECT pg_terminate_backend({pid})");
     Some(Finding::new(Severity::Warning, "holder_stalled", detail, advice))

@@ -24,15 +24,20 @@ pub(super) struct Defect {
 
 impl Defect {
     fn describe(&self) -> String {
-        let how = if self.gone { "is gone" } else { "is not of the kit's making" };
+        let how = if self.gone {
+            "is gone from the database"
+        } else {
+            "is not of the kit's making (`leasehold fence install` did not create it, or it was \
+             changed afterwards)"
+        };
         format!("{} {how}", self.what)
     }
 
     fn advice(&self) -> String {
-        let advice = "inspect and repair it; if a newer kit created it, use `leasehold fence` of \
-                      that release";
-        let lost = "restore it from a backup, with its rows; or run `leasehold fence remove \
-                    --forget-tokens` and install again: stale holders can then write again";
+        let advice = "inspect and repair that object; if a newer Leasehold release created it, \
+                      use `leasehold fence` of that release";
+        let lost = "restore that object from a backup, with its rows; or run `leasehold fence \
+                    remove --forget-tokens` and install again: stale holders can then write again";
         match &self.undo {
             _ if self.mended => "run `leasehold fence install`, which recreates it".to_owned(),
             Some(undo) => undo.clone(),
@@ -49,7 +54,10 @@ impl Defect {
 
     fn refusal(&self) -> Error {
         let (text, advice) = (self.describe(), self.advice());
-        Error::Refused(format!("{text}, so nothing is read or called; {advice}"))
+        Error::Refused(format!(
+            "{text}, so this command does not read or call anything in the schema leasehold; \
+             {advice}"
+        ))
     }
 }
 

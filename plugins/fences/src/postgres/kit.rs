@@ -139,13 +139,16 @@ pub async fn highest(database: &Database) -> Result<Option<u64>, Error> {
     }
     if !has_tokens(&client).await? {
         return Err(Error::Refused(
-            "there is no kit in the database, nor tokens of one; if tables of your own hold tokens, \
-             give the highest as --token-floor N, without this --fence-url".to_owned(),
+            "the database has no table leasehold.fence to read the highest token from (`leasehold \
+             fence install` creates it); if tables of your own hold tokens, give the highest as \
+             --token-floor N, without this --fence-url"
+                .to_owned(),
         ));
     }
     if !is_true(&client, TOKENS_ARE_OURS).await? {
         return Err(Error::Refused(
-            "only the role that owns the kit can read the highest tokens: connect as that role"
+            "only the role that owns the schema leasehold and the table leasehold.fence can read \
+             the highest tokens: connect as that role"
                 .to_owned(),
         ));
     }
@@ -162,8 +165,8 @@ fn not_installed(error: &tokio_postgres::Error) -> Error {
         }
         // The script's own errors already have a hint.
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) if !hinted => Error::Refused(format!(
-            "{reply}; installing the kit needs CREATE on the database (GRANT CREATE ON DATABASE \
-             name TO role), and only its owner can upgrade it"
+            "{reply}; installing the fence kit needs CREATE on the database (GRANT CREATE ON \
+             DATABASE name TO role), and only the role that owns an installed kit can upgrade it"
         )),
         _ => reply,
     }
@@ -242,10 +245,12 @@ fn not_removed(error: &tokio_postgres::Error) -> Error {
     };
     let what = format!("{}: {}", reply.code().code(), reply.message());
     Error::Refused(match reply.detail() {
-        None => format!("{what}; give --unprotect, or call leasehold.unprotect for each"),
+        None => format!(
+            "{what}; give --unprotect, or call leasehold.unprotect for each protected table"
+        ),
         Some(detail) => format!(
-            "{what} ({detail}); objects that depend on the kit are not removed with it: drop them \
-             first"
+            "{what} ({detail}); database objects that depend on the fence kit are not removed \
+             with it: drop them first"
         ),
     })
 }
@@ -280,8 +285,9 @@ async fn read_version(client: &Client) -> Result<Option<(i64, bool)>, Error> {
 pub(super) async fn version(client: &Client) -> Result<Option<i64>, Error> {
     match read_version(client).await? {
         Some((_, false)) => Err(Error::Refused(
-            "42501: the kit is installed, and this role may not use it; its owner can GRANT USAGE \
-             ON SCHEMA leasehold TO the role"
+            "42501: the fence kit (the schema leasehold) is installed, but the connected database \
+             role may not use it; the schema's owner can GRANT USAGE ON SCHEMA leasehold TO the \
+             role"
                 .to_owned(),
         )),
         seen => Ok(seen.map(|(version, _)| version)),

@@ -19,9 +19,10 @@ pub(super) async fn require_sessions(database: &Database) -> Result<(), Error> {
     for (client, expected) in turns.repeat(ROUNDS) {
         if first == second || backend(client).await? != *expected {
             return Err(Error::Refused(
-                "this address is a connection pooler that shares sessions, such as PgBouncer in \
-                 transaction mode, and `fence test` needs its own: give the address of PostgreSQL \
-                 itself, or of a pool with pool_mode = session; nothing was changed"
+                "the database address is a connection pooler that shares sessions, such as \
+                 PgBouncer in transaction mode, and `fence test` needs dedicated sessions: give \
+                 the address of PostgreSQL itself, or of a pool with pool_mode = session; nothing \
+                 was changed"
                     .to_owned(),
             ));
         }

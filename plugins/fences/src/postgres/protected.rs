@@ -73,7 +73,10 @@ pub(super) fn finding(protected: &Protected) -> Option<Finding> {
         (None, _) => (
             Severity::Warning,
             "trigger_unseen",
-            format!("{table} is locked by another session, so its triggers cannot be checked"),
+            format!(
+                "the table {table} is locked by another database session, so its fence triggers \
+                 cannot be checked"
+            ),
             "try again when that session has finished".to_owned(),
         ),
         (Some(false), Some(name)) => (
@@ -84,14 +87,17 @@ pub(super) fn finding(protected: &Protected) -> Option<Finding> {
                  another column now has its old name: {name}",
                 protected.column.as_deref().unwrap_or_default()
             ),
-            format!("run {call} to go on with that column, or the same with the right one"),
+            format!(
+                "run {call} to keep the renamed column, or make the same call with the column \
+                 that should name the resource"
+            ),
         ),
         (Some(false), None) => (
             Severity::Hole,
             "trigger_disabled",
             format!(
-                "a trigger that protects {table} or a partition of it is disabled, gone, or not as \
-                 leasehold.protect makes it"
+                "a trigger that protects {table} or a partition of it is disabled, missing, or \
+                 differs from what leasehold.protect creates"
             ),
             format!("run {call}, or leasehold.unprotect"),
         ),

@@ -183,7 +183,7 @@ fn judge(messages: &[SimpleQueryMessage], of_rows: bool) -> StepResult<Option<St
         return StepResult::Refused("no row was changed or found".to_owned());
     }
     if of_rows && rows == 1 && alone && first.as_deref() == Some("f") {
-        return StepResult::Refused("the statement returned false".to_owned());
+        return StepResult::Refused("the SQL statement returned false".to_owned());
     }
     StepResult::Done(first)
 }
@@ -267,8 +267,17 @@ impl Session for Connection {
 }
 
 fn whole_number(value: Option<&str>) -> Result<i64, Error> {
-    let value = value.ok_or_else(|| Error::Usage("the read found no row".to_owned()))?;
+    let value = value.ok_or_else(|| {
+        Error::Usage(
+            "the fence test's read statement (--read) found no row, or returned NULL: --setup \
+             must create the test's counter with the value 0"
+                .to_owned(),
+        )
+    })?;
     value.parse().map_err(|_| {
-        Error::Usage(format!("the read returned {value:?}, but must return a whole number"))
+        Error::Usage(format!(
+            "the fence test's read statement (--read) returned {value:?}, but must return a whole \
+             number: the counter that --setup sets to 0 and --write updates"
+        ))
     })
 }

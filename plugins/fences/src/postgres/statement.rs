@@ -38,7 +38,8 @@ impl Statement {
     pub(crate) fn explain(&self, error: Error) -> Error {
         match (&self.unknown, error) {
             (Some(name), Error::Refused(why)) if why.starts_with("42601") => Error::Usage(format!(
-                "{why}; is :{name} meant as a parameter? There are :resource, :token and :value"
+                "{why}; is :{name} meant as a parameter? The only parameters are :resource, \
+                 :token and :value"
             )),
             (_, error) => error,
         }

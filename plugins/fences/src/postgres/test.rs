@@ -30,11 +30,12 @@ const RESOURCE: &str = "leasehold-fence-test";
 const REMEDIES: Remedies = Remedies {
     guard: "call SELECT leasehold.guard(resource, token) as the first statement of the transaction \
             that writes, or add `AND last_token <= :token` to the UPDATE and set last_token in it",
-    one_step: "put guard and write into one transaction, guard first and as a statement of its \
-               own; a SELECT that compares the token locks nothing, and a subquery on another \
-               table is not evaluated again after a wait",
-    seal: "make SELECT leasehold.seal(resource, token) the first act of a new holder, before it \
-           reads; a seal of your own has to refuse a lower token: `WHERE last_token <= :token`",
+    one_step: "put the call of leasehold.guard and the write into one transaction, with the call \
+               first and as a statement of its own; a SELECT that compares the token locks \
+               nothing, and a subquery on another table is not evaluated again after a wait",
+    seal: "make SELECT leasehold.seal(resource, token) the first statement of a new lock holder, \
+           before it reads; a seal of your own has to refuse a lower token: `WHERE last_token <= \
+           :token`",
 };
 
 struct Test<'a> {
@@ -79,8 +80,9 @@ pub async fn test(
     };
     if version.is_none() && plan.own.is_none() {
         return Err(Error::Refused(
-            "the kit is not installed here: run `leasehold fence install`, or test statements of \
-             your own with --read and --write"
+            "the fence kit (Leasehold's SQL functions and tables) is not installed in this \
+             database: run `leasehold fence install`, or test statements of your own with --read \
+             and --write"
                 .to_owned(),
         ));
     }
@@ -117,8 +119,9 @@ pub async fn test(
 
 fn not_ours(owner: &str) -> Error {
     Error::Refused(format!(
-        "the kit belongs to {owner}, who is not a superuser, and its functions would run with this \
-         session's superuser privileges: test as {owner} or with the role of the application"
+        "the fence kit (the schema leasehold) belongs to {owner}, who is not a superuser, and its \
+         functions would run with this session's superuser privileges: test as {owner} or with \
+         the role of the application"
     ))
 }
 
@@ -128,9 +131,9 @@ async fn lock_database(admin: &Client) -> Result<(), Error> {
         "BEGIN; SET LOCAL lock_timeout = '{LOCK_PATIENCE}'; SELECT pg_advisory_lock({LOCK}); COMMIT"
     );
     admin.batch_execute(&lock).await.map_err(|error| match error.code() {
-        Some(&SqlState::LOCK_NOT_AVAILABLE) => {
-            Error::Refused("another fence test runs in this database".to_owned())
-        }
+        Some(&SqlState::LOCK_NOT_AVAILABLE) => Error::Refused(
+            "another fence test runs in this database: try again when it has finished".to_owned(),
+        ),
         _ => failure(&error),
     })
 }
@@ -263,9 +266,9 @@ impl<'a> Test<'a> {
         let made = self.execute(&format!("CREATE SCHEMA {}", self.place)).await;
         made.map_err(|error| {
             error.during(
-                "the test makes a schema of its own, for which its role needs CREATE on the \
-                 database (GRANT CREATE ON DATABASE name TO role); or give it statements on a \
-                 table of yours",
+                "the fence test could not create its temporary schema, for which its role needs \
+                 CREATE on the database (GRANT CREATE ON DATABASE name TO role; or test your own \
+                 statements with --read and --write)",
             )
         })?;
         for table in [&table, &trigger_table] {

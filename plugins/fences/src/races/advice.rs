@@ -68,7 +68,8 @@ fn narrow(tried: Tried<'_>, count: &Count) -> Option<Finding> {
         what.push(format!("the current holder was refused {} times: {example}", count.denied));
     }
     let detail = format!(
-        "{}, {}: when tokens get longer, first with token {newer} after {older}, {}",
+        "{}, {}: when tokens grow by a digit or past the limit of a number type, first with token \
+         {newer} after {older}, {}",
         tried.schema,
         tried.race.name(),
         what.join(", and "),
@@ -82,20 +83,25 @@ fn hole(tried: Tried<'_>, count: &Count, words: &Remedies) -> Finding {
     let (code, why, advice) = match tried.race {
         Race::Once => (
             "not_once",
-            "one token passed more than once",
+            "the same token was accepted for more than one write, although each token may write \
+             only once",
             "record the token that was used in the same step as the write, and refuse it again",
         ),
         Race::Equal => (
             "lost_write",
-            "a write was accepted, and the read does not find it",
+            "a write was accepted, but the read afterwards does not return the written value",
             "check that --read returns what --write wrote, and that --setup initialises it to 0",
         ),
-        _ if tried.sinks || (tried.race == Race::Seals && tried.compares) => {
-            ("token_sinks", "an older token was accepted after a newer one had sealed", words.seal)
-        }
+        _ if tried.sinks || (tried.race == Race::Seals && tried.compares) => (
+            "token_sinks",
+            "an older token was accepted after a newer holder had shown its token to the fence \
+             (sealed)",
+            words.seal,
+        ),
         _ if !tried.has_seal => (
             "no_seal",
-            "a new holder reads before its token is known, so an older one can still overwrite",
+            "a new lock holder reads before the store has recorded its token, so a stale holder \
+             can still overwrite the value",
             words.seal,
         ),
         Race::Paused | Race::Widths => (
@@ -140,8 +146,8 @@ fn denied(tried: Tried<'_>, count: &Count) -> Finding {
              write once"
         }
         _ => {
-            "check the statements; if the resource was used before, its tokens must go on above \
-             the highest seen: --token-from"
+            "check the statements; if the resource was used before, set --token-from above the \
+             highest token that its fence has seen"
         }
     };
     let example = count.refusal.as_deref().unwrap_or("without a reason");
@@ -157,13 +163,15 @@ fn denied(tried: Tried<'_>, count: &Count) -> Finding {
 fn tame(tried: Tried<'_>, count: &Count) -> Option<Finding> {
     (count.through == 0 && count.rounds > 0).then(|| {
         let detail = format!(
-            "{}, {}: nothing was lost in {} rounds, although this control race is meant to lose \
-             writes",
+            "{}, {}: nothing was lost in {} rounds, although this control race is deliberately \
+             unsafe and should lose writes, so it does not show that the test can detect a broken \
+             fence",
             tried.schema,
             tried.race.name(),
             count.rounds,
         );
-        let advice = "raise --rounds; a pooler or a cache in between may keep the races apart";
+        let advice = "raise --rounds; a pooler or a cache in between may keep the test's \
+                      concurrent writes from overlapping";
         Finding::new(Severity::Warning, "tame_race", detail, advice)
     })
 }

@@ -97,8 +97,8 @@ fn counted(value: i64) -> Result<i64, Error> {
         return Ok(value);
     }
     Err(Error::Usage(format!(
-        "the read returned {value}, but must return the number of writes since --setup initialised \
-         it to 0"
+        "the fence test's read (--read) returned {value}, but must return the number of writes \
+         since --setup initialised it to 0"
     )))
 }
 
@@ -171,5 +171,8 @@ async fn again(session: &mut impl Session, failures: u32, count: &mut Count) -> 
 }
 
 fn never() -> Error {
-    Error::Refused(format!("the store asked for a retry {AGAIN_MAX} times in a row"))
+    Error::Refused(format!(
+        "the fence test gave up: the store asked for a retry {AGAIN_MAX} times in a row \
+         (serialization failure or deadlock)"
+    ))
 }

@@ -15,7 +15,9 @@ impl Command {
     pub(crate) fn new(line: &str) -> Result<Self, Error> {
         let words = words(line)?;
         if words.is_empty() {
-            return Err(Error::Usage("a Redis command must not be empty".to_owned()));
+            return Err(Error::Usage(
+                "a Redis command given to the fence test must not be empty".to_owned(),
+            ));
         }
         Ok(Self { words })
     }
@@ -72,7 +74,7 @@ fn quoted(
     word: &mut String,
     line: &str,
 ) -> Result<(), Error> {
-    let open = || Error::Usage(format!("a quote is not closed: {line}"));
+    let open = || Error::Usage(format!("a quote is not closed in this Redis command: {line}"));
     loop {
         match letters.next().ok_or_else(open)? {
             end if end == quote => return Ok(()),

@@ -15,7 +15,8 @@ pub(super) async fn of(
     let mut found = Vec::new();
     if version.is_some_and(|version| version < VERSION) {
         let detail = format!(
-            "version {} of the library is installed, {VERSION} is current",
+            "version {} of Leasehold's Redis function library is installed, but the current \
+             version is {VERSION}",
             version.unwrap_or_default()
         );
         let advice = "run `leasehold fence install`";
@@ -27,7 +28,8 @@ pub(super) async fn of(
         found.push(Finding::new(
             Severity::Note,
             "settings_hidden",
-            "this user may not read the settings, so eviction and persistence were not checked",
+            "the connected Redis user may not read the server's settings (CONFIG GET), so \
+             eviction and persistence were not checked",
             "run `leasehold fence status` with a user who may CONFIG GET",
         ));
         return Ok(found);
@@ -54,9 +56,12 @@ fn of_eviction(policy: &str, limit: &str) -> Option<Finding> {
     // Keys of fences have no time to live.
     let volatile = policy.starts_with("volatile-");
     let severity = if volatile || limit == "0" { Severity::Note } else { Severity::Hole };
-    let detail = format!("maxmemory-policy is {policy}, maxmemory is {limit} bytes");
-    let advice = "set maxmemory-policy noeviction: a fence that is evicted has forgotten its \
-                  highest token";
+    let detail = format!(
+        "maxmemory-policy is {policy}, maxmemory is {limit} bytes: under a memory limit, Redis \
+         can evict the keys that store the highest tokens"
+    );
+    let advice = "set maxmemory-policy noeviction: once a fence key is evicted, stale tokens are \
+                  accepted again";
     (!volatile).then(|| Finding::new(severity, "eviction", detail, advice))
 }
 
@@ -64,9 +69,12 @@ fn of_persistence(appended: &str, synced: &str) -> Option<Finding> {
     if appended == "yes" && synced == "always" {
         return None;
     }
-    let detail = format!("appendonly is {appended}, appendfsync is {synced}");
-    let advice = "set appendonly yes and appendfsync always, or a crash loses the highest tokens \
-                  of its last moments";
+    let detail = format!(
+        "appendonly is {appended}, appendfsync is {synced}: Redis acknowledges writes before they \
+         are on disk"
+    );
+    let advice = "set appendonly yes and appendfsync always, or a crash loses the most recently \
+                  recorded tokens";
     Some(Finding::new(Severity::Warning, "not_durable", detail, advice))
 }
 
@@ -75,17 +83,19 @@ async fn of_replicas(connection: &mut MultiplexedConnection) -> Option<Finding> 
     ask.arg("replication");
     let reply = text(&ask.query_async::<Value>(connection).await.ok()?)?;
     if reply.lines().any(|line| line.trim() == "role:slave") {
-        let detail = "this server is a replica: its tokens may lag, and its settings say nothing \
-                      about the primary";
+        let detail = "this Redis server is a replica: its tokens may lag, and its settings say \
+                      nothing about the primary";
         let advice = "give the address of the primary, here and as --fence-url";
         return Some(Finding::new(Severity::Warning, "is_replica", detail, advice));
     }
     let replicas = reply.lines().find_map(|line| line.strip_prefix("connected_slaves:"))?.trim();
     (replicas != "0").then(|| {
-        let detail =
-            format!("there are {replicas} replicas, and Redis replicates after it answers");
-        let advice = "after a failover the new primary may not know the highest tokens: WAIT after \
-                      a seal reduces that risk, but Redis cannot remove it";
+        let detail = format!(
+            "there are {replicas} replicas, and Redis replicates asynchronously: it acknowledges \
+             a write before the replicas have it"
+        );
+        let advice = "after a failover the new primary may not know the highest tokens: calling \
+                      WAIT after leasehold_seal reduces that risk, but Redis cannot remove it";
         Finding::new(Severity::Warning, "async_replica", detail, advice)
     })
 }

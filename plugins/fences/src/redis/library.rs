@@ -50,7 +50,8 @@ pub async fn install(server: &Server) -> Result<Installed, Error> {
     let before = version(&mut connection).await?;
     if before.is_some_and(|before| before > VERSION) {
         return Err(Error::Refused(format!(
-            "version {} of the library is installed, and this program has version {VERSION}",
+            "version {} of Leasehold's Redis function library is installed, which is newer than \
+             this program's version {VERSION}: use a newer release of leasehold",
             before.unwrap_or_default()
         )));
     }

@@ -57,7 +57,9 @@ impl Connection {
         let nothing = matches!(answer, Value::Nil | Value::Boolean(false));
         if judged && (nothing || theirs) {
             return StepResult::Refused(
-                "the reply is nil, false or a configured refusal".to_owned(),
+                "Redis answered the write command with nil, false or a word given with --refusal, \
+                 which the test counts as a refusal"
+                    .to_owned(),
             );
         }
         // The replies of `EXEC`.
@@ -98,10 +100,18 @@ impl Session for Connection {
                 StepResult::Again => return Ok(StepResult::Again),
             }
         }
-        let last =
-            last.ok_or_else(|| Error::Usage("the read command returned no value".to_owned()))?;
+        let last = last.ok_or_else(|| {
+            Error::Usage(
+                "the fence test's Redis read command (--read) returned no value: --setup must \
+                 create the test's counter with the value 0"
+                    .to_owned(),
+            )
+        })?;
         last.parse().map(StepResult::Done).map_err(|_| {
-            Error::Usage(format!("the read returned {last:?}, but must return a whole number"))
+            Error::Usage(format!(
+                "the fence test's Redis read command (--read) returned {last:?}, but must return \
+                 a whole number: the counter that --setup sets to 0 and --write updates"
+            ))
         })
     }
 

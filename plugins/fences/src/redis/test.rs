@@ -23,8 +23,8 @@ const REMEDIES: Remedies = Remedies {
             compare the token",
     one_step: "compare and write in one function or script: another client can write between two \
          commands",
-    seal: "make FCALL leasehold_seal 1 FENCE TOKEN the first act of a new holder, before it reads; \
-           a seal of your own has to refuse a lower token",
+    seal: "make FCALL leasehold_seal 1 FENCE TOKEN the first command of a new lock holder, before \
+           it reads; a seal of your own has to refuse a lower token",
 };
 
 struct Test<'a> {
@@ -52,8 +52,8 @@ pub async fn test(
     let version = library::version(&mut test.admin).await?;
     if version.is_none() && plan.own.is_none() {
         return Err(Error::Refused(
-            "the library is not installed here: run `leasehold fence install`, or test commands \
-             of your own with --read and --write"
+            "Leasehold's function library is not installed in this Redis server: run `leasehold \
+             fence install`, or test commands of your own with --read and --write"
                 .to_owned(),
         ));
     }
@@ -133,8 +133,11 @@ impl<'a> Test<'a> {
         let reads = self.schemas.first().map(|schema| schema.script.read.clone());
         for (resource, token) in &self.resources {
             let holder = Holder { resource, token: *token };
-            let mut asked: Vec<_> =
-                reads.iter().flatten().map(|read| (read, "it already has a value")).collect();
+            let mut asked: Vec<_> = reads
+                .iter()
+                .flatten()
+                .map(|read| (read, "its key in Redis already has a value"))
+                .collect();
             if version.is_some() {
                 asked.push((&seen, "its fence has seen a token"));
             }
@@ -203,9 +206,9 @@ impl<'a> Test<'a> {
         match error {
             Error::Refused(why) if why.contains("NOPERM") && self.plan.own.is_none() => {
                 Error::Refused(format!(
-                    "{why}; a test has keys of its own, for which this user needs the selector \
-                     (+fcall +hmget +hset +hget +exists +persist +get +set +setex +del \
-                     ~fence:{{leasehold-fence-test/* ~{{leasehold-fence-test/*)"
+                    "{why}; the fence test uses keys of its own, for which the Redis user needs \
+                     the ACL selector (+fcall +hmget +hset +hget +exists +persist +get +set \
+                     +setex +del ~fence:{{leasehold-fence-test/* ~{{leasehold-fence-test/*)"
                 ))
             }
             other => other,
