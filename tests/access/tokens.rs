@@ -91,8 +91,11 @@ fn only_a_token_of_the_issuer_for_us_and_of_now_counts() {
         (unsigned(&json!({"alg": "ES256"}), &good) + ".", "no key of --jwt-issuer"),
         (hmac, "no key of --jwt-issuer"),
         (Key::new("k").sign(&good), "no key of --jwt-issuer"),
-        (changed(json!({"iss": "evil"})), "`iss` `evil`, and --jwt-issuer is `ci`"),
-        (changed(json!({"aud": "vault"})), "`aud` `vault`, and --jwt-audience is `leasehold`"),
+        (changed(json!({"iss": "evil"})), "`iss` claim is `evil`, but --jwt-issuer is `ci`"),
+        (
+            changed(json!({"aud": "vault"})),
+            "`aud` claim is `vault`, but --jwt-audience is `leasehold`",
+        ),
         (changed(json!({"exp": now() - 1})), "expired"),
         (changed(json!({"exp": now() - 999})), "expired"),
         (changed(json!({"nbf": now() + 999})), "not valid yet"),

@@ -126,6 +126,6 @@ test("a viewer of another team sees only its own locks, without JavaScript", asy
 test("a person in no group is told the cause and the cure", async (t) => {
   const page = await open(t, direct, { allow });
   await signIn(page, "guest");
-  await shows(page, "no rule matches");
+  await shows(page, "no claim rule matches");
   await shows(page, "credential create --issuer sso");
 });

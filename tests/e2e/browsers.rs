@@ -65,7 +65,8 @@ fn an_unknown_name_is_forbidden_to_browsers_only() {
 
 #[test]
 fn the_refusal_the_log_and_readyz_name_the_cure() {
-    const CURE: &str = "`vm` is not a name of this node: start it with --hosts vm";
+    const CURE: &str =
+        "`vm` is not a name of this node: to allow it, start the node with --hosts vm";
     let server = configured().flag("--hosts", "locks.example,other:7070").start();
     let browse = |request, host| by_name(&server, request, host, "User-Agent: Mozilla/5.0");
     let detail = |host| browse(READ, host).problem(403, "forbidden")["detail"].to_string();

@@ -54,7 +54,10 @@ fn every_view_of_a_holder_has_its_address_its_last_renewal_and_its_metadata() {
     );
 
     let said = expect_exit(&server, &["force-release", "r", "9", "--reason", "x"], 76);
-    assert!(said.contains("token 9 does not hold r; 1 does"), "{said}");
+    assert!(
+        said.contains("token 9 does not hold r; the token of the current holder is 1"),
+        "{said}"
+    );
     expect_ok(&server, &["force-release", "r", "1", "--now", "--reason", "host 7 is gone"]);
     server.crash_and_restart();
     check(&server.client().get("/v1/grants").ok()["items"][0], "lease_metadata");

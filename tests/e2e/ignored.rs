@@ -52,7 +52,7 @@ fn queries_headers_and_bodies_without_effect_are_named() {
     }
     let twice = [("Leasehold-Timeout-Ms", "60000"); 2];
     warns(&client.call("GET", "/v1/locks", &twice, b""), 200, "is repeated");
-    warns(&client.call("GET", "/v1/locks", &[], br#"{"prefix":"a"}"#), 200, "the body is ignored");
+    warns(&client.call("GET", "/v1/locks", &[], br#"{"prefix":"a"}"#), 200, "body is ignored");
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn a_waiter_gets_the_slot_that_is_freed_and_readers_see_it() {
     assert_eq!(first.ok()["slot"], 0);
     assert_eq!(client.acquire(&permit("b", 2)).ok()["slot"], 1);
     let full = client.acquire(&permit("c", 2)).problem(409, "held");
-    assert_eq!(full["detail"], "the permits of `pool` are held by 2 clients");
+    assert_eq!(full["detail"], "the permits of the semaphore `pool` are held by 2 clients");
 
     let mut waiter = server.enqueue(&permit("c", 2), 1);
     let why = client.get("/v1/lock/why?resource=pool&client_id=c").ok();
@@ -59,7 +59,7 @@ fn wrong_permits_are_named_and_nothing_is_held() {
     let exclusive = client.acquire(&with(permit("a", 2), json!({"mode": "exclusive"})));
     assert_eq!(
         exclusive.json()["detail"],
-        "`mode` is exclusive, but `permits` 2 needs a shared lock"
+        "`mode` is exclusive, but a semaphore (`permits` 2) needs the mode shared"
     );
     let operation = with(permit("a", 2), json!({"op": "acquire"}));
     assert_eq!(client.post("/v1/batch", &json!({"operations": [operation]})).status, 400);

@@ -98,7 +98,8 @@ impl Identity {
             _ => {
                 let Self { principal, role, .. } = self;
                 let detail = format!(
-                    "permission denied: this needs the role {needed}, and `{principal}` has the role {role}"
+                    "permission denied: this request needs the role {needed}, and `{principal}` \
+                     has the role {role}"
                 );
                 Err(forbidden("role", detail))
             }
@@ -112,7 +113,12 @@ impl Identity {
         {
             return Ok(());
         }
-        Err(forbidden("scope", "the credential was replaced: send the request again".to_owned()))
+        Err(forbidden(
+            "scope",
+            "the credential was replaced, and its role or scope changed while the request was \
+             open: send the request again"
+                .to_owned(),
+        ))
     }
 
     /// Whether it may take or end the lock of a resource, as far as its role allows that.
@@ -157,7 +163,8 @@ impl Identity {
         Err(forbidden(
             "scope",
             format!(
-                "permission denied: this needs a scope with {what}, and `{principal}` has {scope}"
+                "permission denied: this request needs a scope with {what}, and `{principal}` has \
+                 the scope {scope}"
             ),
         ))
     }

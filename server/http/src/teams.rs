@@ -277,8 +277,9 @@ impl Teams {
         let (over, ago) = self.node.last_over_quota().filter(|(_, ago)| *ago < RECENT)?;
         let OverQuota { principal, bound, reserve } = over;
         let message = format!(
-            "The team of `{principal}` was refused {} s ago, at its quota of {bound}. Look for a \
-             leak in its clients, raise the limit, or change `--team-reserve-percent`.",
+            "The team of `{principal}` (all callers with the same scope) had a request refused {} \
+             s ago, because it had used its quota of {bound}. Look for a leak in its clients, \
+             raise the limit, or change `--team-reserve-percent`.",
             ago.as_secs()
         );
         Some(Concern::new(Severity::Warning, "team_quota", message, reserve, reserve))

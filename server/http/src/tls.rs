@@ -241,8 +241,8 @@ impl ClientCertificate {
         // The same CA may now have name constraints.
         let mut same = files.client_cas.iter().filter(|ca| ca.anchor == self.anchor);
         if !same.any(|ca| ca.accepts(&self.chain, now_ms())) {
-            let why = "--tls-client-ca no longer accepts the certificate: its CA was removed or \
-                       changed, or its chain has expired";
+            let why = "--tls-client-ca no longer accepts the client certificate: its CA was \
+                removed or changed, or its chain has expired";
             return Err(unauthenticated("certificate", why));
         }
         self.accepted_by.store(version, Relaxed);

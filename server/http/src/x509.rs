@@ -40,7 +40,8 @@ pub(crate) fn check_server_chain(
     let leaf = parse(&chain[0])?;
     let mut links = vec![check_link(&leaf, "certificate".to_owned(), now_ms)?];
     let mut flaw = host_names(&leaf).is_empty().then(|| {
-        let cure = "have it issued again, with a subjectAltName for each name that clients use";
+        let cure = "have the certificate issued again, with a subjectAltName for each name that \
+            clients use";
         format!("the certificate has no DNS name and no IP address; {cure}")
     });
     let mut others: Vec<_> = chain[1..].iter().filter_map(|der| parse(der).ok()).collect();
@@ -77,7 +78,7 @@ fn check_link(certificate: &TbsCertificate, label: String, now_ms: u64) -> Resul
     if !validity.contains(&now_ms) {
         let [from, to, now] = [validity.start, validity.end, now_ms].map(Time);
         let how = if now < from { "is not valid yet" } else { "has expired" };
-        let cure = "renew it, or set this machine's clock";
+        let cure = "renew the certificate, or correct this machine's clock";
         return Err(format!(
             "the {label} {how}: its validity is from {from} to {to}, and now it is {now}; {cure}"
         ));

@@ -10,7 +10,7 @@ pub(crate) fn check(condition: &str) -> Result<(), &'static str> {
     };
     let is_padded = |text: &str| text.trim() != text || text.starts_with(['"', '\'', '\u{feff}']);
     if name.is_empty() || value.is_empty() {
-        return Err("lacks a name or a value");
+        return Err("lacks a name or a value: write NAME=VALUE");
     }
     if is_padded(name) || is_padded(value) || condition.contains(char::is_control) {
         return Err("has a space, a quote or a control character around its name or value");

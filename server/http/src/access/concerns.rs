@@ -21,7 +21,8 @@ impl Access {
         let mut all = Vec::new();
         for why in failures.into_iter().flatten() {
             let message = format!(
-                "A changed file could not be loaded, and the next start would fail. {why}."
+                "A changed certificate, key or credential file could not be loaded, and the next \
+                 start would fail. {why}."
             );
             all.push(warning("reload_failed", message));
         }
@@ -61,7 +62,8 @@ impl Access {
             .filter(|&(end, start, _)| end > now && end - now < threshold(end, start));
         let (end, start, id) = near.min()?;
         let cure = format!(
-            "To extend it, repeat its `leasehold credential create` with `--replace {id}`."
+            "To extend it, repeat the `leasehold credential create` command that made it, with \
+             `--replace {id}`."
         );
         let message = format!("The credential {id} expires at {}. {cure}", Time(end));
         Some(Concern::new(

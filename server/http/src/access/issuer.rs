@@ -120,7 +120,8 @@ impl Issuer {
                 let same_path = format!("{}{}", origin(&ours), theirs.path());
                 self.get_configured(&same_path).await.map_err(|_| {
                     format!(
-                        "{why}; the node's credential is sent to that URL only if {} names it",
+                        "{why}; the node's credential for the issuer is sent to that URL only if \
+                         {} names it",
                         self.setting("keys")
                     )
                 })
@@ -139,8 +140,10 @@ impl Issuer {
         if found.issuer == self.url {
             return Ok(found);
         }
-        let mut why =
-            format!("{at} belongs to the issuer {:?}: give that as {setting}", found.issuer);
+        let mut why = format!(
+            "the OIDC discovery document {at} belongs to the issuer {:?}: give that as {setting}",
+            found.issuer
+        );
         if self.bearer_file.is_some() {
             let keys = self.setting("keys");
             why += &format!(", and for Kubernetes {}/openid/v1/jwks as {keys}", self.url);

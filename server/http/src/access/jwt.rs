@@ -36,9 +36,11 @@ pub(super) fn choose<'a>(all: &'a [KeySet], token: &str) -> Result<&'a KeySet, D
     let best = named.min_by_key(|set| !audiences.iter().any(|it| *it == set.issuer.audience));
     match (best, all) {
         (Some(set), _) | (None, [set]) => Ok(set),
-        (None, []) => Err(refuse("this is a JWT, but the node has no --jwt-issuer")),
+        (None, []) => Err(refuse(
+            "the credential is a JWT, but the node has no --jwt-issuer to verify it with",
+        )),
         (None, _) => Err(refuse(format!(
-            "the JWT has the `iss` {}, which is none of this node's issuers",
+            "the JWT's `iss` claim is {}, which is none of this node's issuers",
             shown(&claims["iss"])
         ))),
     }
@@ -58,7 +60,10 @@ pub(super) fn verify<'a>(set: &'a KeySet, token: &str) -> Result<Verified<'a>, D
         && unverified["azp"].as_str().is_some_and(|it| it != issuer.audience)
     {
         let party = shown(&unverified["azp"]);
-        return Err(refuse(format!("the JWT was issued to {party}, and not to --oidc-client-id")));
+        return Err(refuse(format!(
+            "the JWT was issued to {party} (its `azp` claim), and not to this node's \
+             --oidc-client-id"
+        )));
     }
     let mut rules = Validation::new(header.alg);
     rules.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
@@ -80,22 +85,24 @@ pub(super) fn verify<'a>(set: &'a KeySet, token: &str) -> Result<Verified<'a>, D
         let name = header.kid.as_deref().unwrap_or(token);
         set.confirm_missing(&keys, secret::sha256(name.as_bytes()))?;
     }
-    Err(refuse(format!("no key of {} has signed the JWT", issuer.setting("url"))))
+    Err(refuse(format!("the JWT's signature matches no key of {}", issuer.setting("url"))))
 }
 
 fn explain(issuer: &Issuer, claims: &Value, failure: &ErrorKind) -> Denied {
     let differs = |claim: &str, field: &str, ours: &str| {
         let (theirs, setting) = (shown(&claims[claim]), issuer.setting(field));
         refuse(format!(
-            "the JWT has the `{claim}` {theirs}, and {setting} is `{ours}`: get a JWT with that \
-             value"
+            "the JWT's `{claim}` claim is {theirs}, but {setting} is `{ours}`: get a JWT with \
+             that value"
         ))
     };
     match failure {
         ErrorKind::InvalidAudience => differs("aud", "audience", &issuer.audience),
         ErrorKind::InvalidIssuer => differs("iss", "url", &issuer.url),
         ErrorKind::ExpiredSignature => refuse("the JWT has expired: get a new one"),
-        ErrorKind::ImmatureSignature => refuse("the JWT is not valid yet: check the clocks"),
+        ErrorKind::ImmatureSignature => {
+            refuse("the JWT is not valid yet: check the clocks of the issuer and this node")
+        }
         _ => refuse("the JWT needs the claims `iss`, `aud`, `sub` and `exp`"),
     }
 }

@@ -81,7 +81,8 @@ impl KeySet {
         if known.fetched_at > Some(first_missed) && Arc::ptr_eq(searched, &known.keys) {
             return Ok(());
         }
-        Err(Fault::not_ready(&format!("the keys of the issuer {}", self.issuer.url)).problem)
+        Err(Fault::not_ready(&format!("the signing keys of the JWT issuer {}", self.issuer.url))
+            .problem)
     }
 
     /// Follows the issuer's keys. It never returns.
@@ -144,7 +145,8 @@ impl KeySet {
             (Some(why), false) => (
                 Severity::Warning,
                 format!(
-                    "The keys of the issuer {url} cannot be fetched; the last ones stay in use. {why}."
+                    "The signing keys of the JWT issuer {url} cannot be fetched; the last ones \
+                     stay in use. {why}."
                 ),
             ),
             (Some(why), true) => (

@@ -219,7 +219,8 @@ impl Access {
         }
         Err(unauthenticated(
             "missing",
-            "this needs a credential: send `Authorization: Bearer SECRET`, or give a command --credential-file",
+            "this request needs a credential: send `Authorization: Bearer SECRET`, or pass \
+             --credential-file on the command line",
         ))
     }
 
@@ -256,7 +257,7 @@ impl Access {
         self.credentials().of_certificate(certificate).cloned().ok_or_else(|| {
             let cure = "make one with `leasehold credential create --certificate-name`";
             self.unknown(format!(
-                "no credential is for {}: {cure}",
+                "no credential is for {} (from the client certificate): {cure}",
                 quoted(&certificate.names.join(", "))
             ))
         })
@@ -329,7 +330,7 @@ impl Access {
             {
                 Err(unauthenticated(
                     "certificate",
-                    "the CA of the certificate is no longer in --tls-client-ca",
+                    "the CA of the client certificate is no longer in --tls-client-ca",
                 ))
             }
             Anchor::Key(key) if !self.key_sets.iter().any(|set| set.has(key)) => {
@@ -378,7 +379,10 @@ impl Access {
             if now.principal != caller.principal {
                 return Err(unauthenticated(
                     "unknown",
-                    format!("the credential {id} has another principal now"),
+                    format!(
+                        "the credential {id} was changed to another principal while the request \
+                         was open"
+                    ),
                 ));
             }
             permit(&now)
@@ -435,7 +439,7 @@ impl Access {
         let (anonymous, plain) =
             (caller.principal.is_anonymous(), !channel.is_tls && self.settings.tls.is_some());
         if self.mode() != AuthMode::Transitional {
-            let detail = "this port speaks TLS: write https:// instead of http://";
+            let detail = "this port requires TLS: write https:// instead of http://";
             let problem = || Problem {
                 reason: Some("tls".into()),
                 ..Problem::new(403, Code::Forbidden, detail)
@@ -472,8 +476,8 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
 
 fn cut_off() -> Denied {
     let detail = "this node has no contact with a leader, so it cannot tell whether the \
-                  credential is still valid; the one in --admin-credential-file works without a \
-                  leader";
+        credential is still valid; the credential in --admin-credential-file works without a \
+        leader";
     let problem = Problem::new(503, Code::NoLeader, detail);
     Box::new(Problem { reason: Some("credentials".into()), retry_after_ms: Some(250), ..problem })
 }

@@ -210,7 +210,10 @@ fn explain(error: RequestTokenError<io::Error, BasicErrorResponse>) -> Denied {
         _ => "Check --oidc-client-id and --oidc-client-secret-file",
     };
     let why = quoted(&refusal.to_string());
-    unauthenticated("sso", format!("the identity provider refuses the code with {why}. {cure}"))
+    unauthenticated(
+        "sso",
+        format!("the identity provider refuses the authorization code with {why}. {cure}"),
+    )
 }
 
 pub(super) fn unusable(why: impl std::fmt::Display) -> Denied {

@@ -100,7 +100,7 @@ impl Access {
 }
 
 fn ended() -> Denied {
-    unauthenticated("session", "the session has ended: sign in again")
+    unauthenticated("session", "the dashboard session has ended: sign in again")
 }
 
 impl Session {

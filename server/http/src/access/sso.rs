@@ -78,7 +78,9 @@ impl Sso {
     fn finish_once(&self, state: String) -> Result<(), Denied> {
         let mut finished = self.finished.lock();
         if finished.contains(&state) {
-            return Err(refuse("this sign-in was used before: sign in again"));
+            return Err(refuse(
+                "the identity provider's response to this sign-in was used before: sign in again",
+            ));
         }
         finished.push_front(state);
         finished.truncate(FINISHED_MAX);
@@ -107,7 +109,10 @@ impl Access {
         let (sso, _seat) = self.sso_seat(source)?;
         let redirect_url = RedirectUrl::new(self.redirect_url(headers).unwrap_or_default())
             .map_err(|_| {
-                refuse("the request has no usable Host header: set --oidc-redirect-url")
+                refuse(
+                    "the request has no usable Host header to build the OIDC redirect URL from: \
+                     set --oidc-redirect-url",
+                )
             })?;
         let (to, challenge) = sso.provider.authorize(redirect_url).await?;
         let next = if next.len() <= NEXT_BYTES_MAX { next } else { "" };
@@ -152,11 +157,16 @@ impl Access {
     }
 
     fn sso_seat(&self, source: Option<IpAddr>) -> Result<(&Sso, Seat<'_>), Denied> {
-        let sso = self.sso.as_ref().ok_or_else(|| refuse("this node has no --oidc-issuer"))?;
+        let sso = self.sso.as_ref().ok_or_else(|| {
+            refuse("single sign-on is not configured: this node has no --oidc-issuer")
+        })?;
         let mut seats = sso.seats.lock();
         let own = seats.iter().filter(|other| **other == source).count();
         if seats.len() >= AT_ONCE_MAX || own >= AT_ONCE_MAX / 2 {
-            return Err(unusable(format!("{} sign-ins are waiting for it", seats.len())));
+            return Err(unusable(format!(
+                "{} other sign-ins are already waiting for its response",
+                seats.len()
+            )));
         }
         seats.push(source);
         Ok((sso, Seat { sso, source }))
@@ -170,8 +180,9 @@ impl Access {
             text.and_then(|text| serde_json::from_slice::<Begun>(&BASE64.decode(text).ok()?).ok());
         match begun {
             None => Err(refuse(
-                "this browser has begun no sign-in at this address: sign in again. If it began at \
-                 another address, add that one to --oidc-redirect-url",
+                "this browser has begun no sign-in at this address (it sent no valid sign-in \
+                 cookie): sign in again. If the sign-in began at another address, add that \
+                 address to --oidc-redirect-url",
             )),
             Some(begun) if begun.challenge.state != state => Err(refuse(
                 "OIDC state mismatch: the `state` is not that of this browser's last sign-in: sign in again",

@@ -18,7 +18,11 @@ impl Access {
     pub(super) fn by_token(&self, token: &str, hash: [u8; 32]) -> Result<Caller, Denied> {
         if self.settings.auth == leasehold_wire::AuthMode::Off {
             // The cluster is closed, and the client should ask a member that knows the issuers.
-            return Err(crate::failure::Fault::not_ready("--auth required and JWT issuers").problem);
+            return Err(crate::failure::Fault::not_ready(
+                "a restart with --auth required and JWT issuers, without which it cannot verify a \
+                 JWT; use another node",
+            )
+            .problem);
         }
         let all = self.credentials();
         let remembered = all.by_token.read().get(&hash).cloned();
@@ -73,7 +77,7 @@ fn principal(Verified { issuer, claims, .. }: &Verified<'_>) -> Result<Principal
     let cure = format!("have the issuer send it, or name another claim with {setting}");
     Err(unauthenticated(
         "jwt",
-        format!("the claim `{claim}`, which names the caller, {problem}: {cure}"),
+        format!("the JWT claim `{claim}`, which names the caller, {problem}: {cure}"),
     ))
 }
 
@@ -82,14 +86,16 @@ fn no_credential(all: &Credentials, Verified { issuer, claims, .. }: &Verified<'
     let conditions = all.rules_of(issuer).flat_map(|(conditions, _)| conditions);
     let names: BTreeSet<_> = conditions.map(|it| claims::name_in(it)).collect();
     let who = claims::find(claims, &issuer.principal_claim).unwrap_or(&claims["sub"]);
-    let mut detail = format!("no credential is for {} of this issuer", shown(who));
+    let mut detail =
+        format!("the JWT is valid, but no credential is for {} of this issuer", shown(who));
     let describe = |name| match claims::find(claims, name) {
         Some(value) => format!("`{name}` with {}", shown(value)),
         None => format!("no claim `{name}`"),
     };
     let seen: Vec<_> = names.into_iter().take(CLAIMS_SHOWN_MAX).map(describe).collect();
     if !seen.is_empty() {
-        detail += &format!(", and no rule matches: the issuer has sent {}", seen.join(" and "));
+        detail +=
+            &format!(", and no claim rule matches: the issuer has sent {}", seen.join(" and "));
     }
     let command = format!("`leasehold credential create --issuer {}`", issuer.name);
     format!("{detail}. An admin gives access with {command} and `--claim` or `--jwt-subject`")

@@ -329,7 +329,8 @@ fn recognise(bytes: &[u8]) -> Option<Problem<'static>> {
             Some(Problem::new(400, Code::InvalidRequest, detail))
         }
         (b"31", true) => {
-            let detail = "the request head has more than 96 headers or 128 KiB";
+            let detail = "the request has more than 96 headers, or its request line and headers \
+                exceed 128 KiB";
             let expected = Some("at most 96 headers and 128 KiB in all".into());
             Some(Problem { expected, ..Problem::new(431, Code::HeadersTooLarge, detail) })
         }

@@ -30,7 +30,9 @@ impl RequestLine {
     pub(crate) fn advice(&self) -> Option<String> {
         if self.0.first() == Some(&leasehold_util::tls::HANDSHAKE) {
             return Some(
-                "this node has no --tls-cert: write http:// instead of https://".to_owned(),
+                "this node has no --tls-cert, so it does not accept TLS: write http:// instead of \
+                 https://"
+                    .to_owned(),
             );
         }
         let start = self.0.windows(2).position(|pair| pair == b" /")? + 1;

@@ -18,9 +18,10 @@ pub(crate) fn membership(error: &MembershipError) -> Problem<'static> {
     use MembershipError as E;
     let conflict = |reason: &'static str| conflict(reason, error);
     match error {
-        E::NotLeading { .. } => {
-            soon(Code::NoLeader, "the leader changed; the members were not changed")
-        }
+        E::NotLeading { .. } => soon(
+            Code::NoLeader,
+            "the leader changed during the request; the cluster membership was not changed",
+        ),
         E::ShuttingDown => soon(Code::ShuttingDown, "the node is stopping"),
         E::OutcomeUnknown => Problem { detail: error.to_string().into(), ..outcome_unknown(None) },
         E::NoSuchNode { .. } => {
@@ -77,7 +78,7 @@ pub(crate) fn transfer(error: &TransferError) -> Problem<'static> {
 
 /// The target of a transfer can run fewer policies than the leader.
 pub(crate) fn unfit(id: u64, why: &str) -> Problem<'static> {
-    let detail = format!("node {id} cannot run everything that the leader runs: {why}");
+    let detail = format!("node {id} cannot run every policy that the leader runs: {why}");
     with_field("to", conflict("policy", &detail))
 }
 

@@ -61,8 +61,11 @@ impl Fault {
     }
 
     pub(crate) fn method_not_allowed(allow: String) -> Self {
-        let problem =
-            Problem::new(405, Code::MethodNotAllowed, format!("this route allows only {allow}"));
+        let problem = Problem::new(
+            405,
+            Code::MethodNotAllowed,
+            format!("the HTTP method is not allowed: this route allows only {allow}"),
+        );
         Self { allow: Some(allow), ..problem.into() }
     }
 

@@ -68,15 +68,19 @@ fn unspread(failure: Failure) -> Problem<'static> {
         Failure::ClientFull { max } => client_full(max),
         Failure::TeamFull(over) => team_full(&over),
         Failure::NoLeader => no_leader("the cluster has no leader; try again shortly"),
-        Failure::NotReady => soon(Code::NotReady, "the node has not applied its log yet"),
+        Failure::NotReady => soon(
+            Code::NotReady,
+            "the node is not ready to grant locks yet: its token floor is not in force",
+        ),
         Failure::AboveLevel { needs, level } => retry(
             LATER_MS,
             Problem::new(
                 503,
                 Code::NotReady,
                 format!(
-                    "this needs command version {needs}, but the cluster is at {level} until all \
-                     of its members are upgraded and run without --command-version-max"
+                    "this request needs command version {needs} (the format of Raft log entries), \
+                     but the cluster is at {level} until all of its members are upgraded and run \
+                     without --command-version-max"
                 ),
             ),
         ),
@@ -87,7 +91,7 @@ fn unspread(failure: Failure) -> Problem<'static> {
             Problem::new(
                 503,
                 Code::StorageFull,
-                "the disk is full, except for the space reserved for releases",
+                "the disk is full, except for the space reserved for releasing locks",
             ),
         ),
         Failure::ShuttingDown => soon(Code::ShuttingDown, "the node is stopping"),
@@ -119,13 +123,13 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         Refusal::TtlOutOfRange { min_ms, max_ms } => ttl_out_of_range(min_ms, max_ms),
         Refusal::TtlAboveCap { cap_ms } => ttl_above_cap(cap_ms),
         Refusal::LeaseIsExplicit => {
-            let detail = "the grant is attached to a lease that was opened separately, whose TTL \
-                 cannot be changed";
+            let detail = "`ttl_ms` cannot be changed for this grant: the grant is attached to a \
+                lease that was opened separately, and that lease's TTL is fixed";
             with_field("ttl_ms", Problem::new(409, Code::Conflict, detail))
         }
         Refusal::LeaseIsSingle => {
             let detail =
-                "the lease was opened for a single grant, so no other can be attached to it";
+                "the lease was opened for a single grant, so no other grant can be attached to it";
             with_field("lease_id", Problem::new(409, Code::Conflict, detail))
         }
         Refusal::LeaseEnded { how, ended_at_ms } => {
@@ -157,7 +161,7 @@ fn refused(refusal: Refusal) -> Problem<'static> {
             ..Problem::new(
                 410,
                 Code::GrantEnded,
-                "the grant or wait that this request id created has ended",
+                "the grant or wait that this request refers to has already ended",
             )
         },
         Refusal::RequestReused => {
@@ -172,11 +176,15 @@ fn refused(refusal: Refusal) -> Problem<'static> {
                 ..Problem::new(412, Code::PreconditionFailed, detail)
             }
         }
-        Refusal::NotWaiting => Problem::new(404, Code::NotFound, "no such request is waiting"),
+        Refusal::NotWaiting => Problem::new(
+            404,
+            Code::NotFound,
+            "no acquire request of this client with this request id is waiting for a lock",
+        ),
         Refusal::OnHold { hold_ms } => {
-            let detail = "the service was restored, or may have lost the end of its log; grants \
-                          are paused until all earlier leases must have expired, unless an \
-                          operator runs `leasehold cluster lift-hold`";
+            let detail = "the service was restored from a backup, or may have lost the end of its \
+                Raft log; grants are paused until all earlier leases must have expired, unless an \
+                operator runs `leasehold cluster lift-hold`";
             retry(hold_ms.max(50), Problem::new(503, Code::NotReady, detail))
         }
         // The term changed before the command was applied, so it had no effect.
@@ -215,7 +223,7 @@ fn who_holds(holders: &[Holder], total: usize) -> String {
         _ => format!("{total} clients"),
     };
     match grant.permit {
-        Some(_) => format!("the permits of `{}` are held by {who}", grant.resource),
+        Some(_) => format!("the permits of the semaphore `{}` are held by {who}", grant.resource),
         None => format!("the lock `{}` is held by {who}", grant.resource),
     }
 }
@@ -234,14 +242,16 @@ fn not_holding(named: &Holding, grant: Option<&Grant>) -> Problem<'static> {
             )
         }
     };
-    let detail = format!("`holding` names token {token} of {resource}, but {why}");
+    let detail = format!(
+        "the field `holding` says that the client holds {resource} with token {token}, but {why}"
+    );
     with_field("holding", Problem::new(409, Code::Conflict, detail))
 }
 
 fn wait_timeout(timeout: &WaitTimeout) -> Problem<'static> {
     let holders = to_wire::holders(&timeout.holders);
     let detail = format!(
-        "no grant within {} ms: {}",
+        "the lock was not granted within {} ms: {}",
         timeout.waited_ms,
         who_holds(&timeout.holders, timeout.holders_total)
     );
@@ -260,17 +270,27 @@ fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
     let (reason, what, retry_ms) = match bound {
         Bound::Queue => ("queue_full", "waiters are queued for the resource", Some(SOON_MS)),
         Bound::ClientTickets => ("client", "requests of this client are queued", Some(SOON_MS)),
-        Bound::LeaseItems => ("capacity", "grants and tickets are on the lease", Some(SOON_MS)),
+        Bound::LeaseItems => {
+            ("capacity", "grants and queued requests are attached to the lease", Some(SOON_MS))
+        }
         Bound::Tickets => ("capacity", "waiters are queued in total", Some(SOON_MS)),
         Bound::Grants => ("capacity", "grants are live in total", Some(ROOM_MS)),
         Bound::Leases => ("capacity", "leases are open in total", Some(ROOM_MS)),
         Bound::Metadata => ("capacity", "bytes of metadata are stored in total", Some(ROOM_MS)),
         Bound::Domains => ("capacity", "domains have settings of their own", None),
-        Bound::CatalogWrite => ("capacity", "bytes fit into one change of the policies", None),
+        Bound::CatalogWrite => (
+            "capacity",
+            "bytes is the most that one change of policies, bindings or credentials may write",
+            None,
+        ),
         Bound::CatalogKeys => ("capacity", "chunks of policies and bindings are stored", None),
         Bound::CatalogBytes => ("capacity", "bytes of policies and bindings are stored", None),
         // No wait helps: an operator has to found a new cluster.
-        Bound::Tokens => ("capacity", "tokens have been issued, and none is left", None),
+        Bound::Tokens => (
+            "capacity",
+            "fencing tokens have been issued, and the token counter cannot go higher",
+            None,
+        ),
     };
     Problem {
         reason: Some(reason.into()),
@@ -282,8 +302,10 @@ fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
 }
 
 fn client_full(max: u64) -> Problem<'static> {
-    let detail =
-        format!("the client has reached client_grants_max ({max}): release some of its locks");
+    let detail = format!(
+        "the client has reached client_grants_max ({max}), the limit on grants per client: \
+         release some of its locks"
+    );
     Problem {
         reason: Some("client".into()),
         max: Some(max),
@@ -293,7 +315,8 @@ fn client_full(max: u64) -> Problem<'static> {
 
 fn team_full(OverQuota { principal, bound, reserve }: &OverQuota) -> Problem<'static> {
     let detail = format!(
-        "the team of `{principal}` has used its quota of {bound}; its reserve is {reserve}"
+        "the team of `{principal}` (all callers with the same scope) has used its quota of \
+         {bound}; the share reserved for each team is {reserve}"
     );
     Problem {
         reason: Some("capacity".into()),
@@ -338,14 +361,20 @@ fn gone(gone: Gone) -> Problem<'static> {
                 ..Problem::new(410, Code::GrantEnded, detail)
             }
         }
-        Gone::Forgotten => Problem::new(410, Code::GrantEnded, "the grant ended long ago"),
+        Gone::Forgotten => Problem::new(
+            410,
+            Code::GrantEnded,
+            "the grant ended so long ago that it is no longer in the history",
+        ),
         Gone::Never { asked, holders } => never(&asked, &holders),
     }
 }
 
 fn never(Holding { resource, token }: &Holding, holders: &[Holder]) -> Problem<'static> {
-    let holder = holders.first().map_or("nobody".to_owned(), |one| one.grant.token.to_string());
-    let detail = format!("token {token} does not hold {resource}; {holder} does");
+    let holder = holders.first().map_or("none".to_owned(), |one| one.grant.token.to_string());
+    let detail = format!(
+        "token {token} does not hold {resource}; the token of the current holder is {holder}"
+    );
     Problem {
         holders: Some(to_wire::holders(holders)),
         ..Problem::new(409, Code::NotHolder, detail)
@@ -354,8 +383,14 @@ fn never(Holding { resource, token }: &Holding, holders: &[Holder]) -> Problem<'
 
 fn outcome_unknown(request_id: Option<&leasehold_core::RequestId>) -> Problem<'static> {
     let detail = match request_id {
-        Some(_) => "the request may or may not take effect; repeat it with its request_id",
-        None => "the request may or may not take effect; check before you repeat it",
+        Some(_) => {
+            "the outcome is unknown: the request may or may not take effect; repeat it with its \
+             request_id"
+        }
+        None => {
+            "the outcome is unknown: the request may or may not take effect; check the current \
+             state before you repeat it"
+        }
     };
     Problem {
         request_id: request_id.map(|id| id.as_str().to_owned().into()),
@@ -365,7 +400,7 @@ fn outcome_unknown(request_id: Option<&leasehold_core::RequestId>) -> Problem<'s
 
 /// The problem for a forwarded read that got no answer.
 pub(crate) fn leader_silent() -> Problem<'static> {
-    no_leader("the leader did not answer; nothing was changed")
+    no_leader("the leader did not answer the request that this node forwarded; nothing was changed")
 }
 
 fn soon(code: Code, detail: &'static str) -> Problem<'static> {

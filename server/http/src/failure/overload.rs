@@ -24,7 +24,8 @@ pub(super) fn at_gate(refusal: &Refusal) -> Problem<'static> {
             Problem { domain, ..at_limit(429, Code::Shed, "domain", detail) }
         }
         Budget::Deadline => out_of_time(
-            "the Raft log is too slow for the request's Leasehold-Timeout-Ms; nothing was done",
+            "the Raft log is too slow to commit the request within the time in its \
+             Leasehold-Timeout-Ms header; nothing was done",
         ),
     };
     let retry_after_ms = Some(refusal.retry_after.as_millis() as u64);
@@ -46,15 +47,16 @@ pub(super) fn wait_refused(refused: &WaitRefused) -> Problem<'static> {
         Some(max) => (
             "queue_full",
             format!(
-                "a limit is reached: {max} waiters are queued for the resource, for about \
-                 {predicted_ms} ms"
+                "a limit is reached: {max} waiters are queued for the resource, and the wait \
+                 would take about {predicted_ms} ms"
             ),
         ),
         None => (
             "wait",
             format!(
                 "the wait would take about {predicted_ms} ms behind the holder and {queue_length} \
-                 waiters, which `wait_ms` does not safely cover; nothing was done"
+                 waiters, so `wait_ms` might run out first; the request was not queued, and \
+                 nothing was done"
             ),
         ),
     };

@@ -217,7 +217,11 @@ pub(crate) fn peer_addr(text: &str) -> Result<&str, Invalid> {
     let fits = text.chars().count() <= schema::ADDR_MAX as usize
         && text.rsplit_once(':').is_some_and(|(host, at)| legal(host) && port(at));
     fits.then_some(text).ok_or_else(|| {
-        Invalid::field("peer_addr", "is not the address of a node", "HOST:PORT, as 10.0.0.4:7171")
+        Invalid::field(
+            "peer_addr",
+            "is not a valid address: write HOST:PORT",
+            "HOST:PORT, as 10.0.0.4:7171",
+        )
     })
 }
 
@@ -267,7 +271,7 @@ pub(crate) fn lease_id(text: &str) -> Result<LeaseId, Invalid> {
     LeaseId::parse(text).ok_or_else(|| {
         Invalid::field(
             "lease_id",
-            "is not the id of a lease",
+            "is not the id of a lease, which has 32 lower-case hexadecimal digits",
             "32 hexadecimal digits in lower case",
         )
     })
@@ -292,7 +296,8 @@ fn ttl_ms(number: u64, limits: &Limits) -> Result<u64, Invalid> {
 pub(crate) fn permits(number: u64, mode: wire::Mode) -> Result<u16, Invalid> {
     let permits = number_within("permits", number, 1, wire::PERMITS_MAX.into())?;
     if mode == wire::Mode::Exclusive {
-        let problem = format!("is exclusive, but `permits` {permits} needs a shared lock");
+        let problem =
+            format!("is exclusive, but a semaphore (`permits` {permits}) needs the mode shared");
         return Err(Invalid::field("mode", problem, "shared"));
     }
     Ok(permits as u16)
@@ -323,7 +328,11 @@ pub(crate) fn bounded(field: &'static str, length: usize, max: usize) -> Result<
     if length <= max {
         return Ok(());
     }
-    Err(Invalid::field(field, format!("has {length} items"), format!("at most {max} items")))
+    Err(Invalid::field(
+        field,
+        format!("has {length} items, but at most {max} are allowed"),
+        format!("at most {max} items"),
+    ))
 }
 
 fn basis(ttl: Option<u64>, lease: Option<&str>, rules: &Rules<'_>) -> Result<Basis, Invalid> {

@@ -181,8 +181,8 @@ impl Gate {
         self.answers_refused.count();
         let max = self.answers_max;
         let detail = format!(
-            "responses that clients have not read have filled answers_max_bytes ({max}): try \
-             again, or ask with a smaller `limit`"
+            "this node's buffer for responses that clients have not read yet is full \
+             (answers_max_bytes is {max}): try again, or ask with a smaller `limit`"
         );
         Fault::at_bound(Code::Overloaded, "answers", max, detail)
     }
@@ -263,8 +263,13 @@ impl Refusals {
 
     fn concern(&self, code: &'static str, what: &str, advice: &str) -> Option<Concern<'static>> {
         let ago = (*self.last.lock())?.elapsed();
-        let message =
-            || format!("This node refused {what}, last {} s ago. {advice}", ago.as_secs());
+        let message = || {
+            format!(
+                "This node refused {what} because a limit was reached, most recently {} s ago. \
+                 {advice}",
+                ago.as_secs()
+            )
+        };
         (ago < RECENT)
             .then(|| Concern::new(Severity::Warning, code, message(), self.total.get(), 0))
     }

@@ -106,8 +106,8 @@ fn sign_out_person(app: &App, all: &Credentials, principal: &Principal) -> Resul
     let at = people.entry(person).or_default();
     *at = now.max(at.saturating_add(1));
     if people.len() > SIGN_OUTS_MAX {
-        let detail =
-            "the limit on recorded sign-outs is reached: revoke the claim rule to end its sessions";
+        let detail = "the limit on recorded sign-outs is reached: to end the user's sessions, \
+            revoke the claim rule (the credential) that lets the user sign in";
         return Err(wire::Problem::new(409, wire::Code::Conflict, detail).into());
     }
     Ok(vec![(format!("{SIGN_OUT_KEYS}{list}"), serde_json::to_vec(&people).ok())])

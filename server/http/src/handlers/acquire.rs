@@ -37,8 +37,8 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let max = app.settings.proxied_wait_ms_max;
     if wait_ms > max && head::is_proxied(request.head) {
         warnings.push(format!(
-            "`wait_ms` {wait_ms} is shortened to {max} behind a proxy: to wait longer, repeat \
-             the request with `request_id` and `keep_place`"
+            "`wait_ms` {wait_ms} is shortened to {max}, because the request came through a proxy: \
+             to wait longer, repeat the request with `request_id` and `keep_place`"
         ));
         wait_ms = max;
     }

@@ -121,16 +121,17 @@ fn no_leader(seen: &Seen<'_>) -> Option<Concern<'static>> {
 
 fn storage_full(seen: &Seen<'_>) -> Option<Concern<'static>> {
     seen.storage_full.then(|| {
-        let message = "The disk of this node is full, or no quorum has space: acquires are \
-             refused, releases still work. Free some space.";
+        let message = "The disk of this node is full, or too few voters have disk space to form a \
+            quorum: acquires are refused, releases still work. Free some space.";
         Concern::new(Severity::Critical, "storage_full", message, 1, 0).see(STATUS)
     })
 }
 
 fn storage_low(seen: &Seen<'_>) -> Option<Concern<'static>> {
     seen.reserve_incomplete.then(|| {
-        let message = "The disk of this node is too full for its reserved space, so releases may \
-             fail if it fills up. Free three times `--reserve-bytes`.";
+        let message = "The disk of this node is too full to set aside the space that is reserved \
+            for releasing locks, so releases may fail if it fills up. Free three times as much \
+            space as `--reserve-bytes`.";
         Concern::new(Severity::Warning, "storage_low", message, 1, 0)
     })
 }
@@ -138,9 +139,9 @@ fn storage_low(seen: &Seen<'_>) -> Option<Concern<'static>> {
 fn on_hold(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.hold_ms > 0).then(|| {
         let message = format!(
-            "The service was restored, or may have lost the end of its log. It grants nothing for \
-             {} at most, until all earlier leases must have expired. If all holders have stopped, \
-             an operator can end the grant pause early.",
+            "The service was restored from a backup, or may have lost the end of its Raft log. It \
+             grants nothing for {} at most, until all earlier leases must have expired. If all \
+             holders have stopped, an operator can end the grant pause early.",
             roughly(seen.hold_ms)
         );
         Concern::new(Severity::Warning, "on_hold", message, seen.hold_ms, 0)
@@ -152,10 +153,10 @@ fn tokens_behind(seen: &Seen<'_>) -> Option<Concern<'static>> {
     let Seen { last_token, outside_token, .. } = *seen;
     (outside_token > last_token).then(|| {
         let message = format!(
-            "Storage, a fence check or this node's token floor names token {outside_token}, and \
-             this service is at {last_token}. Storage that an earlier service has used refuses \
-             lower tokens: restart every node with `--token-floor auto --fence-url URL` or \
-             `--token-floor N`."
+            "This cluster's last fencing token is {last_token}, but storage, a fence check or \
+             this node's token floor reports the higher token {outside_token}. Storage that has \
+             seen such a token from an earlier installation refuses lower tokens: restart every \
+             node with `--token-floor auto --fence-url URL` or `--token-floor N`."
         );
         Concern::new(Severity::Warning, "tokens_behind", message, last_token, outside_token)
     })
@@ -213,18 +214,18 @@ fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
     let off = format!("{} {}", roughly(value), if by_ms < 0 { "behind" } else { "ahead" });
     let message = match effect {
         JumpEffect::Ignored => format!(
-            "This node's wall clock is {off}, by its monotonic clock or its peers. Time stamps \
-             ignore it for now, and follow it within an hour unless the other members disagree. \
-             Set the clock if it is wrong."
+            "This node's wall clock is {off}, compared with its monotonic clock or its peers. \
+             Time stamps ignore the jump for now, and follow the wall clock within an hour unless \
+             the other members disagree. Set the clock if it is wrong."
         ),
         JumpEffect::Reverted => format!(
-            "This node's wall clock was {off} and came back. Time stamps ignored the jump, and it \
-             deleted no history."
+            "This node's wall clock was {off} and came back. Time stamps ignored the jump, and no \
+             history was deleted because of it."
         ),
         JumpEffect::Followed => format!(
             "This node's wall clock jumped ({off}), and time stamps follow it: durations across \
-             the jump are off by that much. Deletion by age pauses for as long, a day at most. \
-             Set the clock if it is wrong."
+             the jump are off by that much. The deletion of old history pauses for the length of \
+             the jump, a day at most. Set the clock if it is wrong."
         ),
     };
     Concern::new(Severity::Warning, "clock_jumped", message, value, 0)
@@ -233,10 +234,10 @@ fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
 fn stamps_ahead(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.stamps_ahead_ms > 0).then(|| {
         let message = format!(
-            "The newest time stamp is {} ahead of this node's clock: this clock is behind, or a \
-             leader's was ahead. Time stamps never go back, so new records carry that time until \
-             the leader's clock reaches it, and `grants --at` misses them. Locks and tokens are \
-             not affected.",
+            "The newest time stamp in the cluster's records is {} ahead of this node's clock: \
+             this clock is behind, or a leader's was ahead. Time stamps never go back, so new \
+             records carry that time until the leader's clock reaches it, and `grants --at` \
+             misses them. Locks and tokens are not affected.",
             roughly(seen.stamps_ahead_ms)
         );
         Concern::new(Severity::Warning, "stamps_ahead", message, seen.stamps_ahead_ms, 0)
@@ -280,7 +281,7 @@ fn near(usage: &Usage) -> Option<Concern<'static>> {
         (Severity::Warning, "is nearly reached: at the limit, requests are refused")
     };
     let Usage { name, used, max } = usage;
-    let message = format!("{used} of {max}: the limit {name} {state}.");
+    let message = format!("The limit {name} {state} ({used} of {max} in use).");
     Some(Concern::new(severity, name, message, *used, *max))
 }
 

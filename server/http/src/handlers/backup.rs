@@ -16,8 +16,9 @@ use std::io;
 
 const BACKUP: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
-const FIRST_RELEASE: &str = "without a User-Agent the backup is one that release 0.1.0 can read: \
-    its grants lack client addresses, last renewals and the metadata of ended leases";
+const FIRST_RELEASE: &str = "the request has no User-Agent header, so the backup is in the format \
+    of release 0.1.0: its grants lack client addresses, last renewals and the metadata of ended \
+    leases";
 
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;

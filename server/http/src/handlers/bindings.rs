@@ -53,7 +53,7 @@ pub(super) fn shown<'a>(
 ) -> Result<&'a Binding, Denied> {
     let (binding, scope) = (catalog.binding(name)?, &caller.read_scope);
     caller.within(scope, is_within(scope, &binding.current.pattern), || {
-        format!("the pattern of `{name}`")
+        format!("the pattern of the binding `{name}`")
     })?;
     Ok(binding)
 }
@@ -62,7 +62,7 @@ pub(super) fn shown<'a>(
 fn may_replace(catalog: &Catalog, name: &str, caller: &Caller) -> Result<(), Denied> {
     let is_own =
         catalog.binding(name).ok().is_none_or(|it| is_within(&caller.scope, &it.current.pattern));
-    caller.within(&caller.scope, is_own, || format!("the pattern of `{name}`"))
+    caller.within(&caller.scope, is_own, || format!("the pattern of the binding `{name}`"))
 }
 
 fn may_bind(pattern: &str, caller: &Caller) -> Result<(), Denied> {
@@ -83,8 +83,8 @@ fn check_quota(
         let own = patterns.iter().filter(|it| is_within(&caller.scope, it)).count() as u64;
         if !team.may_have(|| own + 1, patterns.len() as u64 + 1, max as u64) {
             let detail = format!(
-                "`{}` is beyond the team's quota: it has {own} of the {max} such bindings that all \
-                 teams share; delete one",
+                "the binding `{}` would exceed the team's quota: the team has {own} of the {max} \
+                 such bindings that all teams share; delete one of the team's bindings",
                 new.name
             );
             return Err(Problem::new(409, Code::Conflict, detail).into());
@@ -150,7 +150,9 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
             check_precondition(&headers, catalog, &name)?;
             let change = catalog.rollback(&name, wanted.revision, author)?;
             let is_own = is_within(&caller.scope, &change.value.current.pattern);
-            caller.within(&caller.scope, is_own, || "the pattern of that revision".to_owned())?;
+            caller.within(&caller.scope, is_own, || {
+                "the pattern of the binding's requested revision".to_owned()
+            })?;
             check_quota(catalog, &change.value, &caller, team)?;
             Ok(with_target(change))
         });
@@ -189,7 +191,10 @@ fn check_precondition(headers: &HeaderMap, catalog: &Catalog, name: &str) -> Res
     let current = current.map_or_else(|| "none".to_owned(), |now| now.0.to_string());
     let detail = match expected {
         Expected::Absent => format!("the binding `{name}` exists already, at revision {current}"),
-        _ => format!("the current revision is {current}: somebody changed the binding"),
+        _ => format!(
+            "If-Match does not match the binding `{name}`, whose current revision is {current}: \
+             somebody changed the binding"
+        ),
     };
     let problem = Problem::new(412, Code::PreconditionFailed, detail);
     Err(Problem { current: Some(current.into()), ..problem }.into())

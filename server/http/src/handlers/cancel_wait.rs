@@ -12,7 +12,9 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     if let Some(resource) = app.node.resource_of_request(&owner, &request_id) {
         let caller = &request.caller;
         let is_within = caller.scope.covers(resource.as_str());
-        caller.within(&caller.scope, is_within, || "the lock of that request".to_owned())?;
+        caller.within(&caller.scope, is_within, || {
+            "the lock of the request to be cancelled".to_owned()
+        })?;
     }
     let cancelled = app.node.cancel_wait(request.call, owner, request_id).await?;
     app.telemetry.recorder.served(None, &[]);

@@ -35,7 +35,12 @@ pub(crate) async fn found(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn confirm_move(app: &App, request: &Request<'_>) -> Answered {
     request.body_or_default::<wire::Empty>()?;
     let ConfirmedMove { moved, missing, unverified, .. } = app.node.confirm_move().await?;
-    tracing::warn!(?moved, ?unverified, by = %request.caller.principal, "new addresses confirmed");
+    tracing::warn!(
+        ?moved,
+        ?unverified,
+        by = %request.caller.principal,
+        "an operator confirmed the new addresses of cluster members"
+    );
     Ok(Answer::json(&wire::MoveConfirmed::new(moved, missing, unverified)).no_store())
 }
 

@@ -102,7 +102,8 @@ fn check_new<'a>(
     {
         let (id, principal) = (&old.id, quoted(&old.principal));
         return Err(conflict(format!(
-            "the credential {id} of another issuer has the principal {principal}: revoke it, or choose another name"
+            "the credential {id} of another issuer already has the principal {principal}: revoke \
+             that credential, or choose another principal"
         )));
     }
     if all.by_id.len() >= CREDENTIALS_MAX {
@@ -132,8 +133,8 @@ fn replacement(
     if names_proof && new.proof() != old.proof() {
         let id = &old.credential.id;
         return Err(conflict(format!(
-            "the credential {id} has a different secret, subject or claims: create a new one, \
-             and then revoke it"
+            "the credential {id} has a different secret, subject or claims, and --replace cannot \
+             change those: create a new credential, and then revoke {id}"
         )));
     }
     if wanted.principal.is_some() && !old.credential.claims.is_empty() {
@@ -142,7 +143,8 @@ fn replacement(
     if wanted.scopes.is_empty() && !old.credential.scopes.is_empty() && !unscoped {
         let scopes = quoted(&old.credential.scopes.join(", "));
         let problem = format!(
-            "is required, because the credential has {scopes}: repeat that, or allow all resources with `unscoped`"
+            "is required, because the credential being replaced has the scopes {scopes}: repeat \
+             them, or allow all resources with `unscoped`"
         );
         return Err(Invalid::field("scopes", problem, "the whole new scope").into());
     }
@@ -194,7 +196,9 @@ pub(crate) async fn revoke(app: &App, request: &Request<'_>) -> Answered {
         .values()
         .any(|(it, _)| it.id != id && !it.claims.is_empty() && it.issuer == gone.issuer);
     let warning = has_rules.then(|| {
-        "its JWTs may still match a rule of their issuer: see `credential list`".to_owned()
+        "JWTs that used the revoked credential may still be accepted through a claim rule of \
+         their issuer: see `credential list`"
+            .to_owned()
     });
     let answer = Answer::json(&wire::CredentialRevoked { id, missing_nodes });
     answer::with_warnings(Ok(answer.at(revision).no_store()), Vec::from_iter(warning))
@@ -205,7 +209,8 @@ pub(super) fn own_credential<'a>(app: &App, caller: &'a Caller) -> Result<&'a st
     caller.credential().ok_or_else(|| {
         let detail = match app.access.mode() {
             AuthMode::Off => "this node checks no credentials: start it with --auth required or --auth transitional",
-            _ => "this request needs a credential, such as that in the node's --admin-credential-file",
+            _ => "this request needs a credential, such as the secret in the node's \
+                --admin-credential-file",
         };
         unauthenticated("missing", detail).into()
     })
@@ -291,7 +296,10 @@ fn warnings(app: &App, credential: &Credential) -> Vec<String> {
         .chain(&credential.read_scopes)
         .filter(|scope| !scope.contains('/'));
     let bare = bare.map(|scope| {
-        format!("the scope `{scope}` is one resource: `{scope}/` covers everything below it")
+        format!(
+            "the scope `{scope}` covers only the one resource with that name: `{scope}/` covers \
+             everything below it"
+        )
     });
     lacks
         .map(|flag| format!("the credential cannot be used until the nodes have {flag}"))

@@ -48,8 +48,8 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let wanted: wire::SetDomainSettings = wire::parse(&request.body)?;
     let limits = from_wire::domain_limits(&wanted)?;
     let (domain, version, revision) = change(app, request, Some(limits)).await?;
-    let version =
-        version.ok_or_else(|| Fault::internal("the new settings have no version".to_owned()))?;
+    let version = version
+        .ok_or_else(|| Fault::internal("the domain's new settings have no version".to_owned()))?;
     let settings = DomainSettings { limits, version };
     let answer = Answer::json(&shape(&domain, settings)).tagged(version.0);
     Ok(answer.at(revision).no_store())

@@ -130,7 +130,10 @@ fn unknown(token: Token, why: NoGrant) -> Fault {
         NoGrant::NeverIssued => ("never_issued", format!("token {token} was never issued")),
         NoGrant::Forgotten => (
             "forgotten",
-            format!("the grant with token {token} ended so long ago that it is not known any more"),
+            format!(
+                "the grant with token {token} ended so long ago that it is no longer in the \
+                 history"
+            ),
         ),
     };
     let problem = Problem::new(404, Code::NotFound, detail);
@@ -140,7 +143,10 @@ fn unknown(token: Token, why: NoGrant) -> Fault {
 /// An empty page would wrongly claim that no grant was valid.
 fn before_the_record(since_ms: u64) -> Problem<'static> {
     let since = Time(since_ms);
-    let detail = format!("the history no longer covers that time: it is complete since {since}");
+    let detail = format!(
+        "the grant history no longer covers the requested time: it is complete only since \
+         {since}"
+    );
     Problem { reason: Some("forgotten".into()), ..Problem::new(404, Code::NotFound, detail) }
 }
 

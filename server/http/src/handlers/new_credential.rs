@@ -67,7 +67,12 @@ fn proof(wanted: &CredentialRequest) -> Result<(CredentialKind, Option<String>),
         _ => "claims",
     };
     let allowed = "at most one of jwt_subject, claims, certificate_name and sha256";
-    Err(Invalid::field(field, "cannot be combined with another authentication method", allowed))
+    Err(Invalid::field(
+        field,
+        "cannot be combined with another authentication method: give only one of `jwt_subject`, \
+         `claims`, `certificate_name` and `sha256`",
+        allowed,
+    ))
 }
 
 /// A subject without an issuer is of `--jwt-issuer`, also if the nodes get that flag only later.
@@ -88,9 +93,9 @@ fn issuer<'a>(
         (Some(_), _) if kind != CredentialKind::Jwt => {
             Err(wrong("needs `jwt_subject` or `claims`".to_owned()))
         }
-        (Some(text), _) => {
-            find(text).map(Some).ok_or_else(|| wrong(format!("is {}, and {known}", quoted(text))))
-        }
+        (Some(text), _) => find(text).map(Some).ok_or_else(|| {
+            wrong(format!("is {}, which is not a configured JWT issuer: {known}", quoted(text)))
+        }),
         (None, _) if kind != CredentialKind::Jwt => Ok(None),
         (None, [only]) => Ok(Some(only)),
         (None, _)
@@ -98,7 +103,7 @@ fn issuer<'a>(
         {
             Ok(find(Issuer::JWT))
         }
-        (None, _) => Err(wrong(format!("is missing, and {known}"))),
+        (None, _) => Err(wrong(format!("is required for this JWT credential: {known}"))),
     }
 }
 
@@ -161,7 +166,8 @@ fn check_reach(
     CreateCredential { role, scopes, read_scopes, .. }: &CreateCredential,
 ) -> Result<(), Invalid> {
     if *role == Role::Admin && !scopes.is_empty() {
-        let problem = "cannot limit an admin, who can create any credential: use the role operator";
+        let problem = "cannot limit an admin, because an admin can create any credential: use the \
+            role operator";
         return Err(Invalid::field("scopes", problem, "none for the role admin"));
     }
     if scopes.is_empty() && !read_scopes.is_empty() {
@@ -200,10 +206,12 @@ fn checked_scopes(field: &'static str, scopes: &[String]) -> Result<Vec<String>,
         let why = match from_wire::resource(scope) {
             Err(invalid) => invalid.problem,
             Ok(_) if scope == "/" || scope.trim_matches('*').is_empty() => {
-                "does not mean all resources: for that, give no scope".into()
+                "does not mean all resources: to allow all resources, give no scope".into()
             }
             Ok(_) if scope.contains('*') => {
-                "is a pattern: end it at a slash, like `payments/`".into()
+                "is a pattern, but scopes have no wildcards: write a prefix that ends with a \
+                 slash, like `payments/`"
+                    .into()
             }
             Ok(_) if scope.contains(',') => "has a comma: give each scope by itself".into(),
             Ok(_) if has_slip(scope) => "has a space or a byte order mark around it".into(),

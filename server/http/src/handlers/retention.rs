@@ -41,9 +41,9 @@ pub(super) fn concern(retention: &Retention) -> Option<Concern<'static>> {
     let max_bytes = retention.max_bytes?;
     let since = Time(retention.complete_since_ms?);
     let message = format!(
-        "This node's history has reached its budget of {max_bytes} bytes, so grants that ended \
-         before {since} were dropped early. Locks and the audit are not affected. Enlarge the \
-         volume, raise `--history-max-bytes`, or lower the retention."
+        "This node's grant history has reached its size limit of {max_bytes} bytes, so grants \
+         that ended before {since} were dropped early. Locks and the audit log are not affected. \
+         Enlarge the volume, raise `--history-max-bytes`, or lower the retention."
     );
     let concern = Concern::new(Severity::Warning, "history_truncated", message, 1, 0);
     Some(concern.see("leasehold retention show"))
@@ -52,8 +52,10 @@ pub(super) fn concern(retention: &Retention) -> Option<Concern<'static>> {
 /// A slip such as `6m` for six months would wipe the history on every member.
 fn check_not_lower(field: &'static str, given: Option<u64>, current: u64) -> Result<(), Invalid> {
     let Some(lower) = given.filter(|given| *given < current) else { return Ok(()) };
-    let problem =
-        format!("would fall from {current} to {lower}, which deletes ended grants for good");
+    let problem = format!(
+        "would fall from {current} to {lower}, which permanently deletes ended grants from the \
+         history: confirm with `delete_history` (--delete-history)"
+    );
     Err(Invalid::field(field, problem, "a lower limit with `delete_history` (--delete-history)"))
 }
 

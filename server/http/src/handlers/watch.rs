@@ -51,7 +51,7 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
 }
 
 fn too_many(max: usize) -> Problem<'static> {
-    let detail = format!("a limit is reached: {max} streams are open on this node");
+    let detail = format!("a limit is reached: {max} watch streams are open on this node");
     Problem {
         reason: Some("capacity".into()),
         max: Some(max as u64),
@@ -76,7 +76,12 @@ fn filter(request: &Request<'_>) -> Result<WatchFilter, Invalid> {
 
 fn one_of(field: &'static str) -> Invalid {
     let allowed = "at most one of resource, prefix and domain";
-    Invalid::field(field, "cannot be combined with another filter", allowed)
+    Invalid::field(
+        field,
+        "cannot be combined with another filter: give only one of `resource`, `prefix` and \
+         `domain`",
+        allowed,
+    )
 }
 
 /// The header wins over `from`: a browser reconnects with its first URL and the last event id.
@@ -94,7 +99,7 @@ fn from(request: &Request<'_>) -> Result<Option<u64>, Invalid> {
 
 fn revision(field: &'static str, text: &str) -> Result<u64, Invalid> {
     digits(text).ok_or_else(|| {
-        Invalid::field(field, "is not a revision", "a revision that the service returned")
+        Invalid::field(field, "is not a revision number", "a revision that the service returned")
     })
 }
 
@@ -140,7 +145,7 @@ impl Streaming {
             }
             Some(Ok(Err(failure))) => {
                 tracing::warn!(?failure, "a watch stream ended with an error");
-                (": the stream cannot go on here\n\n".to_owned(), false)
+                (": this node ends the watch stream because of an error\n\n".to_owned(), false)
             }
         }
     }

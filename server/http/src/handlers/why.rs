@@ -234,7 +234,7 @@ fn describe_bound(status: &WhyStatus) -> String {
     match status.client_position.full() {
         Some(usage) => {
             let (name, used, max) = (setting(usage.bound), usage.used, usage.max);
-            format!("a request would be refused: {used} of {max} of {name} are used")
+            format!("a request would be refused: the limit {name} is reached ({used} of {max})")
         }
         None => describe_holders(status),
     }

@@ -133,7 +133,8 @@ impl Renewals<'_> {
             verdict.map_err(|mut objection| {
                 let problem = &mut objection.problem;
                 problem.detail =
-                    format!("{} is not renewed: {}", grant.resource, problem.detail).into();
+                    format!("the lock {} is not renewed: {}", grant.resource, problem.detail)
+                        .into();
                 problem.token = Some(grant.token.0);
                 objection
             })?;

@@ -44,7 +44,11 @@ impl Host {
                     why,
                     "leadership was transferred, because this node cannot run a policy"
                 ),
-                Err(why) => tracing::warn!(%why, "the leadership transfer failed"),
+                Err(why) => tracing::warn!(
+                    %why,
+                    "this node cannot run a policy, and the leadership transfer to a node that \
+                     can run it failed"
+                ),
             }
             tokio::time::sleep(PAUSE).await;
             seen_before = false;

@@ -21,11 +21,26 @@ impl Gives {
 
     fn refusal(self) -> (&'static str, &'static str) {
         match self {
-            Self::Json => ("the answer is JSON", "application/json, application/problem+json"),
-            Self::Events => ("the answer is a stream of events", "text/event-stream"),
-            Self::Html | Self::Dashboard => ("the answer is a web page", "text/html"),
-            Self::Text => ("the answer is plain text", "text/plain"),
-            Self::File => ("the answer is a file", "application/octet-stream"),
+            Self::Json => (
+                "the Accept header must allow application/json: the response is JSON",
+                "application/json, application/problem+json",
+            ),
+            Self::Events => (
+                "the Accept header must allow text/event-stream: the response is a stream of \
+                 events",
+                "text/event-stream",
+            ),
+            Self::Html | Self::Dashboard => {
+                ("the Accept header must name text/html: the response is a web page", "text/html")
+            }
+            Self::Text => (
+                "the Accept header must allow text/plain: the response is plain text",
+                "text/plain",
+            ),
+            Self::File => (
+                "the Accept header must allow application/octet-stream: the response is a file",
+                "application/octet-stream",
+            ),
         }
     }
 }

@@ -26,7 +26,14 @@ pub(crate) fn check_type(headers: &HeaderMap) -> Result<(), Fault> {
         b"application/json" | b"application/x-www-form-urlencoded" => true,
         _ => value.to_str().is_ok_and(is_json),
     };
-    if known { Ok(()) } else { Err(unsupported("the body must be JSON")) }
+    if known {
+        Ok(())
+    } else {
+        Err(unsupported(
+            "the request's Content-Type header is not supported: send the body as JSON in UTF-8, \
+             with `Content-Type: application/json`",
+        ))
+    }
 }
 
 fn is_json(value: &str) -> bool {
@@ -96,22 +103,27 @@ pub(crate) async fn read(
 }
 
 fn too_large(size_max: usize) -> Fault {
-    let mut problem =
-        Problem::new(413, Code::TooLarge, format!("the body has more than {size_max} bytes"));
+    let mut problem = Problem::new(
+        413,
+        Code::TooLarge,
+        format!("the request body exceeds the limit of {size_max} bytes"),
+    );
     problem.max = Some(size_max as u64);
     problem.into()
 }
 
 fn timed_out(timeout: Duration) -> Fault {
     let ms = timeout.as_millis();
-    let detail = format!("the body did not arrive within {ms} ms; nothing was done");
+    let detail = format!("the request body did not arrive within {ms} ms; nothing was done");
     Problem::new(408, Code::RequestTimeout, detail).into()
 }
 
 fn broken(cause: &PayloadError) -> Fault {
     let detail = match cause {
-        PayloadError::Incomplete(_) => "the body ended early, or its chunks are not well-formed",
-        _ => "the body could not be read",
+        PayloadError::Incomplete(_) => {
+            "the request body ended early, or its chunked encoding is malformed"
+        }
+        _ => "the request body could not be read",
     };
     Problem::new(400, Code::InvalidRequest, detail).into()
 }

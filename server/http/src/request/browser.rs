@@ -94,8 +94,9 @@ pub(crate) fn unknown_host(headers: &HeaderMap, own: &[String]) -> Option<String
         return Some("the Host header is neither a host name nor an IP address".to_owned());
     }
     Some(format!(
-        "`{name}` is not a name of this node: start it with --hosts {name}. Under an unknown \
-         name the API refuses requests that may come from a browser (DNS rebinding)"
+        "the host `{name}` is not a name of this node: to allow it, start the node with --hosts \
+         {name}. To prevent DNS rebinding, the API refuses requests with an unknown Host header \
+         if they may come from a browser"
     ))
 }
 

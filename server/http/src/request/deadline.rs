@@ -33,7 +33,8 @@ fn missed(request: &Request<'_>) -> Fault {
         return Failure::OutcomeUnknown { request_id: request.request_id() }.into();
     }
     let detail = format!(
-        "the request timed out: the node had no answer within {TIMEOUT}; nothing was changed"
+        "the request timed out: the node had no answer within the time in the {TIMEOUT} header; \
+         nothing was changed"
     );
     Fault { was_queued: true, ..failure::out_of_time(detail).into() }
 }

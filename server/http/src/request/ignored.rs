@@ -77,19 +77,24 @@ fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<
     let name = header.as_str();
     let why = match name {
         "content-length" | "transfer-encoding" if !route.has_body() => {
-            let warning = "the body is ignored: this request takes its input from the URL";
+            let warning = "the request body is ignored: this request takes its input from the URL";
             return headers.get_all(header).any(|value| value != "0").then(|| warning.to_owned());
         }
         "leasehold-timeout-ms" => return None,
         "idempotency-key" if route.is(Mark::Grants) => "give each acquire a `request_id`",
-        "idempotency-key" => "only acquire-lock reads it",
+        "idempotency-key" => "only a request that acquires a lock uses this header",
         // A precondition is read whole, to refuse the form that does not fit.
         "if-none-match" if route.reads("if-match") => return None,
-        "if-match" | "if-none-match" => "only changes of domains and bindings read it",
+        "if-match" | "if-none-match" => {
+            "only requests that change a domain or a binding use this header"
+        }
         "if-unmodified-since" => "date preconditions are not supported",
-        "last-event-id" => "only /v1/watch reads it",
+        "last-event-id" => "only /v1/watch uses this header",
         "range" => "range requests are not supported",
-        "fencing-token" | "fencing-resource" => "send it to the storage or its fence proxy",
+        "fencing-token" | "fencing-resource" => {
+            "fencing headers are for the protected storage or its fence proxy, not for the lock \
+             service"
+        }
         _ if name.starts_with("leasehold-") => {
             "a node reads only Leasehold-Timeout-Ms and Leasehold-Correlation-Id"
         }
@@ -108,7 +113,7 @@ fn in_query(route: &Route, text: &str) -> Option<String> {
     }
     check_query(route, text).ok()?;
     let (name, _) = query::pairs(text).next()?;
-    Some(format!("the query is ignored: this request has no parameter `{name:.64}`"))
+    Some(format!("the query string is ignored: this request has no parameter `{name:.64}`"))
 }
 
 fn parameter(head: &RequestHead, name: &str) -> Option<String> {
@@ -128,7 +133,11 @@ pub(crate) fn prefix_outside_domain(head: &RequestHead, _: &Settings) -> Option<
 
 pub(crate) fn client_beside_reason(head: &RequestHead, _: &Settings) -> Option<String> {
     parameter(head, "client_id").and(parameter(head, "reason"))?;
-    Some("`client_id` is ignored: with `reason` the lease of any client is ended".into())
+    Some(
+        "`client_id` is ignored: a request with `reason` revokes the lease, whichever client owns \
+         it"
+        .into(),
+    )
 }
 
 pub(crate) fn unknown_host(head: &RequestHead, settings: &Settings) -> Option<String> {

@@ -119,7 +119,11 @@ pub(crate) fn call(headers: &HeaderMap, received: Instant) -> Result<Call, Inval
         Some(ms @ 1..=TIMEOUT_MS_MAX) => {
             Ok(Call { received, deadline: Some(received + Duration::from_millis(ms)), team: None })
         }
-        _ => Err(Invalid::field(TIMEOUT, "is not a number of milliseconds", "1 to 86400000")),
+        _ => Err(Invalid::field(
+            TIMEOUT,
+            "must be a number of milliseconds from 1 to 86400000",
+            "1 to 86400000",
+        )),
     }
 }
 

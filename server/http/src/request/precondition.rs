@@ -38,7 +38,8 @@ pub(crate) fn expected(
         }
         (None, None) => {
             let detail = "a change must name the version that it replaces: send If-Match with the \
-                          ETag, or If-None-Match: * where there is none yet";
+                current ETag, or If-None-Match: * to create a binding or domain settings that do \
+                not exist yet";
             let problem = Problem::new(428, Code::PreconditionRequired, detail);
             Err(Problem { current: Some(shown.into()), ..problem }.into())
         }

@@ -77,8 +77,9 @@ fn check_type(headers: &HeaderMap) -> Result<(), Fault> {
     if known && !headers.contains_key(header::CONTENT_ENCODING) {
         return Ok(());
     }
-    let detail = "the body is the .wasm file itself, as application/wasm and not compressed: \
-                  with curl, use --data-binary @FILE";
+    let detail = "the upload's Content-Type or Content-Encoding is not supported: send the \
+        policy's .wasm file uncompressed, as application/wasm; with curl, use --data-binary \
+        @FILE";
     let problem = Problem::new(415, Code::UnsupportedMediaType, detail);
     Err(Problem { expected: Some(WASM.into()), ..problem }.into())
 }
@@ -88,7 +89,9 @@ fn too_large(size: Option<usize>, max: usize) -> Fault {
     let mut detail = format!("the policy has {size} bytes, and the limit is {max}");
     let large = Tier::Large.limits().upload_bytes;
     if max < large {
-        detail.push_str(&format!(": nodes that run with --large-policies take {large}"));
+        detail.push_str(&format!(
+            ": nodes that run with --large-policies accept up to {large} bytes"
+        ));
     }
     let problem = Problem::new(422, Code::InvalidPolicy, detail);
     Problem { max: Some(max as u64), reason: Some(Step::Size.name().into()), ..problem }.into()

@@ -134,7 +134,9 @@ impl Server {
         // This only sends the command; `ended` reports completion.
         self.handles.iter().for_each(|handle| drop(handle.stop(true)));
         if timeout_at(deadline, &mut self.ended).await.is_err() {
-            tracing::warn!("requests were aborted because they did not finish in time");
+            tracing::warn!(
+                "requests were aborted at shutdown, because they did not finish in time"
+            );
             drop(self.force);
             let _ = tokio::time::timeout(FORCED_MAX, &mut self.ended).await;
         }
@@ -271,7 +273,7 @@ fn run(
                 // Dropping the server ends its workers without waiting for them.
                 tokio::select! {
                     ended = try_join_all(servers) => if let Err(cause) = ended {
-                        tracing::error!(%cause, "http workers ended");
+                        tracing::error!(%cause, "the HTTP server stopped with an error");
                     },
                     _ = forced => {}
                     () = app.watchdog.run(app.settings.stuck_after) => {}

@@ -67,8 +67,9 @@ impl Strain {
         let (syncs, slow) = (self.sum(|it| it.syncs), self.sum(|it| it.slow_syncs));
         let threshold = Some(SLOW_SYNCS_MIN.max(syncs / 100 + 1)).filter(|min| slow >= *min)?;
         let message = format!(
-            "{slow} of this node's {syncs} syncs in the last 5 minutes took over {} ms. Writes \
-             wait for a quorum of disks: look for other load on this one.",
+            "{slow} of this node's {syncs} syncs in the last 5 minutes took over {} ms to flush \
+             the Raft log to disk. Every write waits until a quorum has it on disk: look for \
+             other load on this node's disk.",
             SLOW_SYNC.as_millis()
         );
         Some(Concern::new(Severity::Warning, "fsync_slow", message, slow, threshold))
@@ -81,9 +82,9 @@ impl Strain {
         let Subject { resource, client } = most_frequent(&self.expired)?;
         let (resource, client) = (resource.as_ref()?.to_string(), client.as_ref()?.to_string());
         let message = format!(
-            "{expired} of {ended} grants expired in the last 5 minutes. Recently `{client}` lost the \
-             most, such as `{resource}`. A holder that neither renews nor releases has crashed, or \
-             works on without its lock."
+            "{expired} of {ended} grants expired in the last 5 minutes. Recently the client \
+             `{client}` lost the most grants, such as the lock `{resource}`. A holder that \
+             neither renews nor releases has crashed, or keeps working without its lock."
         );
         let about = About { resource: Some(resource), client_id: Some(client), ..About::default() };
         Some(

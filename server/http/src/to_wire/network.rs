@@ -13,7 +13,7 @@ fn commit_stalled(network: &NetworkStatus) -> Option<Concern<'static>> {
     let (stalled_ms, max) = (network.stalled_ms, NetworkStatus::STALLED_MS);
     (stalled_ms >= max).then(|| {
         let advice = match network.is_syncing {
-            true => "The leader's disk has not finished a sync.",
+            true => "The leader's disk has not finished a sync (fsync).",
             false => {
                 "Check the disks of the followers, and whether large packets reach them (MTU)."
             }
@@ -41,8 +41,9 @@ fn round_trip_long(network: &NetworkStatus) -> Option<Concern<'static>> {
     let max = network.round_trip_max_us / 1_000;
     (ms > max).then(|| {
         let message = format!(
-            "A round trip to a quorum takes {ms} ms, and the node's timing suits {max} ms. Give \
-             all nodes `--raft-profile wan`; if they have it, move them closer together."
+            "A round trip to a quorum takes {ms} ms, but this node's Raft timeouts are meant for \
+             at most {max} ms. Give all nodes `--raft-profile wan`; if they have it, move them \
+             closer together."
         );
         Concern::new(Severity::Warning, "round_trip_long", message, ms, max)
     })

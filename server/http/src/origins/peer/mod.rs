@@ -57,7 +57,8 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     let refuse = |fault, trace| door::refusal(&app, fault, trace, method, path, now);
     let Some((head, caller)) = read(&app, &forwarded) else {
         // A peer forwards only what it has parsed, so this is a bug in one of the two nodes.
-        let fault = Fault::internal("a request from another node cannot be read".to_owned());
+        let fault =
+            Fault::internal("a request that another node forwarded cannot be parsed".to_owned());
         return refuse(fault, TraceId::random()).into();
     };
     // This ignores the transit time between the nodes. That is safe: the client's validity ends

@@ -95,7 +95,9 @@ fn sentence(streak: &Streak, things: &str, fate: &str) -> String {
     let latest = match streak.unit {
         Unit::Lock => format!("The latest client was `{client}`"),
         Unit::Client => format!("The latest lock was `{resource}`"),
-        Unit::Job | Unit::Domain => format!("The latest was that of `{client}` for `{resource}`"),
+        Unit::Job | Unit::Domain => {
+            format!("The latest was from the client `{client}` for the lock `{resource}`")
+        }
     };
     let binding = streak.binding.as_ref().map(|name| format!(", under the binding `{name}`"));
     format!("The last {count} {things} {whose} {fate}. {latest}{}.", binding.unwrap_or_default())
@@ -124,7 +126,11 @@ fn always_denied(streak: &Streak) -> Concern<'static> {
 }
 
 fn always_shed(streak: &Streak) -> Concern<'static> {
-    let mut concern = warning("always_shed", sentence(streak, "requests", "were all shed"), streak);
+    let mut concern = warning(
+        "always_shed",
+        sentence(streak, "requests", "were all shed (refused because of load)"),
+        streak,
+    );
     concern.about.domain = Some(streak.resource.domain().to_owned());
     concern
 }
@@ -153,7 +159,8 @@ pub(crate) fn shedding(report: &HealthReport) -> Option<Concern<'static>> {
     let most = report.shedding.first();
     let part = most.map(|it| format!(", {} of them in the domain `{}`", it.shed, it.domain));
     let message = format!(
-        "The service shed {shed} operations in the last 5 minutes{}.",
+        "The service shed {shed} operations (refused them because of load) in the last 5 \
+         minutes{}.",
         part.unwrap_or_default()
     );
     let about = About { domain: most.map(|it| it.domain.clone()), ..About::default() };
