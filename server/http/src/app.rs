@@ -104,7 +104,8 @@ impl App {
         if let Some(name) = self.watchdog.stuck() {
             return Err(Fault::stuck(name));
         }
-        let stopping = self.gate.is_draining().then(|| "shutdown: it is stopping".to_owned());
+        let stopping =
+            self.gate.is_draining().then(|| "shutdown: this node is stopping".to_owned());
         let unready = stopping.or_else(|| self.node.unready());
         let unready = unready.or_else(|| self.policies.waits_for());
         unready.map_or(Ok(()), |what| Err(Fault::not_ready(&what)))

@@ -48,7 +48,8 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
 async fn reopen(reason: &str, service: &Service) -> Result<(), Failure> {
     let now = service.client.reopen_cluster(reason).await?;
     crate::complain(
-        "restart a member with another --auth within an hour, or authentication stays required",
+        "restart a member with an --auth other than `required` within an hour, or \
+         authentication stays required",
     );
     service.output.show(&now.value, render_access)
 }
@@ -151,8 +152,8 @@ fn majority(cluster: &ClusterStatus<'_>) -> String {
     }
     match fit.checked_sub(needed) {
         Some(spare) => format!("{count}, {spare} more may fail"),
-        None if fit < answering => format!("{count}, and {needed} are needed"),
-        None => format!("only {count}, and {needed} are needed"),
+        None if fit < answering => format!("{count}, and a quorum needs {needed}"),
+        None => format!("only {count}, and a quorum needs {needed}"),
     }
 }
 
@@ -170,7 +171,7 @@ fn notes(node: &NodeStatus<'_>, cluster: &ClusterStatus<'_>, newest: u64) -> Vec
         notes.push("a learner has its address: run `leasehold cluster replace`".to_owned());
     }
     if !node.voter && node.role != NodeRole::Learner {
-        notes.push("has no vote".to_owned());
+        notes.push("not a voter".to_owned());
     }
     notes.extend([&node.unreachable, &node.unfit].into_iter().flatten().map(|why| escape(why)));
     notes.extend(node.waits_for.as_deref().map(|what| format!("waits for {}", escape(what))));

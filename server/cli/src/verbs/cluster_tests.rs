@@ -65,7 +65,7 @@ fn whatever_is_odd_about_a_node_is_noted() {
     });
     let text = read(None, vec![with(node(2, "follower"), odd), silent, node(4, "learner")]);
     assert!(text.starts_with(
-        "Cluster 0123: there is no leader, only 1 of 2 voters are reachable, and 2 are"
+        "Cluster 0123: there is no leader, only 1 of 2 voters are reachable, and a quorum needs 2"
     ));
     let note =
         "served this request; waits for its log; 1000 entries behind; disk full; clock 1m1s behind";
