@@ -179,7 +179,7 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         Refusal::NotWaiting => Problem::new(
             404,
             Code::NotFound,
-            "no acquire request of this client with this request id is waiting for a lock",
+            "no such acquire request is waiting for a lock: its wait has ended, or never began",
         ),
         Refusal::OnHold { hold_ms } => {
             let detail = "the service was restored from a backup, or may have lost the end of its \

@@ -21,8 +21,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 const NO_NOTE: &str = "a restore from a pipe neither reads nor writes the file that records the \
-    last token floor. If you restore this backup again, give --fence-url URL, or --token-floor N \
-    above every token issued since this restore, or tokens may be issued twice";
+    last token floor. If you restore this data again, from this backup or any other, give \
+    --fence-url URL, or --token-floor N above every token issued before or since this restore; \
+    otherwise tokens may be issued twice";
 
 /// How a restore chooses the token floor. New tokens are above the floor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
