@@ -83,7 +83,7 @@ codes! {
     /// The request id was used with other content.
     RequestIdReused = "request_id_reused", "The request id was used for a different request";
     /// A budget of a domain, resource or client is used up.
-    Shed = "shed", "Refused because of load or a quota";
+    Shed = "shed", "Refused because of load, a quota or a policy";
     /// A fault of the service itself.
     Internal = "internal", "Internal error";
     /// The whole node has too much to do.

@@ -139,8 +139,8 @@ pub async fn highest(database: &Database) -> Result<Option<u64>, Error> {
     }
     if !has_tokens(&client).await? {
         return Err(Error::Refused(
-            "the database has no table leasehold.fence to read the highest token from (`leasehold \
-             fence install` creates it); if tables of your own hold tokens, give the highest as \
+            "the database has no table leasehold.fence to read the highest token from: check that \
+             this is the right database; if tables of your own hold tokens, give the highest as \
              --token-floor N, without this --fence-url"
                 .to_owned(),
         ));

@@ -32,7 +32,7 @@ struct Pool {
 const POOLS: [Pool; 3] = [
     Pool { ranks: &[Rank::Admin, Rank::Team], whose: "bindings", divisor: 1 },
     TEAMS,
-    Pool { ranks: &[Rank::Operator], whose: "bindings created by unscoped operators", divisor: 2 },
+    Pool { ranks: &[Rank::Operator], whose: "bindings of unscoped operators", divisor: 2 },
 ];
 const TEAMS: Pool =
     Pool { ranks: &[Rank::Team], whose: "bindings of teams (scoped callers)", divisor: 2 };

@@ -123,8 +123,8 @@ pub(super) async fn remove(
             format.show(&done, |_| removed(&done))
         }
         Store::Redis(_) if how.forget_tokens || how.unprotect => Err(Failure::Usage(
-            "--forget-tokens and --unprotect are for PostgreSQL only; in Redis, delete a fence's \
-             key to forget its highest token"
+            "--forget-tokens and --unprotect are for PostgreSQL only; in Redis, deleting a \
+             fence's key forgets its highest token, and stale holders can then write again"
                 .to_owned(),
         )),
         Store::Redis(server) => {
@@ -141,7 +141,7 @@ fn removed(done: &postgres::Removed) -> String {
     let what = match done.before {
         Some(version) => format!("version {version} is removed"),
         None if !done.tables_removed.is_empty() || !done.tables_left.is_empty() => {
-            "the fence was removed before".to_owned()
+            "the fence kit was removed before".to_owned()
         }
         None => return "nothing was installed".to_owned(),
     };

@@ -143,8 +143,8 @@ async fn revoke(given: &Revoke, service: &Service) -> Result<(), Failure> {
         let done = service.client.revoke_credential(&id, given.reason.text()).await?;
         for node in &done.missing_nodes {
             complain(&format!(
-                "node {node} has not confirmed the revocation, and may accept the credential for \
-                 up to --credential-staleness-max-ms"
+                "node {node} has not confirmed the revocation, and may still accept the \
+                 credential: see --credential-staleness-max-ms"
             ));
         }
         service.output.show(&done.value, |done| format!("{} is revoked", escape(&done.id)))?;
