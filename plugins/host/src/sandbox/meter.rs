@@ -145,7 +145,7 @@ pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budge
             FailureKind::Trap.with(trap.to_string().replace("wasm trap", "the policy trapped"))
         }
         None if error.is::<rustix::io::Errno>() || error.is::<std::io::Error>() => {
-            Busy.with(format!("this host could not start the policy: {text}"))
+            Busy.with(format!("a system call failed while running the policy: {text}"))
         }
         // Wasmtime does not export the type of this error.
         None if text.contains("fuel allocated for hostcalls") => too_large(*result_bytes),

@@ -178,7 +178,7 @@ impl Lanes {
 }
 
 fn closed() -> Refused {
-    Refused::Storage(StorageFault::plain("the fence is closed and checks no more tokens"))
+    Refused::Storage(StorageFault::plain("the fence has been shut down, and refuses every token"))
 }
 
 impl LaneTable {

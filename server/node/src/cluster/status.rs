@@ -186,7 +186,9 @@ async fn ask_one(line: &mut PeerClient, ask: Vec<u8>) -> Result<(Report, i64), S
     let began = runtime::now();
     let call = line.call(ask, ANSWERED_WITHIN);
     match runtime::timeout_at(began + ANSWERED_WITHIN, call).await {
-        None => Err(format!("no answer within {} ms", ANSWERED_WITHIN.as_millis())),
+        None => {
+            Err(format!("this member sent no status within {} ms", ANSWERED_WITHIN.as_millis()))
+        }
         Some(Ok(Reply::Status(report))) => {
             let ahead = clock_ahead_ms(report.status.wall_clock_ms, runtime::since(began));
             Ok((*report, ahead))

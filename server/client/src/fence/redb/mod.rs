@@ -183,7 +183,7 @@ impl RedbFence {
         let clean = in_flight == 0 && !held;
         let (closed, answer) = oneshot::channel();
         self.0.store.send(Message::Close { clean, closed });
-        let gone = || Err(StorageFault::plain("the fence is closed already"));
+        let gone = || Err(StorageFault::plain("the fence has already been shut down"));
         answer.await.unwrap_or_else(|_| gone()).map_err(CloseError::Storage)?;
         if clean { Ok(()) } else { Err(CloseError::Unclean { in_flight }) }
     }

@@ -39,7 +39,9 @@ impl Storage {
         match &*state {
             Handle::Open(db) => return Ok(Arc::clone(db)),
             Handle::Closed => {
-                return Err(StorageFault::plain("the fence is closed and checks no more tokens"));
+                return Err(StorageFault::plain(
+                    "the fence has been shut down, and refuses every token",
+                ));
             }
             Handle::GivenUp => {}
         }

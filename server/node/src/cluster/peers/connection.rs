@@ -38,7 +38,7 @@ pub(crate) enum PeerError {
         #[source]
         cause: DecodeError,
     },
-    #[error("{address} and this node cannot connect: {why}")]
+    #[error("the handshake with the peer at {address} failed: {why}")]
     Unwelcome { address: String, why: Unwelcome },
     #[error("{address} could not handle the request: {why}")]
     Unable { address: String, why: String },

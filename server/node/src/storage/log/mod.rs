@@ -199,7 +199,7 @@ impl LogStore {
         if !self.core.view.was_member.swap(true, Ordering::Relaxed)
             && let Err(error) = self.submit(Op::Member)
         {
-            tracing::debug!(%error, "could not record that this node is a member");
+            tracing::debug!(%error, "could not write to the WAL that this node is a member");
         }
     }
 

@@ -182,8 +182,9 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         watermark: Some(Arc::clone(&watermark)),
     };
     let last = found.contents.last();
-    let log = LogStore::start(found, node, log_setup)
-        .map_err(|cause| io_error(&path(log::FILE), "could not start the writer thread", cause))?;
+    let log = LogStore::start(found, node, log_setup).map_err(|cause| {
+        io_error(&path(log::FILE), "could not start the thread that writes the WAL", cause)
+    })?;
     watermark.save(|marks| (marks.end.last, marks.closed) = (last, false)).map_err(unwritten)?;
     let slots = open_file(state::FILE, sizes.state_cache_bytes)?;
     let (shared, slots) = state_store(&setup, slots, &backlog, state.snapshot);
