@@ -79,7 +79,7 @@ func (c *Client) acquire(
 
 func (c *Client) validate(resource string, atLeast time.Duration) error {
 	if c.service == nil {
-		return invalidf("the client was not made by New")
+		return invalidf("the Client was not created with leasehold.New")
 	}
 	if !utf8.ValidString(resource) {
 		return invalidf("the resource %q is not UTF-8", resource)
@@ -88,7 +88,7 @@ func (c *Client) validate(resource string, atLeast time.Duration) error {
 }
 
 func reentryDetail(resource string) string {
-	return fmt.Sprintf("the caller already holds %q, and locks are not reentrant", resource)
+	return fmt.Sprintf("the caller already holds the lock %q, and locks are not reentrant", resource)
 }
 
 func (a *acquisition) setDeadlines(ctx context.Context) {
@@ -153,7 +153,8 @@ func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
 		// The validity has ended on the way. A repeat renews the grant.
 		a.needsCleanUp = true
 	}
-	return nil, NewError(ErrUnavailable, "", "no grant came in time to be of use")
+	return nil, NewError(ErrUnavailable, "",
+		"no grant arrived before its validity or the call's time had run out")
 }
 
 func (a *acquisition) nextPart() api.Acquire {
@@ -197,7 +198,7 @@ func (a *acquisition) pauseAfterShed(ctx context.Context, advice time.Duration) 
 	if !a.endsWithContext {
 		pause = min(pause, left)
 	}
-	a.client.log().DebugContext(ctx, "leasehold: retrying a shed request",
+	a.client.log().DebugContext(ctx, "leasehold: retrying a request shed under load",
 		"resource", a.request.Resource, "in", pause)
 	return clock.Sleep(ctx, pause) == nil
 }
@@ -218,7 +219,8 @@ func (a *acquisition) continuesWaiting(ctx context.Context, timeout *api.Problem
 
 func (a *acquisition) startCleanUp(ctx context.Context) {
 	warn := func(err error) {
-		a.client.log().Warn("leasehold: clean-up failed, so a grant may stay until its TTL ends",
+		a.client.log().Warn("leasehold: withdrawing an abandoned acquire failed, "+
+			"so the lock may stay held until its TTL expires",
 			"resource", a.request.Resource, "error", err)
 	}
 	done, ok := a.client.activity.goCleanUp(func() {

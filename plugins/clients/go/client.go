@@ -123,7 +123,7 @@ func (c *Client) Close(ctx context.Context) error {
 	c.scheduler.shutDown()
 	err := c.activity.wait(ctx)
 	if unfreed := c.scheduler.abandon(); len(unfreed) > 0 {
-		return fmt.Errorf("locks are left to their TTL (%d, such as %q): %w",
+		return fmt.Errorf("unreleased locks may stay held until their TTL expires (%d, such as %q): %w",
 			len(unfreed), unfreed[0].Resource(), cmp.Or(err, ErrUnavailable))
 	}
 	if err != nil {

@@ -124,7 +124,7 @@ func TestAnOutageIsLoggedOnceAndSoIsAFailedRelease(t *testing.T) {
 	node, client, lines := startLogged(t)
 	node.next(batchPath, answer(502, ""), hangUp, hangUp)
 	guard := acquire(t, client, "a\nb", renewing)
-	parts := []string{"is failing", `uncertain" resource="a\nb"`, "back", "held again"}
+	parts := []string{"are failing", `in time" resource="a\nb"`, "back", "held again"}
 	// Each batch logs on a goroutine of its own, so the order is not certain.
 	var logged strings.Builder
 	for range parts {
@@ -135,7 +135,7 @@ func TestAnOutageIsLoggedOnceAndSoIsAFailedRelease(t *testing.T) {
 	}
 	node.next(releasePath, problem(403, "forbidden", 0))
 	expect.NoError(t, guard.Release())
-	expect.Contains(t, expect.Receive(t, lines), "release failed")
+	expect.Contains(t, expect.Receive(t, lines), "releasing a lock failed")
 }
 
 func TestAReusedConnectionThatWasClosedIsNoOutage(t *testing.T) {

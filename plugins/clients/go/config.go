@@ -96,12 +96,13 @@ func (c Config) servers() ([]*url.URL, error) {
 	for _, server := range strings.Fields(strings.ReplaceAll(list, ",", " ")) {
 		parsed, ok := parseBaseURL(server)
 		if !ok {
-			return nil, fmt.Errorf("%q is not a URL like %s", server, defaultServer)
+			return nil, fmt.Errorf("the server address %q is not a single URL like %s",
+				server, defaultServer)
 		}
 		servers = append(servers, parsed)
 	}
 	if len(servers) == 0 {
-		return nil, fmt.Errorf("%q names no server", list)
+		return nil, fmt.Errorf("the server list %q names no server", list)
 	}
 	return servers, nil
 }
@@ -166,7 +167,7 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 	}
 	config.RootCAs = x509.NewCertPool()
 	if !config.RootCAs.AppendCertsFromPEM(bytes.TrimPrefix(pem, []byte("\ufeff"))) {
-		return nil, fmt.Errorf("%s has no certificate", file)
+		return nil, fmt.Errorf("the CA file %s contains no certificate", file)
 	}
 	return config, nil
 }

@@ -52,7 +52,7 @@ type Leader struct {
 // After Close the result is nil.
 func (c *Client) Lead(ctx context.Context, resource string, options LeadOptions, task Task) error {
 	if task == nil {
-		return invalidf("the task is nil")
+		return invalidf("the leader's task function is nil")
 	}
 	if err := c.validate(resource, 0); err != nil {
 		return err
@@ -71,7 +71,7 @@ func (c *Client) Lead(ctx context.Context, resource string, options LeadOptions,
 			return cmp.Or(err, ctx.Err())
 		}
 		if err != nil && !errors.Is(err, ErrLost) && !errors.Is(err, context.Canceled) {
-			c.log().WarnContext(ctx, "leasehold: task failed after its term",
+			c.log().WarnContext(ctx, "leasehold: leader's task failed after its leadership ended",
 				"resource", resource, "error", err)
 		}
 	}

@@ -82,7 +82,7 @@ func invalidf(format string, args ...any) error {
 
 func closedError() error { return NewError(ErrUnavailable, "", "the client is closed") }
 
-func neverAcquiredError() error { return NewError(ErrLost, "", "it was never acquired") }
+func neverAcquiredError() error { return NewError(ErrLost, "", "the lock was never acquired") }
 
 // publicError translates the errors of [api.Service], and passes all others on.
 func publicError(err error) error {
@@ -90,7 +90,8 @@ func publicError(err error) error {
 	case *api.Problem:
 		if err.Status == http.StatusBadRequest && err.Field == "permits" {
 			// The client has checked the value, so it is the field that the service refuses.
-			return problemError(ErrInvalid, err, "semaphores need every node upgraded: "+err.Detail)
+			return problemError(ErrInvalid, err,
+				"semaphores need every node upgraded to 0.4.0 or newer: "+err.Detail)
 		}
 		return problemError(kindOf(err.Status), err, err.Detail)
 	case *api.NoAnswerError:

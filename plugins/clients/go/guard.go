@@ -135,5 +135,5 @@ func (g *Guard) endError() error {
 	if cause := g.lease.Loss(); cause != nil {
 		return lostError(g.grant.Resource, cause)
 	}
-	return NewError(ErrLost, "", strconv.Quote(g.grant.Resource)+" was released")
+	return NewError(ErrLost, "", "the lock "+strconv.Quote(g.grant.Resource)+" was released")
 }

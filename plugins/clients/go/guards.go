@@ -25,7 +25,7 @@ func (g *Guards) Guard(resource string) (*Guard, error) {
 		}
 		names = append(names, guard.Resource())
 	}
-	return nil, invalidf("%q is none of the locks %q", resource, names)
+	return nil, invalidf("the resource %q is not one of the acquired locks %q", resource, names)
 }
 
 // Check returns [ErrLost] unless all locks are valid now.

@@ -6,10 +6,12 @@ import (
 )
 
 const (
-	messageUncertain     = "leasehold: lock is uncertain"
+	messageUncertain = "leasehold: a renewal failed, so a lock is uncertain: " +
+		"the lock is lost unless a retry succeeds in time"
 	messageHeldAgain     = "leasehold: lock is held again"
 	messageLost          = "leasehold: lock is lost"
-	messageReleaseFailed = "leasehold: release failed, so the lock may stay until its TTL ends"
+	messageReleaseFailed = "leasehold: releasing a lock failed, " +
+		"so the lock may stay held until its TTL expires"
 )
 
 // tally sums up the locks that one event concerns, so that a thousand make one line in the log.

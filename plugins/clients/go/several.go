@@ -62,10 +62,12 @@ func (c *Client) AcquireAll(
 
 func (c *Client) validateAll(names []string, options Options) error {
 	if len(names) == 0 || len(names) > maxResources {
-		return invalidf("there are %d resources, and there must be 1 to %d", len(names), maxResources)
+		return invalidf("a request for several locks must name 1 to %d different resources, not %d",
+			maxResources, len(names))
 	}
 	if options.Permits != nil {
-		return invalidf("Permits is %d, but several locks cannot be semaphores", *options.Permits)
+		return invalidf("Permits is %d, but a request for several locks cannot use semaphores",
+			*options.Permits)
 	}
 	if room := api.MaxHolding - (len(names) - 1); len(options.Holding) > room {
 		return invalidf("Holding has %d guards, and with %d resources the limit is %d",

@@ -20,7 +20,8 @@ async def failures_are_logged_and_the_credential_is_not(s: Scene) -> None:
 
     async def until_logged(*words: str) -> None:
         def has_line() -> bool:
-            lines = client.log().lower().splitlines()
+            # The warning of an uncertain lock must not pass for the report of its loss.
+            lines = client.log().lower().replace("is lost unless", "").splitlines()
             return any(all(word in line for word in words) for line in lines)
 
         await until(f"a line of the log has {words}", has_line, within=20)

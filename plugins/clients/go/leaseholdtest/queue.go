@@ -131,6 +131,6 @@ func waitsForOwnPermit(request api.Acquire) bool {
 }
 
 func notFree(code, resource string, holders []api.Holder) error {
-	detail := fmt.Sprintf("%q is held", resource)
+	detail := fmt.Sprintf("the lock %q is held", resource)
 	return &api.Problem{Status: http.StatusConflict, Code: code, Detail: detail, Holders: holders}
 }

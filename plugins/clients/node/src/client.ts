@@ -46,7 +46,9 @@ export class Client implements AsyncDisposable {
    * LockLost after it unless the task has thrown.
    */
   async request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T> {
-    if (typeof task !== "function") throw new TypeError("write request(resource, options, task)");
+    if (typeof task !== "function") {
+      throw new TypeError("task is not a function: call request(resource, options, task)");
+    }
     return await this.#run(await this.acquire(resource, options), task, 0);
   }
 
@@ -61,7 +63,9 @@ export class Client implements AsyncDisposable {
     task: Task<unknown>,
   ): Promise<boolean> {
     const { atLeastMs, ...lockOptions } = jobOptions(options);
-    if (typeof task !== "function") throw new TypeError("write runIfFree(resource, options, task)");
+    if (typeof task !== "function") {
+      throw new TypeError("task is not a function: call runIfFree(resource, options, task)");
+    }
     let guard: Guard;
     try {
       guard = await this.acquire(resource, lockOptions);
@@ -86,7 +90,7 @@ export class Client implements AsyncDisposable {
     task: (held: Guards) => T | Promise<T>,
   ): Promise<T> {
     if (typeof task !== "function") {
-      throw new TypeError("write requestAll(resources, options, task)");
+      throw new TypeError("task is not a function: call requestAll(resources, options, task)");
     }
     return await runUnder(await this.acquireAll(resources, options), task);
   }
@@ -114,7 +118,9 @@ export class Client implements AsyncDisposable {
    * stop the task, and free the lock once it has ended. After `close` the result is undefined.
    */
   async lead<T>(resource: string, options: LeadOptions, task: Task<T>): Promise<T | undefined> {
-    if (typeof task !== "function") throw new TypeError("write lead(resource, options, task)");
+    if (typeof task !== "function") {
+      throw new TypeError("task is not a function: call lead(resource, options, task)");
+    }
     const request = electionRequest(resource, options);
     if (this.#closing) return undefined;
     return await this.#untilClosed(options.signal, async (signal) => {

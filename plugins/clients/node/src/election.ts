@@ -105,7 +105,9 @@ export class Candidate {
   #logLateFailure({ grant, loss }: Hold, error: unknown): void {
     if (error === loss || isAbortBy(loss, error)) return;
     const name = quote(grant.resource);
-    this.#scheduler.log.warn(`the task of ${name} failed after its term: ${messageOf(error)}`);
+    this.#scheduler.log.warn(
+      `the leader's task for ${name} failed after its leadership ended: ${messageOf(error)}`,
+    );
   }
 }
 

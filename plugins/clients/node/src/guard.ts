@@ -73,7 +73,7 @@ export class LockGuard implements Guard {
 
   check(): void {
     if (this.remainingMs > 0) return;
-    throw this.#hold.loss ?? new LockLost(`${quote(this.resource)} was released`);
+    throw this.#hold.loss ?? new LockLost(`the lock ${quote(this.resource)} was released`);
   }
 
   release(): Promise<void> {

@@ -83,7 +83,7 @@ export class Hold {
     const { state, failure } = this.renewal;
     if (this.#maxHoldLeftMs(at) <= 0) {
       this.#overdueSince ??= at;
-      this.lose("it was held for maxHoldMs");
+      this.lose("the lock reached its maximum hold time (maxHoldMs)");
     } else if (state === "ended" && failure) {
       this.lose(detailOf(failure.problem), failure);
     } else if (state === "expired") {
@@ -97,7 +97,7 @@ export class Hold {
   /** Tells the work to stop. That alone does not end the renewals. */
   lose(why: string, { problem, cause }: Partial<Failure> = {}): void {
     if (!this.#isWorking || this.#loss) return;
-    const message = `${quote(this.grant.resource)} is lost: ${why}`;
+    const message = `the lock ${quote(this.grant.resource)} is lost: ${why}`;
     this.#loss = new LockLost(message, problem, cause ? { cause } : {});
     this.#onLoss(this.#loss);
     this.#abort.abort(this.#loss);

@@ -129,7 +129,7 @@ function lowestFreeSlot(lock: Lock): number {
 
 function refuseWaitForOwnPermit({ resource, holding, permits = Infinity }: LockRequest): void {
   if (holding.filter((guard) => guard.resource === resource).length < permits) return;
-  const detail = "the caller holds all permits itself";
+  const detail = "the caller holds all permits of the semaphore itself";
   throw new NotAcquired(detail, { code: "would_deadlock", detail });
 }
 

@@ -163,14 +163,21 @@ export function sortedResources(resources: readonly string[], options: LockOptio
   }
   const names = [...new Set<string>(resources)];
   if (names.length === 0 || names.length > RESOURCES_MAX) {
-    throw new RangeError(`resources has ${names.length} names, and needs 1 to ${RESOURCES_MAX}`);
+    throw new RangeError(
+      `a request for several locks must name 1 to ${RESOURCES_MAX} different resources, ` +
+        `not ${names.length}`,
+    );
   }
   for (const name of names) checkResource(name);
   const { permits, holding } = lockRequest(names[0]!, options);
-  if (permits) throw new RangeError(`permits is ${permits}, but several locks take no permits`);
+  if (permits) {
+    throw new RangeError(`permits is ${permits}, but a request for several locks takes no permits`);
+  }
   const room = HOLDING_MAX - (names.length - 1);
   if (holding.length > room) {
-    throw new RangeError(`holding has ${holding.length} guards, and the limit here is ${room}`);
+    throw new RangeError(
+      `holding has ${holding.length} guards; with ${names.length} resources the limit is ${room}`,
+    );
   }
   // The default order is that of UTF-16, which could deadlock with clients in other languages.
   return names.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
@@ -182,7 +189,11 @@ function checkedPermits({ permits, shared }: LockOptions): number | undefined {
     const allowed = `a whole number from 1 to ${PERMITS_MAX}`;
     throw new RangeError(`permits is ${inspect(permits)}, and must be ${allowed}`);
   }
-  if (shared === false) throw new RangeError(`permits is ${permits}, so shared cannot be false`);
+  if (shared === false) {
+    throw new RangeError(
+      `permits is ${permits}, which makes the lock a semaphore, so shared cannot be false`,
+    );
+  }
   return permits;
 }
 
@@ -212,5 +223,7 @@ function coercedDuration(name: string, value: unknown, minMs: number): number {
 /** @internal A misspelt `ttl` must not pass for the default. */
 export function refuseUnknown(options: object, known: readonly string[]): void {
   const unknown = Object.keys(options).find((key) => !known.includes(key));
-  if (unknown) throw new RangeError(`${quote(unknown)} is none of ${known.join(", ")}`);
+  if (unknown) {
+    throw new RangeError(`the option ${quote(unknown)} is unknown: use ${known.join(", ")}`);
+  }
 }

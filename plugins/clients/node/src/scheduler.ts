@@ -97,7 +97,11 @@ export class Scheduler {
   /** Leaves the remaining locks to their TTLs. */
   stop(): void {
     const holds = [...this.#holds];
-    this.#warnOnce(holds.map(({ grant }) => `${quote(grant.resource)} is left to its TTL`));
+    this.#warnOnce(
+      holds.map(
+        ({ grant }) => `the lock ${quote(grant.resource)} may stay held until its TTL expires`,
+      ),
+    );
     for (const hold of holds) this.#remove(hold);
   }
 
@@ -118,14 +122,19 @@ export class Scheduler {
   #judgeFailedRelease(hold: Hold, error: unknown): void {
     const name = quote(hold.grant.resource);
     if (!(error instanceof LeaseholdError && saysGrantHasEnded(error.problem))) {
-      this.log.warn(`the release of ${name} failed, so it ends with its TTL: ${messageOf(error)}`);
+      this.log.warn(
+        `releasing the lock ${name} failed, so the lock may stay held until its TTL expires: ` +
+          messageOf(error),
+      );
       this.#noteNotFreed();
       return;
     }
     // An expiry after the validity has come after the work too.
     const isValid = hold.renewal.remainingMs(this.service.now()) > 0;
     if (hold.loss || (error.problem.how === "expired" && !isValid)) return;
-    const loss = new LockLost(`${name} is lost: ${error.message}`, error.problem, { cause: error });
+    const loss = new LockLost(`the lock ${name} is lost: ${error.message}`, error.problem, {
+      cause: error,
+    });
     this.#logLoss(loss);
     throw loss;
   }
@@ -190,8 +199,11 @@ export class Scheduler {
       renewal.apply(outcomes[index]!, at, jitter);
       const { failure } = renewal;
       if (failure && !hadFailed && !renewal.isOver) {
-        const what = operations[index]!.op === "renew" ? "is uncertain" : "could not be released";
-        warnings.push(`${quote(grant.resource)} ${what}: ${detailOf(failure.problem)}`);
+        const what =
+          operations[index]!.op === "renew"
+            ? "is uncertain: a renewal failed, and the lock is lost unless a retry succeeds in time"
+            : "could not be released";
+        warnings.push(`the lock ${quote(grant.resource)} ${what}: ${detailOf(failure.problem)}`);
       }
     }
     this.#warnOnce(warnings);

@@ -46,7 +46,9 @@ class LockGuards implements Guards {
     const guard = this.#guards.find((it) => it.resource === resource);
     if (guard) return guard;
     const names = this.#guards.map((it) => it.resource);
-    throw new RangeError(`${inspect(resource)} is none of the locks ${inspect(names)}`);
+    throw new RangeError(
+      `the resource ${inspect(resource)} is not one of the acquired locks ${inspect(names)}`,
+    );
   }
 
   check(): void {

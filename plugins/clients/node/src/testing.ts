@@ -41,7 +41,7 @@ export class FakeClient extends Client {
   /** Takes the lock from its holders, as a forced release does. Throws if it has none. */
   lose(resource: string): void {
     const holds = this.#scheduler.holdsOf(resource).filter((hold) => !hold.renewal.isOver);
-    if (holds.length === 0) throw new RangeError(`${quote(resource)} is not held`);
+    if (holds.length === 0) throw new RangeError(`the lock ${quote(resource)} is not held`);
     const problem = { code: "grant_ended", how: "forced", detail: "the test has ended the grant" };
     const at = this.#service.now();
     for (const hold of holds) {

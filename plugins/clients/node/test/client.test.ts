@@ -60,7 +60,7 @@ test("close reports a failed release, and the log has one line for it", async (t
   const release = (await client.acquire("r", LONG)).release();
   assert.equal(await client.close(PATIENT), false);
   await release;
-  assert.match(lines.join("\n"), /^warn .*release of "r" failed.*two lines$/);
+  assert.match(lines.join("\n"), /^warn .*releasing the lock "r" failed.*two lines$/);
 });
 
 test("an outage is logged once, and so are locks that are lost together", async (t) => {
@@ -71,10 +71,11 @@ test("an outage is logged once, and so are locks that are lost together", async 
   for (const name of "abc") await client.acquire(name, LONG);
   await client.close({ timeoutMs: 0 });
   assert.deepEqual(lines, [
-    `warn leasehold: ${node.url} fails: the answer, 502, is not from Leasehold`,
+    `warn leasehold: requests to the server ${node.url} are failing: ` +
+      "the answer (HTTP 502) is not from Leasehold",
     `info leasehold: ${node.url} is back`,
-    'warn leasehold: "a" is lost: the client is closing (and 2 more locks)',
-    'warn leasehold: "a" is left to its TTL (and 2 more locks)',
+    'warn leasehold: the lock "a" is lost: the client is closing (and 2 more locks)',
+    'warn leasehold: the lock "a" may stay held until its TTL expires (and 2 more locks)',
   ]);
 });
 
@@ -138,7 +139,7 @@ test("bad input is named, and nothing is sent", async (t) => {
   const node = await MockNode.start(t);
   const client = new Client({ servers: node.url });
   const acquire = (options: object) => client.acquire("r", options);
-  await assert.rejects(acquire({ ttl: 1 }), /RangeError: "ttl" is none of/);
+  await assert.rejects(acquire({ ttl: 1 }), /RangeError: the option "ttl" is unknown/);
   await assert.rejects(acquire({ ttlMs: "5s" }), /RangeError: ttlMs is '5s'/);
   await assert.rejects(acquire({ waitMs: NaN }), /RangeError: waitMs is NaN/);
   await assert.rejects(acquire({ holding: ["a"] }), /TypeError: holding is \[ 'a' \]/);

@@ -18,7 +18,7 @@ test("several locks are sorted by UTF-8, declared, and all released", async (t) 
   assert.equal(node.seen("release-lock").length, 2);
   assert.deepEqual(node.calls[1]!.body.holding, [{ resource: "～", token: 1 }]);
   assert.equal(held.get("😀").token, 2);
-  assert.throws(() => held.get("b"), /'b' is none of/);
+  assert.throws(() => held.get("b"), /'b' is not one of the acquired locks/);
 });
 
 test("bad lists and permits take no lock", async () => {

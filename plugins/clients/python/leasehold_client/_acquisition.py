@@ -77,7 +77,10 @@ class Acquisition:
                 # The validity has ended on the way. A repeat renews the grant.
                 retry_at = boot() + self._jitter()
             if retry_at >= self._call.deadline:
-                raise Unavailable("the grant came too late to be of use")
+                raise Unavailable(
+                    "the lock was granted, but the response arrived after the grant's validity "
+                    "had run out"
+                )
             yield from self._call.sleep_until(retry_at)
 
     def _prepare_retry(self, refusal: NotAcquired) -> float | None:
@@ -120,7 +123,7 @@ class Acquisition:
             except NotAcquired:
                 log.debug("the request for %r has left no grant", resource)
             except (Denied, Unavailable, ValueError) as error:
-                log.warning("cannot withdraw the request for %r: %r", resource, str(error))
+                log.warning("cannot withdraw the acquire request for %r: %r", resource, str(error))
 
     def _withdraw(self) -> Steps[None]:
         """Leaves the queue. If the request is not there, a repeat finds its grant."""

@@ -119,7 +119,9 @@ class Client:
         """
         names = lock_order(resources)
         if options.get("permits") is not None:
-            raise ValueError(f"permits={options['permits']!r} is for lock, and not for lock_all")
+            raise ValueError(
+                f"permits={options['permits']!r} works only with lock(), not lock_all()"
+            )
         first = self.lock(names[0], **options)
         return MultiLock(self._runtime, first._options, first._holding, names)
 
@@ -179,7 +181,9 @@ class Client:
                 if inspect.iscoroutine(result):
                     result.close()
                 guard.release()
-                raise TypeError("nobody awaits the task, so it has not run: use run_if_free_async")
+                raise TypeError(
+                    "the task returned a coroutine, which was not run: use run_if_free_async"
+                )
         return True
 
     async def run_if_free_async(
@@ -270,7 +274,10 @@ def _check_permits(permits: object, shared: bool | None) -> None:
     if isinstance(permits, bool) or not isinstance(permits, int) or not 1 <= permits <= PERMITS_MAX:
         raise ValueError(f"permits={permits!r} is not a whole number from 1 to {PERMITS_MAX}")
     if shared is not None and not shared:
-        raise ValueError(f"permits={permits!r} makes a shared lock, so leave out shared={shared!r}")
+        raise ValueError(
+            f"permits={permits!r} makes the lock a semaphore, which needs the shared mode: "
+            f"leave out shared={shared!r}"
+        )
 
 
 def _guards(holding: Iterable[Guard]) -> list[Guard]:

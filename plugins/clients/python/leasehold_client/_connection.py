@@ -114,7 +114,7 @@ class Connection:
             return
         except OSError as error:
             raise network_error(error) from error
-        raise NetworkError("the idle connection was closed, or has data that nobody asked for")
+        raise NetworkError("the idle connection was closed, or received unexpected data")
 
     def close(self) -> None:
         self.is_reusable = False
@@ -235,13 +235,13 @@ class Connection:
         while True:
             size_line = CHUNK_SIZE.match((yield from self._read_until(b"\r\n")))
             if not size_line:
-                raise NetworkError("the answer has a chunk without a size")
+                raise NetworkError("the answer has an HTTP chunk without a size")
             size = int(size_line[1], 16)
             if not size:
                 break
             body += yield from self._read_exactly(size)
             if (yield from self._read_until(b"\r\n")):
-                raise NetworkError("the answer has a chunk that is longer than its size")
+                raise NetworkError("the answer has an HTTP chunk longer than its declared size")
         # Trailers follow, up to an empty line.
         while (yield from self._read_until(b"\r\n")):
             pass
@@ -292,4 +292,4 @@ class Connection:
             if is_last_try:
                 break
             yield Wait(self._deadline, sock=self._sock, for_writing=for_writing)
-        raise TimedOut("timed out")
+        raise TimedOut("the connection timed out")

@@ -48,7 +48,7 @@ class Candidate:
                 term.result = task(guard)
             if inspect.iscoroutine(term.result):
                 term.result.close()
-                raise TypeError("nobody awaits the task, so it has not run: use lead_async")
+                raise TypeError("the task returned a coroutine, which was not run: use lead_async")
             if term.is_last:
                 return term.outcome()
         return None
@@ -119,7 +119,11 @@ class Term(Generic[T]):
             self._error = error
         self.is_last = not self._guard._was_lost
         if not self.is_last and not isinstance(self._error, LockLost | None):
-            log.warning("the task of %r has failed after its term: %r", self._guard, self._error)
+            log.warning(
+                "the leader's task for %r failed after its leadership ended: %r",
+                self._guard,
+                self._error,
+            )
 
     def outcome(self) -> T | None:
         if self._error is not None:

@@ -59,7 +59,7 @@ class BaseGuard(ABC):
         for hold in self._holds:
             if not self._keeper.remaining(hold):
                 self._raise_loss()
-                raise LockLost(f"{hold.grant.id.resource} was released")
+                raise LockLost(f"the lock {hold.grant.id.resource} was released")
 
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Sleeps until the lock is lost or released. Returns whether it is."""
@@ -101,7 +101,7 @@ class BaseGuard(ABC):
 
     def __enter__(self: Self) -> Self:
         if self._blocks:
-            raise RuntimeError(f"the guard of {self._name!r} is in a block already")
+            raise RuntimeError(f"the guard of {self._name!r} is already used by a `with` block")
         if not self.remaining:
             self._release_in_background(keeps_at_least=False)
             self.check()
@@ -151,7 +151,7 @@ class BaseGuard(ABC):
         return not self.remaining and any(hold.renewal.loss for hold in self._holds)
 
     def _inherited_loss(self) -> LockLost:
-        return LockLost(f"{self._name} belongs to the parent process")
+        return LockLost(f"the lock {self._name} belongs to the parent process, not this fork")
 
     def _raise_loss(self) -> None:
         # Each raise gets an error of its own, since a traceback is written into it.

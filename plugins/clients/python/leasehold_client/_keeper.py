@@ -166,7 +166,11 @@ class Keeper:
             hold.renewal.release_failed(error, at)
         self._report([hold])
         if hold.renewal.state is not State.ENDED:
-            _warn("the release of %s has failed, so it ends with its TTL: %r", [hold], error)
+            _warn(
+                "releasing %s failed, so the lock may stay held until its TTL expires: %r",
+                [hold],
+                error,
+            )
 
     def shut_down(self, deadline: float) -> Steps[bool]:
         """Tells all work to stop, and waits for its releases. Returns whether all is freed."""
@@ -275,7 +279,7 @@ class Keeper:
         self._apply(holds, outcomes)
         failing = [hold for hold in were_well if hold.renewal.failure and hold.renewal.is_scheduled]
         if failing:
-            message = "uncertain of %s, since a renewal or release has failed: %r"
+            message = "a renewal or release failed, so the state of %s is uncertain: %r"
             _warn(message, failing, failing[0].renewal.failure)
 
     def _apply(self, holds: Sequence[Hold], outcomes: Sequence[Outcome]) -> None:

@@ -73,7 +73,9 @@ class BaseLock(ABC, Generic[G]):
     def __call__(self, function: F) -> F:
         """Makes each call of the function a block. `Client.current_guard` has its guard."""
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError(f"{function!r} is a generator, which would run after the release")
+            raise TypeError(
+                f"{function!r} is a generator, whose body would run after the lock is released"
+            )
 
         @functools.wraps(function)
         def locked(*args: Any, **kwargs: Any) -> Any:
@@ -99,7 +101,7 @@ class BaseLock(ABC, Generic[G]):
         if self._in_use.acquire(blocking=False):
             self._user = user
             return
-        message = "this request is in use, and locks are not reentrant: call lock() for each block"
+        message = "this lock request is in use and is not reentrant: call lock() for each block"
         if user is self._user:
             code = "would_deadlock" if self._options.wait else "held"
             raise Reentered(message, make_problem(409, code, message))

@@ -19,10 +19,13 @@ def lock_order(resources: Iterable[str]) -> list[str]:
     is_list = isinstance(resources, Iterable) and not isinstance(resources, str)
     names = list(resources) if is_list else []
     if not is_list or not all(isinstance(name, str) and name for name in names):
-        raise ValueError(f"resources={resources!r} is not a list of names")
+        raise ValueError(f"resources={resources!r} is not a list of lock names")
     distinct = set(names)
     if not 1 <= len(distinct) <= RESOURCES_MAX:
-        raise ValueError(f"resources has {len(distinct)} names, and needs 1 to {RESOURCES_MAX}")
+        raise ValueError(
+            f"a request for several locks must name 1 to {RESOURCES_MAX} different resources, "
+            f"not {len(distinct)}"
+        )
     return sorted(distinct, key=str.encode)
 
 
@@ -38,7 +41,9 @@ class MultiGuard(BaseGuard, Mapping[str, Guard]):
 
     def __getitem__(self, resource: str) -> Guard:
         if resource not in self._guards:
-            raise KeyError(f"{resource!r} is not among the locks {list(self)!r}")
+            raise KeyError(
+                f"the resource {resource!r} is not one of the acquired locks {list(self)!r}"
+            )
         return self._guards[resource]
 
     def __iter__(self) -> Iterator[str]:

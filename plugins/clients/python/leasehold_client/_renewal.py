@@ -78,7 +78,7 @@ class Renewal:
     def advance(self, at: Instant) -> None:
         """Takes the transitions that time brings. Nothing that comes later undoes them."""
         if self.state in (State.HELD, State.STOPPING) and self._hold_left(at) <= 0:
-            self._lose("it was held for max_hold")
+            self._lose("the lock reached its maximum hold time (max_hold)")
             self.state = State.LINGERING
             self._release_at = max(at.boot + GRACE, self._keep_until)
         if self.is_scheduled and self._validity_left(at) <= 0:
@@ -187,7 +187,7 @@ class Renewal:
     ) -> None:
         if self.state is State.HELD:
             problem = refusal.problem if refusal else None
-            self.loss = LockLost(f"{self._grant.id.resource} is lost: {why}", problem)
+            self.loss = LockLost(f"the lock {self._grant.id.resource} is lost: {why}", problem)
             self.loss.__cause__ = cause
 
     def _validity_left(self, at: Instant) -> float:

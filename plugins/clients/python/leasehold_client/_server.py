@@ -26,7 +26,7 @@ PROBE = 1.0
 
 class TunnelRefused(NetworkError):
     def __init__(self, response: Response) -> None:
-        super().__init__(f"the proxy has answered CONNECT with {response.status}")
+        super().__init__(f"the proxy has answered CONNECT with HTTP {response.status}")
         self.response = response
 
 
@@ -123,7 +123,7 @@ class Server:
             self._resolver.note_failure(connection.address)
         if not self._is_failing:
             self._is_failing = True
-            log.warning("the server %s fails: %r", self, str(why))
+            log.warning("requests to the server %s are failing: %r", self, str(why))
 
     def note_success(self) -> None:
         if self._is_failing:

@@ -25,7 +25,7 @@ CREDENTIAL_AGE_MAX = 5.0
 def seconds(name: str, value: object, least: float = 0.001) -> float:
     number = value.total_seconds() if isinstance(value, timedelta) else value
     if not (isinstance(number, int | float) and number >= least):
-        raise ValueError(f"{name}={value!r} is not a number of seconds from {least} on")
+        raise ValueError(f"{name}={value!r} must be a number of seconds, at least {least}")
     return min(number, FOREVER)
 
 
@@ -64,10 +64,12 @@ def parse_servers(servers: str | Sequence[str] | None) -> list[Url]:
         if url is None or "@" in urlsplit(text).netloc:
             # The split may have cut a password at a comma.
             shown = _redacted(listed) if "@" in listed else text
-            raise ValueError(f"{shown!r} is not a URL like http://127.0.0.1:7070")
+            raise ValueError(
+                f"the server address {shown!r} is not a single URL like http://127.0.0.1:7070"
+            )
         urls.append(url)
     if not urls:
-        raise ValueError(f"{servers!r} names no server")
+        raise ValueError(f"the server list {servers!r} names no server")
     return urls
 
 
@@ -118,11 +120,11 @@ def read_ca(file: str | Path | None) -> str | None:
     # PEM is ASCII. Other bytes are a byte order mark or comments, and `ssl` refuses them.
     pem = Path(file).read_text("ascii", errors="ignore").strip()
     if not pem:
-        raise ValueError(f"{file} is empty")
+        raise ValueError(f"the file {file} is empty")
     try:
         ssl.create_default_context(cadata=pem)
     except ssl.SSLError as error:
-        raise ssl.SSLError(error.errno, f"{file} holds no valid certificate") from error
+        raise ssl.SSLError(error.errno, f"the file {file} holds no valid certificate") from error
     return pem
 
 
@@ -162,14 +164,14 @@ def _version(file: Path) -> tuple[int, ...] | None:
 def _read_secret(file: Path) -> str:
     secret = _clean_secret(file.read_text("utf-8", errors="replace"))
     if not secret:
-        raise ValueError(f"{file} is empty")
+        raise ValueError(f"the file {file} is empty")
     return secret
 
 
 def _clean_secret(text: str) -> str:
     text = text.lstrip("\ufeff").strip()
     if not re.fullmatch("[!-~]*", text):
-        raise ValueError("the credential is not one word of ASCII")
+        raise ValueError("the credential is not one word of printable ASCII")
     return text
 
 

@@ -88,7 +88,7 @@ def run_blocking(steps: Steps[T]) -> T:
             block(next(steps))
             # Unlike a thread, a greenlet lives on in a child, and would read its parent's answer.
             if os.getpid() != pid:
-                raise Unavailable("the call belongs to the parent process")
+                raise Unavailable("the call was started by the parent process, before the fork")
     except StopIteration as end:
         result: T = end.value
         return result

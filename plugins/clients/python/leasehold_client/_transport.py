@@ -62,7 +62,7 @@ class ProxyLoginRefused(LastingFailure):
     """The proxy has not passed the request on."""
 
     def __init__(self, server: Server) -> None:
-        super().__init__(f"{server}: the proxy refuses the login with 407")
+        super().__init__(f"{server}: the proxy refuses the login with HTTP 407")
 
 
 class Exchange(NamedTuple):
@@ -111,7 +111,7 @@ class Transport:
             if self._current is server or failures % count == 0:
                 pause = failure.retry_after + self._process.random.uniform(0, BACKOFF * growth)
             if len(hopeless) == count or boot() + pause >= call.deadline:
-                message = f"no server could serve: {failure}"
+                message = f"no server could serve the request: {failure}"
                 kind = Misconfigured if len(hopeless) == count else Unavailable
                 raise kind(message, failure.problem) from failure.__cause__
             log.debug("retrying %s in %.3f s: %r", request.path, pause, str(failure))
@@ -217,9 +217,12 @@ class Transport:
                 return result
             problem = read_problem(answer, response.status)
         except MisdirectedAnswer:
-            raise ServerFailure(f"{server.url}: the answer is for another request") from None
+            raise ServerFailure(
+                f"{server.url}: the answer belongs to another request: check any proxy or "
+                "cache between the client and the server"
+            ) from None
         except ForeignAnswer:
-            why = f"the answer, {response.status}, is not from Leasehold"
+            why = f"the answer (HTTP {response.status}) is not from Leasehold"
             raise _foreign_failure(server, why, response) from None
         if problem["code"] in OTHER_SERVER:
             raise ServerFailure(problem["detail"], problem)

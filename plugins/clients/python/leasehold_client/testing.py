@@ -39,7 +39,7 @@ class FakeClient(Client):
             # Without the code `held`, `run_if_free` would raise it.
             error = None
         elif isinstance(error, type):
-            error = error(f"the fake refuses {resource!r}")
+            error = error(f"the in-memory fake service refuses the lock {resource!r}")
         self._memory.refusals[resource] = error or _not_free("held", ["another"])
 
     def allow(self, resource: str) -> None:
@@ -51,7 +51,7 @@ class FakeClient(Client):
         problem = make_problem(410, "grant_ended", "the grant has ended: forced", how="forced")
         grants = self._runtime().keeper.revoke(resource, LeaseholdError(problem["detail"], problem))
         if not grants:
-            raise ValueError(f"{resource!r} is not held")
+            raise ValueError(f"the lock {resource!r} is not held")
         for grant in grants:
             self._memory.release(grant)
 

@@ -83,8 +83,8 @@ def test_failed_batches_end_no_lock_and_are_logged_once(
     with client.lock("two\nlines", ttl=HOUR):
         server.wait_for("renew", 4)
     fails, uncertain, back = [line for line in caplog.messages if server.url in line]
-    assert "fails" in fails
-    assert r"uncertain of the lock 'two\nlines'" in uncertain
+    assert "are failing" in fails
+    assert r"the lock 'two\nlines' is uncertain" in uncertain
     assert "is back" in back
 
 
@@ -93,7 +93,7 @@ def test_a_failed_release_is_logged(
 ) -> None:
     server.script("release", reply(410, {"code": "grant_ended"}))
     client.lock("a").acquire().release()
-    assert "the release of the lock 'a' has failed" in caplog.text
+    assert "releasing the lock 'a' failed" in caplog.text
 
 
 def test_a_shed_wait_has_a_last_try_at_its_end(server: Scripted, client: Client) -> None:

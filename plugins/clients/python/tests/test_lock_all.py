@@ -26,7 +26,7 @@ def test_they_are_sorted_and_name_the_earlier_grants(
     names = ["\U0001f512", "\uff5e", "a", "a"]
     with client.lock("own") as own, take(client.lock_all(names, holding=[own])) as held:
         assert [held[name].token for name in names] == [4, 3, 2, 2]
-        with pytest.raises(KeyError, match="'b' is not among"):
+        with pytest.raises(KeyError, match="'b' is not one of the acquired locks"):
             held["b"]
     bodies = [seen.body for seen in server.seen["acquire"]]
     assert {grant["token"] for grant in bodies[-1]["holding"]} == {1, 2, 3}

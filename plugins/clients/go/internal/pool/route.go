@@ -19,7 +19,7 @@ import (
 const connectTimeout = 7 * time.Second
 
 // ErrProxyLogin stands for a 407, with which a proxy passes nothing on.
-var ErrProxyLogin = errors.New("the proxy refuses the login with 407")
+var ErrProxyLogin = errors.New("the proxy refuses the login with HTTP 407")
 
 // TunnelError is a proxy's refusal of CONNECT.
 type TunnelError struct {
@@ -30,7 +30,8 @@ func (e *TunnelError) Error() string {
 	if e.Status == http.StatusProxyAuthRequired {
 		return ErrProxyLogin.Error()
 	}
-	return fmt.Sprintf("the proxy refuses CONNECT with %d %s", e.Status, http.StatusText(e.Status))
+	return fmt.Sprintf("the proxy refuses CONNECT with HTTP %d %s",
+		e.Status, http.StatusText(e.Status))
 }
 
 // route is the way to a server, with or without a proxy and TLS.

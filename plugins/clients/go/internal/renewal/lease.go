@@ -23,7 +23,7 @@ const (
 // The causes of a loss, besides an [*api.Problem].
 var (
 	ErrExpired  = errors.New("no renewal was confirmed in time")
-	ErrMaxHold  = errors.New("it was held for MaxHold")
+	ErrMaxHold  = errors.New("the lock reached its maximum hold time (MaxHold)")
 	ErrShutdown = errors.New("the client is closed")
 )
 

@@ -80,7 +80,7 @@ func readSecret(file string) (string, error) {
 func parseSecret(text string) (string, error) {
 	secret := strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
 	if secret == "" || strings.ContainsFunc(secret, func(r rune) bool { return r < '!' || r > '~' }) {
-		return "", errors.New("the credential is not one word of ASCII")
+		return "", errors.New("the credential is not one word of printable ASCII")
 	}
 	return secret, nil
 }

@@ -15,9 +15,10 @@ import (
 )
 
 var (
-	errMismatch = errors.New("the answer belongs to another request")
+	errMismatch = errors.New("the answer belongs to another request: " +
+		"check any proxy or cache between the client and the server")
 	// It is not context.DeadlineExceeded, which callers take for their own deadline.
-	errTimeout = errors.New("no answer came in time")
+	errTimeout = errors.New("no answer from the server in time")
 )
 
 // foreignError is the answer of something else than Leasehold, such as a gateway. It leaves the
@@ -27,7 +28,7 @@ type foreignError struct {
 }
 
 func (e *foreignError) Error() string {
-	return fmt.Sprintf("the answer, %d, is not from Leasehold", e.status)
+	return fmt.Sprintf("the answer (HTTP %d) is not from Leasehold", e.status)
 }
 
 // IsLasting reports whether a failure points to a wrong configuration, which no retry mends.

@@ -40,7 +40,7 @@ func (s *server) noteFailure(peer net.Addr, err error) {
 	s.pool.Avoid(peer)
 	s.closeIdleConnections()
 	if s.isFailing.CompareAndSwap(false, true) {
-		s.log().Warn("leasehold: server is failing", "server", s.url, "error", err)
+		s.log().Warn("leasehold: requests to a server are failing", "server", s.url, "error", err)
 	}
 }
 

@@ -69,7 +69,9 @@ export class Acquisition {
         await this.#prepareRepeat(error, signal);
       }
     } while (steadyNow() < deadline);
-    throw new Unavailable("the grant came too late to be of use");
+    throw new Unavailable(
+      "the lock was granted, but the response arrived after the grant's validity had run out",
+    );
   }
 
   /** Whether the service may have a place or a grant for it, after `run` has thrown this error. */

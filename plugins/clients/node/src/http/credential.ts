@@ -22,7 +22,7 @@ export class Credential {
     // `trim` removes a byte order mark too.
     this.#text = (this.#file ? readFileSync(this.#file, "utf8") : (text ?? "")).trim();
     if ((this.#file || this.#text) && !ONE_WORD.test(this.#text)) {
-      throw new RangeError(`${this.#file ?? "the credential"} is not one word of ASCII`);
+      throw new RangeError(`${this.#file ?? "the credential"} is not one word of printable ASCII`);
     }
   }
 
@@ -42,7 +42,7 @@ export class Credential {
         if (ONE_WORD.test(text)) this.#text = text;
       }
     } catch (error) {
-      this.#log.debug(`the last credential stays in use: ${messageOf(error)}`);
+      this.#log.debug(`the previous credential stays in use: ${messageOf(error)}`);
     }
     return this.#text;
   }

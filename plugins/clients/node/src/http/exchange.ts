@@ -112,7 +112,7 @@ export class Exchange {
 
   #startTimeout(delayMs: number): () => void {
     return startIoTimeout(delayMs, this.#request.timeoutMs, () => {
-      const missing = this.#state === "sent" ? "answer" : "connection";
+      const missing = this.#state === "sent" ? "answer from the server" : "connection";
       const elapsedMs = Math.round(steadyNow() - this.#began);
       this.fail(new AttemptFailure("timeout", `no ${missing} within ${elapsedMs} ms`));
     });
@@ -125,7 +125,7 @@ export class Exchange {
     incoming.on("data", (chunk: string) => {
       text += chunk;
       if (text.length > ANSWER_MAX) {
-        this.fail(new AttemptFailure("transient", "the answer is too long"));
+        this.fail(new AttemptFailure("transient", "the answer exceeds the client's size limit"));
       }
     });
     incoming.on("end", () => {

@@ -25,7 +25,9 @@ export class Failover {
   }
 
   noteFailure(server: Server, why: string): void {
-    if (!this.#failedAt.has(server)) this.#log.warn(`${server.url} fails: ${why}`);
+    if (!this.#failedAt.has(server)) {
+      this.#log.warn(`requests to the server ${server.url} are failing: ${why}`);
+    }
     this.#failedAt.set(server, steadyNow());
     this.#moveOnFrom(server);
   }

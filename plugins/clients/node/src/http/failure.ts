@@ -27,7 +27,7 @@ export class AttemptFailure extends Error {
 /** The proxy has not passed the request on. */
 export class ProxyLoginRefused extends AttemptFailure {
   constructor() {
-    super("lasting", "the proxy refuses the login with 407");
+    super("lasting", "the proxy refuses the login with HTTP 407");
   }
 }
 

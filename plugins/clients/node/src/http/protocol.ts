@@ -103,7 +103,11 @@ export function readAnswer<T>(
   // A node of release 0.3.0 sends no echo.
   const echo = headers["leasehold-correlation-id"];
   if (echo !== undefined && echo !== correlationId) {
-    throw new AttemptFailure("transient", "the answer is for another request");
+    throw new AttemptFailure(
+      "transient",
+      "the answer belongs to another request: " +
+        "check any proxy or cache between the client and the server",
+    );
   }
   if (status === 407) throw new ProxyLoginRefused();
   const json = parse(text);
@@ -113,7 +117,7 @@ export function readAnswer<T>(
   } else if (isProblem(json)) {
     return { isOk: false, status, problem: json };
   }
-  const message = `the answer, ${status}, is not from Leasehold`;
+  const message = `the answer (HTTP ${status}) is not from Leasehold`;
   const problem = { retry_after_ms: retryAfterMs(headers["retry-after"], sent) };
   throw new AttemptFailure(kindOfStatus(status), message, { problem });
 }
@@ -124,7 +128,7 @@ export function refusalError(status: number, problem: Problem): Error {
   if ([409, 410, 429].includes(status)) return new NotAcquired(detail, problem);
   if (status === 400 && problem.field === "permits") {
     // The client has checked the value, so it is the field that the service refuses.
-    return new RangeError(`semaphores need every node upgraded: ${detail}`);
+    return new RangeError(`semaphores need every node upgraded to 0.4.0 or newer: ${detail}`);
   }
   if ([400, 413, 422].includes(status)) return new RangeError(detail);
   return new Unavailable(detail, problem);

@@ -104,7 +104,9 @@ export class HttpService implements Service {
   #giveUpCleanUp(resource: string, why: string): void {
     // Of many that fail together, only the first is a warning.
     const level = this.#hasCleanUpFailed ? "debug" : "warn";
-    this.#log[level](`the request for ${quote(resource)} is left to expire: ${why}`);
+    this.#log[level](
+      `cannot withdraw the acquire request for ${quote(resource)}, so it is left to expire: ${why}`,
+    );
     this.#hasCleanUpFailed = true;
   }
 }

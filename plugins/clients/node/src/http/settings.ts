@@ -24,7 +24,7 @@ export function readServers(options: ClientOptions): URL[] {
     .split(",")
     .map((url) => url.trim())
     .filter(Boolean);
-  if (urls.length === 0) throw new RangeError("no server is named");
+  if (urls.length === 0) throw new RangeError("the list of server addresses is empty");
   return urls.map(parseServer);
 }
 
@@ -35,7 +35,9 @@ function parseServer(url: string): URL {
 }
 
 function malformedServer(url: string): RangeError {
-  return new RangeError(`${redact(url)} is not a URL like ${DEFAULT_SERVER}`);
+  return new RangeError(
+    `the server address ${redact(url)} is not a single URL like ${DEFAULT_SERVER}`,
+  );
 }
 
 export function readCredential(options: ClientOptions, log: Logger): Credential {

@@ -93,7 +93,7 @@ export class Transport {
         const advisedMs = failure.problem.retry_after_ms ?? 0;
         const pauseMs = isNextUntried ? 0 : advisedMs + Math.random() * BACKOFF_MS * factor;
         if (hopeless.size === count || steadyNow() + pauseMs >= call.deadline) {
-          throw unavailable(`no server could serve: ${server.url}`, failure);
+          throw unavailable(`no server could serve the request: ${server.url}`, failure);
         }
         this.#log.debug(`retry in ${Math.round(pauseMs)} ms: ${server.url}: ${failure.message}`);
         await sleep(pauseMs, call.signal);

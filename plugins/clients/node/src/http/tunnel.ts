@@ -53,7 +53,7 @@ export class TunnelAgent extends https.Agent {
           return;
         }
         socket.destroy();
-        const message = `the proxy has answered CONNECT with ${statusCode}`;
+        const message = `the proxy has answered CONNECT with HTTP ${statusCode}`;
         if (statusCode === 407) reject(new ProxyLoginRefused());
         else reject(new AttemptFailure(kindOfStatus(statusCode), message));
       });

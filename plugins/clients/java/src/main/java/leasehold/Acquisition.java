@@ -168,7 +168,9 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
       outcome.complete(hold.get());
     } else {
       // A repeat renews the grant.
-      askAgain(Millis.random(JITTER_MS), "the grant came too late to be of use");
+      askAgain(
+          Millis.random(JITTER_MS),
+          "the lock was granted, but the response arrived after the grant's validity had run out");
     }
   }
 
@@ -178,12 +180,14 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
     long waitLeftMs = waitEndsMs - Moment.steadyMs();
     if (problem.code().equals(Problem.GRANT_ENDED)) {
       requestId = UUID.randomUUID().toString();
-      askAgain(Millis.random(JITTER_MS), "the grant came too late to be of use");
+      askAgain(
+          Millis.random(JITTER_MS),
+          "the lock was granted, but the response arrived after the grant's validity had run out");
     } else if (isShedForNow(problem) && waitLeftMs > 0) {
       askAgain(
           Math.min(problem.shedPauseMs() + Millis.random(JITTER_MS), waitLeftMs), problem.detail());
     } else if (endsOnlyThePart(problem)) {
-      askAgain(0, "a part of the wait is over");
+      askAgain(0, "one request's share of the wait has elapsed");
     } else if (isOwnHolder(problem)) {
       String message = "%s; this client already holds the lock %s, and locks are not reentrant";
       String resource = Json.write(options.terms().resource());

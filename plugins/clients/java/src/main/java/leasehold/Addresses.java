@@ -69,7 +69,7 @@ final class Addresses {
   private void onLookedUp(List<InetAddress> found, Throwable error) {
     isLookingUp = false;
     if (error != null) {
-      network.loop().log().debug("the lookup of " + endpoint.host() + " failed: " + error);
+      network.loop().log().debug("DNS lookup of " + endpoint.host() + " failed: " + error);
       List.copyOf(waiting).forEach(waiter -> waiter.completeExceptionally(error));
       return;
     }

@@ -105,7 +105,7 @@ final class Attempt<T> {
       if (response.status() == HttpProxy.LOGIN_REFUSED) {
         source.onNotForwarded();
       }
-      String message = "the answer, " + response.status() + ", is not from Leasehold";
+      String message = "the answer (HTTP " + response.status() + ") is not from Leasehold";
       throw blameServer(AttemptFailure.ofStatus(message, response));
     } catch (AttemptFailure failure) {
       throw blameServer(failure);

@@ -27,7 +27,7 @@ final class AttemptFailure extends RuntimeException {
     int status = response.status();
     if (status == HttpProxy.LOGIN_REFUSED) {
       return new AttemptFailure(
-          Kind.LASTING, "the proxy refuses the login with 407", Problem.NONE, null);
+          Kind.LASTING, "the proxy refuses the login with HTTP 407", Problem.NONE, null);
     }
     Kind kind = status == 408 || status == 429 || status >= 500 ? Kind.TRANSIENT : Kind.LASTING;
     return new AttemptFailure(
@@ -36,7 +36,11 @@ final class AttemptFailure extends RuntimeException {
 
   static AttemptFailure ofMismatch() {
     return new AttemptFailure(
-        Kind.TRANSIENT, "the answer belongs to another request", Problem.NONE, null);
+        Kind.TRANSIENT,
+        "the answer belongs to another request: check any proxy or cache between the client and"
+            + " the server",
+        Problem.NONE,
+        null);
   }
 
   /** Classifies the error, and names the server in the message. */
@@ -50,7 +54,7 @@ final class AttemptFailure extends RuntimeException {
       return new AttemptFailure(Kind.LASTING, message, Problem.NONE, error);
     }
     if (Tls.isCertificateFailure(error)) {
-      String message = server + ": a certificate is refused: " + error.getMessage();
+      String message = server + ": a TLS certificate is refused: " + error.getMessage();
       return new AttemptFailure(Kind.LASTING, message, Problem.NONE, error);
     }
     return new AttemptFailure(Kind.TRANSIENT, server + ": " + error, Problem.NONE, error);
@@ -66,6 +70,9 @@ final class AttemptFailure extends RuntimeException {
 
   UnavailableException toUnavailable(boolean isLastingEverywhere) {
     return new UnavailableException(
-        "no server could serve: " + getMessage(), problem, getCause(), isLastingEverywhere);
+        "no server could serve the request: " + getMessage(),
+        problem,
+        getCause(),
+        isLastingEverywhere);
   }
 }

@@ -110,7 +110,10 @@ final class Campaign<T, E extends Exception> {
   private void logUnlessStop(Throwable error) {
     boolean isStop = error instanceof InterruptedException || error instanceof LockLostException;
     if (error != null && !isStop) {
-      session.loop().log().warn("the task of " + name() + " failed after the loss: " + error);
+      session
+          .loop()
+          .log()
+          .warn("the leader's task for " + name() + " failed after the lock was lost: " + error);
     }
   }
 

@@ -174,7 +174,7 @@ public final class Client implements AutoCloseable {
               .map(Endpoint::ofServer)
               .toList();
       if (endpoints.isEmpty()) {
-        throw new IllegalArgumentException("no server is named");
+        throw new IllegalArgumentException("the list of server addresses is empty");
       }
       String clientId = id != null ? id : HostName.find() + "/" + ProcessHandle.current().pid();
       EventLoop loop = new EventLoop();
@@ -185,7 +185,7 @@ public final class Client implements AutoCloseable {
             new Transport(network, endpoints, new Credential(network, credential, credentialFile));
         return new Client(new Session(loop, workers, service, clientId, timeoutMs));
       } catch (IOException error) {
-        throw new IllegalArgumentException("a file cannot be read: " + error, error);
+        throw new IllegalArgumentException("cannot read a TLS or credential file: " + error, error);
       } catch (GeneralSecurityException error) {
         String source = Objects.toString(caFile, "the JVM's TLS settings");
         throw new IllegalArgumentException(source + ": " + error.getMessage(), error);

@@ -62,7 +62,7 @@ final class Connection {
     network
         .loop()
         .unlessDone(
-            connected, limitMs, () -> fail(new SocketTimeoutException("it accepts no connection")));
+            connected, limitMs, () -> fail(new SocketTimeoutException("TCP connect timed out")));
     return connected;
   }
 
@@ -148,7 +148,7 @@ final class Connection {
 
   private void accept(ByteBuffer bytes) throws IOException {
     if (state != State.EXCHANGING) {
-      throw new ProtocolException("it came before a request");
+      throw new ProtocolException("data arrived before a request was sent");
     }
     parser.feed(bytes);
   }

@@ -53,7 +53,7 @@ final class Credential {
 
   private String readFile() throws IOException {
     if (!Files.isRegularFile(file)) {
-      throw new IOException(file + " cannot be read twice");
+      throw new IOException("the credential file " + file + " is missing or not a regular file");
     }
     return oneWord(Files.readString(file), file);
   }
@@ -61,7 +61,8 @@ final class Credential {
   private static String oneWord(String text, Object source) {
     String word = text.replace("\ufeff", "").strip();
     if (!ONE_WORD.matcher(word).matches()) {
-      throw new IllegalArgumentException(source + " is not one word of ASCII");
+      throw new IllegalArgumentException(
+          source + " is not one word of printable ASCII, which a credential must be");
     }
     return word;
   }

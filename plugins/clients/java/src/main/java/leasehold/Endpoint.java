@@ -55,7 +55,7 @@ record Endpoint(boolean isTls, String host, int port, String authority, String b
   static IllegalArgumentException malformed(String url, String example) {
     String withoutPassword = url.replaceFirst("(?s)^(\\w+://)?.*@", "$1...@");
     return new IllegalArgumentException(
-        Json.write(withoutPassword) + " is not a URL like " + example);
+        Json.write(withoutPassword) + " is not a server or proxy URL like " + example);
   }
 
   boolean isIpAddress() {

@@ -104,7 +104,8 @@ final class EventLoop implements Executor {
         selector = Selector.open();
       }
     } catch (IOException error) {
-      throw new UnavailableException("no selector can be opened: " + error, Problem.NONE, error);
+      throw new UnavailableException(
+          "cannot open the client's NIO selector: " + error, Problem.NONE, error);
     }
     Thread started = Workers.daemons("leasehold-io").newThread(this::run);
     started.start();

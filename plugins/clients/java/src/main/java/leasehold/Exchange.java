@@ -93,7 +93,7 @@ final class Exchange {
   }
 
   void timeOut() {
-    String what = connection == null ? "its name was not resolved in time" : "it does not answer";
+    String what = connection == null ? "DNS lookup timed out" : "no answer from the server in time";
     response.completeExceptionally(new SocketTimeoutException(what));
   }
 
@@ -159,7 +159,7 @@ final class Exchange {
         answer -> {
           if (answer.status() / 100 != 2) {
             throw AttemptFailure.ofStatus(
-                "the proxy refuses a tunnel with " + answer.status(), answer);
+                "the proxy refuses a CONNECT tunnel with HTTP " + answer.status(), answer);
           }
           startTls();
         });

@@ -69,9 +69,10 @@ public final class FakeService {
   private void endGrants(String resource) {
     List<Grant> grants = service.holders(resource);
     if (grants.isEmpty()) {
-      throw new IllegalStateException("nobody holds " + Json.write(resource));
+      throw new IllegalStateException("nobody holds the lock " + Json.write(resource));
     }
-    var how = new Operation.Failed("the test has ended it", Problem.of(Problem.GRANT_ENDED), null);
+    var how =
+        new Operation.Failed("the test has ended the grant", Problem.of(Problem.GRANT_ENDED), null);
     for (Grant grant : grants) {
       keepers.forEach(keeper -> keeper.onEnded(grant, how));
       service.release(grant);

@@ -118,7 +118,8 @@ final class Futures {
     CompletableFuture<T> call = start.get();
     try {
       if (!await(call, limitMs)) {
-        call.completeExceptionally(new UnavailableException("no server could serve in time"));
+        call.completeExceptionally(
+            new UnavailableException("no server could serve the request in time"));
       }
     } catch (InterruptedException interrupt) {
       if (call.cancel(false)) {

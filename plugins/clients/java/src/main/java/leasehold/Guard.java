@@ -52,7 +52,9 @@ public final class Guard implements AutoCloseable {
     return hold.grant
         .slot()
         .orElseThrow(
-            () -> new IllegalStateException(Json.write(resource()) + " was taken without permits"));
+            () ->
+                new IllegalStateException(
+                    "the lock " + Json.write(resource()) + " was acquired without permits"));
   }
 
   /** The headers for HTTP storage behind a fence. */
@@ -77,7 +79,7 @@ public final class Guard implements AutoCloseable {
   public void check() {
     if (state() == State.LOST) {
       throwIfLost();
-      throw new LockLostException(resource() + " was released");
+      throw new LockLostException("the lock " + resource() + " was released");
     }
   }
 
@@ -169,7 +171,8 @@ public final class Guard implements AutoCloseable {
     released.whenComplete(
         (done, error) -> {
           if (error != null) {
-            String message = "the release of %s failed, so it ends with its TTL: %s";
+            String message =
+                "releasing the lock %s failed, so the lock may stay held until its TTL expires: %s";
             session
                 .loop()
                 .log()
@@ -189,6 +192,6 @@ public final class Guard implements AutoCloseable {
   /** Each caller gets its own: an exception cannot suppress itself in try-with-resources. */
   private LockLostException toException(Renewal.Loss loss) {
     return new LockLostException(
-        resource() + " is lost: " + loss.reason(), loss.problem(), loss.cause());
+        "the lock " + resource() + " is lost: " + loss.reason(), loss.problem(), loss.cause());
   }
 }

@@ -195,7 +195,10 @@ final class Keeper {
           && hold.renewal.isScheduled()
           && outcomes.get(index) instanceof Operation.Failed failed) {
         String what =
-            hold.renewal.isUncertain() ? " is uncertain: " : " was not renewed or released: ";
+            hold.renewal.isUncertain()
+                ? " is uncertain: a renewal failed, and the lock is lost unless a retry succeeds in"
+                    + " time: "
+                : " was not renewed or released: ";
         warnings.add(Json.write(hold.grant.resource()) + what + failed.message());
       }
     }

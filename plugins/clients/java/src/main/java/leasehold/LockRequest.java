@@ -65,7 +65,7 @@ public final class LockRequest {
   public LockRequest permits(int permits) {
     if (permits < 1 || permits > PERMITS_MAX) {
       throw new IllegalArgumentException(
-          "permits: " + permits + " is not from 1 to " + PERMITS_MAX);
+          "permits: " + permits + " is outside the allowed range of 1 to " + PERMITS_MAX);
     }
     this.permits = OptionalInt.of(permits);
     return shared();
@@ -97,7 +97,7 @@ public final class LockRequest {
   public LockRequest holding(Guard... guards) {
     if (guards.length > Acquisition.HOLDING_MAX) {
       throw new IllegalArgumentException(
-          "holding: " + guards.length + " guards are more than " + Acquisition.HOLDING_MAX);
+          "holding: " + guards.length + " guards exceed the limit of " + Acquisition.HOLDING_MAX);
     }
     holding = List.of(guards);
     return this;

@@ -44,7 +44,7 @@ final class Log {
   }
 
   void fault(Throwable fault) {
-    write(Level.ERROR, "the client goes on after an unexpected error", fault);
+    write(Level.ERROR, "the client continues after an unexpected error", fault);
   }
 
   private void write(Level level, String message, Throwable cause) {

@@ -18,7 +18,8 @@ final class Millis {
       return FOR_EVER;
     }
     if (time.toMillis() < least) {
-      throw new IllegalArgumentException(option + ": " + time + " is below " + least + " ms");
+      throw new IllegalArgumentException(
+          option + ": " + time + " is below the minimum of " + least + " ms");
     }
     return time.toMillis();
   }

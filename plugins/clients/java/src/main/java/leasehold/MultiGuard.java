@@ -41,7 +41,10 @@ public final class MultiGuard implements AutoCloseable {
     }
     List<String> names = guards.stream().map(Guard::resource).toList();
     throw new IllegalArgumentException(
-        Json.write(resource) + " is not among the locks " + Json.write(names));
+        "the resource "
+            + Json.write(resource)
+            + " is not one of the acquired locks "
+            + Json.write(names));
   }
 
   /** How long all locks are certain to last from now. */

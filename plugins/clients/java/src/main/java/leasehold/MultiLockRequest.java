@@ -38,7 +38,10 @@ public final class MultiLockRequest {
     resources = names.stream().map(Names::checked).distinct().sorted(Names.ORDER).toList();
     if (resources.isEmpty() || resources.size() > RESOURCES_MAX) {
       throw new IllegalArgumentException(
-          "lockAll takes 1 to " + RESOURCES_MAX + " resources, not " + resources.size());
+          "a request for several locks must name 1 to "
+              + RESOURCES_MAX
+              + " different resources, not "
+              + resources.size());
     }
     each = new LockRequest(session, resources.get(0));
   }

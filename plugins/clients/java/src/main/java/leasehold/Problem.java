@@ -100,7 +100,9 @@ record Problem(
 
   /** The client has checked the number of permits, so only an older node refuses that field. */
   private String explainInvalid() {
-    return field.equals("permits") ? "semaphores need every node upgraded: " + detail : detail;
+    return field.equals("permits")
+        ? "semaphores need every node upgraded to 0.4.0 or newer: " + detail
+        : detail;
   }
 
   RuntimeException toException(int status) {

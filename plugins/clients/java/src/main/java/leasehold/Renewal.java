@@ -97,12 +97,14 @@ final class Renewal {
   void advance(Moment now) {
     if (isRenewedForWork() && holdLeftMs(now) <= 0) {
       overdueSince = now;
-      lose(State.OVERDUE, new Loss("it was held for maxHold", Problem.NONE, null));
+      lose(
+          State.OVERDUE,
+          new Loss("the lock reached its maximum hold time (maxHold)", Problem.NONE, null));
     }
     if (isScheduled() && validityLeftMs(now) <= 0) {
       String why =
           lastFailure == null
-              ? "none was answered, or the process was paused"
+              ? "no renewal was answered, or the process was paused"
               : lastFailure.message();
       Throwable cause = lastFailure == null ? null : lastFailure.cause();
       lose(

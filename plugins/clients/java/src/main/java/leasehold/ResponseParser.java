@@ -51,7 +51,7 @@ final class ResponseParser {
 
   void feed(ByteBuffer bytes) throws ProtocolException {
     bytesRead += bytes.remaining();
-    require(bytesRead <= RESPONSE_BYTES_MAX, "it is too large");
+    require(bytesRead <= RESPONSE_BYTES_MAX, "the response is too large");
     while (bytes.hasRemaining()) {
       switch (part) {
         case BODY -> readCounted(bytes, Part.DONE);
@@ -116,7 +116,7 @@ final class ResponseParser {
             yield bytesExpected == 0 ? Part.TRAILERS : Part.CHUNK;
           }
           case CHUNK_END -> {
-            require(text.isEmpty(), "a chunk is longer than its size");
+            require(text.isEmpty(), "an HTTP chunk is longer than its declared size");
             yield Part.CHUNK_SIZE;
           }
           case TRAILERS -> text.isEmpty() ? Part.DONE : Part.TRAILERS;
@@ -126,7 +126,7 @@ final class ResponseParser {
 
   private Part readStatus(String text) throws ProtocolException {
     Matcher parts = STATUS_LINE.matcher(text);
-    require(parts.matches(), "it is not HTTP");
+    require(parts.matches(), "the response is not HTTP");
     status = Integer.parseInt(parts.group(1));
     keepsAlive = answersConnect || text.startsWith("HTTP/1.1");
     headers.clear();
@@ -135,9 +135,9 @@ final class ResponseParser {
 
   private Part readHeader(String text) throws ProtocolException {
     headerCount++;
-    require(headerCount <= HEADERS_MAX, "it has too many headers");
+    require(headerCount <= HEADERS_MAX, "the response has too many headers");
     int colon = text.indexOf(':');
-    require(colon > 0, "a header is malformed");
+    require(colon > 0, "a response header is malformed");
     String name = text.substring(0, colon).toLowerCase(Locale.ROOT);
     String value = text.substring(colon + 1).strip();
     headers.merge(
@@ -173,10 +173,10 @@ final class ResponseParser {
   private static int parseSize(String text, int radix) throws ProtocolException {
     try {
       long size = Long.parseUnsignedLong(text, radix);
-      require(size >= 0 && size <= RESPONSE_BYTES_MAX, "it is too large");
+      require(size >= 0 && size <= RESPONSE_BYTES_MAX, "the response is too large");
       return (int) size;
     } catch (NumberFormatException malformed) {
-      throw new ProtocolException("its length is malformed");
+      throw new ProtocolException("the response's Content-Length or chunk size is malformed");
     }
   }
 

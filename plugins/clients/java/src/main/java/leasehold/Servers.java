@@ -38,7 +38,7 @@ final class Servers {
 
     void onFailure(String message) {
       if (!isFailing) {
-        network.loop().log().warn("a server is failing: " + message);
+        network.loop().log().warn("requests to a server are failing: " + message);
       }
       isFailing = true;
       failedAtMs = Moment.steadyMs();

@@ -107,7 +107,7 @@ final class Session {
   /** The future says whether nothing is left in the service. */
   CompletableFuture<Boolean> cleanUp(Supplier<CompletableFuture<?>> work) {
     if (!cleanUps.tryAcquire()) {
-      loop.log().debug("a clean-up is skipped, because too many are under way");
+      loop.log().debug("an abandoned acquire is not withdrawn: too many clean-ups are running");
       return CompletableFuture.completedFuture(false);
     }
     return work.get()
@@ -119,7 +119,7 @@ final class Session {
               if (cause == null || cause instanceof NotAcquiredException) {
                 return true;
               }
-              loop.log().warn("a clean-up failed: " + cause.getMessage());
+              loop.log().warn("withdrawing an abandoned acquire failed: " + cause.getMessage());
               return false;
             });
   }

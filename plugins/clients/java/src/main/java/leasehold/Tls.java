@@ -46,7 +46,7 @@ final class Tls {
       store.setCertificateEntry("ca " + store.size(), ca);
     }
     if (store.size() == 0) {
-      throw new CertificateException("it has no certificate");
+      throw new CertificateException("the CA file contains no certificate");
     }
     var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
     trust.init(store);
@@ -78,7 +78,8 @@ final class Tls {
     }
     var certificate = (X509Certificate) session.getPeerCertificates()[0];
     if (dnsNames(certificate).noneMatch(server.certifiedName()::equalsIgnoreCase)) {
-      throw new SSLPeerUnverifiedException("the certificate is not for " + server.host());
+      throw new SSLPeerUnverifiedException(
+          "the server's certificate is not valid for the host " + server.host());
     }
   }
 

@@ -172,7 +172,7 @@ final class Transport implements Service {
     private void giveUp() {
       result.completeExceptionally(
           lastFailure == null
-              ? new UnavailableException("no server could serve in time")
+              ? new UnavailableException("no server could serve the request in time")
               : lastFailure.toUnavailable(haveAllFailedForGood()));
     }
 

@@ -45,7 +45,7 @@ public final class JobLock {
     JobLock job = RUNNING.get().peekLast();
     if (job == null) {
       throw new IllegalStateException(
-          "this thread has no lock of a LeaseholdLockProvider:"
+          "this thread holds no lock from a LeaseholdLockProvider:"
               + " call the @SchedulerLock method through its Spring bean");
     }
     return job;
@@ -69,7 +69,7 @@ public final class JobLock {
   /** Throws {@link LockLostException} unless the lock is valid now. */
   public synchronized void check() {
     if (hasEnded) {
-      throw new LockLostException(resource() + " was released");
+      throw new LockLostException("the lock " + resource() + " was released");
     }
     if (isOverdue()) {
       throw overdue();
@@ -158,6 +158,7 @@ public final class JobLock {
   }
 
   private LockLostException overdue() {
-    return new LockLostException(resource() + " is lost: lockAtMostFor (" + atMost + ") is over");
+    return new LockLostException(
+        "the lock " + resource() + " is lost: lockAtMostFor (" + atMost + ") has elapsed");
   }
 }

@@ -75,7 +75,8 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
 
   private Optional<Guard> acquire(String resource, Duration ttl) throws InterruptedException {
     if (resource.endsWith(MARKER_SUFFIX)) {
-      throw new IllegalArgumentException("the ending " + MARKER_SUFFIX + " is reserved");
+      throw new IllegalArgumentException(
+          "the lock name \"" + resource + "\" must not end in the reserved " + MARKER_SUFFIX);
     }
     Optional<Guard> guard = client.lock(resource).ttl(ttl).tryAcquire();
     boolean mayRun = false;
@@ -103,7 +104,12 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
       wasInterrupted = true;
       return false;
     } catch (RuntimeException error) {
-      LOG.log(Level.WARNING, "keeping \"" + resource + "\" itself for lockAtLeastFor: " + error);
+      LOG.log(
+          Level.WARNING,
+          "cannot acquire the marker lock that enforces lockAtLeastFor, so the job's lock \""
+              + resource
+              + "\" stays held instead: "
+              + error);
       return false;
     } finally {
       if (wasInterrupted) {
@@ -117,7 +123,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
       guard.close();
     } catch (LockLostException loss) {
       // ShedLock unlocks in a finally block, where an exception would hide the job's own.
-      LOG.log(Level.WARNING, "at the end of its job, " + loss.getMessage());
+      LOG.log(Level.WARNING, "a scheduled job has ended without its lock: " + loss.getMessage());
     }
   }
 
