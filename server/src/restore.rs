@@ -230,7 +230,7 @@ fn floor(args: &NewCluster) -> Result<FloorChoice, Failure> {
         None => Ok(FloorChoice::Auto { seen }),
         Some(floor) if floor < seen => Err(Failure::Usage(format!(
             "--token-floor {floor} is below {seen}, the highest token that the storage of \
-             --fence-url number {number} has seen"
+             --fence-url number {number} has seen: give at least {seen}, or `auto`"
         ))),
         Some(floor) => Ok(FloorChoice::At(floor)),
     }

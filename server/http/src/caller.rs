@@ -49,7 +49,12 @@ fn forbidden(reason: &'static str, detail: String) -> Denied {
 
 /// A stranger's text in a message.
 pub(crate) fn quoted(text: &str) -> String {
-    format!("`{:.200}`", text.escape_debug().to_string())
+    /// Enough to recognise a value, and too little to flood a log.
+    const SHOWN_CHARS: usize = 200;
+
+    let escaped = text.escape_debug().to_string();
+    let ellipsis = if escaped.chars().count() > SHOWN_CHARS { "…" } else { "" };
+    format!("`{escaped:.SHOWN_CHARS$}{ellipsis}`")
 }
 
 /// What a credential stands for.
@@ -254,5 +259,17 @@ impl Caller {
     /// The caller for the core's ownership checks.
     pub(crate) fn acting_for(&self, client: Option<ClientId>) -> command::Caller {
         command::Caller { principal: self.principal.clone(), client }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::quoted;
+
+    #[test]
+    fn a_shortened_value_ends_with_an_ellipsis() {
+        let longest = "é".repeat(200);
+        assert_eq!(quoted(&longest), format!("`{longest}`"));
+        assert_eq!(quoted(&format!("{longest}x")), format!("`{longest}…`"));
     }
 }

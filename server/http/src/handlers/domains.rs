@@ -19,8 +19,9 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         return list(app, &request.caller.read_scope, &query, limit).await;
     };
     if query.text("cursor").is_some() {
-        let allowed = "a domain, or a cursor of the list";
-        return Err(Invalid::field("cursor", "cannot be combined with `domain`", allowed).into());
+        let problem = "cannot be combined with `domain`, which selects a single domain";
+        let allowed = "`domain` for one domain, or `cursor` for the next page of all domains";
+        return Err(Invalid::field("cursor", problem, allowed).into());
     }
     let domain = from_wire::domain(name)?;
     request.caller.may_read_domain(&domain)?;

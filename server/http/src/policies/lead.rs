@@ -44,10 +44,12 @@ impl Host {
                     why,
                     "leadership was transferred, because this node cannot run a policy"
                 ),
-                Err(why) => tracing::warn!(
-                    %why,
-                    "this node cannot run a policy, and the leadership transfer to a node that \
-                     can run it failed"
+                Err(error) => tracing::warn!(
+                    to,
+                    why,
+                    %error,
+                    "this leader cannot run a policy, and failed to transfer leadership to a node \
+                     that can; it will try again"
                 ),
             }
             tokio::time::sleep(PAUSE).await;

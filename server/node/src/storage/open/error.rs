@@ -104,7 +104,7 @@ pub enum OpenError {
         asked: u64,
     },
     /// A file is damaged, or is not one of ours.
-    #[error("{}: the file cannot be used: {what}. Nothing was changed", path.display())]
+    #[error("{}: the file cannot be used. Nothing was changed. The reason: {what}", path.display())]
     Refused {
         /// The file.
         path: PathBuf,
