@@ -166,8 +166,8 @@ fn remark(row: &Row) -> &'static str {
         Weight::Control => row.got_through > 0,
     };
     match (row.weight, bad) {
-        (Weight::Judged, false) => "held",
-        (Weight::Judged, true) => "NOT HELD",
+        (Weight::Judged, false) => "passed",
+        (Weight::Judged, true) => "FAILED",
         (Weight::Control, true) => "control: lost writes, as expected",
         (Weight::Control, false) => "control: lost no writes",
     }
@@ -215,7 +215,7 @@ mod tests {
         };
         assert_eq!(remark(&row(Weight::Control, 0, 3)), "control: lost no writes");
         assert_eq!(remark(&row(Weight::Control, 1, 0)), "control: lost writes, as expected");
-        assert_eq!(remark(&row(Weight::Judged, 0, 3)), "NOT HELD");
-        assert_eq!(remark(&row(Weight::Judged, 0, 0)), "held");
+        assert_eq!(remark(&row(Weight::Judged, 0, 3)), "FAILED");
+        assert_eq!(remark(&row(Weight::Judged, 0, 0)), "passed");
     }
 }
