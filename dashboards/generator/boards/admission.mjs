@@ -41,7 +41,7 @@ export default dashboard({
         help: "Shedding: it refuses the excess. Stalled: the disk or the quorum does not answer.",
         show: {
           "{{state}}": 'max by (state) (leasehold_gate_state{state!="normal"})',
-          "domains held back": "max(leasehold_gate_domains_held_back)",
+          "throttled domains": "max(leasehold_gate_domains_held_back)",
         },
       }),
     ],

@@ -69,7 +69,7 @@ spec:
     spec:
       {{- include "leasehold.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
-      # The token reads the issuer's keys, and has no role.
+      # The service account's JWT reads the issuer's keys, and has no role.
       automountServiceAccountToken: {{ .Values.serviceAccountSignIn.enabled }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
