@@ -104,7 +104,8 @@ fn a_member_in_doubt_is_not_counted_and_waits_for_the_node_that_has_the_grant() 
             cluster.node(2).read_log().contains("Start the nodes [1]")
         });
         let said = status(cluster.node(3));
-        assert!(said.contains("2 of 3 voters are reachable, 1 of them healthy, and 2"), "{said}");
+        let count = "2 of 3 voters are reachable, 1 of them healthy, and a quorum needs 2";
+        assert!(said.contains(count), "{said}");
         let concern = cluster.client(3).concern("members_unfit").expect("it is reported");
         assert!(
             concern["message"].to_string().contains("Node 2 is reachable, but the end"),

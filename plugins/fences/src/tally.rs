@@ -265,6 +265,6 @@ mod tests {
         };
         assert!(describe(&[]).contains("set, call"));
         let message = describe(&[course(&[Race::Once])]);
-        assert!(message.contains("updates") && message.contains("through set"), "{message}");
+        assert!(message.contains("updates") && message.contains("of the test (set)"), "{message}");
     }
 }

@@ -255,7 +255,7 @@ mod tests {
             ("correct horse battery staple", "line 1 is not a cluster key"),
             (&format!("{key}\n{changed}"), "line 2 is a truncated or corrupt key"),
             (&key[..60], "line 1 is a truncated or corrupt key"),
-            ("none", "file has 0 keys"),
+            ("none", "the cluster key file has 0 keys"),
         ] {
             let error = ClusterKeys::parse(text).expect_err(text);
             assert!(error.starts_with(why) && !error.contains(&key[4..20]), "{error}");

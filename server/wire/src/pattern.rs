@@ -269,8 +269,8 @@ mod tests {
         for (text, problem) in [
             ("", "0 bytes"),
             (&"a".repeat(513), "513 bytes"),
-            ("a\nb", "`a?b`, which has a control character"),
-            ("pay**", "`pay**`, which has two `*`"),
+            ("a\nb", "`a?b`, which is not a valid pattern, because it has a control character"),
+            ("pay**", "`pay**`, which is not a valid pattern, because it has two `*`"),
             ("a/ ", "a space"),
             ("\u{feff}a/**", "a byte order mark"),
             ("a/", "add `**`"),

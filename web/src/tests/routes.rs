@@ -260,7 +260,7 @@ fn an_export_is_whole_or_refused() {
     let export = |total, size| visit(get("locks.csv"), paged(total, size));
     assert_eq!(export(10_000, 1_000).body.lines().count(), 10_001);
     for refused in [export(10_001, 1_000), export(1, 0)] {
-        assert!(refused.status == 422 && refused.body.contains("10,000 rows"));
+        assert!(refused.status == 422 && refused.body.contains("limit of 10,000"));
     }
 }
 

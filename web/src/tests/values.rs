@@ -69,7 +69,10 @@ fn forms_are_bounded_and_never_repaired() {
         }
     }
     assert!(now(Input::read(&multipart("", &[], long.as_bytes()))).is_ok());
-    assert_eq!(decode(b"resource=caf%e9").expect_err("Latin-1").detail, "`caf�` is not UTF-8.");
+    assert_eq!(
+        decode(b"resource=caf%e9").expect_err("Latin-1").detail,
+        "The submitted text `caf�` is not UTF-8."
+    );
     assert_eq!(decode(b"a=b+c%2B="), Ok(vec![("a".into(), "b c+=".into())]));
 }
 

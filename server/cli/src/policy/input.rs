@@ -290,7 +290,7 @@ mod tests {
             ("n=30s", "whole number"),
             ("max_ms=soon", "like 30s"),
             ("l=[a,b]", "a,b or"),
-            ("max=1", "it has on, n, max_ms, s, l"),
+            ("max=1", "its settings are: on, n, max_ms, s, l"),
         ] {
             assert!(read(pair).is_err_and(|why| why.contains(advice)), "{pair}");
         }

@@ -36,7 +36,7 @@ impl fmt::Display for Removed {
 
 impl MembershipState {
     pub(crate) fn new() -> Self {
-        Self { state: watch::Sender::new(Stage::Waiting("its start".to_owned())) }
+        Self { state: watch::Sender::new(Stage::Waiting("startup to complete".to_owned())) }
     }
 
     /// Sets and logs what the node waits for.

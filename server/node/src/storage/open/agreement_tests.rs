@@ -74,7 +74,7 @@ async fn a_file_of_another_node_is_named() {
     for name in [log::FILE, watermark::FILE, state::FILE, history::FILE] {
         let text = refused(mixed(&own, &[name], &other).path());
         assert!(text.contains(&format!("{name}: the file cannot be used")), "{text}");
-        assert!(text.contains("The reason: it belongs to"), "{text}");
+        assert!(text.contains("The reason: this file belongs to"), "{text}");
     }
 }
 
