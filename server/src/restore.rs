@@ -46,7 +46,8 @@ const RESTORE_EXAMPLE: &str = "\
 Example:
   leasehold restore monday.backup --data-dir /var/lib/leasehold \\
     --token-floor auto --fence-url postgres://owner@db/shop
-Then start the node with its usual settings, and join the other nodes with empty data directories.
+Restore on one node only. Start it with its usual settings, and let the other nodes join with empty
+data directories.
 
 Exit codes: 0 success, 1 refused or failed (nothing is left in the directory), 64 usage error, 69 a
 --fence-url is unreachable.";
@@ -279,8 +280,10 @@ fn render(report: &Restored) -> String {
          new tokens start above {token_floor}; the highest in the data was {last_token}\n\
          {grants} and {leases} have ended, and {waiters}\n\
          {held}\n{}{}\
-         start the node with its usual settings, and with the node id {node} or auto\n\
-         start any other nodes with empty data directories, and with --join instead of --peers",
+         start the node with its usual settings, the node id {node} or auto, and --peer-listen \
+         instead of --peers\n\
+         start any other nodes with empty data directories, and with --join and --peer-listen \
+         instead of --peers; then promote each",
         old_files.unwrap_or_default(),
         user.unwrap_or_default()
     )

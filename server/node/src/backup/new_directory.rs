@@ -200,7 +200,7 @@ impl FloorChoice {
                 "no earlier token floor is noted in {path}. If this data was already restored or \
                  recovered elsewhere, only this machine's clock keeps the new tokens above those \
                  of that cluster: in that case run this command again with --fence-url URL or \
-                 --token-floor N"
+                 --token-floor N (a restore needs an empty directory again)"
             )),
             _ => {}
         }

@@ -79,11 +79,12 @@ pub enum StartError {
         /// Its cluster.
         cluster: String,
     },
-    /// It is a cluster of one, and `--join` leads to another.
+    /// It is a cluster of one, and `--peers` or `--join` leads to another.
     #[error(
-        "this node is a cluster of one, but the node at the `--join` address {address} belongs to \
-         another cluster. Both clusters would grant the same locks: empty the data directories of \
-         the cluster that you do not need"
+        "this node is a cluster of one, but the node at {address}, which `--peers` or `--join` \
+         names, belongs to another cluster. Both clusters would grant the same locks: empty the \
+         data directories of the cluster that you do not need, and let its nodes join the other. \
+         A backup is restored on one node only. If that cluster is unrelated, remove its address"
     )]
     Rival {
         /// Where that node is.

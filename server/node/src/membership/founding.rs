@@ -66,16 +66,25 @@ impl Founding<'_> {
             }
         }
         self.recover(config).await?;
-        if config.has_auto_id() && self.replica.raft.voter_ids().eq([self.replica.id]) {
+        if self.replica.raft.voter_ids().eq([self.replica.id]) {
             self.refuse_rival(config).await?;
         }
         Ok(())
     }
 
-    /// A start without peers has made this directory a cluster of one. Under the settings of
-    /// another cluster it would serve that one's clients.
+    /// A start without peers, a restore or a recovery has made this directory a cluster of one.
+    /// Under the settings of another cluster it would serve that one's clients.
+    ///
+    /// Every node listens before it asks, so of two that start together at least one is refused.
     async fn refuse_rival(&self, config: &NodeConfig) -> Result<(), StartError> {
-        for answer in self.identify_all(config).await {
+        let answers = if config.has_auto_id() {
+            self.identify_all(config).await
+        } else {
+            let founders = config.peers.iter().flat_map(|peers| &peers.founders);
+            let others = founders.filter(|(id, _)| **id != self.replica.id);
+            join_all(others.map(|(_, address)| self.identify(address))).await
+        };
+        for answer in answers {
             if let Err(MembershipError::NotEmpty { address, .. }) = answer {
                 return Err(StartError::Rival { address });
             }
