@@ -4,8 +4,8 @@ use std::time::Duration;
 
 const UNITS: &[(&str, u64)] =
     &[("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
-const FORM: &str = "the duration is not valid: write each number with a unit, \
-                    the largest first: 500ms, 1.5s, 1m30s, 2h, 1d";
+const FORM: &str = "the duration is not valid: write each number with one of the units ms, s, m, h \
+                    and d, the largest first: 500ms, 1.5s, 1m30s, 2h, 1d";
 const TOO_LONG: &str = "the duration is too long";
 
 /// Parses a duration, including all output of [`human`]. Refuses a plain number, because a wrong
