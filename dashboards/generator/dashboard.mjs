@@ -3,7 +3,7 @@
 import { datasource } from "./panels.mjs";
 import { scoped } from "./queries.mjs";
 
-/** @import { Annotation, Dashboard, Panel, Variable } from "../../tests/monitoring/grafana.js" */
+/** @import { Annotation, Dashboard, Panel, Variable } from "../../tests/suites/monitoring/grafana.js" */
 
 // One cluster: a sum over several would mean nothing. Outside Kubernetes the variable `namespace`
 // is empty, which matches series without the label.

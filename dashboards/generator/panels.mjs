@@ -1,6 +1,6 @@
 // The four kinds of panel.
 
-/** @import { Field, Panel, Target } from "../../tests/monitoring/grafana.js" */
+/** @import { Field, Panel, Target } from "../../tests/suites/monitoring/grafana.js" */
 
 /**
  * @typedef {object} Spec

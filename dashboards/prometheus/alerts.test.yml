@@ -1,7 +1,7 @@
 # Run with `promtool test rules alerts.test.yml`. A value is one minute, and `1x9` is ten values.
 # Each check lists all alerts that fire; one without `exp_samples` expects none.
 # The nodes a, b and c form the cluster "leasehold"; x and y belong to a second one.
-# tests/monitoring/rules.test.js runs each test again with the labels of Kubernetes.
+# tests/suites/monitoring/rules.test.js runs each test again with the labels of Kubernetes.
 
 rule_files: [recording.yml, alerts.yml]
 group_eval_order: [leasehold-recording, leasehold-cluster, leasehold-nodes, leasehold-service]

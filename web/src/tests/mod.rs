@@ -1,4 +1,4 @@
-//! The dashboard against a fake API. `tests/browser` has the journeys against real nodes.
+//! The dashboard against a fake API. `tests/suites/browser` has the journeys against real nodes.
 
 mod editor;
 mod fake;

@@ -26,7 +26,7 @@ struct Tables {
 }
 
 fn copy_of(name: &str) -> TempDir {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(name);
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data").join(name);
     let dir = TempDir::new().expect("a directory");
     for file in ["format", "log.redb", "state.redb", "history.redb"] {
         fs::copy(golden.join(file), dir.path().join(file)).expect("it is there");

@@ -1,4 +1,4 @@
-//! Opens the member directories in `tests/golden`: snapshot, log, history and membership.
+//! Opens the member directories in `tests/data`: snapshot, log, history and membership.
 //!
 //! Such a member cannot start without its peers. So the test opens its storage and applies its log.
 
@@ -17,7 +17,7 @@ const EXPECTED: &str = "expected.txt";
 const MEMBER: u64 = 2;
 
 fn golden() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data")
 }
 
 fn copy_of(dir: &Path) -> TempDir {

@@ -1,0 +1,106 @@
+//! What `generate` keeps, and what the commands say about their connection.
+
+use std::fs::{self, Permissions};
+use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use leasehold_harness::process::text;
+use leasehold_harness::{Server, eventually, leasehold_bin};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use x509_cert::Certificate;
+use x509_cert::der::Decode as _;
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::ext::pkix::name::GeneralName;
+
+use crate::Files;
+
+/// The names and addresses that a certificate is valid for, in its own order.
+fn host_names(path: &Path) -> Vec<String> {
+    let der = CertificateDer::from_pem_file(path).expect("a PEM file");
+    let certificate = Certificate::from_der(&der).expect("a certificate").tbs_certificate;
+    let (_, names) = certificate.get::<SubjectAltName>().expect("readable").expect("it has names");
+    let as_text = |name: GeneralName| match name {
+        GeneralName::DnsName(name) => name.to_string(),
+        GeneralName::IpAddress(octets) => match <[u8; 4]>::try_from(octets.as_bytes()) {
+            Ok(v4) => IpAddr::from(v4).to_string(),
+            Err(_) => {
+                let v6 = <[u8; 16]>::try_from(octets.as_bytes()).expect("an IPv6 address");
+                IpAddr::from(v6).to_string()
+            }
+        },
+        other => panic!("{other:?} is no host"),
+    };
+    names.0.into_iter().map(as_text).collect()
+}
+
+#[test]
+fn a_renewed_certificate_keeps_its_names() {
+    let files = Files::new();
+    let names = || host_names(&files.path("tls/node.pem")).join(" ");
+    files.ok("generate certificates tls --host *.locks.example,10.0.0.1");
+    files.ok("generate certificates tls");
+    assert_eq!(names(), "*.locks.example 10.0.0.1 localhost 127.0.0.1 ::1");
+    files.ok("generate certificates tls --host new.example");
+    assert_eq!(names(), "new.example *.locks.example 10.0.0.1 localhost 127.0.0.1 ::1");
+    files.write("tls/node.pem", "damaged");
+    files.fails("generate certificates tls", 64, &["tls/node.pem", "--host"]);
+}
+
+#[test]
+fn the_admins_secret_is_replaced_on_request_and_stays_readable_for_the_node() {
+    let files = Files::new();
+    let server = files.node().start();
+    let status = |secret: &str| server.client().bearing(Some(secret)).get("/v1/whoami").status;
+    let old = files.read("admin");
+    fs::set_permissions(files.path("admin"), Permissions::from_mode(0o640)).expect("it is ours");
+    files.fails("generate credential admin", 64, &["already exists", "--replace"]);
+    files.ok("generate credential admin --replace");
+    let mode = fs::metadata(files.path("admin")).expect("it is there").permissions().mode();
+    assert_eq!(mode & 0o777, 0o640);
+    eventually("the old secret is refused", || status(&old) == 401);
+    assert_eq!(status(&files.read("admin")), 200);
+}
+
+#[test]
+fn a_ca_with_a_plain_url_gets_a_warning() {
+    let files = Files::new();
+    let server = files.node().start();
+    let whoami = format!("whoami --server {} --credential-file admin", server.url());
+    let warns = |line: &str| text(&files.run(leasehold_bin(), line).stderr).contains("unencrypted");
+    assert!(warns(&format!("{whoami} --server-ca tls/ca.pem")));
+    assert!(!warns(&whoami));
+}
+
+#[test]
+fn a_command_that_straggles_is_listed_with_its_user_agent() {
+    let files = Files::new();
+    let server = Server::builder(leasehold_bin())
+        .flag("--auth", "transitional")
+        .flag("--admin-credential-file", files.flag("admin"))
+        .start();
+    files.ok(&format!("locks --server {}", server.url()));
+    let listed = files.ok(&format!("access --server {} --credential-file admin", server.url()));
+    assert!(listed.contains(concat!("leasehold/", env!("CARGO_PKG_VERSION"))), "{listed}");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_certificate_that_the_commands_refuse_is_explained() {
+    let files = Files::new();
+    let request = "req -x509 -key tls/node.key -out own.pem -subj /CN=node -addext subjectAltName=";
+    for (rest, cure) in [
+        ("IP:127.0.0.1 -addext basicConstraints=CA:TRUE", "CA:FALSE"),
+        ("IP:127.0.0.1 -addext basicConstraints=CA:FALSE -sha512", "SHA-256"),
+        ("DNS:other -addext basicConstraints=CA:FALSE", "subjectAltName"),
+    ] {
+        assert!(files.run("openssl", &format!("{request}{rest}")).status.success(), "{rest}");
+        let server = Server::builder(leasehold_bin())
+            .flag("--tls-cert", files.flag("own.pem"))
+            .flag("--tls-key", files.flag("tls/node.key"))
+            .start();
+        let stats = format!("stats --server https://{} --server-ca own.pem", server.addr());
+        files.fails(&stats, 69, &[cure]);
+    }
+}

@@ -1,0 +1,209 @@
+// What holds on every page: it fits, it is accessible, it works by keyboard and without JavaScript,
+// its links lead somewhere, and updates do not shift it. A follower serves the pages.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { after, describe, test } from "node:test";
+import {
+  FULL,
+  ODD_NAMES,
+  assertAccessible,
+  open,
+  playScene,
+  startCluster,
+  until,
+  updates,
+} from "./harness/index.js";
+import { scenePages } from "./harness/pages.js";
+
+/** @typedef {import("playwright-core").Page} Page */
+
+const [cluster, unused] = await Promise.all([startCluster(3), startCluster(1)]);
+after(() => Promise.all([cluster.stop(), unused.stop()]));
+const scene = await playScene(await cluster.leader());
+after(scene.stop);
+const [node] = await cluster.followers();
+for (const name of ODD_NAMES)
+  await node.acquire(name, name.slice(0, 256), { metadata: { note: name.slice(0, 256) } });
+
+const pages = await scenePages(node);
+const long = ODD_NAMES.reduce((a, b) => (a.length > b.length ? a : b));
+const lists = [
+  "",
+  "locks",
+  "clients",
+  "leases",
+  "history",
+  "performance",
+  "shedding",
+  "domains",
+  "policies",
+  "cluster",
+  "audit",
+];
+const states = {
+  "long name": node.ui("lock", { resource: long }),
+  "long client": node.ui("client", { client_id: long.slice(0, 256) }),
+  "free lock": node.ui("lock", { resource: "never/used" }),
+  "error of a page": node.ui("nowhere"),
+  "error of a block": node.ui("locks", { state: long }),
+  ...Object.fromEntries(
+    lists.map((page) => [`empty ${page || "overview"}`, unused.nodes[0].ui(page)]),
+  ),
+};
+const router = readFileSync(new URL("../../../web/src/pages/mod.rs", import.meta.url), "utf8");
+const routes = [...router.matchAll(/^ +"(.*)" +(?!Export)(\w+) /gm)].map(([, name, kind]) => ({
+  name: name || "overview",
+  kind,
+}));
+
+test("the sweep knows every route", () => {
+  assert(routes.length > 20);
+  assert.deepEqual(
+    routes.filter(({ name }) => !(name in pages)),
+    [],
+  );
+});
+
+/** @param {Page} page @param {number} width */
+async function assertFits(page, width) {
+  await page.setViewportSize({ width, height: 900 });
+  const excess = await page.$eval("html", (root) => root.scrollWidth - root.offsetWidth);
+  assert(excess <= 0, `the page is ${excess} px wider than a window of ${width} px`);
+}
+
+/** Tab reaches every control, and the focus is seen on each. @param {Page} page */
+async function assertKeyboard(page) {
+  const missed = await page.evaluateHandle(() => {
+    const controls =
+      "a[href], button, input:not([type=radio]:not(:checked)), select, textarea, summary";
+    const all = [...document.querySelectorAll(`:is(${controls}):not(:disabled)`)];
+    const left = new Set(
+      all.filter((control) => control.checkVisibility({ visibilityProperty: true })),
+    );
+    addEventListener("keydown", () => {
+      const control = document.activeElement ?? document.body;
+      const { top, bottom, right, left: start } = control.getBoundingClientRect();
+      const inView = bottom > 0 && top < innerHeight && right > 0 && start < innerWidth;
+      if (inView && getComputedStyle(control).outlineStyle !== "none") left.delete(control);
+    });
+    return left;
+  });
+  // Scrolling areas are stops too, so one press for each control may not be enough.
+  for (let round = 0; round < 40; round++) {
+    const count = await missed.evaluate((left) => left.size);
+    if (count === 0) break;
+    await Promise.all(Array.from({ length: count }, () => page.keyboard.down("Tab")));
+  }
+  assert.deepEqual(await missed.evaluate((left) => [...left].map((one) => one.outerHTML)), []);
+}
+
+const followed = new Set();
+
+/** Links are relative. One of each form is followed. @param {Page} page */
+async function assertLinks(page) {
+  const links = await page.$$eval("[href]:not(#other-nodes a), [src], [action]", (all) =>
+    all.map(
+      (one) =>
+        one.getAttribute("href") ?? one.getAttribute("src") ?? one.getAttribute("action") ?? "",
+    ),
+  );
+  for (const link of links) assert.doesNotMatch(link, /^(\/|\w+:)/);
+  for (const link of await page.$$eval("a[href]:not(#other-nodes a)", (all) =>
+    all.map((a) => a.getAttribute("href")),
+  )) {
+    const url = new URL(link ?? "", page.url());
+    const form = `${url.origin}${url.pathname}?${[...url.searchParams.keys()]}`;
+    if (followed.has(form)) continue;
+    followed.add(form);
+    const response = await fetch(url);
+    assert(!(await response.text()).includes(`role="alert"`), `${url} shows an error`);
+    assert.equal(response.status, 200, url.href);
+  }
+}
+
+/** The rules that depend on colours and sizes. The short form checks the others only once. */
+const VISUAL_RULES = ["color-contrast", "target-size", "scrollable-region-focusable"];
+
+test("every page", async (t) => {
+  const page = await open(t, "about:blank");
+  const plain = await open(t, "about:blank", { js: false });
+  for (const [name, url] of Object.entries({ ...pages, ...states })) {
+    await t.test(name, async () => {
+      // These nodes are open, so they have no credential to revoke.
+      const failing = name.startsWith("error") || name === "revoke-credential";
+      const response = await plain.goto(url);
+      const policy = response?.headers()["content-security-policy"] ?? "";
+      assert.match(policy, /default-src 'none'/);
+      assert.doesNotMatch(policy, /unsafe|\*/);
+      const alerts = await plain.locator("[role=alert]").allInnerTexts();
+      assert.equal(alerts.length > 0, failing, String(alerts));
+      assert.match(await plain.innerText("#as-of"), /As of \d\d:\d\d:\d\d UTC/);
+      assert.equal(await plain.locator("button[type=button]:visible").count(), 0, "a dead button");
+      if (!failing) await assertLinks(plain);
+      for (const width of [1440, 360]) await assertFits(plain, width);
+      const scrolling = await plain.$$eval(".table:has(th.aside), .table.narrow", (all) =>
+        all.filter((one) => one.scrollWidth > one.clientWidth + 1).map((one) => one.ariaLabel),
+      );
+      assert.deepEqual(scrolling, [], "tables that scroll sideways on a phone");
+
+      await page.goto(url);
+      // Axe and the walk by keyboard need a page that stands still.
+      await page.evaluate(() => document.getElementById("live")?.click());
+      for (const width of [360, 1440]) {
+        await assertFits(page, width);
+        for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
+          // The short form pairs dark with narrow, and light with wide.
+          if (!FULL && (colorScheme === "dark") !== (width === 360)) continue;
+          await page.emulateMedia({ colorScheme });
+          await assertAccessible(page, FULL || width === 1440 ? [] : VISUAL_RULES);
+        }
+      }
+      await assertKeyboard(page);
+    });
+  }
+});
+
+test("on a phone, a time in the history takes two lines and stays in its cell", async (t) => {
+  const page = await open(t, pages.history, { js: false });
+  await assertFits(page, 360);
+  const cell = page.locator("#grants td:has(> time)").first();
+  assert.equal(await cell.evaluate((td) => td.scrollWidth - td.clientWidth), 0);
+  const tops = await cell.locator("time").evaluate((time) => [...time.getClientRects()].map(({ top }) => top));
+  assert.equal(new Set(tops).size, 2);
+});
+
+/** Between them they have tiles, charts, tables and a timeline. The long form takes all views. */
+const BUSIEST_VIEWS = ["overview", "locks", "lock", "performance", "cluster"];
+
+describe("no layout shift", { concurrency: 5 }, () => {
+  for (const { name } of routes.filter(({ kind }) => kind === "View")) {
+    if (!FULL && !BUSIEST_VIEWS.includes(name)) continue;
+    test(name, async (t) => {
+      const page = await open(t, pages[name]);
+      const shifts = await page.evaluateHandle(() => {
+        /** @type {string[]} */
+        const seen = [];
+        new PerformanceObserver((list) => {
+          for (const { value, sources } of /** @type {any[]} */ (list.getEntries())) {
+            // A figure that gains a digit moves its own text by a few pixels.
+            if (value > 0.001) seen.push(`${value}: ${sources[0]?.node?.outerHTML?.slice(0, 200)}`);
+          }
+        }).observe({ type: "layout-shift" });
+        return seen;
+      });
+      // A row that comes, goes or changes its rank has to move others.
+      const rows = () => page.$$eval("main tr:visible", (all) => String(all.map(({ id }) => id)));
+      // In a longer span, a row could come and go unseen.
+      for (let span = 0; span < (FULL ? 5 : 1); span++) {
+        await until("updates keep the same rows", async () => {
+          const before = await rows();
+          await shifts.evaluate((seen) => seen.splice(0));
+          await updates(page, 2);
+          return (await rows()) === before;
+        });
+        assert.deepEqual(await shifts.jsonValue(), []);
+      }
+    });
+  }
+});

@@ -1,0 +1,123 @@
+//! Three machines, each with its own network, disk and clock.
+
+use std::path::PathBuf;
+
+use leasehold_harness::process::{clean_command, text};
+use leasehold_harness::{
+    Disk, Network, Nodes, Uplink, WallClock, fake_dns, leasehold_bin, slow_sync,
+};
+use tempfile::TempDir;
+
+/// Enough for the history of an hour.
+const DISK: u64 = 512 << 20;
+
+pub(super) struct Site {
+    pub(super) network: Network,
+    machines: [Machine; 3],
+    home: TempDir,
+    /// For `LD_PRELOAD`.
+    libraries: String,
+}
+
+pub(super) struct Machine {
+    pub(super) disk: Disk,
+    pub(super) clock: WallClock,
+    pub(super) uplink: Uplink,
+    sync_file: PathBuf,
+}
+
+impl Machine {
+    /// Adds this time to each sync. A negative one makes it fail.
+    pub(super) fn sync_takes(&self, ms: i64) {
+        std::fs::write(&self.sync_file, ms.to_string()).expect("the file can be written");
+    }
+}
+
+impl Site {
+    pub(super) fn new() -> Self {
+        let home = TempDir::new().expect("a directory");
+        let network = Network::between(3);
+        let machines = [1, 2, 3].map(|place| Machine {
+            disk: Disk::mount(DISK),
+            clock: WallClock::default(),
+            uplink: Uplink::of(&network, place, home.path()),
+            sync_file: home.path().join(format!("sync-{place}")),
+        });
+        let libraries = [slow_sync, fake_dns].map(|build| build(home.path()).display().to_string());
+        let site = Self { network, machines, libraries: libraries.join(" "), home };
+        site.write_keys(&[&new_key()]);
+        site
+    }
+
+    pub(super) fn machine(&self, place: u64) -> &Machine {
+        &self.machines[place as usize - 1]
+    }
+
+    /// The nodes have the default gate, and only flags that the last release knows too.
+    pub(super) fn nodes(&self, binary: &str) -> Nodes {
+        let nodes = Nodes::of(binary).on(&self.network).flag("--reserve-bytes", 8 << 20);
+        let nodes = nodes.flag("--cluster-key-file", self.key_file().display());
+        let mut nodes = nodes.flag("--snapshot-log-bytes", 1 << 20);
+        for (place, machine) in (1..).zip(&self.machines) {
+            // The verdict needs the whole history. The last release ignores the variable.
+            nodes = nodes.with(place, "LEASEHOLD_HISTORY_MAX_BYTES", DISK.to_string().as_ref());
+            for (name, mut value) in machine.clock.environment() {
+                if name == "LD_PRELOAD" {
+                    value = format!("{} {}", self.libraries, value.display()).into();
+                }
+                nodes = nodes.with(place, name, &value);
+            }
+            nodes = nodes.with(place, "SLOW_SYNC_FILE", &machine.sync_file);
+            nodes = nodes.with(place, "DEAD_DNS_FILE", &self.dead_dns_file());
+            let own = self.network.peer(place).parse().expect("an address");
+            nodes = nodes.dialled_at(place, self.name(place), own);
+            nodes = nodes.inside(place, machine.disk.path());
+        }
+        nodes
+    }
+
+    /// The peer address of a machine, which needs DNS.
+    pub(super) fn name(&self, place: u64) -> String {
+        self.network.peer(place).replace(':', ".test:")
+    }
+
+    pub(super) fn stop_dns(&self) {
+        std::fs::write(self.dead_dns_file(), "").expect("the file can be written");
+    }
+
+    fn dead_dns_file(&self) -> PathBuf {
+        self.home.path().join("dead-dns")
+    }
+
+    fn key_file(&self) -> PathBuf {
+        self.home.path().join("key")
+    }
+
+    /// The one key, between rotations.
+    pub(super) fn key(&self) -> String {
+        std::fs::read_to_string(self.key_file()).expect("the file is there")
+    }
+
+    pub(super) fn write_keys(&self, lines: &[&str]) {
+        let next = self.home.path().join("next");
+        std::fs::write(&next, lines.join("\n")).expect("the file can be written");
+        std::fs::rename(next, self.key_file()).expect("it can be renamed");
+    }
+
+    /// Clocks stay as they were stepped.
+    pub(super) fn heal(&self) {
+        self.network.heal();
+        // It is missing if DNS is well.
+        let _ = std::fs::remove_file(self.dead_dns_file());
+        for machine in &self.machines {
+            machine.disk.clear();
+            machine.sync_takes(0);
+            machine.uplink.heal();
+        }
+    }
+}
+
+pub(super) fn new_key() -> String {
+    let made = clean_command(leasehold_bin()).args(["generate", "cluster-key"]).output();
+    text(&made.expect("it runs").stdout).trim().to_owned()
+}

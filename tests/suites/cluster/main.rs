@@ -1,0 +1,39 @@
+//! Clusters of real processes: what clients see when nodes die, freeze and return.
+
+mod auto_ids;
+mod client;
+mod copies;
+mod faults;
+mod forwarding;
+mod founding;
+mod health;
+mod job;
+mod kill;
+mod leadership;
+mod lifetime;
+mod membership;
+mod metrics;
+mod network;
+mod policies;
+mod proof;
+mod restore;
+mod silence;
+mod stale_holders;
+mod storm;
+mod tails;
+mod telemetry;
+mod traces;
+mod upgrade;
+mod watch_moves;
+
+use std::time::Duration;
+
+use leasehold_harness::{Nodes, leasehold_bin};
+
+/// Their gate takes a busy machine for no brownout.
+fn nodes() -> Nodes {
+    Nodes::of(leasehold_bin()).flag("--propose-delay-max-ms", 3_600_000)
+}
+
+/// Far above any election on a busy machine, so only a hang exceeds it.
+const PATIENCE: Duration = Duration::from_secs(90);

@@ -1,0 +1,174 @@
+//! A cluster of the last release upgrades node by node, and goes back.
+
+use std::path::Path;
+use std::process::Command;
+
+use leasehold_harness::process::{clean_command, client_of};
+use leasehold_harness::{
+    Cluster, Nodes, Response, Roaming, ask, eventually, json, leasehold_bin, with,
+};
+
+use crate::PATIENCE;
+
+/// A binding shortens every TTL to this, which no test outlasts.
+const TTL_CAP_MS: u64 = 1_800_000;
+
+#[test]
+#[ignore = "needs the binary of the last release, which the full tier builds"]
+fn a_cluster_of_the_last_release_upgrades_node_by_node() {
+    let released = std::env::var("LEASEHOLD_RELEASED_BIN").expect("it names that binary");
+    for kills in [false, true] {
+        let home = tempfile::tempdir().expect("a directory");
+        let mut cluster = start_with_key(&released, home.path());
+        let secret = create_credential(&cluster);
+        bind_ttl_cap(&released, &cluster);
+
+        let mut tokens = Vec::new();
+        for id in 1..=3 {
+            tokens.push(acquire_capped(&cluster, tokens.len()));
+            match kills {
+                true => cluster.kill9(id),
+                false => assert!(cluster.stop(id, PATIENCE).success()),
+            }
+            cluster.node_mut(id).run_from(leasehold_bin());
+            cluster.restart(id);
+            // Each release leads the other.
+            for leader in [id, 3] {
+                cluster.hand_over(Some(leader));
+                tokens.push(acquire_capped(&cluster, tokens.len()));
+                assert_all_authenticate(&cluster, &secret);
+                if id < 3 {
+                    assert_all_refuse_permits(&cluster);
+                }
+            }
+        }
+
+        assert_eq!(tokens, (1..=9).collect::<Vec<u64>>());
+        for id in cluster.up() {
+            let mut client = cluster.client(id);
+            assert_eq!(client.holders("r/0"), [1]);
+            eventually("it has the newest commands", || {
+                client.metric("leasehold_command_level")
+                    == client.metric("leasehold_command_version")
+            });
+        }
+        let backup = home.path().join("backup");
+        run(client_of(&released, cluster.node(1)).arg("backup").arg(backup));
+
+        // This comes last, because the last release cannot read a backup once a semaphore was used.
+        assert_eq!(acquire_permit(&cluster, 1).ok()["slot"], 0);
+        assert_eq!(acquire_permit(&cluster, 2).ok()["slot"], 1);
+        acquire_permit(&cluster, 3).problem(409, "held");
+    }
+}
+
+#[test]
+#[ignore = "needs the binary of the last release, which the full tier builds"]
+fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
+    let released = std::env::var("LEASEHOLD_RELEASED_BIN").expect("it names that binary");
+    let home = tempfile::tempdir().expect("a directory");
+    let mut cluster = start_with_key(&released, home.path());
+    for id in 1..=3 {
+        // The last release ignores the variable, and would refuse the flag.
+        cluster.node_mut(id).set_env("LEASEHOLD_COMMAND_VERSION_MAX", "4");
+        restart_as_leader(&mut cluster, id, leasehold_bin());
+    }
+
+    // This build writes all that the last release must read.
+    let secret = create_credential(&cluster);
+    bind_ttl_cap(leasehold_bin(), &cluster);
+    let ended = acquire_capped(&cluster, 0);
+    cluster.client(3).let_go("r/0", ended);
+    let held = acquire_capped(&cluster, 1);
+    cluster
+        .client(3)
+        .post("/v1/retention", &json!({"history_max": 54_321, "delete_history": true}))
+        .ok();
+    assert_all_refuse_permits(&cluster);
+
+    for id in 1..=3 {
+        restart_as_leader(&mut cluster, id, &released);
+        assert_eq!(acquire_capped(&cluster, 1 + id as usize), held + id);
+        assert_all_authenticate(&cluster, &secret);
+        let mut client = cluster.client(id);
+        assert_eq!(client.holders("r/1"), [held]);
+        assert_eq!(client.release("r/0", ended).ok()["reason"], "already_released");
+        assert!(client.get("/v1/config").ok().to_string().contains(r#""54321""#));
+        assert!(client.get("/v1/audit").ok().to_string().contains("set_retention"));
+    }
+}
+
+fn restart_as_leader(cluster: &mut Cluster, id: u64, binary: &str) {
+    assert!(cluster.stop(id, PATIENCE).success());
+    cluster.node_mut(id).run_from(binary);
+    cluster.restart(id);
+    cluster.hand_over(Some(id));
+}
+
+/// The nodes take credentials, and also the anonymous calls of the harness.
+fn start_with_key(binary: &str, home: &Path) -> Cluster {
+    let key = home.join("cluster.key");
+    let admin = home.join("admin.secret");
+    run(clean_command(binary).args(["generate", "cluster-key"]).arg(&key));
+    run(clean_command(binary).args(["generate", "credential"]).arg(&admin));
+    Nodes::of(binary)
+        .flag("--auth", "transitional")
+        .flag("--cluster-key-file", key.display())
+        .flag("--admin-credential-file", admin.display())
+        .start(3)
+}
+
+/// Returns the secret of the principal `worker`.
+fn create_credential(cluster: &Cluster) -> String {
+    let request = json!({"role": "client", "principal": "worker"});
+    let created = cluster.client(cluster.leader()).post("/v1/credentials", &request).ok();
+    created["secret"].as_str().expect("a secret").to_owned()
+}
+
+fn bind_ttl_cap(binary: &str, cluster: &Cluster) {
+    let mut bind = client_of(binary, cluster.node(cluster.leader()));
+    bind.args(["policy", "bind", "cap", "--pattern", "r/**", "--mode", "enforce"]);
+    bind.args(["--policy", "ttl-limits", "--set"]).arg(format!("max_ttl_ms={TTL_CAP_MS}"));
+    run(&mut bind);
+}
+
+/// Takes a new lock, asserts that the binding has judged it, and returns its token.
+fn acquire_capped(cluster: &Cluster, nth: usize) -> u64 {
+    let request = ask(&format!("r/{nth}"), "a", 2 * TTL_CAP_MS);
+    let mut client = Roaming::by(cluster.book());
+    let grant = client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves");
+    assert_eq!(grant.ok()["ttl_ms"], TTL_CAP_MS);
+    grant.token()
+}
+
+/// Asks this node and no other for one of two permits.
+fn acquire_permit(cluster: &Cluster, id: u64) -> Response {
+    let more = json!({"mode": "shared", "permits": 2, "request_id": "permit"});
+    let request = with(ask("pool", &format!("through-{id}"), TTL_CAP_MS), more);
+    let mut client = Roaming::new(vec![cluster.node(id).addr()]);
+    client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves")
+}
+
+/// A node that ignored the field would grant a shared lock without a limit.
+fn assert_all_refuse_permits(cluster: &Cluster) {
+    for id in cluster.up() {
+        let refusal = acquire_permit(cluster, id).problem(400, "invalid_request");
+        assert_eq!(refusal["field"], "permits", "node {id}: {refusal}");
+        assert_eq!(cluster.client(id).lock("pool")["state"], "free", "node {id}");
+    }
+}
+
+fn assert_all_authenticate(cluster: &Cluster, secret: &str) {
+    for id in cluster.up() {
+        let mut worker = cluster.client(id).bearing(Some(secret));
+        eventually("the node knows the credential", || {
+            worker.get("/v1/whoami").json()["principal"] == "worker"
+        });
+    }
+}
+
+#[track_caller]
+fn run(command: &mut Command) {
+    let output = command.output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+}

@@ -1,0 +1,140 @@
+//! The credentials, policies and bindings of a release keep their effect.
+//!
+//! `tests/data/record.py` lists them.
+
+use std::fs;
+use std::path::Path;
+
+use leasehold_harness::process::{clean_command, client_of};
+use leasehold_harness::{Client, Server, ask, json, judged_by, leasehold_bin};
+
+use super::{
+    LONG, assert_answers, directories_with, node, read, read_json, restored_from, run, stopped_on,
+};
+
+const CATALOG: &str = "catalog.json";
+/// Only the directories of single nodes have this file.
+const BINDINGS: &str = "bindings.toml";
+/// The longest TTL that the binding `short` allows.
+const TTL_CAP_MS: u64 = 1_800_000;
+
+#[test]
+fn the_catalog_of_a_single_node_is_in_force() {
+    for dir in directories_with(BINDINGS) {
+        let mut server = stopped_on(&read(&dir));
+        start_and_check_catalog(&mut server, &dir);
+
+        // The old grant still belongs to its principal.
+        let mut worker = client_as("payment-worker", &server, &dir);
+        let mut lead = client_as("payments-lead", &server, &dir);
+        let token = worker.holders("payments/held")[0];
+        lead.release("payments/held", token).problem(409, "not_holder");
+        worker.let_go("payments/held", token);
+    }
+}
+
+#[test]
+fn the_catalog_of_a_backup_is_in_force() {
+    for dir in directories_with(BINDINGS) {
+        start_and_check_catalog(&mut restored_from(&dir), &dir);
+    }
+}
+
+#[test]
+fn the_catalog_of_a_member_is_in_force() {
+    let mut members = directories_with(CATALOG);
+    members.retain(|dir| !dir.join(BINDINGS).exists());
+    assert!(!members.is_empty(), "no member has a catalog");
+    for dir in members {
+        // Without its peers, a member serves only after a recovery.
+        let mut server = stopped_on(&read(&dir));
+        let mut recover = clean_command(leasehold_bin());
+        recover.args(["recover", "--unsafe-from-one", "--token-floor", "1000", "--no-wait"]);
+        run(recover.arg("--data-dir").arg(server.data_dir()));
+        server.set_flag("--node-id", 2);
+        start_and_check_catalog(&mut server, &dir);
+    }
+}
+
+#[test]
+fn a_bindings_file_is_applied_to_a_new_node() {
+    for dir in directories_with(BINDINGS) {
+        let file = dir.join(BINDINGS);
+        let server = node().start();
+        run(client_of(leasehold_bin(), &server).args(["policy", "apply"]).arg(&file));
+        assert_bindings_judge(&mut server.client());
+
+        let exported = run(client_of(leasehold_bin(), &server).args(["policy", "export"]));
+        let recorded = fs::read_to_string(&file).expect("it is kept");
+        let parse = |text: &str| toml::from_str::<toml::Table>(text).expect("TOML");
+        assert_eq!(parse(&exported), parse(&recorded));
+    }
+}
+
+fn start_and_check_catalog(server: &mut Server, dir: &Path) {
+    server.set_flag("--auth", "required");
+    server.restart();
+    let admin_secret = secret_of("deputy", dir);
+    assert_answers(server, Some(admin_secret.as_str()), &dir.join(CATALOG));
+    assert_secrets_authenticate(server, dir);
+    assert_roles_and_scopes_hold(server, dir);
+    assert_bindings_judge(&mut client_as("deputy", server, dir));
+}
+
+fn secret_of(principal: &str, dir: &Path) -> String {
+    let secrets = read_json(&dir.join("secrets.json"));
+    secrets[principal].as_str().expect("its secret is kept").to_owned()
+}
+
+fn client_as(principal: &str, server: &Server, dir: &Path) -> Client {
+    let secret = secret_of(principal, dir);
+    server.client().bearing(Some(secret.as_str()))
+}
+
+fn assert_secrets_authenticate(server: &Server, dir: &Path) {
+    let roles = [
+        ("prometheus", "viewer"),
+        ("payment-worker", "client"),
+        ("payments-lead", "operator"),
+        ("deputy", "admin"),
+    ];
+    for (principal, role) in roles {
+        let caller = client_as(principal, server, dir).get("/v1/whoami").ok();
+        assert_eq!(caller["principal"], principal);
+        assert_eq!(caller["role"], role);
+    }
+    client_as("revoked", server, dir).get("/v1/whoami").problem(401, "unauthenticated");
+}
+
+fn assert_roles_and_scopes_hold(server: &Server, dir: &Path) {
+    let mut viewer = client_as("prometheus", server, dir);
+    viewer.get("/v1/locks").ok();
+    viewer.acquire(&ask("payments/own", "w", LONG)).problem(403, "forbidden");
+
+    let mut worker = client_as("payment-worker", server, dir);
+    let token = worker.acquire(&ask("payments/own", "w", LONG)).token();
+    worker.get("/v1/lock?resource=reports/1").ok();
+    worker.acquire(&ask("reports/1", "w", LONG)).problem(403, "forbidden");
+    worker.get("/v1/lock?resource=jobs/1").problem(403, "forbidden");
+
+    let mut lead = client_as("payments-lead", server, dir);
+    let order = json!({"resource": "payments/own", "token": token, "reason": "stuck"});
+    worker.post("/v1/lock/force-release", &order).problem(403, "forbidden");
+    lead.post("/v1/lock/force-release", &order).ok();
+    lead.get("/v1/lock?resource=reports/1").problem(403, "forbidden");
+    lead.post("/v1/credentials", &json!({"role": "viewer"})).problem(403, "forbidden");
+}
+
+fn assert_bindings_judge(client: &mut Client) {
+    let capped = client.acquire(&ask("payments/1", "a", LONG)).ok();
+    assert_eq!(capped["ttl_ms"], TTL_CAP_MS);
+    assert_eq!(capped["policies"], judged_by("ttl-limits", 1, "adjust"));
+    let excepted = client.acquire(&ask("payments/test/1", "a", LONG)).ok();
+    assert_eq!(excepted["ttl_ms"], LONG);
+    let shadowed = client.acquire(&ask("reports/1", "a", LONG)).ok();
+    assert_eq!(shadowed["ttl_ms"], LONG);
+
+    // The quota counts the locks of the pattern, whoever holds them.
+    client.acquire(&ask("jobs/1", "one", LONG)).token();
+    client.acquire(&ask("jobs/2", "another", LONG)).problem(403, "policy_denied");
+}

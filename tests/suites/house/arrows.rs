@@ -1,0 +1,143 @@
+//! The dependencies between crates are those that ARCHITECTURE.md lists.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::files::{root, text};
+
+/// The dependencies that ship, by the folder of the package that names them.
+type Arrows = BTreeMap<String, BTreeSet<String>>;
+
+/// Packages of others that are named in a few places only, so that they can be replaced there.
+const KEPT: &[(&str, &[&str])] = &[
+    ("openraft", &["server/node"]),
+    ("redb", &["server/node", "server/client", "plugins/fences"]),
+    ("actix-web", &["server/http", "tests/benchmarks/load"]),
+    ("actix-http", &["server/http"]),
+    ("wasmtime", &["plugins/host"]),
+    ("askama", &["web"]),
+];
+
+fn arrows() -> Arrows {
+    packages().iter().map(|package| (folder(package), shipped(package))).collect()
+}
+
+fn packages() -> Vec<Value> {
+    metadata()["packages"].as_array().expect("a list of packages").clone()
+}
+
+fn metadata() -> Value {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let output = Command::new(cargo)
+        .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
+        .current_dir(root())
+        .output()
+        .expect("cargo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).expect("metadata is JSON")
+}
+
+/// The first file of each library and program of the workspace, relative to the root.
+pub(crate) fn crate_roots() -> Vec<PathBuf> {
+    let packages = packages();
+    let targets = packages.iter().flat_map(|it| it["targets"].as_array().expect("a list"));
+    let built = targets.filter(|target| target["kind"][0] == "lib" || target["kind"][0] == "bin");
+    let files = built.map(|target| Path::new(target["src_path"].as_str().expect("a path")));
+    files.map(|file| file.strip_prefix(root()).expect("it is below the root").to_owned()).collect()
+}
+
+/// A pre-release may change its interface with every version.
+#[test]
+fn pre_releases_are_pinned() {
+    let packages = packages();
+    let dependencies = packages
+        .iter()
+        .flat_map(|package| package["dependencies"].as_array().expect("a list of dependencies"));
+    let mut pinned = BTreeSet::new();
+    for one in dependencies {
+        let (name, wanted) = (one["name"].as_str(), one["req"].as_str().expect("a requirement"));
+        if wanted.contains('-') {
+            assert!(wanted.starts_with('='), "{name:?} is not pinned: {wanted}");
+            pinned.extend(name);
+        }
+    }
+    assert!(pinned.contains("openraft"), "an alpha as long as there is nothing else: {pinned:?}");
+}
+
+fn folder(package: &Value) -> String {
+    let manifest = Path::new(package["manifest_path"].as_str().expect("a path"));
+    let folder = manifest.parent().and_then(|dir| dir.strip_prefix(root()).ok());
+    folder.expect("it is below the root").to_string_lossy().into_owned()
+}
+
+/// Leaves out dev-dependencies: a test may use any crate.
+fn shipped(package: &Value) -> BTreeSet<String> {
+    let dependencies = package["dependencies"].as_array().expect("a list of dependencies");
+    dependencies
+        .iter()
+        .filter(|one| one["kind"] != "dev")
+        .map(|one| one["name"].as_str().expect("a name").to_owned())
+        .collect()
+}
+
+#[test]
+fn crates_depend_on_each_other_as_the_architecture_lists() {
+    let map = text(Path::new("ARCHITECTURE.md"));
+    let rows = map.lines().skip_while(|line| !line.starts_with("| crate |")).skip(2);
+    let listed: Arrows = rows
+        .take_while(|line| line.starts_with('|'))
+        .map(|row| {
+            let cells: Vec<_> = row.split('|').map(str::trim).collect();
+            // The manifest of the root package is not beside its sources.
+            let folder = cells[2].trim_matches('`').replace("server/src", "");
+            let names = cells[3].split_terminator(", ").map(|name| format!("leasehold-{name}"));
+            (folder, names.collect())
+        })
+        .collect();
+    let mut actual = arrows();
+    actual.retain(|folder, names| {
+        names.retain(|name| name.starts_with("leasehold"));
+        !folder.starts_with("tests/") && !folder.ends_with("/fake")
+    });
+    assert_eq!(actual, listed);
+}
+
+#[test]
+fn replaceable_dependencies_stay_in_their_crates() {
+    for (folder, named) in arrows() {
+        for (name, places) in KEPT {
+            let within = places.iter().any(|place| Path::new(&folder).starts_with(place));
+            assert!(within || !named.contains(*name), "{folder} must not name {name}");
+        }
+    }
+}
+
+#[test]
+fn the_pure_packages_depend_on_nothing_that_has_effects() {
+    let arrows = arrows();
+    assert_eq!(
+        arrows["server/core"],
+        BTreeSet::from(["serde", "smol_str"].map(str::to_owned)),
+        "the core needs only serde and a string type"
+    );
+    let wire = BTreeSet::from(["jiff", "schemars", "serde", "serde_json"].map(str::to_owned));
+    assert!(
+        arrows["server/wire"].is_subset(&wire),
+        "the wire needs serde, a calendar, and what describes its shapes"
+    );
+    // Of tokio it uses only `join!`.
+    let web = "askama bytes futures-util jiff leasehold-wire multer percent-encoding serde serde_json tokio";
+    assert_eq!(arrows["web"], web.split(' ').map(str::to_owned).collect());
+}
+
+#[test]
+fn plain_cargo_test_covers_every_crate() {
+    let metadata = metadata();
+    let tested = metadata["workspace_default_members"].as_array().expect("a list");
+    for member in metadata["workspace_members"].as_array().expect("a list") {
+        assert!(tested.contains(member), "add {member} to `default-members` in Cargo.toml");
+    }
+}

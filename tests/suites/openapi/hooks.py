@@ -1,0 +1,258 @@
+"""Adjusts generated cases to the rules that JSON Schema cannot express, and shortens waits.
+
+A valid case is changed to fit byte limits, settings and dependent fields. An invalid case keeps
+its defect. Every second valid case gets a real grant, lease, policy or binding, because
+invented ids never reach the successful responses.
+"""
+
+import itertools
+import json
+import os
+import re
+from pathlib import Path
+
+import requests
+import schemathesis
+from schemathesis import GenerationMode
+
+# No request waits longer, or the run never ends.
+WAIT_MS_MAX = 5
+# A shorter timeout may expire, which is correct but checks nothing.
+TIMEOUT_MS_MIN = 20_000
+# The defaults of the settings.
+TTL_MS = (500, 86_400_000)
+
+NAME_BYTES = {
+    "resource": 512,
+    "prefix": 512,
+    "client_id": 256,
+    "request_id": 128,
+    "domain": 512,
+    "reason": 512,
+}
+METADATA_BYTES = 4096
+SETTINGS_KEYS = 32
+SETTINGS_BYTES = 4096
+POLICY = (Path(__file__).parents[3] / "plugins/ready/built/ttl-limits.wasm").read_bytes()
+
+schemathesis.serializer.alias("application/wasm", "application/octet-stream")
+
+
+def is_count(value):
+    return isinstance(value, int) and not isinstance(value, bool)
+
+
+def cut(text, bytes_max):
+    """As many characters as fit."""
+    return text.encode()[:bytes_max].decode(errors="ignore")
+
+
+def fit_metadata(pairs):
+    room = METADATA_BYTES
+    kept = {}
+    for name, value in pairs.items():
+        room -= len(name.encode()) + len(value.encode())
+        if room < 0:
+            break
+        kept[name] = value
+    return kept
+
+
+def fit_field(name, value):
+    if isinstance(value, float) and value.is_integer():
+        # The schema's integers include 4.0; the service wants 4.
+        value = int(value)
+    if isinstance(value, str) and name in NAME_BYTES:
+        return cut(value, NAME_BYTES[name])
+    if is_count(value) and name in ("ttl_ms", "claim_ms"):
+        low = TTL_MS[0] if name == "ttl_ms" else 1
+        return min(max(value, low), TTL_MS[1])
+    if name == "metadata" and isinstance(value, dict):
+        return fit_metadata(value)
+    if name == "pattern" and isinstance(value, str):
+        # One star is valid wherever it stands.
+        before, star, after = cut(value, NAME_BYTES["resource"]).partition("*")
+        pattern = before + star + after.replace("*", "")
+        # The service refuses what looks like a slip: spaces around it, a mark, a last slash.
+        return re.sub(r"\A\s|\ufeff|[\s/]\Z", "x", pattern)
+    if name == "settings" and isinstance(value, dict):
+        fits = len(value) <= SETTINGS_KEYS and len(json.dumps(value)) <= SETTINGS_BYTES
+        return fit(value) if fits else {}
+    return fit(value)
+
+
+def fit(value):
+    if isinstance(value, dict):
+        return {name: fit_field(name, inner) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [fit(inner) for inner in value]
+    return value
+
+
+def fit_credential(body, turn):
+    """Leaves one proof, and gives it the names and scopes that a person would."""
+    names = {"principal": "somebody", "sha256": f"{turn:064x}"}
+    names |= {"jwt_subject": f"job-{turn}", "certificate_name": f"host-{turn}"}
+    names |= {"replace": "cred-0", "claims": []}
+    body.update({key: name for key, name in names.items() if key in body})
+    # Only the node's settings say which issuers there are, and this one has none.
+    body.pop("issuer", None)
+    proofs = [key for key in ("jwt_subject", "certificate_name", "sha256") if key in body]
+    for proof in proofs[1:]:
+        del body[proof]
+    has_scope = body["role"] != "admin" and body.get("scopes")
+    for key in {"scopes", "read_scopes"} & body.keys():
+        body[key] = [f"team-{number}/" for number in range(len(body[key])) if has_scope]
+
+
+def shorten_wait(body):
+    wait = body.get("wait_ms")
+    if is_count(wait) and WAIT_MS_MAX < wait <= 60_000:
+        body["wait_ms"] = WAIT_MS_MAX
+
+
+def lengthen_timeout(headers):
+    timeout = str(headers.get("Leasehold-Timeout-Ms", ""))
+    if timeout.isascii() and timeout.isdigit() and 0 < int(timeout) < TIMEOUT_MS_MIN:
+        headers["Leasehold-Timeout-Ms"] = str(TIMEOUT_MS_MIN)
+
+
+def fit_headers(headers, body):
+    # Opaque: only an id from a stream is valid.
+    headers.pop("Last-Event-ID", None)
+    if "If-Match" in headers:
+        headers["If-Match"] = '"1"'
+        headers.pop("If-None-Match", None)
+    if "If-None-Match" in headers:
+        headers["If-None-Match"] = "*"
+    if headers.get("Idempotency-Key") == '""':
+        # The quotes are not part of the key, so this one is empty.
+        headers["Idempotency-Key"] = '"a"'
+    if "Idempotency-Key" in headers and isinstance(body, dict):
+        # Both are the same thing, and must agree.
+        body.pop("request_id", None)
+
+
+def fit_query(path, query):
+    if path.endswith("/why") and "request_id" not in query:
+        # The route needs client_id or request_id.
+        query.setdefault("client_id", "somebody")
+    # Opaque: only one from a page is valid.
+    query.pop("cursor", None)
+    if "token" in query:
+        # A token has one client, so a filter for clients is a mistake beside it.
+        query.pop("client_id", None)
+    if "at" in query or "token" in query:
+        # A period, or an outcome, is another question.
+        for name in ("from", "to", "how"):
+            query.pop(name, None)
+    if path.endswith("/grants"):
+        for name in ("at", "from", "to"):
+            if not "1971" <= str(query.get(name, "2000"))[:4] <= "2025":
+                # Only the past is known.
+                query[name] = "2020-02-29T23:59:59.999Z"
+        if "from" in query and "to" in query:
+            query["to"] = query["from"]
+    for name, bytes_max in NAME_BYTES.items():
+        if isinstance(query.get(name), str):
+            query[name] = cut(query[name], bytes_max)
+
+
+SERVICE = os.environ["LEASEHOLD_URL"]
+session = requests.Session()
+session.headers["Authorization"] = f"Bearer {os.environ['LEASEHOLD_CREDENTIAL']}"
+turns = itertools.count()
+orders = itertools.count()
+
+OF_A_GRANT = ("renew-lock", "release-lock", "force-release", "fence/check")
+
+
+def create(path, body):
+    """Posts and returns the body, or None after a refusal."""
+    answer = session.post(f"{SERVICE}{path}", json=body, timeout=30)
+    return answer.json() if answer.ok else None
+
+
+def make_lease(client):
+    lease = create("/v1/leases", {"client_id": client, "ttl_ms": 60_000})
+    return lease and lease["lease_id"]
+
+
+def make_binding():
+    """Uploads the policy `real` and makes a new revision of the binding `real`."""
+    uploaded = session.post(f"{SERVICE}/v1/policies/real/versions", data=POLICY, timeout=60)
+    uploaded.raise_for_status()
+    # The bindings of earlier cases would add up to a limit.
+    for other in session.get(f"{SERVICE}/v1/bindings", timeout=30).json()["items"]:
+        if other["name"] != "real":
+            url = f"{SERVICE}/v1/bindings/{other['name']}"
+            session.delete(url, headers={"If-Match": "*"}, timeout=30).raise_for_status()
+    url = f"{SERVICE}/v1/bindings/real"
+    condition = "If-Match" if session.get(url, timeout=30).ok else "If-None-Match"
+    body = {"pattern": "real/**", "except": [], "policy": "real", "order": next(orders)}
+    bound = session.put(url, json=body, headers={condition: "*"}, timeout=30)
+    assert bound.ok, bound.text
+    return bound.json()
+
+
+def use_binding(case, body):
+    """Aims a case at a policy and a binding that exist."""
+    real = {"name": "real", "binding": "real", "policy": "real", "settings": {}}
+    real["version"] = make_binding()["version"]
+    for part in (case.path_parameters, body):
+        part.update({key: value for key, value in real.items() if key in part})
+    if case.path.startswith("/v1/bindings") and case.method != "GET":
+        case.headers["If-Match"] = "*"
+        case.headers.pop("If-None-Match", None)
+
+
+def make_real(case, turn):
+    """Replaces invented ids with a live grant, a live lease or a free lock."""
+    body = case.body if isinstance(case.body, dict) else {}
+    client = body.get("client_id") or case.query.get("client_id") or "somebody"
+    if case.path.endswith(("acquire-lock", *OF_A_GRANT)):
+        body["resource"] = f"{cut(body['resource'], 400)}/{turn}"
+    if case.path.endswith("acquire-lock"):
+        body.pop("request_id", None)
+        case.headers.pop("Idempotency-Key", None)
+        if "lease_id" in body:
+            body["lease_id"] = make_lease(client) or body["lease_id"]
+    if case.path.endswith(OF_A_GRANT):
+        asked = {"resource": body["resource"], "client_id": client, "ttl_ms": 60_000}
+        grant = create("/v1/acquire-lock", asked)
+        body["token"] = grant["token"] if grant else body["token"]
+    if "name" in case.path_parameters:
+        use_binding(case, body)
+    if "id" in case.path_parameters:
+        case.path_parameters["id"] = make_lease(client) or case.path_parameters["id"]
+
+
+@schemathesis.hook
+def before_call(context, case, kwargs):
+    if case.meta is not None and case.meta.generation.mode == GenerationMode.POSITIVE:
+        if isinstance(case.body, (dict, list)):
+            case.body = fit(case.body)
+        fit_headers(case.headers, case.body)
+        fit_query(case.path, case.query)
+        turn = next(turns)
+        if isinstance(case.body, dict) and case.body.get("except"):
+            # An exception lies within the pattern.
+            case.body["pattern"] = "some/**"
+            case.body["except"] = [f"some/{number}" for number, _ in enumerate(case.body["except"])]
+        if case.path.endswith("/credentials") and case.method == "POST":
+            fit_credential(case.body, turn)
+        if case.path.endswith("/retention") and case.method == "POST":
+            # A limit below the current one needs this confirmation.
+            case.body["delete_history"] = True
+        if turn % 2:
+            make_real(case, turn)
+            if case.path.endswith("/versions"):
+                # As the body of the case, bytes would be checked against the schema of a string.
+                kwargs["data"] = POLICY
+    lengthen_timeout(case.headers)
+    if case.path.endswith("/watch"):
+        # An accepted watch never ends, so force a refusal with two filters.
+        case.query.setdefault("resource", "a")
+        case.query.setdefault("prefix", "a")
+    if isinstance(case.body, dict):
+        shorten_wait(case.body)

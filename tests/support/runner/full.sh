@@ -1,0 +1,193 @@
+# The full tier.
+
+# Split a part that takes more than 45 minutes from a cold clone.
+FULL_PARTS=(long-tests long-node long-cluster long-fencing long-kills
+    faults-killed faults-frozen faults-leader faults-network faults-other
+    upgrade proof proof-controls chaos
+    long-openapi long-browser long-clients kubernetes systemd postgres stores
+    bite portable rustdoc advisories packages
+    comparisons distance benchmarks client-speed semaphores overload endurance)
+
+# Release 0.3.0.
+LAST_RELEASE=f674709
+
+# Unlike the CI tier, the long forms draw new seeds.
+long_tests() {
+    local seed=${LEASEHOLD_SEED:-$RANDOM}
+    echo "The property tests run with PROPTEST_RNG_SEED=$seed."
+    # One test builds a new policy project, as its author would.
+    PATH=$tools/rust-wasm/bin:$PATH LEASEHOLD_FULL=1 PROPTEST_RNG_SEED=$seed rust_tests "$@" --profile full
+}
+
+long_kills() {
+    LEASEHOLD_KILL_ROUNDS=200 LEASEHOLD_CLUSTER_ROUNDS=20 LEASEHOLD_LIFETIME_ROUNDS=40 \
+        long_tests "(binary(faults) | binary(cluster)) & test(/kill::|lifetime::/)"
+}
+
+# Takes a filterset. A fault takes over 6 minutes, so a part has room for three.
+long_faults() {
+    LEASEHOLD_FAULT_SECONDS=120 LEASEHOLD_FAULT_SEEDS=3 long_tests "binary(cluster) & test(faults::) & ($1)"
+}
+
+# The last release is built from the history, apart from the files of this commit.
+with_last_release() {
+    local source=target/released/$LAST_RELEASE
+    if [ -z "${LEASEHOLD_RELEASED_BIN-}" ]; then
+        mkdir -p "$source"
+        git archive "$LAST_RELEASE" | tar -x -C "$source" || return
+        (cd "$source" && BUILD_COMMIT=$LAST_RELEASE cargo build --locked -q --bin leasehold) || return
+    fi
+    LEASEHOLD_RELEASED_BIN=${LEASEHOLD_RELEASED_BIN:-$PWD/$source/target/debug/leasehold} "$@"
+}
+
+# Takes a filterset, and shows what the tests print while they run.
+experiment() {
+    long_tests "binary(cluster) & ($1)" --no-capture
+}
+
+chaos() {
+    LEASEHOLD_FAULT_SECONDS=${LEASEHOLD_FAULT_SECONDS:-600} LEASEHOLD_FAULT_SEEDS=${LEASEHOLD_FAULT_SEEDS:-3} \
+        with_last_release experiment "test(faults::chaos::)"
+}
+
+conformance_on_released_node() {
+    conformance --binary "$LEASEHOLD_RELEASED_BIN" --skip semaphores/ --skip pool/
+}
+
+# No client may be slower than in the last release. The threshold leaves a tenth for noise.
+client_speed() {
+    cargo build --profile dist --locked -q -p leasehold &&
+        python3 -B tests/benchmarks/clients.py --binary target/dist/leasehold --release "$LAST_RELEASE" --at-least 0.9
+}
+
+semaphores() {
+    cargo build --profile dist --locked -q -p leasehold &&
+        tests/benchmarks/semaphores/run --binary target/dist/leasehold
+}
+
+# One after the other: together, the server would get the features that the clients ask for.
+build_for_benchmarks() {
+    cargo build --profile dist --locked -q -p leasehold &&
+        cargo build --profile bench --locked -q -p leasehold-load --features etcd
+}
+
+benchmark() {
+    suite "$1" "" target/release/leasehold-load "$@"
+}
+
+binary=(--leasehold-bin target/dist/leasehold)
+
+# A threshold is the figure of docs/benchmarks.md less the noise, so that a failure means a regression.
+comparisons() {
+    suite etcd-lints "Rust linters" cargo clippy -p leasehold-load --features etcd --all-targets --locked -q -- -D warnings
+    benchmark compare "${binary[@]}" --only renewals,floor,cycles,hot,batch,three \
+        --require etcd@1=1.1 --require redis@1=0.55 --at-most floor=2.8 \
+        --require etcd@64=3.4 --require zookeeper@64=0.8 --require redis@64=0.5 \
+        --require constant@64=0.3 --require hot=2.2 --require hot-zookeeper=1.6 \
+        --require three-spread=2.9 --require three-leader=3 \
+        --require batch-etcd=19 --require batch-redis=3 --require batch-txn=1.2 \
+        --require batch-pipeline=0.7 \
+        --require renewals=2 --require renewals-many=22 --at-most idle-writes=0
+}
+
+distance() {
+    benchmark compare "${binary[@]}" --only distance,failover \
+        --require 2ms@16=1.4 --require 2ms@64=2.4 --require 30ms@16=0.97 --require 30ms@64=1 \
+        --require 80ms@16=0.97 --require 80ms@64=0.97 \
+        --require failover-etcd=10 --require failover-zookeeper=4
+    benchmark failover "${binary[@]}" --at-most 0.2
+    benchmark failover "${binary[@]}" --freeze --at-most 3
+    benchmark failover "${binary[@]}" --freeze --round-trip-ms 80 --raft-profile wan --at-most 5
+}
+
+benchmarks() {
+    benchmark storm "${binary[@]}"
+    benchmark million "${binary[@]}" \
+        --ready-within 4 --memory-below 1536 --slower-at-most 1.6 --reads-at-most 2
+    benchmark watchers "${binary[@]}" --at-least 0.8
+    benchmark policies "${binary[@]}" --rounds 11 --seconds 3 \
+        --cpu-percent-at-most 60 --rules-cpu-percent-at-most 105 --hostile-at-most 1.5
+    benchmark dashboard "${binary[@]}" --pages-at-most 1.8 --throughput-at-least 0.8
+    benchmark metrics "${binary[@]}" --scrape-ms-at-most 1.5 --throughput-at-least 0.8
+    benchmark access "${binary[@]}" --require secured@1=0.7 --require secured@64=0.7 --require denials=0.9
+    benchmark guard --rounds 5 --require passes@1=0.6 --require passes@16=0.5
+    benchmark proxy "${binary[@]}" --rounds 5 --require proxy@1=0.4
+}
+
+# The figures of docs/overload.md, less the noise.
+overload() {
+    benchmark overload "${binary[@]}" --only brownout,neighbours,herd,slow-holders,false-alarms \
+        --require goodput=0.85 --require refused-at-once=0.95 --require goodput-after=0.9 \
+        --require refusals-in-0.1-ms=0.98 --require flood-keeps=0.3 --require lock-in-use=0.95 \
+        --at-most holders-lost=0 --at-most grants-for-nobody=0.03 --at-most closed-by-refusal=0 \
+        --at-most calm-p99-times=2.2 --at-most strict-p99-times=1.4 --at-most calm-unserved=0 \
+        --at-most herd-unanswered=0 --at-most commands-a-waiter=2.5 --at-most waited-in-vain=0.1 \
+        --at-most cold-start=0 --at-most burst=0 --at-most slow-sync=0 --at-most snapshot=0 \
+        --at-most failover=0
+}
+
+endurance() {
+    benchmark overload "${binary[@]}" --only onset,endurance --minutes 8 \
+        --at-most calm-unserved=0 --at-most onset-p99-times=3 --at-most calm-p99-times=2.2 --at-most elections=0
+}
+
+# The parts that consist of Rust tests.
+run_long_tests() {
+    case "$1" in
+        # Every binary that has no part of its own, so that a new one is not left out.
+        long-tests) long_tests "not binary(/^(e2e|faults|cluster|fencing)$/)" ;;
+        long-node) long_tests "binary(e2e) | binary(faults)" ;;
+        long-cluster) long_tests "binary(cluster) - test(proof::)" ;;
+        long-fencing) long_tests "binary(fencing)" ;;
+        long-kills) long_kills ;;
+        faults-killed) long_faults "test(::killed::)" ;;
+        faults-frozen) long_faults "test(/::(frozen|members)::/)" ;;
+        faults-leader) long_faults "test(::partitions::the_leader)" ;;
+        faults-network) long_faults "test(::partitions::) - test(::the_leader)" ;;
+        faults-other) long_faults "not test(/::(killed|frozen|members|partitions|chaos)::/)" ;;
+        upgrade) with_last_release experiment "test(upgrade::)" ;;
+        proof) experiment "test(proof::with_the_fence)" ;;
+        proof-controls) experiment "test(proof::) - test(with_the_fence)" ;;
+        chaos) chaos ;;
+        *) false ;;
+    esac
+}
+
+run_full_part() {
+    case "$1" in
+        long-openapi) LEASEHOLD_FULL=1 suite "$1" Python tests/suites/openapi/run --seed "${LEASEHOLD_SEED:-$RANDOM}" ;;
+        long-browser) LEASEHOLD_FULL=1 browser_suite ;;
+        long-clients)
+            LEASEHOLD_FULL=1 client_suites
+            suite released-node "$CLIENT_NEEDS" with_last_release conformance_on_released_node
+            ;;
+        client-speed) suite "$1" "Node.js, Go, Java" client_speed ;;
+        semaphores) suite "$1" "$(needs_of "$1")" semaphores ;;
+        stores) suite "$1" "$(needs_of "$1")" tests/suites/stores/run ;;
+        kubernetes) suite "$1" "Python tools, $PACKAGING_NEEDS, CAP_SYS_ADMIN" tests/suites/kubernetes/run ;;
+        systemd) suite "$1" "$PACKAGING_NEEDS, nspawn, CAP_SYS_ADMIN" tests/suites/systemd/run ;;
+        postgres) suite "$1" "Node.js, PostgreSQL" tests/suites/fencing/postgres/versions ;;
+        bite) suite "$1" "$RUST_TEST_NEEDS, example policies, CAP_SYS_ADMIN" tests/suites/bite/run.py ;;
+        portable)
+            suite apple-check "Python tools, Rust linters" tests/suites/portable/run check
+            suite portable-tests nextest tests/suites/portable/run test
+            ;;
+        rustdoc) suite "$1" "" env RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --locked -q ;;
+        advisories) suite "$1" "Python tools" "$python_tools/bin/cargo-deny" --all-features check advisories ;;
+        packages)
+            suite dist "" cargo build --profile dist --locked -q -p leasehold
+            LEASEHOLD_FULL=1 suite "$1" "$PACKAGING_NEEDS, CAP_SYS_ADMIN" \
+                tests/suites/packaging/run --binary target/dist/leasehold
+            ;;
+        comparisons | distance | benchmarks | overload | endurance)
+            can_run "the part $1" "$(needs_of "$1")" || return 0
+            suite dist "" build_for_benchmarks
+            "$1"
+            ;;
+        chaos) suite "$1" "nextest, CAP_SYS_ADMIN, TUN" run_long_tests "$1" ;;
+        proof | proof-controls | faults-leader | faults-network)
+            suite "$1" "nextest, CAP_SYS_ADMIN" run_long_tests "$1"
+            ;;
+        *) suite "$1" nextest run_long_tests "$1" ;;
+    esac
+}

@@ -1,0 +1,174 @@
+# What tests can need, and whether this machine has it. A suite or an `#[ignore = "needs A, B"]`
+# uses these names.
+
+# Programs from apt. The tests check the distribution's own servers and packaging tools, and these
+# do not run from another directory. Of names joined by `|`, the first that apt knows is taken.
+declare -A PACKAGES=(
+    [Python]="python3 python3-venv ca-certificates"
+    [curl]=curl
+    [jq]=jq
+    [sqlite3]=sqlite3
+    [openssl]=openssl
+    [pgrep]=procps
+    [iproute2]=iproute2
+    [mount]=mount
+    [e2fsprogs]=e2fsprogs
+    [btrfs-progs]=btrfs-progs
+    [strace]=strace
+    [libfaketime]=libfaketime
+    [clang]="clang-19|clang lld-19|lld"
+    [nginx]="nginx-light|nginx"
+    [HAProxy]=haproxy
+    [PostgreSQL]=postgresql
+    [PgBouncer]=pgbouncer
+    [Redis]=redis-server
+    [MariaDB]=mariadb-server-core
+    [Prometheus]=prometheus
+    [Chromium]=chromium-headless-shell
+    [Java]="default-jdk-headless maven libpostgresql-jdbc-java"
+    [uWSGI]="uwsgi-core uwsgi-plugin-python3"
+    [packaging tools]="dpkg-dev lintian systemd adduser umoci skopeo"
+    [nspawn]="systemd-container debootstrap"
+    [etcd]=etcd-server
+    [ZooKeeper]=zookeeper
+    [protoc]=protobuf-compiler
+)
+
+# Programs from conda-forge, which go into target/tools. Every machine gets the same versions.
+declare -A CONDA_PACKAGES=(
+    [nextest]="cargo-nextest=0.9.132"
+    [Node.js]="nodejs=20"
+    [Go]="go-nocgo=1.26 golangci-lint=2.12"
+    [MySQL]="mysql-server=9.6"
+    [MongoDB]="mongodb=8.3"
+    [MinIO]="minio-server=2025.01.20"
+    # Its other dependencies are a second C toolchain.
+    [Rust for Wasm]="--no-deps rust=1.96 rust-std-$(uname -m)-unknown-linux-gnu=1.96 rust-std-wasm32-unknown-unknown=1.96"
+)
+
+# All that is installed without root, each after what it is installed with.
+TOOLS=("Rust linters" "Python tools" nextest Node.js "npm packages" Go "Rust for Wasm" MySQL MongoDB MinIO)
+
+# What nobody can install, and why it may be missing.
+declare -A PRIVILEGES=(
+    [root]="this user is not root and cannot use sudo"
+    [CAP_SYS_ADMIN]="mounts and network namespaces are not permitted; a container needs --privileged"
+    [user namespaces]="this user may not create them, or mount /proc in them"
+    [loop devices]="an ext4 image cannot be mounted"
+    [TUN]="a TUN device cannot be created"
+    [Btrfs]="a Btrfs image cannot be mounted"
+)
+
+on_path() {
+    local program
+    for program in "$@"; do
+        command -v "$program" >/dev/null || return
+    done
+}
+
+# Ubuntu has Chromium only as a snap, so any installed build will do.
+find_chromium() {
+    command -v ${CHROMIUM:+"$CHROMIUM"} chromium-headless-shell chromium google-chrome | sed -n 1p
+}
+
+# Takes a program that formats an image.
+can_mount_image() {
+    local image=$scratch/image
+    rm -f "$image"
+    # Btrfs takes no volume that is much smaller. The file is sparse.
+    truncate --size 128M "$image" &&
+        "$1" -q "$image" &&
+        tests/support/runner/isolated mount -o loop "$image" "$TMPDIR"
+}
+
+# Prints what a tool is installed from, so that a change of it causes a new installation.
+recipe() {
+    case "$1" in
+        "Python tools") cat tests/support/runner/requirements.txt plugins/clients/python/tests/requirements.txt ;;
+        "npm packages") cat tests/package-lock.json ;;
+        *) echo "${CONDA_PACKAGES[$1]}" ;;
+    esac
+    # Installed tools contain their own path.
+    echo "$tools"
+}
+
+is_installed() {
+    recipe "$1" | cmp -s - "$tools/installed/$1"
+}
+
+probe() {
+    case "$1" in
+        Python) python3 -c 'import ensurepip, tomllib' ;;
+        curl | jq | sqlite3 | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | etcd | protoc) on_path "${1,,}" ;;
+        iproute2) on_path ip ;;
+        e2fsprogs) on_path mke2fs ;;
+        btrfs-progs) on_path mkfs.btrfs ;;
+        strace) strace true ;;
+        libfaketime) compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' ;;
+        clang) on_path clang-19 wasm-ld-19 || { on_path wasm-ld && clang -std=c23 -E - </dev/null; } ;;
+        PostgreSQL) compgen -G '/usr/lib/postgresql/*/bin/postgres' ;;
+        Redis) on_path redis-server redis-cli ;;
+        MariaDB) on_path mariadbd ;;
+        Prometheus) on_path prometheus promtool ;;
+        Chromium) [ -n "$(find_chromium)" ] ;;
+        Java) on_path javac mvn && [ -f /usr/share/java/postgresql.jar ] ;;
+        uWSGI) on_path uwsgi && [ -f /usr/lib/uwsgi/plugins/python3_plugin.so ] ;;
+        "packaging tools") on_path dpkg-shlibdeps lintian systemd-analyze adduser umoci skopeo ;;
+        nspawn) on_path systemd-nspawn debootstrap ;;
+        ZooKeeper) [ -f /usr/share/java/zookeeper.jar ] ;;
+        "Rust linters") cargo fmt --version && cargo clippy --version ;;
+        "Python tools" | nextest | Node.js | Go | MySQL | MongoDB | MinIO) is_installed "$1" ;;
+        "npm packages") is_installed "$1" && [ -d tests/node_modules ] ;;
+        "Rust for Wasm")
+            [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] || is_installed "$1"
+            ;;
+        root) tests/support/runner/as-root true ;;
+        CAP_SYS_ADMIN) tests/support/runner/isolated ip link add near type veth peer name far ;;
+        "user namespaces") unshare --map-root-user --net --time --pid --fork --mount-proc true ;;
+        "loop devices") can_mount_image mkfs.ext4 ;;
+        TUN) tests/support/runner/isolated ip tuntap add probe mode tun ;;
+        Btrfs) can_mount_image mkfs.btrfs ;;
+        *) false ;;
+    esac >/dev/null 2>&1
+}
+
+is_known_need() {
+    [[ -v PACKAGES[$1] || -v PRIVILEGES[$1] || $1 == "example policies" ]]
+}
+
+# Notes that a need is not met, and why. The first reason stays. Files carry it between subshells.
+lacks() {
+    [ -e "$scratch/lacks/$1" ] || echo "$2" >"$scratch/lacks/$1"
+}
+
+has() {
+    [ ! -e "$scratch/lacks/$1" ]
+}
+
+# Prints the needs of a list such as "A, B", one a line.
+split_needs() {
+    [ -z "$1" ] || echo "${1//, /$'\n'}"
+}
+
+# Prints the first need of a list that is not met, with its reason. Fails if all are met.
+first_unmet() {
+    local need
+    while read -r need; do
+        if ! has "$need"; then
+            echo "$need ($(<"$scratch/lacks/$need"))"
+            return
+        fi
+    done < <(split_needs "$1")
+    return 1
+}
+
+# Runs after the installation, because the probes use `ip`, `mount` and `mkfs`.
+check_privileges() {
+    local need unmet
+    if unmet=$(first_unmet "root, iproute2, mount"); then
+        lacks CAP_SYS_ADMIN "it needs $unmet"
+    fi
+    for need in "${!PRIVILEGES[@]}"; do
+        probe "$need" || lacks "$need" "${PRIVILEGES[$need]}"
+    done
+}

@@ -1,0 +1,86 @@
+# Builds and runs the Rust tests, with each opt-in test that this machine can run.
+
+# All that an `#[ignore = "needs ..."]` can ask to be installed.
+RUST_TEST_NEEDS="nextest, curl, openssl, pgrep, e2fsprogs, btrfs-progs, strace, libfaketime, nginx, HAProxy"
+RUST_TEST_NEEDS+=", PostgreSQL, PgBouncer, Redis, Prometheus"
+POLICY_NEEDS="Rust for Wasm, clang, Node.js"
+
+# Writes a line "TEST REASON" for each ignored test. Only a run prints the reasons, so this runs
+# exactly the tests that are ignored.
+list_opt_in_tests() {
+    local names
+    mapfile -t names < <(cargo test --locked --tests -q -- --list --ignored | sed -n 's/: test$//p')
+    [ ${#names[@]} != 0 ] || return
+    cargo test --locked --tests -- --exact "${names[@]}" 2>/dev/null |
+        sed -n 's/^test \([^ ]*\) .*\.\.\. ignored,\? \?/\1 /p' >"$OPT_IN_TESTS"
+}
+
+build_tests() {
+    cargo test --locked --no-run -q && list_opt_in_tests
+}
+
+build_policies() {
+    suite policies "$POLICY_NEEDS" plugins/build "$@"
+    has_passed policies || lacks "example policies" "the suite policies has not built them"
+}
+
+# A misspelt need must not count as met, and no test may be ignored without one.
+check_reason() {
+    local need
+    while read -r need; do
+        if [[ $2 != "needs "* ]] || ! is_known_need "$need"; then
+            echo "$1 is ignored with \"$2\". Write \"needs A, B\" with names of tests/support/runner/needs.sh." >&2
+            return 1
+        fi
+    done <<<"$(split_needs "${2#needs }")"
+}
+
+# Reads ignored tests, and prints those that this run leaves out. Takes a need that all of them have.
+tests_left_out() {
+    local test reason
+    while read -r test reason; do
+        case "$reason" in
+            *"not a test") echo "$test" ;;
+            *"last release"*) [ -n "${LEASEHOLD_RELEASED_BIN-}" ] || echo "$test" ;;
+            *)
+                check_reason "$test" "$reason" || return
+                can_run "$test" "$1, ${reason#needs }" || echo "$test"
+                ;;
+        esac
+    done
+}
+
+# nextest COMMAND [OPTION...]
+nextest() {
+    cargo-nextest nextest "$@" --run-ignored all \
+        --cargo-metadata "$scratch/workspace.json" --binaries-metadata "$scratch/binaries.json"
+}
+
+# Takes a filterset. A test outside of it must not be listed as skipped.
+opt_in_tests_within() {
+    nextest list --message-format oneline -E "$1" |
+        awk 'FILENAME == "-" { is_selected[$2]; next } $1 in is_selected' - "$OPT_IN_TESTS"
+}
+
+# rust_tests FILTER [OPTION...]: takes a filterset and options of nextest.
+rust_tests() {
+    local left_out test excluded="none()" host
+    if ! has nextest; then
+        tests_left_out nextest <"$OPT_IN_TESTS" >/dev/null || return
+        cargo test --locked --tests --no-fail-fast
+        return
+    fi
+    left_out=$(opt_in_tests_within "$1" | tests_left_out nextest) || return
+    for test in $left_out; do
+        excluded+=" | test(=$test)"
+    done
+    host=$(rustc --print host-tuple)
+    nextest run -E "($1) - ($excluded)" --config "target.$host.runner = ['$PWD/tests/support/runner/launch']" "${@:2}"
+}
+
+# With these lists nextest does not call cargo, which would wait for the lints that run beside it.
+list_test_binaries() {
+    cargo metadata --locked --format-version 1 --filter-platform "$(rustc --print host-tuple)" >"$scratch/workspace.json"
+    cargo-nextest nextest list --locked --cargo-quiet --list-type binaries-only --message-format json \
+        >"$scratch/binaries.json"
+}

@@ -1,0 +1,97 @@
+"""The functions of tests/run, on a machine that each test makes up."""
+
+import signal
+import subprocess
+import unittest
+from pathlib import Path
+
+TOP = Path(__file__).resolve().parents[3]
+PRELUDE = """
+set -euo pipefail
+for part in scratch suites needs install rust; do source tests/support/runner/$part.sh; done
+make_scratch
+# The clean-up must not touch the files of the run that these tests are part of.
+cd "$scratch"
+OPT_IN_TESTS=$scratch/opt-in-tests
+"""
+
+
+def start(script):
+    return subprocess.Popen(
+        ["bash", "-c", PRELUDE + script],
+        cwd=TOP,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    )
+
+
+class Runner(unittest.TestCase):
+    def output(self, script, code=0):
+        shell = start(script)
+        output, _ = shell.communicate(timeout=600)
+        self.assertEqual(shell.returncode, code, output)
+        return output
+
+    def test_a_skip_is_named_and_fails_only_where_none_is_allowed(self):
+        script = """
+            lacks root "no sudo"
+            suite first "curl, root" false
+            suite second curl true
+        """
+        output = self.output(script + "report true")
+        self.assertIn("For lack of root (no sudo):\n  the suite first\n", output)
+        self.assertRegex(output, "second +passed")
+        self.output(script + "report false", code=1)
+
+    def test_a_run_that_skips_everything_fails(self):
+        script = 'lacks root gone; suite set-up "" true; suite only root true; report true'
+        self.assertIn("no suite has passed", self.output(script, code=1))
+
+    def test_a_failure_in_the_background_fails_the_run(self):
+        for failure in ['suite lint "" false', "false"]:
+            self.output(f"beside() {{ {failure}; }}; together true beside; report true", code=1)
+
+    def test_only_tests_with_an_unmet_need_are_left_out(self):
+        output = self.output("""
+            lacks Redis gone
+            printf '%s\n' "a needs nginx" "b needs nginx, Redis" "c not a test" >"$OPT_IN_TESTS"
+            tests_left_out nextest <"$OPT_IN_TESTS"
+            print_skipped
+        """)
+        self.assertEqual(output, "b\nc\n=== skipped\nFor lack of Redis (gone):\n  b\n")
+
+    def test_a_test_cannot_be_ignored_without_a_known_need(self):
+        for reason in ["", "flaky", "needs Rediss", "needs nginx and Redis"]:
+            script = f'echo "a {reason}" | tests_left_out nextest'
+            self.assertIn(f'a is ignored with "{reason}"', self.output(script, code=1))
+
+    def test_a_package_that_apt_lacks_costs_no_other(self):
+        output = self.output("""
+            apt-cache() {
+                case $2 in
+                    nginx | redis-server) echo "  Candidate: 1.0" ;;
+                    nginx-light) echo "  Candidate: (none)" ;;
+                esac
+            }
+            package_names nginx Chromium Redis
+            first_unmet "nginx, Redis, Chromium"
+        """)
+        lines = ["nginx", "redis-server", "Chromium (apt has no package chromium-headless-shell)"]
+        self.assertEqual(output.splitlines(), lines)
+
+    def test_an_interrupt_ends_an_orphan_that_ignores_it_and_removes_the_files(self):
+        shell = start("""
+            (setsid sh -c 'trap "" TERM; mktemp; exec sleep 3600' &)
+            env -i sleep 3600 &
+            echo started
+            wait
+        """)
+        lines = {shell.stdout.readline().strip() for _ in range(2)}
+        (file,) = map(Path, lines - {"started"})
+        self.assertTrue(file.is_file())
+        shell.send_signal(signal.SIGTERM)
+        # The server keeps the pipe open for as long as it lives.
+        shell.communicate(timeout=600)
+        self.assertEqual(shell.returncode, 143)
+        self.assertFalse(file.parent.exists())
