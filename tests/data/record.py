@@ -2,31 +2,53 @@
 """Adds the data directories of a release to tests/data, as its own binary writes them."""
 
 import argparse
+import base64
 import contextlib
 import http.client
+import http.server
 import json
 import os
 import re
+import shlex
 import shutil
 import socket
+import ssl
 import subprocess
 import tempfile
+import threading
 import time
+import urllib.error
 import urllib.request
 from pathlib import Path
 
 GOLDEN = Path(__file__).resolve().parent
 DATA_FILES = ["format", "log.wal", "watermark", "state.redb", "history.redb"]
+ISSUER_KEYS = "jwt-keys-*.json"
 HOUR_MS = 3_600_000
 PATIENCE_S = 120
 # The retention outlasts the project, and the log has no reserve, which would make it large.
 SERVE = """serve --history-ms 10000000000000 --remember-ms 10000000000000 --reserve-bytes 0
     --snapshot-log-bytes 1048576 --propose-delay-max-ms 1h --claim-window-ms 1h"""
-ACCESS = "--auth transitional --admin-credential-file admin.secret"
+ACCESS = "--auth required --admin-credential-file admin.secret"
+# A node finds its copy of the keys by this URL. It names no real host and no port of one machine:
+# nodes reach it through a proxy on loopback.
+ISSUER_HOST = "issuer.invalid"
+ISSUER = f"https://{ISSUER_HOST}"
+JWT = f"--jwt-issuer {ISSUER} --jwt-keys {ISSUER}/keys --jwt-ca-file issuer/ca.pem"
+# In the year 2286.
+JWT_EXPIRY_S = 10_000_000_000
+JWT_CLAIMS = {
+    "jwt-of-subject": {"sub": "job-runner"},
+    "jwt-of-rule": {"sub": "pod-7", "groups": ["staff", "payments"]},
+    "jwt-of-no-rule": {"sub": "pod-8", "groups": ["staff"]},
+    "jwt-of-another-issuer": {"sub": "job-runner", "iss": "https://another.invalid"},
+}
+ED25519_KEY_BYTES = 32
 CREDENTIALS = {
     "prometheus": "--role viewer",
     "payment-worker": "--role client --scope payments/ --read-scope reports/",
     "payments-lead": "--role operator --scope payments/",
+    "site-operator": "--role operator",
     "deputy": "--role admin",
     "revoked": "--role client",
 }
@@ -36,25 +58,41 @@ BINDINGS = [
     "quota --pattern jobs/** --policy client-quota --set max_held=1 --count-by pattern",
     "quota --role admission --order 5 --on-failure shed --mode enforce",
     "trial --pattern reports/** --policy ttl-limits --set max_ttl_ms=10m",
+    # These two read facts, which only version 0.2.0 of the policy interface has.
+    """pools --pattern pools/** --rule 'permits <= 3' --message 'At most three workers'
+        --max-ttl "duration('20m')" --mode enforce""",
+    "brief --pattern brief/** --policy ttl-limits --set max_hold_ms=1 --on-renew --mode enforce",
 ]
+# An operator without a scope saves it, inside the scope of a team.
+OPERATORS_BINDING = """approval --pattern payments/large/** --rule 'has(metadata.approver)'
+    --message 'Needs a second person' --mode enforce"""
+PERMIT = {"mode": "shared", "permits": 2}
 LOCK_ROUTES = [
-    *(f"/v1/lock?resource={name}" for name in ["held", "line", "read", "forced"]),
+    *(f"/v1/lock?resource={name}" for name in ["held", "line", "read", "forced", "pool"]),
     *["/v1/locks", "/v1/leases", "/v1/clients", "/v1/grants?limit=100", "/v1/audit"],
 ]
 CATALOG_ROUTES = [
     *["/v1/credentials", "/v1/policies", "/v1/bindings", "/v1/bindings/short"],
-    "/v1/domains?domain=payments",
+    *["/v1/bindings/pools", "/v1/domains?domain=payments"],
 ]
 # These fields describe the moment or the process, and not the stored data.
 FLEETING = {
     *["earliest_end_in_ms", "expires_in_ms", "latest_end_in_ms", "valid_for_ms", "waiting_ms"],
-    *["predicted_wait_ms", "typical_hold_ms", "activity", "matches", "nodes"],
+    *["predicted_wait_ms", "typical_hold_ms", "activity", "coverage", "matches", "nodes"],
 }
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def leasehold(command):
-    return subprocess.check_output(["./leasehold", *command.split()], env={}, text=True)
+    return subprocess.check_output(["./leasehold", *shlex.split(command)], env={}, text=True)
+
+
+def openssl(command):
+    return subprocess.check_output(["openssl", *command.split()])
+
+
+def base64url(data):
+    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
 def until(what, holds):
@@ -78,13 +116,68 @@ def write_json(path, value):
     path.write_text(json.dumps(stored, indent=2, sort_keys=True) + "\n")
 
 
-class Node:
-    """A node that runs for one `with` block, and then stops in order."""
+class IssuerBehindProxy(http.server.BaseHTTPRequestHandler):
+    """Accepts a tunnel as a proxy does, and answers inside it as the issuer."""
 
-    def __init__(self, data_dir, flags=""):
+    def do_CONNECT(self):
+        self.send_response(200)
+        self.end_headers()
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain("issuer/node.pem", "issuer/node.key")
+        with tls.wrap_socket(self.connection, server_side=True) as tunnel:
+            IssuerBehindProxy(tunnel, self.client_address, self.server)
+
+    def do_GET(self):
+        # The key is the end of its DER form.
+        public = openssl("pkey -in issuer/signing.key -pubout -outform DER")[-ED25519_KEY_BYTES:]
+        key = {"kty": "OKP", "crv": "Ed25519", "kid": "first", "x": base64url(public)}
+        body = json.dumps({"keys": [key]}).encode()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+@contextlib.contextmanager
+def running_issuer():
+    """Gives the URL of the proxy. The private keys are not recorded."""
+    leasehold(f"generate certificates issuer --host {ISSUER_HOST}")
+    openssl("genpkey -algorithm ed25519 -out issuer/signing.key")
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), IssuerBehindProxy) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+def sign_jwt(claims):
+    header = {"alg": "EdDSA", "kid": "first"}
+    payload = {"iss": ISSUER, "aud": "leasehold", "exp": JWT_EXPIRY_S} | claims
+    signed = ".".join(base64url(json.dumps(part).encode()) for part in [header, payload])
+    Path("issuer/signed").write_text(signed)
+    signature = openssl("pkeyutl -sign -rawin -inkey issuer/signing.key -in issuer/signed")
+    return f"{signed}.{base64url(signature)}"
+
+
+class Node:
+    """A node that runs for one `with` block, and then stops in order.
+
+    Its calls carry `secret`, unless they name another. With a proxy, it accepts the issuer's JWTs.
+    """
+
+    def __init__(self, data_dir, secret=None, proxy=None, flags=""):
+        self.data_dir = Path(data_dir)
+        self.secret = secret
         self.address = free_address()
-        words = f"./leasehold {SERVE} --data-dir {data_dir} --listen {self.address} {flags}"
-        self.process = subprocess.Popen(words.split(), env={})
+        words = (
+            f"./leasehold {SERVE} {ACCESS} --data-dir {data_dir} --listen {self.address} {flags}"
+        )
+        env = {}
+        if proxy:
+            words += f" {JWT}"
+            env["HTTPS_PROXY"] = proxy
+        self.process = subprocess.Popen(words.split(), env=env)
 
     def __enter__(self):
         with contextlib.ExitStack() as on_failure:
@@ -97,15 +190,17 @@ class Node:
         self.process.terminate()
         self.process.wait(PATIENCE_S)
 
-    def command(self, words):
-        return leasehold(f"{words} --server http://{self.address} --credential-file admin.secret")
+    def command(self, words, secret_file="admin.secret"):
+        return leasehold(f"{words} --server http://{self.address} --credential-file {secret_file}")
+
+    def headers(self, secret=None):
+        bearer = f"Bearer {secret or self.secret}"
+        return {"Content-Type": "application/json", "Authorization": bearer}
 
     def open(self, path, body=None, method=None, secret=None):
         data = json.dumps(body).encode() if body else None
-        request = urllib.request.Request(f"http://{self.address}{path}", data, method=method)
-        request.add_header("Content-Type", "application/json")
-        if secret:
-            request.add_header("Authorization", f"Bearer {secret}")
+        url = f"http://{self.address}{path}"
+        request = urllib.request.Request(url, data, self.headers(secret), method=method)
         return HTTP.open(request, timeout=PATIENCE_S)
 
     def call(self, path, body=None, **options):
@@ -118,6 +213,9 @@ class Node:
 
     def status(self, node_id=1):
         return next(node for node in self.call("/v1/cluster")["nodes"] if node["id"] == node_id)
+
+    def has_issuer_keys(self):
+        return any(self.data_dir.glob(ISSUER_KEYS))
 
 
 def make_history(node, count):
@@ -138,26 +236,58 @@ def make_locks(node):
     node.call("/v1/lock/force-release", order)
 
 
-def create_credential(node, principal):
-    words = f"credential create --principal {principal} {CREDENTIALS[principal]}"
+def queue_for_a_permit(node):
+    """The ticket outlasts the wait, for the claim window."""
+    waiting = {"request_id": "the pool's waiter", "wait_ms": 1, "keep_place": True}
+    with contextlib.suppress(urllib.error.HTTPError):
+        node.acquire("pool", "j", **PERMIT, **waiting)
+    assert node.call("/v1/lock?resource=pool")["queue_length"] == 1
+
+
+def make_semaphore(node):
+    """The newer holder has the lower slot, so the slots do not follow from the tokens."""
+    first = node.acquire("pool", "g", **PERMIT)
+    node.acquire("pool", "h", **PERMIT)
+    node.call("/v1/release-lock", {"resource": "pool", "token": first})
+    node.acquire("pool", "i", **PERMIT)
+    queue_for_a_permit(node)
+
+
+def create_credential(node, principal, flags=""):
+    words = f"credential create --principal {principal} {CREDENTIALS[principal]} {flags}"
     return node.command(words).strip()
 
 
+def credential_of(node, secret):
+    return node.call("/v1/whoami", secret=secret)["credential"]
+
+
 def revoke(node, secret):
-    credential = node.call("/v1/whoami", secret=secret)["credential"]
-    node.command(f"credential revoke {credential}")
+    node.command(f"credential revoke {credential_of(node, secret)}")
 
 
 def make_catalog(node):
     """Returns the secrets by principal."""
     node.command("domains set payments --queue-max 9 --share 3")
+    node.command("retention set --max 2000000")
     for binding in BINDINGS:
         node.command(f"policy bind {binding}")
     node.command("credential create --role client --scope jobs/ --jwt-subject job-runner")
     node.command("credential create --role viewer --certificate-name monitor.example")
     secrets = {principal: create_credential(node, principal) for principal in CREDENTIALS}
     revoke(node, secrets["revoked"])
+    Path("operator.secret").write_text(secrets["site-operator"])
+    node.command(f"policy bind {OPERATORS_BINDING}", secret_file="operator.secret")
     return secrets
+
+
+def make_jwt_rule(node):
+    node.command("credential create --role client --scope payments/ --claim groups=payments")
+    node.command("credential sign-out jwt:pod-7")
+    until("it has the issuer's keys", node.has_issuer_keys)
+    until("it is closed", lambda: node.call("/v1/cluster")["access"]["closed"])
+    log = node.data_dir / "log.wal"
+    until("it records its first issuer", lambda: b"access/first-issuer" in log.read_bytes())
 
 
 def crash_with_a_waiter(node):
@@ -165,7 +295,7 @@ def crash_with_a_waiter(node):
     request = {"resource": "line", "client_id": "f", "request_id": "the waiter"}
     body = json.dumps(request | {"ttl_ms": HOUR_MS, "wait_ms": 60_000})
     with contextlib.closing(http.client.HTTPConnection(node.address)) as waiter:
-        waiter.request("POST", "/v1/acquire-lock", body, {"Content-Type": "application/json"})
+        waiter.request("POST", "/v1/acquire-lock", body, node.headers())
         until("it waits", lambda: node.call("/v1/lock?resource=line")["queue_length"] == 1)
         node.process.kill()
         node.process.wait()
@@ -183,7 +313,7 @@ def read_events(node):
 
 
 def record_catalog(node, secrets, into):
-    answers = {path: node.call(path, secret=secrets["deputy"]) for path in CATALOG_ROUTES}
+    answers = {path: node.call(path) for path in CATALOG_ROUTES}
     write_json(into / "catalog.json", answers)
     write_json(into / "secrets.json", secrets)
 
@@ -191,20 +321,28 @@ def record_catalog(node, secrets, into):
 def copy_data(data_dir, into):
     for name in DATA_FILES:
         shutil.copyfile(Path(data_dir, name), into / name)
+    (keys,) = Path(data_dir).glob(ISSUER_KEYS)
+    shutil.copyfile(keys, into / keys.name)
 
 
-def record_single(into):
-    """Returns the secrets by principal."""
-    with Node("single", ACCESS) as node:
+def record_single(proxy, into):
+    """Returns the secrets by principal, and the JWTs."""
+    # It has no issuer yet, so the next start records which one the subject's credential gets.
+    with Node("single") as node:
         secrets = make_catalog(node)
-        make_history(node, 19)
+    secrets |= {name: sign_jwt(claims) for name, claims in JWT_CLAIMS.items()}
+    with Node("single", secrets["deputy"], proxy) as node:
+        make_jwt_rule(node)
+        # With the other grants that makes 25, as in the backup of every release.
+        make_history(node, 16)
         node.acquire("payments/held", "worker", secret=secrets["payment-worker"])
         make_locks(node)
+        make_semaphore(node)
         record_catalog(node, secrets, into)
         (into / "bindings.toml").write_text(node.command("policy export"))
         node.command("backup backup")
         crash_with_a_waiter(node)
-    with Node("single") as node:
+    with Node("single", secrets["deputy"], proxy) as node:
         answers = {path: node.call(path) for path in LOCK_ROUTES}
         write_json(into / "expected.json", answers | {"watch": read_events(node)})
     shutil.copyfile("backup", into / "backup")
@@ -230,35 +368,62 @@ def force_snapshot(node):
     return by_index[status["snapshot_index"]]
 
 
-def describe_table(status, held, ended):
+def describe_locks(node):
+    """Returns a line for each grant by its token, and one for each waiter of the semaphore."""
+    held = {}
+    for grant in node.call("/v1/grants?limit=100")["items"]:
+        if grant["state"] != "live":
+            continue
+        line = f"held {grant['resource']} {grant['token']}"
+        if "slot" in grant:
+            line += f", slot {grant['slot']} of {grant['permits']}"
+        held[grant["token"]] = line
+    queue = node.call("/v1/lock?resource=pool")["queue"]
+    waiting = [f"waits for pool, permits {PERMIT['permits']}" for _ in queue]
+    return held, waiting
+
+
+def describe_table(status, locks, ended):
+    held, waiting = locks
     return [
         f"at {status['applied_index']}",
-        f"revision {status['revision']}, token {max(held.values())}",
-        *(f"held {resource} {token}" for resource, token in held.items()),
+        f"revision {status['revision']}, token {max(held)}",
+        *(held[token] for token in sorted(held)),
+        *waiting,
+        "closed",
         f"ended {ended}",
     ]
 
 
-def record_member(secrets, into):
-    """Records node 2 of three, with credentials and bindings in its snapshot and in its log.
+def record_member(secrets, proxy, into):
+    """Records node 2 of three, with credentials, bindings and permits in its snapshot and its log.
 
     A node that takes a snapshot itself has a log above 1 MiB. So this one joins a restored node,
     which must send it a snapshot.
     """
     leasehold("restore backup --data-dir node1 --token-floor 100 --no-wait")
     leasehold("generate cluster-key cluster.key")
-    flags = f"{ACCESS} --cluster-key-file cluster.key"
     peer = free_address()
     with contextlib.ExitStack() as running:
-        leader = running.enter_context(Node("node1", f"{flags} --peer-listen {peer}"))
-        held_before = {"held/before": leader.acquire("held/before", "a")}
+
+        def start(node_id, flags):
+            flags += f" --node-id {node_id} --cluster-key-file cluster.key"
+            return running.enter_context(Node(f"node{node_id}", secrets["deputy"], proxy, flags))
+
+        leader = start(1, f"--peer-listen {peer}")
+        leader.acquire("held/before", "a")
+        leader.acquire("pool", "g", **PERMIT)
+        locks_before = describe_locks(leader)
         snapshot = force_snapshot(leader)
         # Node 2 joins last and so stops first, before an election can add to its log.
         for node_id in [3, 2]:
-            joining = f"{flags} --node-id {node_id} --peer-listen {free_address()} --join {peer}"
-            running.enter_context(Node(f"node{node_id}", joining))
+            member = start(node_id, f"--peer-listen {free_address()} --join {peer}")
             leader.command(f"cluster promote {node_id} --wait 2m")
+            until("it has the issuer's keys", member.has_issuer_keys)
 
+        # A replacement keeps the secret.
+        viewer = credential_of(leader, secrets["prometheus"])
+        create_credential(leader, "prometheus", f"--replace {viewer}")
         revoke(leader, secrets["payment-worker"])
         rotated = {
             "revoked": secrets["payment-worker"],
@@ -266,19 +431,22 @@ def record_member(secrets, into):
         }
         leader.command("policy bind trial --set max_ttl_ms=5m")
         make_history(leader, 10)
-        held = held_before | {"held/after": leader.acquire("held/after", "a")}
+        leader.acquire("pool", "h", **PERMIT)
+        queue_for_a_permit(leader)
+        leader.acquire("held/after", "a")
+        locks = describe_locks(leader)
         end = leader.status()
         last = end["applied_index"]
         until("node 2 has caught up", lambda: leader.status(2)["applied_index"] == last)
         record_catalog(leader, secrets | rotated, into)
-        tokens = {grant["token"] for grant in leader.call("/v1/grants?limit=100")["items"]}
+        grants = leader.call("/v1/grants?limit=100")["items"]
 
-    ended = sorted(tokens - set(held.values()))
+    ended = sorted(grant["token"] for grant in grants if grant["state"] == "ended")
     lines = [
         "voters [1]",
-        *describe_table(snapshot, held_before, ended),
+        *describe_table(snapshot, locks_before, ended),
         f"log {snapshot['applied_index'] + 1} to {last}",
-        *describe_table(end, held, ended),
+        *describe_table(end, locks, ended),
     ]
     (into / "expected.txt").write_text("\n".join(lines) + "\n")
     copy_data("node2", into)
@@ -306,8 +474,9 @@ def main():
         member = Path("recorded/member")
         single.mkdir(parents=True)
         member.mkdir()
-        secrets = record_single(single)
-        record_member(secrets, member)
+        with running_issuer() as proxy:
+            secrets = record_single(proxy, single)
+            record_member(secrets, proxy, member)
         data_format = (single / "format").read_text().split()[-1]
         for recorded in [single, member]:
             shutil.copytree(recorded, GOLDEN / f"{data_format}-{recorded.name}-{commit}")

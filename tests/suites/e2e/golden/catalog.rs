@@ -5,11 +5,12 @@
 use std::fs;
 use std::path::Path;
 
-use leasehold_harness::process::{clean_command, client_of};
+use leasehold_harness::process::client_of;
 use leasehold_harness::{Client, Server, ask, json, judged_by, leasehold_bin};
 
 use super::{
-    LONG, assert_answers, directories_with, node, read, read_json, restored_from, run, stopped_on,
+    LONG, assert_answers, client_as, directories_with, node, read, recovered_from, restored_from,
+    run, secret_of, stopped_on,
 };
 
 const CATALOG: &str = "catalog.json";
@@ -46,13 +47,7 @@ fn the_catalog_of_a_member_is_in_force() {
     members.retain(|dir| !dir.join(BINDINGS).exists());
     assert!(!members.is_empty(), "no member has a catalog");
     for dir in members {
-        // Without its peers, a member serves only after a recovery.
-        let mut server = stopped_on(&read(&dir));
-        let mut recover = clean_command(leasehold_bin());
-        recover.args(["recover", "--unsafe-from-one", "--token-floor", "1000", "--no-wait"]);
-        run(recover.arg("--data-dir").arg(server.data_dir()));
-        server.set_flag("--node-id", 2);
-        start_and_check_catalog(&mut server, &dir);
+        start_and_check_catalog(&mut recovered_from(&dir), &dir);
     }
 }
 
@@ -79,16 +74,6 @@ fn start_and_check_catalog(server: &mut Server, dir: &Path) {
     assert_secrets_authenticate(server, dir);
     assert_roles_and_scopes_hold(server, dir);
     assert_bindings_judge(&mut client_as("deputy", server, dir));
-}
-
-fn secret_of(principal: &str, dir: &Path) -> String {
-    let secrets = read_json(&dir.join("secrets.json"));
-    secrets[principal].as_str().expect("its secret is kept").to_owned()
-}
-
-fn client_as(principal: &str, server: &Server, dir: &Path) -> Client {
-    let secret = secret_of(principal, dir);
-    server.client().bearing(Some(secret.as_str()))
 }
 
 fn assert_secrets_authenticate(server: &Server, dir: &Path) {

@@ -3,6 +3,7 @@
 
 mod catalog;
 mod rust_client;
+mod since_0_4_0;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +12,7 @@ use std::process::Command;
 
 use leasehold_harness::process::{clean_command, text};
 use leasehold_harness::{
-    Builder, Server, Value, Watcher, ask, eventually, json, leasehold_bin, repository, with,
+    Builder, Client, Server, Value, Watcher, ask, eventually, json, leasehold_bin, repository, with,
 };
 
 use crate::configured;
@@ -21,6 +22,8 @@ const EXPECTED: &str = "expected.json";
 /// The data files of all formats, without the lock file.
 const FILES: [&str; 6] =
     ["format", "log.wal", "log.redb", "watermark", "state.redb", "history.redb"];
+/// How the name of a node's copy of an issuer's keys begins.
+const ISSUER_KEYS: &str = "jwt-keys-";
 const LONG: u64 = 3_600_000;
 
 type Files = BTreeMap<String, Vec<u8>>;
@@ -45,7 +48,32 @@ fn read_json(file: &Path) -> Value {
 
 fn read(dir: &Path) -> Files {
     let file = |name: &str| (name.to_owned(), fs::read(dir.join(name)).expect("it is kept"));
-    FILES.into_iter().filter(|name| dir.join(name).exists()).map(file).collect()
+    let keys = issuer_keys_in(dir);
+    let names = FILES.into_iter().chain(keys.as_deref());
+    names.filter(|name| dir.join(name).exists()).map(file).collect()
+}
+
+/// The name of the file with the issuer's keys. Releases from 0.4.0 on have one.
+fn issuer_keys_in(dir: &Path) -> Option<String> {
+    let all = fs::read_dir(dir).expect("it is kept");
+    let mut names = all.map(|one| one.expect("readable").file_name());
+    let name = names.find(|name| name.to_string_lossy().starts_with(ISSUER_KEYS))?;
+    name.into_string().ok()
+}
+
+fn secret_of(principal: &str, dir: &Path) -> String {
+    let secrets = read_json(&dir.join("secrets.json"));
+    secrets[principal].as_str().expect("its secret is kept").to_owned()
+}
+
+fn client_as(principal: &str, server: &Server, dir: &Path) -> Client {
+    let secret = secret_of(principal, dir);
+    server.client().bearing(Some(secret.as_str()))
+}
+
+/// The secret that took the locks. Releases before 0.4.0 were recorded without one.
+fn owner_of_locks(dir: &Path) -> Option<String> {
+    issuer_keys_in(dir).map(|_| secret_of("deputy", dir))
 }
 
 /// A stopped server whose data directory holds these files.
@@ -61,13 +89,14 @@ fn stopped_on(files: &Files) -> Server {
     server
 }
 
-/// A node whose retention never removes the golden data.
+/// A node that never removes the golden data: neither the history, nor a waiter's ticket.
 fn node() -> Builder {
     const CENTURIES_MS: u64 = 10_000_000_000_000;
     configured()
         .flag("--reserve-bytes", 0)
         .flag("--history-ms", CENTURIES_MS)
         .flag("--remember-ms", CENTURIES_MS)
+        .flag("--claim-window-ms", LONG)
 }
 
 /// A stopped server on which the backup in `dir` is restored, with the token floor 100.
@@ -80,6 +109,16 @@ fn restored_from(dir: &Path) -> Server {
     let mut restore = clean_command(leasehold_bin());
     restore.arg("restore").arg(&backup).arg("--data-dir").arg(server.data_dir());
     run(restore.args(["--token-floor", "100", "--no-wait"]));
+    server
+}
+
+/// A stopped server on the member's data in `dir`, which without its peers needs a recovery.
+fn recovered_from(dir: &Path) -> Server {
+    let mut server = stopped_on(&read(dir));
+    let mut recover = clean_command(leasehold_bin());
+    recover.args(["recover", "--unsafe-from-one", "--token-floor", "1000", "--no-wait"]);
+    run(recover.arg("--data-dir").arg(server.data_dir()));
+    server.set_flag("--node-id", 2);
     server
 }
 
@@ -97,7 +136,8 @@ fn assert_answers(server: &Server, secret: Option<&str>, file: &Path) {
     let mut client = server.client().bearing(secret);
     for (route, expected) in recorded.as_object().expect("answers by route") {
         let found = if route == "watch" {
-            Value::Array(Watcher::new(server.addr(), "", Some(0)).follow(client.revision()))
+            let mut watcher = Watcher::new(server.addr(), "", Some(0)).bearing(secret);
+            Value::Array(watcher.follow(client.revision()))
         } else {
             client.get(route).ok()
         };
@@ -109,8 +149,8 @@ fn waiting() -> Value {
     with(ask("line", "f", LONG), json!({"request_id": "the waiter", "wait_ms": 60_000}))
 }
 
-fn is_attached(server: &Server) -> bool {
-    server.client().lock("line")["queue"][0]["attached"] == json!(true)
+fn is_attached(client: &mut Client, resource: &str) -> bool {
+    client.lock(resource)["queue"][0]["attached"] == json!(true)
 }
 
 /// Describes the first mismatch. Additional fields in `found` are allowed.
@@ -139,19 +179,20 @@ fn golden_directories_are_read_and_gone_on_with() {
     for dir in directories_with(EXPECTED) {
         let mut server = stopped_on(&read(&dir));
         server.restart();
-        eventually("its connection is known to be gone", || !is_attached(&server));
-        assert_answers(&server, None, &dir.join(EXPECTED));
+        let owner = owner_of_locks(&dir);
+        let mut client = server.client().bearing(owner.as_deref());
+        eventually("its connection is known to be gone", || !is_attached(&mut client, "line"));
+        assert_answers(&server, owner.as_deref(), &dir.join(EXPECTED));
 
         // The holder retries its request and the waiter reattaches to its ticket.
-        let mut client = server.client();
         let held = client.lock("held")["holders"][0]["token"].as_u64().expect("a token");
         let again = with(ask("held", "a", LONG), json!({"request_id": "the holder"}));
         let again = with(again, json!({"metadata": {"host": "n1"}}));
         assert_eq!(client.acquire(&again).token(), held);
         client.renew("held", held).ok();
-        let mut waiter = server.client();
+        let mut waiter = server.client().bearing(owner.as_deref());
         waiter.begin_acquire(&waiting());
-        eventually("it is back", || is_attached(&server));
+        eventually("it is back", || is_attached(&mut client, "line"));
         let in_front = client.lock("line")["holders"][0]["token"].as_u64().expect("a token");
         client.let_go("line", in_front);
         let newest = waiter.finish().token();
@@ -165,7 +206,7 @@ fn a_golden_backup_is_restored() {
     for dir in directories_with("backup") {
         let mut server = restored_from(&dir);
         server.restart();
-        let mut client = server.client();
+        let mut client = server.client().bearing(owner_of_locks(&dir).as_deref());
         assert_eq!(client.list("grants", 100, "").len(), 25);
         assert_eq!(client.get("/v1/domains?domain=payments").ok()["queue_max"], 9);
         assert_eq!(client.acquire(&ask("held", "b", LONG)).token(), 101);

@@ -18,6 +18,7 @@ pub struct Watcher {
     query: String,
     seen: Option<String>,
     narrow: bool,
+    credential: Option<String>,
     stream: Option<Stream>,
 }
 
@@ -53,7 +54,14 @@ impl Watcher {
     /// Watches `query` after the revision `from`, or from the time of connecting.
     pub fn new(addr: SocketAddr, query: &str, from: Option<u64>) -> Self {
         let seen = from.map(|from| from.to_string());
-        Self { addr, query: query.to_owned(), seen, narrow: false, stream: None }
+        Self { addr, query: query.to_owned(), seen, narrow: false, credential: None, stream: None }
+    }
+
+    /// Sends this credential, if there is one.
+    #[must_use]
+    pub fn bearing(mut self, credential: Option<&str>) -> Self {
+        self.credential = credential.map(str::to_owned);
+        self
     }
 
     /// Uses a tiny receive buffer, so the server notices a stalled reader after a few kilobytes.
@@ -100,6 +108,9 @@ impl Watcher {
         let mut head = format!("GET /v1/watch?{} HTTP/1.1\r\nHost: localhost\r\n", self.query);
         if let Some(seen) = &self.seen {
             head.push_str(&format!("Last-Event-ID: {seen}\r\n"));
+        }
+        if let Some(credential) = &self.credential {
+            head.push_str(&format!("Authorization: Bearer {credential}\r\n"));
         }
         (&socket).write_all(format!("{head}\r\n").as_bytes())?;
         self.stream = Some(Stream { socket, raw: Vec::new(), in_body: false, text: Vec::new() });

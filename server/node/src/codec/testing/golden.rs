@@ -10,10 +10,11 @@ use std::path::PathBuf;
 const REWRITE: &str = "LEASEHOLD_REWRITE_GOLDEN";
 
 /// Releases store and send these bytes, so they are never rewritten.
-const RELEASED: [&str; 10] = [
+const RELEASED: [&str; 11] = [
     "backup.hex",
     "changes.hex",
     "entry.hex",
+    "fifth.hex",
     "fourth.hex",
     "peer.hex",
     "raft.hex",

@@ -2,6 +2,7 @@
 //!
 //! Such a member cannot start without its peers. So the test opens its storage and applies its log.
 
+use crate::CLOSED_KEY;
 use crate::storage::history::Filter;
 use crate::storage::open::{Opened, Setup, open};
 use crate::storage::testing::{apply, setup};
@@ -77,8 +78,20 @@ fn describe_table(opened: &Opened, text: &mut String) {
     writeln!(text, "revision {}, token {}", table.revision(), table.last_token().0)
         .expect("a string grows");
     for grant in table.grants() {
-        writeln!(text, "held {} {}", grant.resource.as_str(), grant.token.0)
-            .expect("a string grows");
+        write!(text, "held {} {}", grant.resource.as_str(), grant.token.0).expect("a string grows");
+        if let Some(permit) = &grant.permit {
+            write!(text, ", slot {} of {}", permit.slot, permit.permits).expect("a string grows");
+        }
+        text.push('\n');
+    }
+    for ticket in table.tickets() {
+        if let Some(permits) = ticket.permits {
+            writeln!(text, "waits for {}, permits {permits}", ticket.resource.as_str())
+                .expect("a string grows");
+        }
+    }
+    if table.catalog().get(CLOSED_KEY).is_some() {
+        text.push_str("closed\n");
     }
     drop(table);
     let page = opened.history.page(&Filter::EndedUntil(u64::MAX), None, 1_000).expect("readable");
