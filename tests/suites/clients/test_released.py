@@ -1,6 +1,7 @@
 """The programs of releases in tests/data build and run with today's packages and node."""
 
 import os
+import re
 import shutil
 import socket
 import sys
@@ -14,6 +15,9 @@ from rig import TOP, run
 BINARY = os.environ["BINARY"]
 BUILT = Path(os.environ["BUILT"])
 NODE_MODULES = TOP / "plugins/clients/node/node_modules"
+STARTER = TOP / "plugins/clients/spring"
+JAVAC = ["javac", "-Xlint:all,-deprecation", "-Werror"]
+JAVA = ["java", "-XX:TieredStopAtLevel=1"]
 
 
 class Release030(unittest.TestCase):
@@ -61,8 +65,8 @@ class Release030(unittest.TestCase):
     def test_java(self):
         (jar,) = BUILT.glob("*.jar")
         source = self.programs / "Main.java"
-        run("javac", "-Xlint:all,-deprecation", "-Werror", "-cp", jar, "-d", self.project, source)
-        self.assert_it_runs("java/", "java", "-XX:TieredStopAtLevel=1", "-cp", f"{jar}:.", "Main")
+        run(*JAVAC, "-cp", jar, "-d", self.project, source)
+        self.assert_it_runs("java/", *JAVA, "-cp", f"{jar}:.", "Main")
 
     def test_python(self):
         (wheel,) = BUILT.glob("*.whl")
@@ -85,3 +89,27 @@ class Release030(unittest.TestCase):
         options += ["--types", "node", "--typeRoots", NODE_MODULES / "@types"]
         run(NODE_MODULES / ".bin/tsc", *options, "main.mts", cwd=self.project)
         self.assert_it_runs("node/", "node", "main.mjs")
+
+
+class Release040(Release030):
+    programs = TOP / "tests/data/clients-0.4.0"
+
+    def test_spring(self):
+        (starter,) = STARTER.glob("target/*.jar")
+        class_path = ":".join([str(starter), *libraries_of_the_starter(), str(self.project)])
+        source = self.programs / "SpringMain.java"
+        # ShedLock's annotations refer to absent classes.
+        run(*JAVAC, "-Xlint:-classfile", "-cp", class_path, "-d", self.project, source)
+        self.assert_it_runs("spring/", *JAVA, "-cp", class_path, "SpringMain")
+
+
+def libraries_of_the_starter() -> list[str]:
+    """The jars that its build has fetched for its tests, and today's client.
+
+    Maven's debug output has them, so no plugin has to be downloaded to list them.
+    """
+    repository = f"-Dmaven.repo.local={TOP / 'target/tools/maven'}"
+    maven = ["mvn", "-B", "--offline", "-X", repository, "-f", STARTER]
+    output = run(*maven, "-Dmaven.test.skip", "compiler:testCompile")
+    (entries,) = re.findall(r"testPath = \[(.*)\]", output)
+    return [entry for entry in entries.split(", ") if entry.endswith(".jar")]

@@ -1,16 +1,36 @@
-//! The program for the Rust client of 0.3.0 runs with today's client.
+//! The programs for the Rust clients of 0.3.0 and 0.4.0 run with today's client.
 
+use super::{golden, issuer_keys_in};
 use crate::configured;
 
 // Newer formats and lints must not ask for an edit.
 #[rustfmt::skip]
 #[allow(warnings)]
 #[path = "../../../data/client-0.3.0.rs"]
-mod released;
+mod released_0_3_0;
+
+#[rustfmt::skip]
+#[allow(warnings)]
+#[path = "../../../data/client-0.4.0.rs"]
+mod released_0_4_0;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_for_the_client_of_0_3_0_runs_unchanged() {
     let server = configured().flag("--auth", "required").start();
     let admin_secret = server.data_dir().join("admin-credential");
-    released::main(server.url(), admin_secret).await.expect("it succeeds");
+    released_0_3_0::main(server.url(), admin_secret).await.expect("it succeeds");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_for_the_client_of_0_4_0_runs_unchanged() {
+    // A rule needs an issuer. With its keys in a file, the node connects to nothing.
+    let dir = golden().join("2-single-80573dd");
+    let keys = dir.join(issuer_keys_in(&dir).expect("they are kept"));
+    let server = configured()
+        .flag("--auth", "required")
+        .flag("--jwt-issuer", "https://issuer.invalid")
+        .flag("--jwt-keys", keys.display())
+        .start();
+    let admin_secret = server.data_dir().join("admin-credential");
+    released_0_4_0::main(server.url(), admin_secret).await.expect("it succeeds");
 }
