@@ -12,6 +12,10 @@ use crate::PATIENCE;
 
 /// A binding shortens every TTL to this, which no test outlasts.
 const TTL_CAP_MS: u64 = 1_800_000;
+/// The newest command version that the last release knows.
+const RELEASED_COMMAND_VERSION: u16 = 5;
+/// The newest command version without semaphores.
+const VERSION_BEFORE_PERMITS: u16 = 4;
 
 #[test]
 #[ignore = "needs the binary of the last release, which the full tier builds"]
@@ -23,6 +27,8 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
         let secret = create_credential(&cluster);
         bind_ttl_cap(&released, &cluster);
 
+        let kept_permit = acquire_permit(&cluster, 1, "keeper").token();
+
         let mut tokens = Vec::new();
         for id in 1..=3 {
             tokens.push(acquire_capped(&cluster, tokens.len()));
@@ -33,20 +39,19 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
             cluster.node_mut(id).run_from(leasehold_bin());
             cluster.restart(id);
             // Each release leads the other.
-            for leader in [id, 3] {
+            for (turn, leader) in [id, 3].into_iter().enumerate() {
                 cluster.hand_over(Some(leader));
                 tokens.push(acquire_capped(&cluster, tokens.len()));
                 assert_all_authenticate(&cluster, &secret);
-                if id < 3 {
-                    assert_all_refuse_permits(&cluster);
-                }
+                assert_all_grant_only_the_second_permit(&cluster, &format!("{id}-{turn}"));
             }
         }
 
-        assert_eq!(tokens, (1..=9).collect::<Vec<u64>>());
+        assert!(tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
         for id in cluster.up() {
             let mut client = cluster.client(id);
-            assert_eq!(client.holders("r/0"), [1]);
+            assert_eq!(client.holders("r/0"), [tokens[0]]);
+            assert_eq!(client.holders("pool"), [kept_permit]);
             eventually("it has the newest commands", || {
                 client.metric("leasehold_command_level")
                     == client.metric("leasehold_command_version")
@@ -54,11 +59,6 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
         }
         let backup = home.path().join("backup");
         run(client_of(&released, cluster.node(1)).arg("backup").arg(backup));
-
-        // This comes last, because the last release cannot read a backup once a semaphore was used.
-        assert_eq!(acquire_permit(&cluster, 1).ok()["slot"], 0);
-        assert_eq!(acquire_permit(&cluster, 2).ok()["slot"], 1);
-        acquire_permit(&cluster, 3).problem(409, "held");
     }
 }
 
@@ -69,8 +69,7 @@ fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
     let home = tempfile::tempdir().expect("a directory");
     let mut cluster = start_with_key(&released, home.path());
     for id in 1..=3 {
-        // The last release ignores the variable, and would refuse the flag.
-        cluster.node_mut(id).set_env("LEASEHOLD_COMMAND_VERSION_MAX", "4");
+        cluster.node_mut(id).set_flag("--command-version-max", RELEASED_COMMAND_VERSION);
         restart_as_leader(&mut cluster, id, leasehold_bin());
     }
 
@@ -80,22 +79,46 @@ fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
     let ended = acquire_capped(&cluster, 0);
     cluster.client(3).let_go("r/0", ended);
     let held = acquire_capped(&cluster, 1);
+    let kept_permit = acquire_permit(&cluster, 3, "keeper").token();
     cluster
         .client(3)
         .post("/v1/retention", &json!({"history_max": 54_321, "delete_history": true}))
         .ok();
-    assert_all_refuse_permits(&cluster);
 
+    let mut newest = kept_permit;
     for id in 1..=3 {
         restart_as_leader(&mut cluster, id, &released);
-        assert_eq!(acquire_capped(&cluster, 1 + id as usize), held + id);
+        let next = acquire_capped(&cluster, 1 + id as usize);
+        assert_eq!(next, newest + 1);
+        newest = assert_all_grant_only_the_second_permit(&cluster, &id.to_string());
         assert_all_authenticate(&cluster, &secret);
         let mut client = cluster.client(id);
         assert_eq!(client.holders("r/1"), [held]);
+        assert_eq!(client.holders("pool"), [kept_permit]);
         assert_eq!(client.release("r/0", ended).ok()["reason"], "already_released");
         assert!(client.get("/v1/config").ok().to_string().contains(r#""54321""#));
         assert!(client.get("/v1/audit").ok().to_string().contains("set_retention"));
     }
+}
+
+#[test]
+fn a_cluster_below_command_version_5_refuses_permits_until_its_last_member_allows_them() {
+    let nodes = Nodes::of(leasehold_bin()).flag("--command-version-max", VERSION_BEFORE_PERMITS);
+    let mut cluster = nodes.start(3);
+    for id in 1..=3 {
+        assert_all_refuse_permits(&cluster);
+        cluster.node_mut(id).set_flag("--command-version-max", VERSION_BEFORE_PERMITS + 1);
+        restart_as_leader(&mut cluster, id, leasehold_bin());
+    }
+
+    for id in cluster.up() {
+        let mut client = cluster.client(id);
+        eventually("the version has risen", || {
+            client.metric("leasehold_command_level") > u64::from(VERSION_BEFORE_PERMITS)
+        });
+    }
+    assert_eq!(acquire_permit(&cluster, 1, "keeper").ok()["slot"], 0);
+    assert_all_grant_only_the_second_permit(&cluster, "last");
 }
 
 fn restart_as_leader(cluster: &mut Cluster, id: u64, binary: &str) {
@@ -142,17 +165,33 @@ fn acquire_capped(cluster: &Cluster, nth: usize) -> u64 {
 }
 
 /// Asks this node and no other for one of two permits.
-fn acquire_permit(cluster: &Cluster, id: u64) -> Response {
+fn acquire_permit(cluster: &Cluster, id: u64, client_id: &str) -> Response {
     let more = json!({"mode": "shared", "permits": 2, "request_id": "permit"});
-    let request = with(ask("pool", &format!("through-{id}"), TTL_CAP_MS), more);
+    let request = with(ask("pool", client_id, TTL_CAP_MS), more);
     let mut client = Roaming::new(vec![cluster.node(id).addr()]);
     client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves")
+}
+
+/// Takes and frees it through each node, and returns the last token. `round` keeps the requests from
+/// counting as repeats of earlier ones.
+fn assert_all_grant_only_the_second_permit(cluster: &Cluster, round: &str) -> u64 {
+    let mut token = 0;
+    for id in cluster.up() {
+        let second = acquire_permit(cluster, id, &format!("second-{round}-{id}"));
+        assert_eq!(second.ok()["slot"], 1, "node {id}");
+        acquire_permit(cluster, id, &format!("third-{round}-{id}")).problem(409, "held");
+        token = second.token();
+        let release = json!({"resource": "pool", "token": token});
+        let mut client = Roaming::by(cluster.book());
+        client.post("/v1/release-lock", &release, PATIENCE).expect("it serves").ok();
+    }
+    token
 }
 
 /// A node that ignored the field would grant a shared lock without a limit.
 fn assert_all_refuse_permits(cluster: &Cluster) {
     for id in cluster.up() {
-        let refusal = acquire_permit(cluster, id).problem(400, "invalid_request");
+        let refusal = acquire_permit(cluster, id, "early").problem(400, "invalid_request");
         assert_eq!(refusal["field"], "permits", "node {id}: {refusal}");
         assert_eq!(cluster.client(id).lock("pool")["state"], "free", "node {id}");
     }

@@ -96,10 +96,6 @@ impl<'a> Worker<'a> {
         let history = &self.scene.history;
         history.asking(&self.who, &plan.request);
         let (answer, _) = self.post("/v1/acquire-lock", &body, plan.wait + SLACK)?;
-        if is_refused_until_upgrade(&answer) {
-            history.refused(&self.who, &plan.request);
-            return None;
-        }
         let token = history.answered(&self.who, &plan.request, &answer);
         if token.is_some() {
             self.scene.acknowledged();
@@ -203,13 +199,6 @@ impl<'a> Worker<'a> {
         let micros = self.random.below(at_most.as_micros() as u64);
         std::thread::sleep(Duration::from_micros(micros));
     }
-}
-
-/// A cluster that begins on the last release has no semaphores until all members are upgraded.
-fn is_refused_until_upgrade(answer: &Response) -> bool {
-    answer.status == 400
-        && answer.json()["field"] == "permits"
-        && std::env::var_os("LEASEHOLD_RELEASED_BIN").is_some()
 }
 
 /// Collects all events of the trial, switching nodes when one is silent.

@@ -59,7 +59,7 @@ impl Site {
         let nodes = nodes.flag("--cluster-key-file", self.key_file().display());
         let mut nodes = nodes.flag("--snapshot-log-bytes", 1 << 20);
         for (place, machine) in (1..).zip(&self.machines) {
-            // The verdict needs the whole history. The last release ignores the variable.
+            // The verdict needs the whole history.
             nodes = nodes.with(place, "LEASEHOLD_HISTORY_MAX_BYTES", DISK.to_string().as_ref());
             for (name, mut value) in machine.clock.environment() {
                 if name == "LD_PRELOAD" {

@@ -59,11 +59,6 @@ impl History {
         lock(&self.open).insert((client.to_owned(), request.to_owned()), Instant::now());
     }
 
-    /// Ends an acquire with a refusal that the caller expects, and that `answered` would report.
-    pub fn refused(&self, client: &str, request: &str) {
-        lock(&self.open).remove(&(client.to_owned(), request.to_owned()));
-    }
-
     /// Records the final response to an acquire. Returns the token if it is a grant.
     #[track_caller]
     pub fn answered(&self, client: &str, request: &str, answer: &Response) -> Option<u64> {
