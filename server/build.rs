@@ -1,19 +1,35 @@
-//! Tells the program from which commit it is built, where that is known.
+//! Tells an optimised program from which commit it is built, where that is known.
+//!
+//! It watches the sources and not git, so a commit rebuilds nothing.
 
+use std::env;
 use std::process::Command;
+
+/// All that goes into the program.
+const SOURCES: &[&str] = &["Cargo.toml", "Cargo.lock", "server", "web", "plugins"];
 
 fn main() {
     println!("cargo::rerun-if-env-changed=BUILD_COMMIT");
-    println!("cargo::rerun-if-changed=.git/logs/HEAD");
-    let given = std::env::var("BUILD_COMMIT").ok();
-    if let Some(commit) = given.or_else(from_git) {
+    // These folders hold tests too, whose edits must not rebuild the program that tests run.
+    let is_for_tests = env::var("PROFILE").is_ok_and(|profile| profile == "debug");
+    let commit = match env::var("BUILD_COMMIT") {
+        Ok(given) => Some(given),
+        Err(_) if is_for_tests => None,
+        Err(_) => from_git(),
+    };
+    if let Some(commit) = commit {
         println!("cargo::rustc-env=BUILD_COMMIT={commit}");
     }
 }
 
-/// Nothing outside of a working copy, as in a package of the sources.
+/// Ends in `-dirty` if the sources differ from the commit. Nothing outside of a working copy, as
+/// in a package of the sources.
 fn from_git() -> Option<String> {
-    let output = Command::new("git").args(["rev-parse", "--short", "HEAD"]).output().ok()?;
+    for source in SOURCES {
+        println!("cargo::rerun-if-changed={source}");
+    }
+    let describe = ["describe", "--always", "--dirty", "--exclude=*"];
+    let output = Command::new("git").args(describe).output().ok()?;
     let commit = String::from_utf8(output.stdout).ok()?.trim().to_owned();
     (output.status.success() && !commit.is_empty()).then_some(commit)
 }
