@@ -4,9 +4,10 @@
 //! A lost response does not matter. The node has joined once the leader has sent it the log.
 
 use crate::settings::Settings;
-use leasehold_client::{Client, Error};
+use leasehold_client::Client;
+use leasehold_client::api::Error;
 use leasehold_node::Node;
-use leasehold_wire::{AddNode, NodeChanged, Problem};
+use leasehold_wire::api::{AddNode, NodeChanged, Problem};
 use std::time::Duration;
 
 /// The first and the longest pause between attempts. Each pause doubles.
@@ -77,5 +78,6 @@ async fn ask_once(settings: &Settings, add: &AddNode<'_>) -> Result<(), Error> {
     if urls.is_empty() {
         return asked;
     }
-    Client::builder().servers(urls).budget(REQUEST_BUDGET).build()?.add_node(add).await.map(drop)
+    Client::builder().servers(urls).budget(REQUEST_BUDGET).build()?.add_node(add).await?;
+    Ok(())
 }

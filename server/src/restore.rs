@@ -9,7 +9,7 @@ use leasehold_node::backup::{
 };
 use leasehold_process::duration::{duration, human, ms};
 use leasehold_process::{data_dir, owner};
-use leasehold_wire::schema::EXACT_MAX;
+use leasehold_wire::api::schema::EXACT_MAX;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;

@@ -13,7 +13,7 @@ use leasehold_node::{Metrics, Node, OpenError, Outdated, Removed, StartError, St
 use leasehold_process::init::{reload_on_hangup, stop_signal};
 use leasehold_process::{exit, log, systemd};
 use leasehold_util::{error_chain, file, reload, secret};
-use leasehold_wire::AuthMode;
+use leasehold_wire::api::AuthMode;
 use prometheus::Registry;
 use std::error::Error;
 use std::io::Write as _;
@@ -270,7 +270,7 @@ enum End {
     Signal,
     Exposed,
     NotAMember(StartError),
-    JoinRefused(leasehold_client::Error),
+    JoinRefused(leasehold_client::api::Error),
     Removed(Removed),
     Outdated(Outdated),
     Disk(StorageFault),

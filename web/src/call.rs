@@ -6,8 +6,9 @@ use crate::input::Input;
 use crate::link::Link;
 use crate::message::{Api, Request};
 use bytes::Bytes;
-use leasehold_wire::retention::INCOMPLETE;
-use leasehold_wire::{Code, Page, Problem, Stats};
+use futures_util::FutureExt as _;
+use leasehold_wire::api::retention::INCOMPLETE;
+use leasehold_wire::api::{Code, Page, Problem, Stats};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
@@ -69,20 +70,11 @@ impl<'a> Client<'a> {
 
     /// Reads what this node knows by itself.
     pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Block<T> {
-        self.send(
-            Request { method: "GET".into(), path: path.into(), ..Request::default() },
-            READ_MS,
-            false,
-        )
-        .await
+        let request = Request { method: "GET".into(), path: path.into(), ..Request::default() };
+        self.send(request, READ_MS, false).await?.parse()
     }
 
-    async fn send<T: DeserializeOwned>(
-        &self,
-        mut request: Request,
-        timeout_ms: u64,
-        writes: bool,
-    ) -> Block<T> {
+    async fn send(&self, mut request: Request, timeout_ms: u64, writes: bool) -> Block<Body> {
         request.headers.push(("leasehold-timeout-ms".into(), timeout_ms.to_string()));
         let response = self.api.clone()?.call(request).await;
         if let Some(cookie) = crate::message::find(&response.headers, "set-cookie") {
@@ -92,17 +84,32 @@ impl<'a> Client<'a> {
         if warnings.any(|(_, text)| text.contains(INCOMPLETE)) {
             self.incomplete.set(true);
         }
-        let status = response.status;
-        let read = match status {
-            200..300 => serde_json::from_slice(&response.body).map(Ok),
-            _ => serde_json::from_slice::<Problem<'_>>(&response.body).map(|p| Err(p.into())),
-        };
-        // A leader of another release may answer in another shape, after it has acted.
-        read.unwrap_or_else(|error| {
-            let code = if writes { Code::OutcomeUnknown } else { Code::Internal };
-            let detail = format!("The API's answer (status {status}) cannot be read: {error}.");
-            Err(Failure::new(502, code, detail))
-        })
+        let body = Body { status: response.status, bytes: response.body, writes };
+        match body.status {
+            200..300 => Ok(body),
+            _ => Err(body.parse::<Problem<'_>>()?.into()),
+        }
+    }
+}
+
+/// An answer that is not parsed yet. Until then nothing depends on its type, so the way of a call
+/// is compiled once.
+struct Body {
+    status: u16,
+    bytes: Bytes,
+    writes: bool,
+}
+
+impl Body {
+    fn parse<T: DeserializeOwned>(&self) -> Block<T> {
+        serde_json::from_slice(&self.bytes).map_err(|error| self.unreadable(&error))
+    }
+
+    /// A leader of another release may answer in another shape, after it has acted.
+    fn unreadable(&self, error: &serde_json::Error) -> Failure {
+        let code = if self.writes { Code::OutcomeUnknown } else { Code::Internal };
+        let detail = format!("The API's answer (status {}) cannot be read: {error}.", self.status);
+        Failure::new(502, code, detail)
     }
 }
 
@@ -180,6 +187,11 @@ impl<'a> Call<'a> {
     }
 
     pub(crate) async fn send<T: DeserializeOwned>(self) -> Block<T> {
+        // Boxed, or each page's future would contain a copy of this one for each of its calls.
+        self.fetch().boxed_local().await?.parse()
+    }
+
+    async fn fetch(self) -> Block<Body> {
         if self.request.method != "GET" {
             return self.send_within(ACTION_MS).await;
         }
@@ -203,7 +215,7 @@ impl<'a> Call<'a> {
         if self.client.hurried.get() { HURRIED_MS } else { READ_MS }
     }
 
-    async fn send_within<T: DeserializeOwned>(&self, timeout_ms: u64) -> Block<T> {
+    async fn send_within(&self, timeout_ms: u64) -> Block<Body> {
         let request = Request { query: self.target.query(), ..self.request.clone() };
         self.client.send(request, timeout_ms, self.writes).await
     }
@@ -228,7 +240,7 @@ impl<'a> Call<'a> {
         let mut call = self.query("limit", API_PAGE_SIZE_MAX);
         let mut items = Vec::new();
         for _ in 0..PAGES_MAX {
-            let page: Page<'_, T> = call.send_within(call.read_ms()).await?;
+            let page: Page<'_, T> = call.send_within(call.read_ms()).await?.parse()?;
             items.extend(page.items);
             match page.next_cursor {
                 _ if items.len() > max => break,

@@ -7,7 +7,7 @@ use crate::filters;
 use crate::format::Unit;
 use crate::zone::Zone;
 use askama::Template;
-use leasehold_wire::{Change, ChangeKind, Time, Window};
+use leasehold_wire::api::{Change, ChangeKind, Time, Window};
 
 /// The side of the square.
 const SIDE: f64 = 1_000.0;

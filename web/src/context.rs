@@ -9,7 +9,7 @@ use crate::notice::{self, Notice};
 use crate::zone::Zone;
 use crate::{assets, csv};
 use askama::Template;
-use leasehold_wire::{Caller, Code, Stats, Time};
+use leasehold_wire::api::{Caller, Code, Stats, Time};
 use std::cell::OnceCell;
 use std::fmt::Display;
 use std::ops::Deref;

@@ -1,6 +1,6 @@
 //! Why a block of a page, or an action, failed.
 
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 
 /// One part of a page. It fails alone: the other parts are still shown.
 pub(crate) type Block<T> = Result<T, Failure>;

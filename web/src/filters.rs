@@ -6,7 +6,7 @@ use crate::zone::Zone;
 use crate::{assets, format, link};
 use askama::filters::Safe;
 use askama::{Result, Values};
-use leasehold_wire::Time;
+use leasehold_wire::api::Time;
 use std::fmt::Display;
 
 /// A `T` behind any number of references, as templates pass it.

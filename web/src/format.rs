@@ -1,6 +1,6 @@
 //! Numbers, durations and times as plain text.
 
-use leasehold_wire::Time;
+use leasehold_wire::api::Time;
 
 const MINUTE_US: f64 = 60e6;
 const HOUR_US: f64 = 60.0 * MINUTE_US;

@@ -5,7 +5,7 @@ use crate::format;
 use crate::message::{Request, find};
 use bytes::Bytes;
 use futures_util::stream;
-use leasehold_wire::Code;
+use leasehold_wire::api::Code;
 use percent_encoding::percent_decode;
 use std::convert::Infallible;
 

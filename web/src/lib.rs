@@ -30,7 +30,7 @@ mod tests;
 mod text;
 mod zone;
 
-use leasehold_wire::{Problem, Time};
+use leasehold_wire::api::{Problem, Time};
 pub use message::{Api, Request, Response, SignInStep, SingleSignOn};
 
 /// The security headers of every response.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use leasehold_wire::{Problem, Time};
+use leasehold_wire::api::{Problem, Time};
 
 /// The API, as the person at the browser may use it.
 pub trait Api {

@@ -4,7 +4,7 @@ use crate::format;
 use crate::message::{Request, find};
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
-use leasehold_wire::Time;
+use leasehold_wire::api::Time;
 use std::fmt::{self, Display};
 
 const COOKIE: &str = "leasehold-zone=";

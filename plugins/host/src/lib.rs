@@ -27,4 +27,4 @@ pub use engine::{
     Chain, Inquiry, Lacks, Occasion, Options, Policies, Question, Redaction, Ruling, Survey, Terms,
     add_states, hash_form,
 };
-pub use refusal::{Objection, Refusal};
+pub use refusal::Refusal;

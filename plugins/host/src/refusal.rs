@@ -1,44 +1,25 @@
 //! The problems that several rules answer with.
 
-use leasehold_wire::{Code, Invalid, Problem};
-use std::sync::Arc;
+use leasehold_wire::api::{Code, Invalid, Problem};
 
 /// The answer to a request that is refused.
 pub type Refusal = Box<Problem<'static>>;
-
-/// Why a request that was judged may not go on.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct Objection {
-    /// The answer to the request.
-    pub problem: Refusal,
-    /// The binding that refused it, if one did.
-    pub binding: Option<Arc<str>>,
-}
-
-impl From<Refusal> for Objection {
-    fn from(problem: Refusal) -> Self {
-        Self { problem, binding: None }
-    }
-}
-
-impl From<Problem<'static>> for Objection {
-    fn from(problem: Problem<'static>) -> Self {
-        Box::new(problem).into()
-    }
-}
 
 /// When to ask again after a policy gave no answer.
 pub(crate) const RETRY_MS: u64 = 1000;
 
 pub(crate) fn invalid(field: &'static str, problem: &str, allowed: &'static str) -> Refusal {
-    let problem = Problem::new(400, Code::InvalidRequest, format!("`{field}` {problem}"));
-    Box::new(Problem { field: Some(field.into()), allowed: Some(allowed.into()), ..problem })
+    let mut problem =
+        Problem::new(400, Code::InvalidRequest, format!("`{field}` {problem}")).with_field(field);
+    problem.allowed = Some(allowed.into());
+    Box::new(problem)
 }
 
 pub(crate) fn wrong(wrong: Invalid) -> Refusal {
-    let problem = Problem::new(400, Code::InvalidRequest, wrong.to_string());
-    Box::new(Problem { field: wrong.field, allowed: wrong.allowed, ..problem })
+    let mut problem = Problem::new(400, Code::InvalidRequest, wrong.to_string());
+    problem.field = wrong.field;
+    problem.allowed = wrong.allowed;
+    Box::new(problem)
 }
 
 pub(crate) fn not_found(detail: String) -> Refusal {
@@ -55,7 +36,7 @@ pub(crate) fn invalid_policy(detail: String) -> Refusal {
 
 pub(crate) fn unavailable(detail: String) -> Refusal {
     let problem = Problem::new(503, Code::PolicyUnavailable, detail);
-    Box::new(Problem { retry_after_ms: Some(RETRY_MS), ..problem })
+    Box::new(problem.with_retry_after_ms(RETRY_MS))
 }
 
 /// Refuses a change that would make `count` of something, if that is above `max`.

@@ -4,7 +4,7 @@ pub(crate) use crate::duration::ms;
 use crate::failure::Failure;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgMatches, FromArgMatches};
-use leasehold_wire::{Mode, PERMITS_MAX};
+use leasehold_wire::api::{Mode, PERMITS_MAX};
 
 /// Reads the arguments of a command into the type that declared them.
 pub fn parsed<T: FromArgMatches>(given: &ArgMatches) -> Result<T, Failure> {

@@ -3,8 +3,8 @@
 use crate::duration::human;
 use crate::output::escape;
 use crate::{exit, holder};
-use leasehold_client::Error;
-use leasehold_wire::{Code, Problem};
+use leasehold_client::api::Error;
+use leasehold_wire::api::{Code, Problem};
 use serde_json::json;
 use std::io;
 
@@ -111,7 +111,8 @@ impl Failure {
 fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
     let mut more = Vec::new();
     for one in problem.holders.iter().flatten() {
-        let (name, facts) = (holder::name(one), holder::facts(one));
+        let name = holder::name(one);
+        let facts = holder::facts(one);
         if sentence.ends_with(&format!("held by {name}")) {
             sentence = format!("{sentence} ({facts})");
         } else {
@@ -123,7 +124,7 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
         _ => format!("{all} in the queue"),
     }));
     for step in problem.cycle.iter().flatten() {
-        more.push(format!("{} waits for {}", escape(&step.client_id), escape(&step.resource)));
+        more.push(holder::step(step));
     }
     more.extend(problem.reason_code.as_deref().map(|code| format!("code {}", escape(code))));
     let how = escape(problem.how.as_deref().unwrap_or("ended"));
@@ -143,6 +144,13 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self::Service(Box::new(error))
+    }
+}
+
+/// The calls whose types have never grown exist only with the released error.
+impl From<leasehold_client::Error> for Failure {
+    fn from(error: leasehold_client::Error) -> Self {
+        Error::from(error).into()
     }
 }
 

@@ -3,14 +3,25 @@
 use crate::duration::human;
 use crate::output::escape;
 use crate::when;
-use leasehold_wire::{Holder, Metadata, Mode, PolicyVerdict, WithSlot};
+use leasehold_wire::api::{CycleStep, Holder, Metadata, Mode, PolicyVerdict};
 
 /// The label that a client chose, and its principal if it has one.
-pub(crate) fn label(client_id: &str, principal: Option<&String>) -> String {
+pub(crate) fn label(client_id: &str, principal: Option<&str>) -> String {
     match principal {
         Some(principal) => format!("{client_id} ({principal})"),
         None => client_id.to_owned(),
     }
+}
+
+/// The label of a holder. A server of release 0.4.0 has its principal only in a `listed` one.
+pub(crate) fn label_of(holder: &Holder<'_>, listed: Option<&String>) -> String {
+    label(&holder.client_id, holder.principal.as_deref().or(listed.map(String::as_str)))
+}
+
+/// `w1 (payments) waits for invoice/42`
+pub(crate) fn step(step: &CycleStep<'_>) -> String {
+    let who = label(&step.client_id, step.principal.as_deref());
+    escape(&format!("{who} waits for {}", step.resource))
 }
 
 /// A remark, and then `name=value` for each pair.
@@ -27,10 +38,10 @@ pub(crate) fn note_of(holder: &Holder<'_>) -> String {
     note(holder.draining.then_some("draining"), &[&holder.metadata, &holder.lease_metadata])
 }
 
-/// `w1 from 10.0.0.7`
+/// `w1 (payments) from 10.0.0.7`
 pub(crate) fn name(holder: &Holder<'_>) -> String {
     let from = holder.address.as_deref().map(|at| format!(" from {}", escape(at)));
-    format!("{}{}", escape(&holder.client_id), from.unwrap_or_default())
+    format!("{}{}", escape(&label_of(holder, None)), from.unwrap_or_default())
 }
 
 /// All that is known of a holder beside its name.
@@ -56,8 +67,8 @@ pub(crate) fn verdicts(verdicts: &[PolicyVerdict<'_>]) -> String {
 }
 
 /// `slot 2 of 5` for a permit, and the mode for any other grant.
-pub(crate) fn slot_or_mode<T>(grant: &WithSlot<T>, its_mode: Mode) -> String {
-    match grant.slot.zip(grant.permits) {
+pub(crate) fn slot_or_mode(slot: Option<u16>, permits: Option<u16>, its_mode: Mode) -> String {
+    match slot.zip(permits) {
         Some((slot, permits)) => format!("slot {slot} of {permits}"),
         None => mode(its_mode).to_owned(),
     }

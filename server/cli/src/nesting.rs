@@ -6,8 +6,9 @@
 use crate::notice;
 use crate::output::escape;
 use crate::service::FAIL_FAST;
-use leasehold_client::{Client, Error};
-use leasehold_wire::{Code, CycleStep, Grant, Holder, Mode, Problem};
+use leasehold_client::Client;
+use leasehold_client::api::Error;
+use leasehold_wire::api::{Code, CycleStep, Grant, Holder, Mode, Problem};
 use rustix::io::Errno;
 use rustix::process::{Pid, getpid, test_kill_process};
 use serde::{Deserialize, Serialize};
@@ -53,11 +54,10 @@ impl Outer {
             escape(&self.client_id),
             self.token,
         );
-        let step = CycleStep {
-            client_id: self.client_id.clone().into(),
-            resource: self.resource.clone().into(),
-        };
-        Problem { cycle: Some(vec![step]), ..Problem::new(409, Code::WouldDeadlock, detail) }.into()
+        let step = CycleStep::new(self.client_id.clone(), self.resource.clone());
+        let mut problem = Problem::new(409, Code::WouldDeadlock, detail);
+        problem.cycle = Some(vec![step]);
+        problem.into()
     }
 }
 
@@ -93,7 +93,7 @@ pub(crate) async fn check(
     let mut held = Vec::new();
     for outer in inherited() {
         // The acquire that follows retries for longer and reports the error.
-        let Ok(lock) = client.lock(&outer.resource).await else { break };
+        let Ok(lock) = client.api().lock(&outer.resource).await else { break };
         if !lock.holders.iter().any(|holder| outer.is(holder)) {
             continue;
         }

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::service::{Reply, Service};
 use crate::table::Table;
-use leasehold_wire::Page;
+use leasehold_wire::api::Page;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use std::io::IsTerminal as _;

@@ -4,7 +4,8 @@ use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::{args, notice};
 use clap::{Arg, ArgMatches, Args as _, Command};
-use leasehold_client::{Answer, BootInstant, Client, Error};
+use leasehold_client::api::Error;
+use leasehold_client::{Answer, BootInstant, Client};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -204,7 +205,7 @@ impl Service {
     ) -> Result<Reply<T>, Failure> {
         let query: Vec<(&str, &str)> =
             query.iter().filter_map(|(name, value)| Some((*name, (*value)?))).collect();
-        parse(self.client.get(path, &query).await)
+        parse(self.client.api().get(path, &query).await)
     }
 
     /// Posts an idempotent request.
@@ -213,7 +214,7 @@ impl Service {
         path: &str,
         body: &impl Serialize,
     ) -> Result<Reply<T>, Failure> {
-        parse(self.client.post(path, body).await)
+        parse(self.client.api().post(path, body).await)
     }
 
     /// Prints the service's JSON unchanged, or the result of `human`.
@@ -233,7 +234,7 @@ fn parse<T: DeserializeOwned>(
     answer: Result<Answer<Box<RawValue>>, Error>,
 ) -> Result<Reply<T>, Failure> {
     let answer = answer?;
-    let value = serde_json::from_str(answer.value.get()).map_err(|error| {
+    let value = serde_json::from_slice(answer.value.get().as_bytes()).map_err(|error| {
         let detail = format!("the server sent an unexpected response: {error}");
         Failure::from(Error::Transport { detail })
     })?;
@@ -269,7 +270,8 @@ fn urls(list: &str) -> Vec<String> {
 }
 
 /// A file that is wrong is a wrong use of the command.
-fn of_file(error: Error) -> Failure {
+fn of_file(error: impl Into<Error>) -> Failure {
+    let error: Error = error.into();
     match error
         .problem()
         .filter(|it| matches!(it.field.as_deref(), Some("credential" | "ca_file" | "certificate")))

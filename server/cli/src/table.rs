@@ -3,7 +3,6 @@
 use crate::output::escape;
 use std::fmt::{self, Display};
 use std::io::IsTerminal as _;
-use std::iter::once;
 
 /// The widest cell on a terminal: one long name must not push every row over the edge.
 const CELL_MAX: usize = 60;
@@ -20,17 +19,25 @@ pub(crate) struct Columns<T> {
 }
 
 impl<T: Copy> Columns<T> {
-    pub(crate) fn column<D: Display>(mut self, head: &str, cell: impl Fn(T) -> D) -> Self {
-        let cells = self.items.iter().map(|item| escape(&cell(*item).to_string()));
-        for (row, cell) in self.table.rows.iter_mut().zip(once(head.to_owned()).chain(cells)) {
-            row.push(cell);
-        }
-        self
+    pub(crate) fn column<D: Display>(self, head: &str, cell: impl Fn(T) -> D) -> Self {
+        self.push(head, &|item| cell(item).to_string())
     }
 
     /// A column whose cells may be absent.
     pub(crate) fn optional<D: Display>(self, head: &str, cell: impl Fn(T) -> Option<D>) -> Self {
-        self.column(head, |item| cell(item).map(|cell| cell.to_string()).unwrap_or_default())
+        self.push(head, &|item| match cell(item) {
+            Some(cell) => cell.to_string(),
+            None => String::new(),
+        })
+    }
+
+    /// Takes `dyn`, so that it is compiled once for a table and not for each of its columns.
+    fn push(mut self, head: &str, cell: &dyn Fn(T) -> String) -> Self {
+        self.table.rows[0].push(head.to_owned());
+        for (row, item) in self.table.rows[1..].iter_mut().zip(&self.items) {
+            row.push(escape(&cell(*item)));
+        }
+        self
     }
 
     pub(crate) fn table(self) -> Table {

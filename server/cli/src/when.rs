@@ -1,7 +1,7 @@
 //! Times for people: how long ago, and when.
 
 use crate::duration::{human, ms};
-use leasehold_wire::Time;
+use leasehold_wire::api::Time;
 use std::time::SystemTime;
 
 /// The wall clock.

@@ -1,6 +1,7 @@
 //! Acquires a lock, with an optional wait of any length.
 
 use crate::answer::Answer;
+use crate::api::{self, Code, Holding, Metadata, Mode};
 use crate::backoff;
 use crate::call::{Call, Done};
 use crate::client::{Client, SPAN_MAX};
@@ -15,7 +16,7 @@ use crate::semaphore::{self, Granted};
 use crate::shutdown::Pending;
 use crate::validity::Lost;
 use crate::verbs::new_request_id;
-use crate::wire::{self, Code, Grant, Holding, Metadata, Mode, WithSlot};
+use crate::wire::{Grant, WithSlot};
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -225,6 +226,10 @@ impl Acquire {
     /// [`Error::Denied`], [`Error::Shed`], [`Error::Invalid`] when the service refuses;
     /// [`Error::Unavailable`] and [`Error::OutcomeUnknown`] when the budget is over.
     pub async fn guard(self) -> Result<Guard, Error> {
+        Ok(self.request_guard().await?)
+    }
+
+    pub(crate) async fn request_guard(self) -> Result<Guard, api::Error> {
         let client = self.client.clone();
         // Bridges the moment between the end of the request and the start of the guard.
         let _pending = client.inner.shutdown.pending();
@@ -234,7 +239,8 @@ impl Acquire {
             Basis::Ttl(_) | Basis::LeaseId(_) => None,
             Basis::Lease(lease) => Some(Arc::clone(lease)),
         };
-        Guard::new(&client, self.grant_with_slot().await?, lease, claimed, max_hold, at_least)
+        let granted = self.request_grant().await?;
+        Ok(Guard::new(&client, granted, lease, claimed, max_hold, at_least)?)
     }
 
     /// Runs the task unless the lock is held. Nobody gets the lock until `at_least` after its start,
@@ -268,7 +274,11 @@ impl Acquire {
     }
 
     /// Like [`Acquire::grant`], with the slot if the request has [`Acquire::permits`].
-    pub async fn grant_with_slot(mut self) -> Result<Answer<WithSlot<Grant<'static>>>, Error> {
+    pub async fn grant_with_slot(self) -> Result<Answer<WithSlot<Grant<'static>>>, Error> {
+        Ok(self.request_grant().await?.map(WithSlot::from))
+    }
+
+    pub(crate) async fn request_grant(mut self) -> Result<Granted, api::Error> {
         if let Some(permits) = self.permits {
             semaphore::check(permits, self.wanted_mode())?;
         }
@@ -276,7 +286,7 @@ impl Acquire {
         let mut outcome = tokio::select! {
             biased;
             _ = self.client.inner.shutdown.begun() => {
-                Err(Error::Unavailable { detail: "the client is closed".to_owned(), problem: None })
+                Err(api::Error::Unavailable { detail: "the client is closed".to_owned(), problem: None })
             }
             outcome = self.ask_until_granted() => outcome,
         };
@@ -290,7 +300,7 @@ impl Acquire {
         outcome
     }
 
-    async fn ask_until_granted(&self) -> Result<Granted, Error> {
+    async fn ask_until_granted(&self) -> Result<Granted, api::Error> {
         let request_id = match &self.request_id {
             Some(id) => id.clone(),
             None => new_request_id()?,
@@ -319,9 +329,9 @@ impl Acquire {
                 // The validity ended in transit; a repeat confirms the grant.
                 Ok(_) => late = true,
                 // If a policy has shortened the wait, it is over.
-                Err(Error::WaitTimeout(problem)) if !last && problem.policy.is_none() => {}
+                Err(api::Error::WaitTimeout(problem)) if !last && problem.policy.is_none() => {}
                 // A refusal without `retry_after_ms` is permanent.
-                Err(full @ Error::Shed(_))
+                Err(full @ api::Error::Shed(_))
                     if !left.is_zero() && !self.shed_early && full.retry_after().is_some() =>
                 {
                     let left = wait_ends.saturating_duration_since(Instant::now());
@@ -332,7 +342,7 @@ impl Acquire {
                     .await;
                     continue;
                 }
-                Err(Error::Unavailable { .. }) if late => break,
+                Err(api::Error::Unavailable { .. }) if late => break,
                 Err(error) => {
                     // These refusals come before the service looks for an earlier attempt's grant.
                     let is_early = matches!(error.code(), Some(Code::Shed | Code::Unauthenticated));
@@ -347,7 +357,7 @@ impl Acquire {
                 early = SPREAD.min(early + 1);
             }
         }
-        Err(Error::OutcomeUnknown {
+        Err(api::Error::OutcomeUnknown {
             detail: "the lock was granted, but the response arrived after the grant's validity \
                      had run out"
                 .to_owned(),
@@ -364,7 +374,7 @@ impl Acquire {
         left: Duration,
         last: bool,
         deadline: Instant,
-    ) -> Result<Granted, Error> {
+    ) -> Result<Granted, api::Error> {
         let wait = if self.wait.is_zero() { self.wait } else { left.clamp(PART_MIN, PART_MAX) };
         let mut call = self.call(request_id, wait, !last || self.keep_place)?;
         call.sent = Arc::clone(sent);
@@ -376,8 +386,7 @@ impl Acquire {
     fn read_grant(&self, done: Done) -> Result<Granted, Failure> {
         let grant = match self.permits {
             Some(permits) => semaphore::read(done, permits)?,
-            // Reading a flattened type takes a copy, which a plain lock is spared.
-            None => done.read::<Grant<'static>>()?.map(|it| WithSlot::new(it, None, None)),
+            None => done.read()?,
         };
         let is_own = grant.resource == self.resource
             && grant.client_id == self.client.client_id()
@@ -385,39 +394,35 @@ impl Acquire {
         if is_own { Ok(grant) } else { Err(Failure::of_other_request()) }
     }
 
-    fn call(&self, request_id: &str, wait: Duration, keep_place: bool) -> Result<Call, Error> {
+    fn call(&self, request_id: &str, wait: Duration, keep_place: bool) -> Result<Call, api::Error> {
         let (ttl_ms, lease_id) = match &self.basis {
             Basis::Ttl(ttl) => (Some(ms(*ttl)), None),
             Basis::Lease(lease) => (None, Some(lease.id.to_string().into())),
             Basis::LeaseId(id) => (None, Some(id.as_str().into())),
         };
         let pair = |(name, value): &(String, String)| (name.clone().into(), value.clone().into());
-        let body = wire::AcquireLock {
-            resource: self.resource.as_str().into(),
-            client_id: self.client.client_id().into(),
-            ttl_ms,
-            lease_id,
-            mode: self.wanted_mode(),
-            wait_ms: ms(wait),
-            request_id: Some(request_id.into()),
-            claim_ms: self.claim.map(ms),
-            keep_place,
-            shed_early: self.shed_early && !keep_place && !wait.is_zero(),
-            holding: self.holding.iter().map(held).collect(),
-            metadata: (!self.metadata.is_empty())
-                .then(|| Metadata(self.metadata.iter().map(pair).collect())),
-        };
-        let mut body = wire::AcquireRequest::from(body);
+        let mut body = api::Acquire::new(self.resource.as_str(), self.client.client_id());
+        body.ttl_ms = ttl_ms;
+        body.lease_id = lease_id;
+        body.mode = self.wanted_mode();
+        body.wait_ms = ms(wait);
+        body.request_id = Some(request_id.into());
+        body.claim_ms = self.claim.map(ms);
+        body.keep_place = keep_place;
+        body.shed_early = self.shed_early && !keep_place && !wait.is_zero();
+        body.holding = self.holding.iter().map(held).collect();
+        body.metadata =
+            (!self.metadata.is_empty()).then(|| Metadata(self.metadata.iter().map(pair).collect()));
         body.permits = self.permits.map(u64::from);
         let wait_ends = (!wait.is_zero()).then(|| Instant::now() + wait);
         Ok(Call::post("/v1/acquire-lock", &body)?.waiting(wait_ends, request_id))
     }
 
     /// Whether this error may have left a ticket or a grant behind.
-    fn leaves_something(&self, error: &Error) -> bool {
+    fn leaves_something(&self, error: &api::Error) -> bool {
         match error {
-            Error::OutcomeUnknown { .. } => self.request_id.is_none(),
-            Error::Unavailable { .. } | Error::Transport { .. } => true,
+            api::Error::OutcomeUnknown { .. } => self.request_id.is_none(),
+            api::Error::Unavailable { .. } | api::Error::Transport { .. } => true,
             // A fault of the service may have come after the grant.
             other => matches!(other.code(), Some(Code::RequestTimeout | Code::Internal)),
         }
@@ -469,7 +474,7 @@ async fn leave(acquire: Acquire, request_id: String, _pending: Pending) {
     match client.run_until(&find, deadline, &|done| acquire.read_grant(done)).await {
         Ok(granted) => client.release_unseen(resource, granted.token).await,
         Err(error) if acquire.leaves_something(&error) => {
-            client.inner.shutdown.release_failed(resource, &error)
+            client.inner.shutdown.release_failed(resource, &error.into())
         }
         Err(_) => {}
     }

@@ -1,5 +1,6 @@
 //! A response with its metadata.
 
+use crate::api;
 use crate::clock::BootInstant;
 use crate::wire::{DrainingGrant, EndedGrant, Grant, LeaseOpened, Renewed, WithSlot};
 use serde::Deserialize;
@@ -64,4 +65,11 @@ macro_rules! with_validity {
     )+};
 }
 
-with_validity!(Grant<'_>, WithSlot<Grant<'_>>, Renewed<'_>, LeaseOpened<'_>, Extension);
+with_validity!(
+    api::Grant<'_>,
+    Grant<'_>,
+    WithSlot<Grant<'_>>,
+    Renewed<'_>,
+    LeaseOpened<'_>,
+    Extension
+);

@@ -1,6 +1,7 @@
 //! One call: attempts within a budget, on one server after the other.
 
 use crate::answer::Answer;
+use crate::api;
 use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::encode::{ms, with_query};
@@ -93,6 +94,11 @@ impl Call {
             sent: Arc::default(),
             is_standby: false,
         }
+    }
+
+    /// A read. `path` is encoded already, the values of the query are not.
+    pub(crate) fn get(path: &str, query: &[(&str, &str)]) -> Self {
+        Self::new(Method::GET, with_query(path, query.iter().copied()), Repeat::Reading)
     }
 
     /// An idempotent POST.
@@ -188,7 +194,7 @@ impl Done {
 impl Client {
     /// Makes a call within the client's budget.
     pub(crate) async fn run<T: DeserializeOwned>(&self, call: Call) -> Result<Answer<T>, Error> {
-        self.run_until(&call, Instant::now() + self.budget, &Done::read).await
+        Ok(self.api().run(call).await?)
     }
 
     /// Repeats a call until it is done, refused, or `deadline` is near.
@@ -197,7 +203,7 @@ impl Client {
         call: &Call,
         deadline: Instant,
         read: Reader<'_, T>,
-    ) -> Result<T, Error> {
+    ) -> Result<T, api::Error> {
         let mut retries = Retries::new(self, call.repeat, call.request_id.as_deref(), deadline);
         loop {
             let begun = Instant::now();
@@ -210,10 +216,10 @@ impl Client {
             };
             let waited = call.wait_ends.map(|_| begun.elapsed());
             let pause = match retries.after(&Attempt { choice, patience, waited }, failure) {
-                Err(Error::Unavailable { detail, .. })
+                Err(api::Error::Unavailable { detail, .. })
                     if call.is_standby && retries.is_hopeless() =>
                 {
-                    return Err(Error::Transport { detail });
+                    return Err(api::Error::Transport { detail });
                 }
                 pause => pause?,
             };

@@ -1,6 +1,7 @@
 //! Leader election among the instances of an application: whoever holds the lock leads.
 
 use crate::acquire::{Acquire, SHED_PAUSE_MAX};
+use crate::api::{Code, Lock, Mode};
 use crate::backoff;
 use crate::call::{Call, Done, Repeat};
 use crate::client::{Client, SPAN_MAX};
@@ -9,7 +10,6 @@ use crate::error::Error;
 use crate::failure::Failure;
 use crate::guard::Guard;
 use crate::nesting;
-use crate::wire::{Code, Lock, Mode};
 use hyper::Method;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -51,7 +51,7 @@ impl Client {
         let target = with_query("/v1/lock", [("resource", resource)]);
         let call = Call::new(Method::GET, target, Repeat::Reading);
         let deadline = Instant::now() + self.budget;
-        self.run_until(&call, deadline, &|done| read_leader(done, resource)).await
+        Ok(self.run_until(&call, deadline, &|done| read_leader(done, resource)).await?)
     }
 }
 

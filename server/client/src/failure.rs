@@ -1,8 +1,7 @@
 //! Classifies a failed attempt for the retry logic.
 
-use crate::error::Error;
+use crate::api::{Code, Error, Problem};
 use crate::servers::Fault;
-use crate::wire::{Code, Problem};
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, RETRY_AFTER};
 use std::time::Duration;

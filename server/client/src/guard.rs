@@ -1,5 +1,6 @@
 //! One lock that is held.
 
+use crate::api;
 use crate::belief::Belief;
 use crate::client::Client;
 use crate::clock::BootInstant;
@@ -11,8 +12,8 @@ use crate::renewal::{Linger, Renewer};
 use crate::semaphore::Granted;
 use crate::shutdown::Pending;
 use crate::validity::{Lost, State, Validity};
-use crate::wire::{Grant, Mode, Released};
-use std::sync::Arc;
+use crate::wire::{Grant, Mode, Released, WithSlot};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -53,8 +54,9 @@ use tokio::task::AbortHandle;
 #[derive(Debug)]
 #[must_use = "dropping it releases the lock"]
 pub struct Guard {
-    grant: Grant<'static>,
-    slot: Option<u16>,
+    grant: api::Grant<'static>,
+    /// The old form of `grant`, made when somebody asks for it.
+    released_grant: OnceLock<Grant<'static>>,
     belief: Belief,
     client: Client,
     keeper: AbortHandle,
@@ -77,8 +79,6 @@ impl Guard {
         max_hold: Option<Duration>,
         at_least: Option<Duration>,
     ) -> Result<Self, Error> {
-        let slot = granted.slot;
-        let granted = granted.map(|it| it.inner);
         let mut renewer = Renewer::for_grant(client, &granted)?;
         let valid_for = Duration::from_millis(granted.valid_for_ms);
         let belief = Belief::new(Validity::new(granted.sent, valid_for));
@@ -115,7 +115,7 @@ impl Guard {
         };
         Ok(Self {
             grant,
-            slot,
+            released_grant: OnceLock::new(),
             belief,
             client: client.clone(),
             keeper: runtime.spawn(keeper.run()).abort_handle(),
@@ -148,12 +148,18 @@ impl Guard {
     /// The slot of a permit: below [`crate::Acquire::permits`], and no other holder has it.
     #[must_use]
     pub fn slot(&self) -> Option<u16> {
-        self.slot
+        self.grant.slot
     }
 
     /// The grant as the service returned it.
     #[must_use]
     pub fn grant(&self) -> &Grant<'static> {
+        self.released_grant.get_or_init(|| WithSlot::<Grant<'_>>::from(self.grant.clone()).inner)
+    }
+
+    /// Like [`Guard::grant`], as the current type.
+    #[must_use]
+    pub fn api_grant(&self) -> &api::Grant<'static> {
         &self.grant
     }
 
@@ -237,7 +243,7 @@ impl Guard {
     pub fn into_grant(mut self) -> Grant<'static> {
         self.detach();
         self.settled = true;
-        self.grant.clone()
+        self.grant().clone()
     }
 
     /// Marks it as lost and stops renewing.
@@ -260,8 +266,13 @@ impl Drop for Guard {
         let (until, lost) = (self.valid_until(), self.belief.lost_now());
         self.detach();
         if let Some(end) = self.kept_until.filter(|end| !end.has_passed()) {
-            let rest =
-                Linger { client: self.client.clone(), grant: self.grant.clone(), until, end };
+            let rest = Linger {
+                client: self.client.clone(),
+                resource: self.grant.resource.to_string(),
+                token: self.grant.token,
+                until,
+                end,
+            };
             if !ended {
                 drop(self.runtime.spawn(release_at_end(rest, lost.is_some())));
             }
@@ -278,10 +289,10 @@ impl Drop for Guard {
 
 /// A lost grant is not renewed, but it needs its release: a lease would keep it for ever.
 async fn release_at_end(rest: Linger, is_lost: bool) {
-    let Linger { client, grant, end, .. } = &rest;
+    let Linger { client, resource, token, end, .. } = &rest;
     if is_lost {
         end.reached().await;
-        return client.release_unseen(&grant.resource, grant.token).await;
+        return client.release_unseen(resource, *token).await;
     }
     let client = client.clone();
     tokio::select! {

@@ -38,11 +38,14 @@
 //! # }
 //! ```
 //!
+//! The types of [`wire`] and [`Error`] stay as they were released. [`api`] has the current ones.
+//!
 //! A file imports only files that stand below it or in its own row. Several add methods to [`Client`].
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | [`testing`] | a fake service for the tests of applications |
+//! | [`api`] | the current types, and the calls that use them |
 //! | [`AcquireAll`] (`several`), [`Lead`] (`election`) | several locks in one call; leader election |
 //! | [`Acquire`], `semaphore`, `nesting`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
 //! | `operator`, `policies`, `readers`, `verbs`, `filters`, [`Watch`], `sse`, [`Pages`], [`Backup`] | the calls; events, lists, backups |
@@ -70,6 +73,7 @@
 mod acquire;
 mod alarm;
 mod answer;
+pub mod api;
 mod backoff;
 mod backup;
 mod belief;

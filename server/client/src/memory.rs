@@ -1,8 +1,8 @@
 //! The lock table of [`crate::testing::Fake`]. It answers in place of the network.
 
+use crate::api::{self, Acquire, Code, HexId, Mode, OpenLease, Problem, Renew, Time};
 use crate::belief::Belief;
 use crate::validity::Lost;
-use crate::wire::{self, AcquireRequest, Code, HexId, Mode, OpenLease, Problem, Renew, Time};
 use hyper::Uri;
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
@@ -46,18 +46,18 @@ struct Held {
 impl Memory {
     pub(crate) async fn answer(&self, method: &str, uri: &Uri, body: &[u8]) -> Answered {
         let path = uri.path();
-        let invalid = |why: wire::Invalid| problem(400, Code::InvalidRequest, why.to_string());
+        let invalid = |why: api::Invalid| problem(400, Code::InvalidRequest, why.to_string());
         match (method, path, path.strip_prefix("/v1/leases/")) {
             ("POST", "/v1/acquire-lock", _) => {
-                self.acquire(&wire::parse(body).map_err(invalid)?).await
+                self.acquire(&api::parse(body).map_err(invalid)?).await
             }
-            ("POST", "/v1/renew-lock", _) => self.renew(&wire::parse(body).map_err(invalid)?),
-            ("POST", "/v1/release-lock", _) => self.release(&wire::parse(body).map_err(invalid)?),
+            ("POST", "/v1/renew-lock", _) => self.renew(&api::parse(body).map_err(invalid)?),
+            ("POST", "/v1/release-lock", _) => self.release(&api::parse(body).map_err(invalid)?),
             ("GET", "/v1/lock", _) => Ok(self.read(uri.query().unwrap_or_default())),
             // A wait ends with its future, so nothing is left of it.
             ("POST", "/v1/cancel-wait", _) => Ok(json!({ "cancelled": true })),
             ("POST", "/v1/leases", _) => {
-                let OpenLease { client_id, ttl_ms, .. } = wire::parse(body).map_err(invalid)?;
+                let OpenLease { client_id, ttl_ms, .. } = api::parse(body).map_err(invalid)?;
                 Ok(valid(
                     json!({ "lease_id": new_lease_id(), "client_id": client_id, "ttl_ms": ttl_ms }),
                 ))
@@ -76,7 +76,7 @@ impl Memory {
         }
     }
 
-    async fn acquire(&self, asked: &AcquireRequest<'_>) -> Answered {
+    async fn acquire(&self, asked: &Acquire<'_>) -> Answered {
         let deadline = Instant::now() + Duration::from_millis(asked.wait_ms);
         loop {
             let freed = self.freed.notified();
@@ -112,7 +112,7 @@ impl Memory {
         Ok(valid(json!({})))
     }
 
-    fn release(&self, asked: &wire::Release<'_>) -> Answered {
+    fn release(&self, asked: &api::Release<'_>) -> Answered {
         let mut table = self.table.lock();
         if table.forced.contains(&asked.token) {
             return Err(ended(asked.token));
@@ -160,7 +160,7 @@ impl Memory {
 
 impl Table {
     /// `None` means that the request waits.
-    fn try_acquire(&mut self, asked: &AcquireRequest<'_>) -> Option<Answered> {
+    fn try_acquire(&mut self, asked: &Acquire<'_>) -> Option<Answered> {
         if let Some(refusal) = self.refusals.get(&*asked.resource) {
             return Some(Err(Box::new(refusal.clone())));
         }
@@ -177,7 +177,7 @@ impl Table {
         Some(Err(problem(409, code, format!("{} is held", asked.resource))))
     }
 
-    fn grant(&mut self, asked: &AcquireRequest<'_>) -> Value {
+    fn grant(&mut self, asked: &Acquire<'_>) -> Value {
         self.last_token += 1;
         let lease_id = asked.lease_id.as_deref().map_or_else(new_lease_id, str::to_owned);
         let holders = self.grants.values().filter(|held| held.resource == asked.resource);
@@ -217,7 +217,7 @@ impl Table {
 }
 
 /// Whether these grants alone keep the request waiting.
-fn is_blocked<'a>(asked: &AcquireRequest<'_>, grants: impl Iterator<Item = &'a Held>) -> bool {
+fn is_blocked<'a>(asked: &Acquire<'_>, grants: impl Iterator<Item = &'a Held>) -> bool {
     let holders: Vec<_> = grants.filter(|held| held.resource == asked.resource).collect();
     let is_full = asked.permits.is_some_and(|permits| holders.len() as u64 >= permits);
     is_full || holders.iter().any(|held| [held.mode, asked.mode].contains(&Mode::Exclusive))

@@ -31,7 +31,7 @@ impl Client {
     }
 
     /// The status of all nodes, as the responding node sees it. Needs no leader. To learn which
-    /// are unfit, [`get`](Client::get) a [`crate::wire::ClusterStatus`].
+    /// are unfit, call [`crate::api::Calls::cluster`].
     pub async fn cluster(&self) -> Result<Answer<Cluster<'static>>, Error> {
         self.get("/v1/cluster", &[]).await
     }
@@ -214,7 +214,7 @@ impl Client {
     }
 }
 
-fn change(
+pub(crate) fn change(
     method: Method,
     domain: &str,
     version: Option<&str>,

@@ -16,6 +16,7 @@ use crate::wire::{
     PolicyTested, PolicyUploaded, Rollback, SetBinding, TestPolicy, WithCoverage,
 };
 use hyper::Method;
+use serde::Serialize;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -60,7 +61,7 @@ impl Client {
     pub async fn download_policy(&self, name: &str, version: u64) -> Result<Vec<u8>, Error> {
         let target = format!("{}/versions/{version}", path("policies", name)?);
         let call = Call::new(Method::GET, target, Repeat::Reading).slow(COMPILE_MAX);
-        self.run_until(&call, Instant::now() + self.budget, &|done| Ok(done.bytes())).await
+        Ok(self.run_until(&call, Instant::now() + self.budget, &|done| Ok(done.bytes())).await?)
     }
 
     /// Puts one request to a version. Changes nothing.
@@ -73,9 +74,7 @@ impl Client {
         version: u64,
         test: &TestPolicy,
     ) -> Result<Answer<PolicyTested>, Error> {
-        let target = format!("{}/versions/{version}/test", path("policies", name)?);
-        self.run(Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX).json(test)?)
-            .await
+        self.run(self::test(name, version, test)?).await
     }
 
     /// Deletes a version that no binding uses.
@@ -136,8 +135,7 @@ impl Client {
         current: Option<u64>,
         reason: Option<&str>,
     ) -> Result<Answer<Binding>, Error> {
-        let call = change(Method::PUT, &path("bindings", name)?, reason).json(binding)?;
-        self.run(call.only_at(current)?).await
+        self.run(set_binding(name, binding, current, reason)?).await
     }
 
     /// As [`Self::set_binding`], with `except` and `count_by`.
@@ -148,8 +146,7 @@ impl Client {
         current: Option<u64>,
         reason: Option<&str>,
     ) -> Result<Answer<Binding>, Error> {
-        let call = change(Method::PUT, &path("bindings", name)?, reason).json(rule)?;
-        self.run(call.only_at(current)?).await
+        self.run(set_binding(name, rule, current, reason)?).await
     }
 
     /// Makes a new revision that equals revision `to`, by default the one before `current`.
@@ -160,8 +157,7 @@ impl Client {
         current: u64,
         reason: Option<&str>,
     ) -> Result<Answer<Binding>, Error> {
-        let call = change(Method::POST, &(path("bindings", name)? + "/rollback"), reason);
-        self.run(call.json(&Rollback { revision: to })?.only_at(Some(current))?).await
+        self.run(roll_back(name, to, current, reason)?).await
     }
 
     /// Deletes a binding if its revision is `current`.
@@ -177,7 +173,7 @@ impl Client {
 }
 
 /// A valid name needs no encoding.
-fn path(list: &str, name: &str) -> Result<String, Error> {
+pub(crate) fn path(list: &str, name: &str) -> Result<String, Error> {
     if !is_name(name) {
         return Err(Error::invalid(
             "name",
@@ -187,7 +183,31 @@ fn path(list: &str, name: &str) -> Result<String, Error> {
     Ok(format!("/v1/{list}/{name}"))
 }
 
-fn backtest(name: &str, version: u64, request: &Backtest) -> Result<Call, Error> {
+pub(crate) fn test(name: &str, version: u64, test: &impl Serialize) -> Result<Call, Error> {
+    let target = format!("{}/versions/{version}/test", path("policies", name)?);
+    Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX).json(test)
+}
+
+pub(crate) fn set_binding(
+    name: &str,
+    binding: &impl Serialize,
+    current: Option<u64>,
+    reason: Option<&str>,
+) -> Result<Call, Error> {
+    change(Method::PUT, &path("bindings", name)?, reason).json(binding)?.only_at(current)
+}
+
+pub(crate) fn roll_back(
+    name: &str,
+    to: Option<u64>,
+    current: u64,
+    reason: Option<&str>,
+) -> Result<Call, Error> {
+    let call = change(Method::POST, &(path("bindings", name)? + "/rollback"), reason);
+    call.json(&Rollback { revision: to })?.only_at(Some(current))
+}
+
+pub(crate) fn backtest(name: &str, version: u64, request: &Backtest) -> Result<Call, Error> {
     let target = format!("{}/versions/{version}/backtest", path("policies", name)?);
     Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX).json(request)
 }

@@ -4,15 +4,14 @@
 //! Stop when the service reports the grant as ended or draining.
 
 use crate::answer::Answer;
+use crate::api::{Code, Error, Grant, LeaseOpened};
 use crate::belief::Belief;
 use crate::call::{Call, Done};
 use crate::client::Client;
 use crate::clock::BootInstant;
-use crate::error::Error;
 use crate::failure::Failure;
 use crate::servers::Fault;
 use crate::validity::Lost;
-use crate::wire::{Code, Grant, LeaseOpened};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use std::time::Duration;
@@ -208,8 +207,10 @@ impl Renewer {
 pub struct Linger {
     /// Its client.
     pub client: Client,
-    /// The grant.
-    pub grant: Grant<'static>,
+    /// The lock.
+    pub resource: String,
+    /// The token of the grant.
+    pub token: u64,
     /// The end of its validity.
     pub until: BootInstant,
     /// When to release it.
@@ -229,8 +230,7 @@ impl Linger {
         while !self.end.has_passed() && !self.until.has_passed() {
             let client = self.client.with_budget(self.until.remaining());
             if self.until < self.end
-                && let Ok(renewed) =
-                    client.renew(&self.grant.resource, self.grant.token, None).await
+                && let Ok(renewed) = client.renew(&self.resource, self.token, None).await
             {
                 self.until = self.until.max(renewed.valid_until());
             }
@@ -238,7 +238,7 @@ impl Linger {
             self.end.min(BootInstant::now().saturating_add(pause)).reached().await;
         }
         let client = self.client.with_budget(self.until.remaining().min(Duration::from_secs(5)));
-        client.release_unseen(&self.grant.resource, self.grant.token).await;
+        client.release_unseen(&self.resource, self.token).await;
     }
 }
 
@@ -283,10 +283,12 @@ fn longest_pause(failure: &Failure, ttl: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::Problem;
+    use crate::api::Problem;
 
     fn refusal(status: u16, code: Code, retry_after_ms: Option<u64>) -> Failure {
-        Failure::Refused(Box::new(Problem { retry_after_ms, ..Problem::new(status, code, "why") }))
+        let mut problem = Problem::new(status, code, "why");
+        problem.retry_after_ms = retry_after_ms;
+        Failure::Refused(Box::new(problem))
     }
 
     #[test]

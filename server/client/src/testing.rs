@@ -49,7 +49,7 @@ impl Fake {
 
     /// Refuses the lock with this problem. The client retries a 503 for its whole budget.
     pub fn refuse_with(&self, resource: &str, problem: Problem<'static>) {
-        self.memory.set_refusal(resource, Some(problem));
+        self.memory.set_refusal(resource, Some(problem.into()));
     }
 
     /// Ends a refusal.

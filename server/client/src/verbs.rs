@@ -3,13 +3,13 @@
 //! Most callers want [`Client::acquire`] and [`Client::open_lease`], which also renew.
 
 use crate::answer::Answer;
+use crate::api;
 use crate::call::{Call, Repeat};
 use crate::client::Client;
 use crate::encode::{ms, with_query};
 use crate::error::Error;
-use crate::wire::batch::{RawOperation, Verb};
 use crate::wire::{
-    Batch, BatchResults, CancelWait, Code, HexId, KeepAlive, KeptAlive, LeaseEnded, LeaseOpened,
+    BatchResults, CancelWait, Code, HexId, KeepAlive, KeptAlive, LeaseEnded, LeaseOpened,
     OpenLease, Operation, Release, Released, Renew, Renewed, WaitCancelled,
 };
 use hyper::Method;
@@ -108,8 +108,8 @@ impl Client {
         &self,
         operations: Vec<Operation<'_>>,
     ) -> Result<Answer<BatchResults<'static>>, Error> {
-        let operations = operations.into_iter().map(raw).collect::<Result<_, _>>()?;
-        self.post("/v1/batch", &Batch { operations }).await
+        let operations = operations.into_iter().map(api::Operation::from).collect();
+        self.post("/v1/batch", &batch(operations)?).await
     }
 
     /// Any read that this version has no method for. `path` is encoded already, the values of the
@@ -119,8 +119,7 @@ impl Client {
         path: &str,
         query: &[(&str, &str)],
     ) -> Result<Answer<T>, Error> {
-        let target = with_query(path, query.iter().copied());
-        self.run(Call::new(Method::GET, target, Repeat::Reading)).await
+        self.run(Call::get(path, query)).await
     }
 
     /// Sends any POST, with retries. The request must be idempotent.
@@ -152,49 +151,16 @@ pub fn new_request_id() -> Result<String, Error> {
     Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
 }
 
-fn raw(operation: Operation<'_>) -> Result<RawOperation<'_>, Error> {
-    if matches!(&operation, Operation::Acquire(request) if request.wait_ms > 0 || request.keep_place)
-    {
-        tracing::warn!("an acquire in a batch never waits: wait_ms and keep_place are ignored");
+/// A batch that is safe to repeat.
+pub(crate) fn batch(mut operations: Vec<api::Operation<'_>>) -> Result<api::Batch<'_>, Error> {
+    for operation in &mut operations {
+        let api::Operation::Acquire(request) = operation else { continue };
+        if request.wait_ms > 0 || request.keep_place {
+            tracing::warn!("an acquire in a batch never waits: wait_ms and keep_place are ignored");
+        }
+        if request.request_id.is_none() {
+            request.request_id = Some(new_request_id()?.into());
+        }
     }
-    let bare = |op, resource| RawOperation {
-        op,
-        resource,
-        client_id: None,
-        token: None,
-        ttl_ms: None,
-        lease_id: None,
-        mode: None,
-        request_id: None,
-        claim_ms: None,
-        holding: None,
-        metadata: None,
-    };
-    Ok(match operation {
-        Operation::Acquire(request) => RawOperation {
-            client_id: Some(request.client_id),
-            ttl_ms: request.ttl_ms,
-            lease_id: request.lease_id,
-            mode: Some(request.mode),
-            request_id: match request.request_id {
-                Some(id) => Some(id),
-                None => Some(new_request_id()?.into()),
-            },
-            claim_ms: request.claim_ms,
-            holding: (!request.holding.is_empty()).then_some(request.holding),
-            metadata: request.metadata,
-            ..bare(Verb::Acquire, request.resource)
-        },
-        Operation::Renew(request) => RawOperation {
-            client_id: request.client_id,
-            token: Some(request.token),
-            ttl_ms: request.ttl_ms,
-            ..bare(Verb::Renew, request.resource)
-        },
-        Operation::Release(request) => RawOperation {
-            client_id: request.client_id,
-            token: Some(request.token),
-            ..bare(Verb::Release, request.resource)
-        },
-    })
+    Ok(api::Batch::new(operations))
 }

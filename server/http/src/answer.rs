@@ -200,27 +200,14 @@ impl From<Answer> for ForwardedAnswer {
     }
 }
 
-/// The body of a binding's refusal. The node that forwarded the request counts it by `binding`, for
-/// which the released problem has no field.
-#[derive(Serialize)]
-struct WithBinding<'a> {
-    #[serde(flatten)]
-    problem: &'a leasehold_wire::Problem<'static>,
-    binding: &'a str,
-}
-
 impl Fault {
     pub(crate) fn answer(self, trace: TraceId) -> Answer {
-        let Self { mut problem, binding, allow, warnings, .. } = self;
+        let Self { mut problem, allow, warnings, .. } = self;
         failure::spread(&mut problem);
         let trace = trace.to_string();
         let traced = HeaderValue::from_str(&trace).ok();
         problem.trace_id = Some(trace.into());
-        let body = match binding.as_deref() {
-            Some(binding) => write(&WithBinding { problem: &problem, binding }),
-            None => write(&*problem),
-        };
-        let mut answer = Answer::bytes(body, PROBLEM)
+        let mut answer = Answer::bytes(write(&*problem), PROBLEM)
             .no_store()
             .with(header::X_CONTENT_TYPE_OPTIONS, Some(HeaderValue::from_static("nosniff")))
             .with(TRACE, traced)

@@ -20,7 +20,7 @@ use actix_http::RequestHead;
 use futures_util::future::BoxFuture;
 use leasehold_core::Limits;
 use leasehold_node::Node;
-use leasehold_wire::Setting;
+use leasehold_wire::api::Setting;
 use prometheus::Registry;
 use std::fmt;
 use std::sync::Arc;

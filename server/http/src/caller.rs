@@ -3,8 +3,8 @@
 use leasehold_core::command;
 use leasehold_core::{ClientId, Owner, Principal, Scope};
 use leasehold_node::Operator;
-pub(crate) use leasehold_wire::Role;
-use leasehold_wire::{Code, CycleStep, Problem};
+pub(crate) use leasehold_wire::api::Role;
+use leasehold_wire::api::{Code, CycleStep, Problem};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -40,11 +40,11 @@ pub(crate) type Denied = Box<Problem<'static>>;
 
 pub(crate) fn unauthenticated(reason: &'static str, detail: impl Into<String>) -> Denied {
     let problem = Problem::new(401, Code::Unauthenticated, detail.into());
-    Box::new(Problem { reason: Some(reason.into()), ..problem })
+    Box::new(problem.with_reason(reason))
 }
 
 fn forbidden(reason: &'static str, detail: String) -> Denied {
-    Box::new(Problem { reason: Some(reason.into()), ..Problem::new(403, Code::Forbidden, detail) })
+    Box::new(Problem::new(403, Code::Forbidden, detail).with_reason(reason))
 }
 
 /// A stranger's text in a message.
@@ -177,7 +177,7 @@ impl Identity {
     /// A cycle of waits may lead through the locks of others.
     pub(crate) fn hide_foreign(&self, cycle: Option<&mut Vec<CycleStep<'_>>>) {
         for step in cycle.into_iter().flatten().filter(|it| !self.read_scope.covers(&it.resource)) {
-            (step.client_id, step.resource) = ("(hidden)".into(), "(hidden)".into());
+            *step = CycleStep::new("(hidden)", "(hidden)");
         }
     }
 }

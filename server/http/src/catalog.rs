@@ -3,7 +3,7 @@
 use crate::failure::Fault;
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{Call, CatalogAudit, Failure, Node};
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 use std::sync::Arc;
 
 type Writes = Vec<(Arc<str>, Option<Arc<[u8]>>)>;

@@ -15,7 +15,7 @@ use crate::route::{Class, Gives, Mark};
 use crate::settings::Settings;
 use leasehold_core::{Principal, Scope};
 use leasehold_node::{Call, Node, OverQuota, Team};
-use leasehold_wire::{Concern, Severity};
+use leasehold_wire::api::{Concern, Severity};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};

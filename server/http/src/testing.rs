@@ -12,7 +12,7 @@ use actix_web::test::TestRequest;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use leasehold_node::{AnswerForwarded as _, Failure, Forwarded, ForwardedAnswer, Node, NodeConfig};
-use leasehold_wire::Problem;
+use leasehold_wire::api::Problem;
 use parking_lot::Mutex;
 use prometheus::Registry;
 use std::collections::VecDeque;

@@ -5,7 +5,7 @@ use crate::x509::{self, Link};
 use leasehold_util::reload::Reloaded;
 use leasehold_util::tls::{self, Stream};
 use leasehold_util::{file, pem, secret};
-use leasehold_wire::{Concern, Severity, Time};
+use leasehold_wire::api::{Concern, Severity, Time};
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;

@@ -1,6 +1,6 @@
 //! What certificates say, and whether clients can use a node's chain.
 
-use leasehold_wire::Time;
+use leasehold_wire::api::Time;
 use rustls::pki_types::CertificateDer;
 use std::net::IpAddr;
 use std::ops::Range;

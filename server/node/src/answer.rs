@@ -309,8 +309,12 @@ pub struct WaiterStatus {
     pub position: usize,
     /// The client.
     pub client_id: String,
+    /// The client's authenticated identity.
+    pub principal: Principal,
     /// Exclusive or shared.
     pub mode: Mode,
+    /// The limit that its request names, if it waits for a semaphore.
+    pub permits: Option<u16>,
     /// Higher goes first.
     pub priority: u8,
     /// For how long, by the service's wall clocks.

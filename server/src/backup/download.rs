@@ -1,9 +1,10 @@
 //! Copies a backup from the service to a file or a pipe, and checks it on the way.
 
 use leasehold_cli::complain;
-use leasehold_client::{Backup, Client, Error};
+use leasehold_client::api::Error;
+use leasehold_client::{Backup, Client};
 use leasehold_node::backup::{self, BackupError, BackupSummary};
-use leasehold_wire::Code;
+use leasehold_wire::api::Code;
 use std::fs::File;
 use std::io::{self, BufRead as _, Cursor, Read, Write as _};
 use std::time::Duration;
@@ -26,9 +27,9 @@ impl NotSaved {
     }
 }
 
-impl From<Error> for NotSaved {
-    fn from(error: Error) -> Self {
-        Self::Service(Box::new(error))
+impl From<leasehold_client::Error> for NotSaved {
+    fn from(error: leasehold_client::Error) -> Self {
+        Self::Service(Box::new(error.into()))
     }
 }
 

@@ -14,7 +14,7 @@ use leasehold_cli::{Failure, complain};
 use leasehold_node::backup::BackupSummary;
 use leasehold_process::{exit, log, owner};
 use leasehold_util::{durable, error_chain};
-use leasehold_wire::{BackupSaved, Empty, Time};
+use leasehold_wire::api::{BackupSaved, Empty, Time};
 use part::Part;
 use serde::Serialize;
 use std::error::Error;

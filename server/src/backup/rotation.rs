@@ -5,7 +5,7 @@
 
 use super::part::Part;
 use leasehold_node::backup::{self, BackupError, BackupSummary};
-use leasehold_wire::Time;
+use leasehold_wire::api::Time;
 use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};

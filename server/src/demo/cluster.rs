@@ -4,7 +4,7 @@ use super::cleanup::{Process, Workspace};
 use super::port::Port;
 use super::{Failure, PATIENCE, POLL_EVERY};
 use leasehold_client::Client;
-use leasehold_wire::TransferLeadership;
+use leasehold_wire::api::TransferLeadership;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::SocketAddr;

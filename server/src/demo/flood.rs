@@ -6,8 +6,9 @@
 use super::ledger::Ledger;
 use super::narrator::Narrator;
 use super::{Failure, PATIENCE};
-use leasehold_client::{Client, Error};
-use leasehold_wire::SetDomain;
+use leasehold_client::Client;
+use leasehold_client::api::Error;
+use leasehold_wire::api::SetDomain;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -35,8 +36,9 @@ pub(super) async fn play(
     narrator: &Narrator,
 ) -> Result<(), Failure> {
     narrator.heading("A flood is shed while payments go on");
-    let settings = SetDomain { queue_max: Some(QUEUE_MAX as u64) };
-    client.create_domain(DOMAIN, &settings, Some("Reports must not pile up")).await?;
+    let mut settings = SetDomain::default();
+    settings.queue_max = Some(QUEUE_MAX as u64);
+    client.api().set_domain(DOMAIN, &settings, None, Some("Reports must not pile up")).await?;
     narrator
         .event(&format!("The domain {DOMAIN} allows {QUEUE_MAX} waiters per lock (queue_max)."));
 
@@ -81,7 +83,7 @@ impl Tally {
 async fn insist(client: Client) -> Result<Tally, Error> {
     for shed in 0..TRIES {
         // Without `shed_early`, the library would back off and hide the refusal.
-        match client.acquire(RESOURCE).wait(PATIENCE).shed_early().await {
+        match client.acquire(RESOURCE).wait(PATIENCE).shed_early().api().await {
             Ok(guard) => {
                 guard.release().await?;
                 return Ok(Tally { shed, served: 1 });

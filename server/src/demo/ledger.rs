@@ -5,7 +5,7 @@
 
 use super::{Failure, PATIENCE};
 use leasehold_client::fence::{Fence as _, MemoryFence, Usage};
-use leasehold_wire::Grant;
+use leasehold_wire::api::Grant;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -5,9 +5,10 @@ use super::ledger::Ledger;
 use super::narrator::Narrator;
 use super::workers::{OTHER_ACCOUNTS, STORY_ACCOUNT, Worker};
 use super::{Failure, POLL_EVERY, failover, flood, pause};
-use leasehold_client::{Client, Error};
+use leasehold_client::Client;
+use leasehold_client::api::Error;
 use leasehold_process::log::STDOUT;
-use leasehold_wire::{BindingMode, SetBinding};
+use leasehold_wire::api::{BindingMode, SetBinding};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -62,20 +63,19 @@ pub(super) async fn play(cluster: &mut Cluster) -> Result<(), Failure> {
 }
 
 async fn bind_policy(operator: &Client) -> Result<(), Failure> {
-    let binding = SetBinding {
-        pattern: PATTERN.to_owned(),
-        policy: POLICY.to_owned(),
-        mode: Some(BindingMode::Enforce),
-        ..SetBinding::default()
-    };
-    operator.set_binding(BINDING, &binding, None, Some("Every payment needs a ticket")).await?;
+    let mut binding = SetBinding::new(PATTERN, POLICY);
+    binding.mode = Some(BindingMode::Enforce);
+    operator
+        .api()
+        .set_binding(BINDING, &binding, None, Some("Every payment needs a ticket"))
+        .await?;
     Ok(())
 }
 
 async fn be_denied(client: &Client, narrator: &Narrator) -> Result<(), Failure> {
     narrator.heading("A policy denies a request");
     narrator.event(&format!("old-script asks for {STORY_ACCOUNT} without a ticket."));
-    let problem = match client.with_client_id("old-script").acquire(STORY_ACCOUNT).await {
+    let problem = match client.with_client_id("old-script").acquire(STORY_ACCOUNT).api().await {
         Err(Error::Denied(problem)) => problem,
         Err(error) => return Err(error.into()),
         Ok(_) => return Err("the policy allowed a request without a ticket".into()),

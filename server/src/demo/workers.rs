@@ -29,9 +29,9 @@ impl Worker {
     pub(super) async fn pay(&self, account: &str) -> Result<u64, Failure> {
         let guard = lock(&self.client, account).await?;
         let token = guard.token();
-        let balance = self.ledger.read(guard.grant()).await?;
+        let balance = self.ledger.read(guard.api_grant()).await?;
         sleep(self.work).await;
-        self.ledger.write(guard.grant(), balance, AMOUNT).await?;
+        self.ledger.write(guard.api_grant(), balance, AMOUNT).await?;
         guard.release().await?;
         Ok(token)
     }

@@ -7,7 +7,7 @@ use leasehold_cli::output::{self, escape};
 use leasehold_cli::policy::{LocalPolicy, input};
 use leasehold_policy_host::sandbox::Policy;
 use leasehold_process::exit;
-use leasehold_wire::{PolicyFacts, PolicyInput, PolicyOutcome, Settings};
+use leasehold_wire::api::{PolicyFacts, PolicyInput, PolicyOutcome, Settings};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::path::Path;

@@ -6,7 +6,7 @@ use leasehold_cli::Failure;
 use leasehold_cli::output::{self, escape};
 use leasehold_cli::policy::{Bench, Context, LocalPolicy, Test, input, point_at_mistakes, render};
 use leasehold_policy_host::sandbox::{self, Evaluation, Policy, Prepared, Sandbox};
-use leasehold_wire::{Code, PolicyInput, Problem, Settings, Time};
+use leasehold_wire::api::{Code, PolicyInput, Problem, Settings, Time};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Instant;
@@ -137,5 +137,5 @@ pub(super) fn prepare(policy: &Policy, settings: &Settings) -> Result<Prepared, 
 }
 
 fn invalid(detail: String) -> Failure {
-    leasehold_client::Error::from(Problem::new(422, Code::InvalidPolicy, detail)).into()
+    leasehold_client::api::Error::from(Problem::new(422, Code::InvalidPolicy, detail)).into()
 }

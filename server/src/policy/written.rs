@@ -1,7 +1,7 @@
 //! Requests and loads as an author writes them: with a date for the time, and with fields left out.
 
 use leasehold_cli::when;
-use leasehold_wire::{PolicyInput, PolicyRequest, Shape, Time};
+use leasehold_wire::api::{PolicyInput, PolicyRequest, Shape, Time};
 use serde_json::Value;
 
 /// A time in seconds, from 2001 to 2286. In milliseconds it would be early in 1970.
@@ -34,7 +34,7 @@ pub(super) fn input(asked: Value, load: &Value) -> Result<PolicyInput, (&'static
 }
 
 pub(super) fn shape<T: for<'a> Shape<'a>>(given: &Value) -> Result<T, String> {
-    leasehold_wire::parse(given.to_string().as_bytes()).map_err(|wrong| {
+    leasehold_wire::api::parse(given.to_string().as_bytes()).map_err(|wrong| {
         let allowed = wrong.allowed.as_ref().map(|allowed| format!("; allowed: {allowed}"));
         format!("{wrong}{}", allowed.unwrap_or_default())
     })

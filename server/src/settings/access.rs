@@ -3,7 +3,7 @@
 use super::resolve::{Reader, Settings};
 use leasehold_http::{AdminCredential, Tls};
 use leasehold_node::ClusterKeys;
-use leasehold_wire::AuthMode;
+use leasehold_wire::api::AuthMode;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 

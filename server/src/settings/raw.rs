@@ -6,7 +6,7 @@ use clap::ArgMatches;
 use leasehold_core::Limits;
 use leasehold_process::duration::duration;
 use leasehold_process::settings::{Environment, Origin, Sources};
-use leasehold_wire::Setting;
+use leasehold_wire::api::Setting;
 use std::ffi::OsStr;
 
 const PREFIX: &str = "LEASEHOLD_";

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// JSON has no larger number that every program reads exactly.
-const NODE_ID_MAX: u64 = leasehold_wire::schema::EXACT_MAX;
+const NODE_ID_MAX: u64 = leasehold_wire::api::schema::EXACT_MAX;
 
 const CACHE_BYTES_MIN: usize = 4 << 20;
 

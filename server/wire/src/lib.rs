@@ -1,139 +1,21 @@
 //! The Leasehold API: JSON shapes and the closed set of error codes, as pure data.
 //!
-//! | file | holds |
-//! | --- | --- |
-//! | [`acquire`], [`renew`], [`release`], [`cancel_wait`], [`batch`], [`lease`], [`fence`] | one verb, its request and its answer |
-//! | [`force_release`], [`domain`], [`retention`], [`cluster`] | what operators ask for |
-//! | [`access`] | credentials, roles, and who was denied |
-//! | [`policy`], [`facts`], [`policy_version`], [`binding`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
-//! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
-//! | [`event`], [`history`], [`audit`], [`stats`], [`performance`], [`refusals`], [`stale`], [`health_report`], [`gate`] | what happened, and how things are |
-//! | [`code`], [`problem`] | the one error shape |
-//! | [`parse()`], `diagnose` | strict reading: first fast, then, only after a failure, precise |
-//! | [`mode`], [`metadata`], [`semaphore`], [`id`], [`time`], `words` | the pieces that several shapes share |
-//! | [`schema`] | all of it as JSON Schema, for descriptions of the API |
+//! New code uses [`api`], which has one type for each JSON shape. All other paths of this crate
+//! name the types as releases have published them, so that their programs go on compiling.
 //!
-//! Invariants:
+//! # How a shape grows
 //!
-//! - Doc comments on types that derive `JsonSchema` are served in the OpenAPI document.
-//! - A request with an unknown or repeated field, a `null`, or a value of the wrong kind is never
-//!   read as something else. The error names the field and says what is allowed.
-//! - Answers may gain fields, so readers ignore unknown ones.
-//! - A released type gains no field: programs build and match it field by field. A new type holds
-//!   the new fields, and takes over the old one's name in the OpenAPI document.
-//! - Tokens, versions of policies and revisions of bindings are numbers below 2^53; every other
-//!   identifier is an opaque string.
+//! - A `#[non_exhaustive]` type of [`api`] simply gains the field.
+//! - An exhaustive type was released as it is, and programs build and match it field by field.
+//!   First copy it into the module `frozen`, together with each released type that contains it, and
+//!   let the released paths name the copies. Then make the type in [`api`] `#[non_exhaustive]`, give
+//!   it a constructor, and add the field. It keeps its plain name.
+//! - A type that need not grow stays as it is, and has both paths.
+//!
+//! The server, the dashboard, the commands and the OpenAPI document use only [`api`]. The old forms
+//! serve only the released calls of the Rust client. `tests/suites/house/frozen.rs` checks that.
 
-#[macro_use]
-mod words;
+pub mod api;
+mod frozen;
 
-pub mod access;
-pub mod acquire;
-pub mod audit;
-pub mod batch;
-pub mod binding;
-pub mod cancel_wait;
-pub mod client;
-pub mod closed;
-pub mod cluster;
-pub mod code;
-mod diagnose;
-pub mod domain;
-pub mod event;
-pub mod facts;
-pub mod fence;
-pub mod force_release;
-pub mod gate;
-pub mod health;
-pub mod health_report;
-pub mod history;
-pub mod id;
-pub mod lease;
-pub mod lock;
-pub mod metadata;
-pub mod mode;
-pub mod page;
-pub mod parse;
-pub mod pattern;
-pub mod performance;
-pub mod policy;
-pub mod policy_version;
-pub mod principals;
-pub mod problem;
-pub mod refusals;
-pub mod rehearsal;
-pub mod release;
-pub mod renew;
-pub mod retention;
-pub mod schema;
-pub mod semaphore;
-pub mod stale;
-pub mod stats;
-pub mod time;
-pub mod why;
-
-pub use access::{
-    Access, AuthMode, Caller, CreateCredential, Credential, CredentialCreated, CredentialKind,
-    CredentialRequest, CredentialRevoked, Denial, Role, Straggler, WithRule,
-};
-pub use acquire::{Acquire, AcquireLock, AcquireRequest, Grant, Holding, PolicyVerdict};
-pub use audit::AuditRecord;
-pub use batch::{Batch, BatchResult, BatchResults, Operation};
-pub use binding::{
-    Binding, BindingActivity, BindingDeleted, BindingMatches, BindingMode, BindingRevision,
-    BindingRole, BindingRule, CountBy, OnFailure, Rollback, SetBinding,
-};
-pub use cancel_wait::{CancelWait, WaitCancelled};
-pub use client::ClientSummary;
-pub use closed::{ClusterAccess, MemberAccess, Reopen};
-pub use cluster::{
-    AddNode, BackupSaved, ChangeNode, Cluster, ClusterFounded, ClusterNode, ClusterReport,
-    ClusterStatus, Empty, HoldLifted, LeadershipTransferred, LiftHold, MemberNetwork,
-    MoveConfirmed, NodeChanged, NodeRole, NodeStanding, NodeStatus, TransferLeadership,
-};
-pub use code::Code;
-pub use domain::{Domain, DomainReset, DomainSettings, SetDomain, SetDomainSettings};
-pub use event::{Event, EventKind, Gap};
-pub use facts::{PolicyFacts, PreviousGrant};
-pub use fence::{FenceCheck, FenceChecked};
-pub use force_release::{ForceRelease, ForceReleased, ForceWhen};
-pub use gate::{Gate, GateDomain, GatePoint, GateState};
-pub use health::Health;
-pub use health_report::{DeniedClient, HealthReport, LongHolder, RefusedLock, ShedDomain};
-pub use history::{EndedBy, EndedHow, GrantMatches, GrantRecord, GrantState};
-pub use id::HexId;
-pub use lease::{
-    KeepAlive, KeepAliveMany, KeptAlive, KeptAliveMany, Lease, LeaseEnded, LeaseGrant, LeaseOpened,
-    OpenLease,
-};
-pub use lock::{Holder, Lock, LockState, LockSummary, LockWithWait, Waiter};
-pub use metadata::Metadata;
-pub use mode::Mode;
-pub use page::Page;
-pub use parse::{Invalid, Shape, parse};
-pub use performance::{
-    Change, ChangeKind, DomainTiming, Percentiles, Performance, Stage, StageTiming, Timing, Window,
-};
-pub use policy::{
-    PolicyAbout, PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyOutcome,
-    PolicyRequest, SettingHelp, SettingProblem, SettingValue, Settings, Verdict,
-};
-pub use policy_version::{
-    Policy, PolicyCheck, PolicyDeleted, PolicyOnNode, PolicyState, PolicyUploaded, PolicyVersion,
-    Tier,
-};
-pub use principals::{LeaseWithPrincipal, WithPrincipals};
-pub use problem::{CycleStep, Problem};
-pub use refusals::{DomainRefusals, Refusal, RefusalKind, RefusalReason, Refusals};
-pub use rehearsal::{
-    Backtest, BacktestChange, Backtested, Coverage, CoverageGap, PolicyTested, RefusedRequest,
-    TestPolicy, TestPolicyWithFacts, VerdictCounts, WithCoverage,
-};
-pub use release::{NotReleased, Release, Released};
-pub use renew::{DrainingGrant, EndedGrant, Renew, Renewed};
-pub use retention::{Retention, SetRetention};
-pub use semaphore::{PERMITS_MAX, Semaphore, Slot, WithSlot};
-pub use stale::{StaleHolder, StaleHolders};
-pub use stats::{About, Attention, Concern, Config, Latency, Setting, Severity, Stats};
-pub use time::Time;
-pub use why::{Usage, Why, WhyState, WhyWithWait};
+pub use frozen::*;

@@ -8,6 +8,7 @@ mod expiry;
 mod issuer;
 mod issuers;
 mod peers;
+mod principals;
 mod sessions;
 mod sso;
 mod teams;

@@ -8,6 +8,29 @@ pub(crate) fn permit(client: &str, permits: u16) -> Value {
     with(ask("pool", client, 60_000), json!({"mode": "shared", "permits": permits}))
 }
 
+fn in_batch(client: &str, permits: u16) -> Value {
+    with(permit(client, permits), json!({"op": "acquire"}))
+}
+
+#[test]
+fn a_batch_takes_permits_up_to_the_limit_and_its_repeat_takes_no_more() {
+    let mut server = server();
+    let operations = ["1", "2", "3"].map(|id| with(in_batch("a", 2), json!({"request_id": id})));
+    for _ in 0..2 {
+        let results = server.client().batch(&operations);
+        for slot in 0..2 {
+            assert_eq!(results[slot]["grant"]["slot"], slot, "{results:?}");
+            assert_eq!(results[slot]["grant"]["permits"], 2, "{results:?}");
+        }
+        assert_eq!(results[2]["problem"]["code"], "held", "{results:?}");
+        assert_eq!(server.client().holders("pool"), [1, 2]);
+        server.crash_and_restart();
+    }
+    let release = json!({"op": "release", "resource": "pool", "token": 1});
+    let results = server.client().batch(&[release, in_batch("b", 2)]);
+    assert_eq!(results[1]["grant"]["slot"], 0, "{results:?}");
+}
+
 #[test]
 fn a_waiter_gets_the_slot_that_is_freed_and_readers_see_it() {
     let server = server();
@@ -22,6 +45,10 @@ fn a_waiter_gets_the_slot_that_is_freed_and_readers_see_it() {
     let mut waiter = server.enqueue(&permit("c", 2), 1);
     let why = client.get("/v1/lock/why?resource=pool&client_id=c").ok();
     assert_eq!(why["explanation"], "client c waits first in line; 2 of 2 permits are taken");
+    assert_eq!(why["waiter"]["permits"], 2);
+    assert_eq!(client.get("/v1/lock?resource=pool").ok()["queue"][0]["permits"], 2);
+    let page = client.get("/ui/lock?resource=pool").to_string();
+    assert!(page.contains("<td>1 of 2</td>"), "{page}");
 
     client.let_go("pool", 1);
     assert_eq!(waiter.finish().ok()["slot"], 0);
@@ -31,6 +58,11 @@ fn a_waiter_gets_the_slot_that_is_freed_and_readers_see_it() {
     assert_eq!(lock["semaphore"], json!({"permits": 2, "used": 2, "slots": slots}));
     let page = client.get("/ui/lock?resource=pool").to_string();
     assert!(page.contains("2 of 2 permits taken") && page.contains("Slot 1"), "{page}");
+    for (file, head, row) in [("locks", "permits", "2"), ("history", "slot", "2,0")] {
+        let export = client.get(&format!("/ui/{file}.csv")).to_string().replace('"', "");
+        assert!(export.contains(&format!(",{head}\r\n")), "{export}");
+        assert!(export.contains(&format!(",{row}\r\n")), "{export}");
+    }
 }
 
 #[test]
@@ -61,8 +93,18 @@ fn wrong_permits_are_named_and_nothing_is_held() {
         exclusive.json()["detail"],
         "`mode` is exclusive, but a semaphore (`permits` 2) needs the mode shared"
     );
-    let operation = with(permit("a", 2), json!({"op": "acquire"}));
-    assert_eq!(client.post("/v1/batch", &json!({"operations": [operation]})).status, 400);
+    for (wrong, field) in [
+        (json!({"op": "acquire", "permits": 0}), "operations[1].permits"),
+        (json!({"op": "acquire", "permits": 65_537}), "operations[1].permits"),
+        (json!({"op": "acquire", "mode": "exclusive"}), "operations[1].mode"),
+    ] {
+        let operations = [in_batch("a", 2), with(permit("a", 2), wrong)];
+        let answer = client.post("/v1/batch", &json!({"operations": operations}));
+        assert_eq!(answer.problem(400, "invalid_request")["field"], field);
+    }
+    let release = json!({"op": "release", "resource": "pool", "token": 1, "permits": 2});
+    let answer = client.post("/v1/batch", &json!({"operations": [release]}));
+    assert_eq!(answer.problem(400, "invalid_request")["field"], "operations[0].permits");
     assert_eq!(client.get("/v1/lock?resource=pool").ok()["state"], "free");
 }
 

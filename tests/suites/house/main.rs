@@ -4,4 +4,5 @@ mod arrows;
 mod circles;
 mod documents;
 mod files;
+mod frozen;
 mod ready;

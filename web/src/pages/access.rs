@@ -3,7 +3,6 @@
 use super::prelude::*;
 use crate::message::{Response, SignInStep};
 use serde::de::IgnoredAny;
-use wire::WithRule;
 
 const DAY_MS: u64 = 86_400_000;
 /// As many as the service keeps.
@@ -13,9 +12,9 @@ const CREDENTIALS_MAX: usize = 4_096;
 #[template(path = "access/page.html")]
 struct Page<'a> {
     cx: &'a Context<'a>,
-    who: WithRule<wire::Caller>,
-    credentials: Block<List<WithRule<wire::Credential>>>,
-    visitors: Block<wire::Access>,
+    who: api::Caller,
+    credentials: Block<List<api::Credential>>,
+    visitors: Block<api::Access>,
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
@@ -29,7 +28,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 #[template(path = "access/create.html")]
 struct Create<'a> {
     cx: &'a Context<'a>,
-    made: Option<WithRule<wire::CredentialCreated>>,
+    made: Option<api::CredentialCreated>,
 }
 
 /// The answer is a page and no redirect, so that the secret is in no URL.
@@ -71,7 +70,7 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
 #[template(path = "access/revoke.html")]
 struct Revoke<'a> {
     cx: &'a Context<'a>,
-    credential: Block<WithRule<wire::Credential>>,
+    credential: Block<api::Credential>,
 }
 
 pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
@@ -83,11 +82,8 @@ pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
     if cx.attempt(revoke).await.is_some() {
         return cx.done(link("access"), Notice::CredentialRevoked);
     }
-    let credential = cx
-        .get("/v1/credentials")
-        .all::<WithRule<wire::Credential>>(CREDENTIALS_MAX)
-        .await
-        .and_then(|all| {
+    let credential =
+        cx.get("/v1/credentials").all::<api::Credential>(CREDENTIALS_MAX).await.and_then(|all| {
             let missing = || Failure::not_found(format!("There is no credential `{id:.64}`."));
             all.into_iter().find(|it| it.id == id).ok_or_else(missing)
         });

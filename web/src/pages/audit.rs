@@ -8,7 +8,7 @@ use crate::csv::ROWS_MAX;
 #[template(path = "locks/audit.html")]
 struct Audit<'a> {
     cx: &'a Context<'a>,
-    records: Block<List<wire::AuditRecord<'a>>>,
+    records: Block<List<api::AuditRecord<'a>>>,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
@@ -46,7 +46,7 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
     for _ in 0..ROWS_MAX / PAGE {
         let Some(from) = &cursor else { break };
         let call = cx.get("/v1/audit").query("limit", PAGE).query("cursor", from);
-        let page: wire::Page<'_, wire::AuditRecord<'_>> = call.send().await?;
+        let page: api::Page<'_, api::AuditRecord<'_>> = call.send().await?;
         records.extend(page.items);
         cursor = page.next_cursor;
     }

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use crate::chart::describe;
-use wire::{AuditRecord, Change, ChangeKind, Page, Time, Window};
+use api::{AuditRecord, Change, ChangeKind, Page, Time, Window};
 
 /// Three times the most marks of bindings, because other records lie between theirs.
 const RECORDS_READ: usize = 3 * Window::CHANGES_MAX;

@@ -10,7 +10,7 @@ const LEASES_SHOWN: usize = 10;
 #[template(path = "locks/clients.html")]
 struct Clients<'a> {
     cx: &'a Context<'a>,
-    clients: Block<List<wire::ClientSummary<'a>>>,
+    clients: Block<List<api::ClientSummary<'a>>>,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
@@ -26,14 +26,14 @@ struct Client<'a> {
     cx: &'a Context<'a>,
     name: &'a str,
     /// One for each principal that uses the name.
-    summaries: Block<wire::Page<'a, wire::ClientSummary<'a>>>,
-    locks: Block<List<wire::LockSummary<'a>>>,
-    leases: Block<wire::Page<'a, wire::LeaseWithPrincipal<'a>>>,
-    refusals: Block<Vec<wire::Refusal>>,
+    summaries: Block<api::Page<'a, api::ClientSummary<'a>>>,
+    locks: Block<List<api::LockSummary<'a>>>,
+    leases: Block<api::Page<'a, api::Lease<'a>>>,
+    refusals: Block<Vec<api::Refusal>>,
 }
 
 impl Client<'_> {
-    fn grant_on<'a>(&self, lock: &'a wire::LockSummary<'_>) -> Option<&'a wire::Holder<'a>> {
+    fn grant_on<'a>(&self, lock: &'a api::LockSummary<'_>) -> Option<&'a api::Holder<'a>> {
         lock.holders.iter().find(|holder| holder.client_id == self.name)
     }
 }

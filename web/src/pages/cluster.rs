@@ -2,7 +2,7 @@
 
 use super::concerns::Concern;
 use super::prelude::*;
-use wire::{ClusterReport, ClusterStatus, NodeRole, NodeStatus};
+use api::{Cluster, ClusterNode, NodeRole};
 
 /// How many voters there are, and how many of them answer.
 #[derive(Clone, Copy)]
@@ -13,7 +13,7 @@ pub(super) struct Quorum {
 
 impl Quorum {
     /// Counts the nodes that `votes` selects, so it can also describe a planned membership.
-    pub(super) fn of(cluster: &ClusterStatus<'_>, votes: impl Fn(&NodeStatus<'_>) -> bool) -> Self {
+    pub(super) fn of(cluster: &Cluster<'_>, votes: impl Fn(&ClusterNode<'_>) -> bool) -> Self {
         let voters = || cluster.nodes.iter().filter(|node| votes(node));
         let up = voters().filter(|node| node.is_fit()).count();
         Self { voters: voters().count(), up }
@@ -47,31 +47,29 @@ impl Quorum {
 #[template(path = "cluster.html")]
 struct Page<'a> {
     cx: &'a Context<'a>,
-    report: &'a ClusterReport<'a>,
-    cluster: &'a ClusterStatus<'a>,
+    cluster: &'a Cluster<'a>,
     quorum: Quorum,
     /// Those that lead here.
     concerns: Vec<Concern>,
 }
 
 impl Page<'_> {
-    fn round_trip(&self, node: &NodeStatus<'_>) -> Option<String> {
-        self.report.round_trip_ms(node.id).map(|ms| format!("{ms:.1} ms"))
+    fn round_trip(&self, node: &ClusterNode<'_>) -> Option<String> {
+        self.cluster.round_trip_ms(node.id).map(|ms| format!("{ms:.1} ms"))
     }
 
     /// Committed entries that the node has not applied yet.
-    fn lag(&self, node: &NodeStatus<'_>) -> Option<u64> {
+    fn lag(&self, node: &ClusterNode<'_>) -> Option<u64> {
         let committed = self.cluster.nodes.iter().filter_map(|node| node.committed_index).max()?;
         Some(committed.saturating_sub(node.applied_index?))
     }
 }
 
 /// What is wrong with single nodes, and where nodes differ although they should not.
-pub(super) fn warnings(cluster: &ClusterStatus<'_>) -> Vec<String> {
+pub(super) fn warnings(cluster: &Cluster<'_>) -> Vec<String> {
     let nodes = &cluster.nodes;
     let mut warnings = Vec::new();
-    for NodeStatus { node, unfit } in nodes {
-        let wire::ClusterNode { id, unreachable, waits_for, storage_full, .. } = node;
+    for ClusterNode { id, unreachable, unfit, waits_for, storage_full, .. } in nodes {
         warnings.extend(unreachable.iter().map(|why| format!("Node {id} is unreachable: {why}")));
         warnings.extend(
             unfit
@@ -100,11 +98,10 @@ pub(super) fn warnings(cluster: &ClusterStatus<'_>) -> Vec<String> {
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let (cluster, attention) = join!(cx.get("/v1/cluster").send(), cx.get("/v1/attention").send());
-    let report: &ClusterReport<'_> = &cluster?;
-    let cluster = &report.status;
+    let cluster: &Cluster<'_> = &cluster?;
     let mut concerns = attention.map(|it| Concern::all(cx, &it, Some(cluster))).unwrap_or_default();
     concerns.retain(|concern| concern.links.iter().any(|(_, to)| to.page == cx.name));
-    cx.page(Page { cx, concerns, quorum: Quorum::of(cluster, |node| node.voter), report, cluster })
+    cx.page(Page { cx, concerns, quorum: Quorum::of(cluster, |node| node.voter), cluster })
 }
 
 #[cfg(test)]

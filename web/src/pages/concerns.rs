@@ -17,8 +17,8 @@ impl Concern {
     /// The concerns that the cluster's own warnings and its title do not say better.
     pub(super) fn all(
         cx: &Context<'_>,
-        attention: &wire::Attention<'_>,
-        cluster: Option<&wire::ClusterStatus<'_>>,
+        attention: &api::Attention<'_>,
+        cluster: Option<&api::Cluster<'_>>,
     ) -> Vec<Self> {
         let is_said = |code: &str| {
             cluster.is_some_and(|cluster| match code {
@@ -34,8 +34,8 @@ impl Concern {
             .collect()
     }
 
-    fn of(cx: &Context<'_>, concern: &wire::Concern<'_>) -> Self {
-        let wire::About { node, resource, client_id, domain, binding } = &concern.about;
+    fn of(cx: &Context<'_>, concern: &api::Concern<'_>) -> Self {
+        let api::About { node, resource, client_id, domain, binding } = &concern.about;
         let named = |noun, page, key, name: &Option<String>| {
             name.as_ref().map(|name| (format!("{noun} {name:.40}"), link(page).with(key, name)))
         };

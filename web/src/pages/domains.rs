@@ -8,12 +8,12 @@ use serde::de::IgnoredAny;
 #[template(path = "domains/list.html")]
 struct Domains<'a> {
     cx: &'a Context<'a>,
-    settings: Block<List<wire::DomainSettings<'a>>>,
-    gate: Block<wire::Gate>,
+    settings: Block<List<api::Domain<'a>>>,
+    gate: Block<api::Gate>,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    let gate = cx.get("/v1/gate").query("window_ms", wire::Window::MIN_MS);
+    let gate = cx.get("/v1/gate").query("window_ms", api::Window::MIN_MS);
     let (settings, gate) = join!(cx.get("/v1/domains").list(), gate.send());
     cx.page(Domains { cx, settings, gate })
 }
@@ -24,12 +24,12 @@ struct Change<'a> {
     cx: &'a Context<'a>,
     domain: &'a str,
     /// `None` if it has no settings.
-    now: Block<Option<wire::DomainSettings<'a>>>,
+    now: Block<Option<api::Domain<'a>>>,
     resets: bool,
 }
 
 impl Change<'_> {
-    fn settings(&self) -> Option<&wire::DomainSettings<'_>> {
+    fn settings(&self) -> Option<&api::Domain<'_>> {
         self.now.as_ref().ok()?.as_ref()
     }
 
@@ -47,8 +47,8 @@ impl Change<'_> {
         let Some(now) = self.settings() else { return String::new() };
         let number = |number: Option<u64>| number.map(|it| it.to_string()).unwrap_or_default();
         match field {
-            "seen" => now.domain.version.to_string(),
-            "queue_max" => number(now.domain.queue_max),
+            "seen" => now.version.to_string(),
+            "queue_max" => number(now.queue_max),
             "share" => number(now.share),
             "latency" if now.strict_latency => "strict".to_owned(),
             "waits" if now.long_waits => "long".to_owned(),

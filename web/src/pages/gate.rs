@@ -3,7 +3,7 @@
 use crate::chart::{Chart, Kind, Series};
 use crate::format::Unit;
 use crate::zone::Zone;
-use leasehold_wire::{Gate, GatePoint, GateState, Time};
+use leasehold_wire::api::{Gate, GatePoint, GateState, Time};
 
 /// Steps in a row in which the gate was not normal, in the same way.
 pub(super) struct Spell<'a> {

@@ -1,7 +1,7 @@
 //! What the pages of locks, clients and the history share.
 
 use super::prelude::*;
-use wire::{EndedHow, GrantRecord, Time};
+use api::{EndedHow, GrantRecord, Time};
 
 /// What templates ask of a record.
 pub(super) trait Grant {

@@ -7,7 +7,7 @@ use crate::call::Call;
 use crate::csv::ROWS_MAX;
 use crate::message::Response;
 use crate::zone::Zone;
-use wire::{EndedHow, GrantRecord, Page, Time, WithSlot};
+use api::{EndedHow, GrantRecord, Page, Time};
 
 const NAMES: &[&str] = &["resource", "client_id"];
 /// People mean a minute by `03:12`, and many grants last less than that.
@@ -22,8 +22,8 @@ struct History<'a> {
     /// The instant that was asked about. A period has none.
     at: Option<Time>,
     token: Option<u64>,
-    grants: Block<List<WithSlot<GrantRecord<'a>>>>,
-    nearby: Option<Block<Page<'a, WithSlot<GrantRecord<'a>>>>>,
+    grants: Block<List<GrantRecord<'a>>>,
+    nearby: Option<Block<Page<'a, GrantRecord<'a>>>>,
     /// False if the names match no grant of any time.
     known: bool,
     /// Whether the history has no grant as old as the time or period.
@@ -54,7 +54,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
     let Some(at) = at else { return cx.page(page) };
     if cx.has_any(NAMES) {
         let minute = named.query("from", at).query("to", Time(at.0 + NEARBY_MS - 1));
-        let minute: Block<Page<'_, WithSlot<GrantRecord<'_>>>> =
+        let minute: Block<Page<'_, GrantRecord<'_>>> =
             minute.query("limit", NEARBY_READ).send().await;
         page.nearby = Some(minute.map(|mut minute| {
             minute.items.retain(|grant| grant.granted_at > at);
@@ -176,6 +176,8 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
             cell(grant.how),
             cell(grant.ended_by.map(|operator| operator.reason)),
             policies.collect::<Vec<_>>().join(" "),
+            cell(grant.permits),
+            cell(grant.slot),
         ]
     });
     cx.csv(
@@ -189,6 +191,8 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
             "how",
             "reason",
             "policies",
+            "permits",
+            "slot",
         ],
         rows,
     )

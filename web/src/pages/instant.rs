@@ -1,7 +1,7 @@
 //! Times in the past, as people type them. Without a zone they are in the reader's, as on every page.
 
 use crate::zone::Zone;
-use leasehold_wire::Time;
+use leasehold_wire::api::Time;
 
 pub(super) const DAY_MS: u64 = 86_400_000;
 

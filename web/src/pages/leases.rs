@@ -8,7 +8,7 @@ const LOCKS_SHOWN: usize = 20;
 #[template(path = "locks/leases.html")]
 struct Leases<'a> {
     cx: &'a Context<'a>,
-    leases: Block<List<wire::LeaseWithPrincipal<'a>>>,
+    leases: Block<List<api::Lease<'a>>>,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
@@ -19,7 +19,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 #[template(path = "locks/revoke.html")]
 struct Revoke<'a> {
     cx: &'a Context<'a>,
-    lease: Block<wire::LeaseWithPrincipal<'a>>,
+    lease: Block<api::Lease<'a>>,
     /// Whether the lease may still exist.
     revocable: bool,
 }
@@ -28,7 +28,7 @@ pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
     let path = format!("/v1/leases/{}", segment(cx.required("lease_id")?));
     // Without a reason the API would end the lease as its owner, with no audit record.
     let action = async {
-        cx.delete(&path).query("reason", cx.required("reason")?).send::<wire::LeaseEnded>().await
+        cx.delete(&path).query("reason", cx.required("reason")?).send::<api::LeaseEnded>().await
     };
     if cx.attempt(action).await.is_some() {
         return cx.done(link("leases"), Notice::Revoked);

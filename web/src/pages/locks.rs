@@ -10,7 +10,7 @@ const FILTERS: &[&str] = &["search", "prefix", "domain", "client_id", "state"];
 #[template(path = "locks/locks.html")]
 struct Locks<'a> {
     cx: &'a Context<'a>,
-    locks: Block<List<wire::WithPrincipals<wire::LockSummary<'a>>>>,
+    locks: Block<List<api::LockSummary<'a>>>,
     filtered: bool,
     /// The API's order without `sort`.
     order: &'static str,
@@ -26,7 +26,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 /// and counts all.
 pub(super) async fn export(cx: &Context<'_>) -> Reply {
     let call = cx.get("/v1/locks").pass(FILTERS).pass(&["sort"]);
-    let rows = call.all::<wire::LockSummary<'_>>(ROWS_MAX).await?.into_iter().map(|lock| {
+    let rows = call.all::<api::LockSummary<'_>>(ROWS_MAX).await?.into_iter().map(|lock| {
         let first = lock.holders.first();
         [
             cell(&lock.resource),
@@ -37,6 +37,7 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
             cell(first.map(|holder| holder.mode)),
             cell(first.map(|holder| holder.granted_at)),
             cell(first.map(|holder| holder.renewed_at)),
+            cell(lock.semaphore.as_ref().map(|semaphore| semaphore.permits)),
         ]
     });
     cx.csv(
@@ -49,6 +50,7 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
             "mode",
             "granted_at",
             "renewed_at",
+            "permits",
         ],
         rows,
     )

@@ -2,23 +2,23 @@
 
 use super::cluster::Quorum;
 use super::prelude::*;
-use wire::{ClusterStatus, NodeRole, NodeStatus};
+use api::{Cluster, ClusterNode, NodeRole};
 
 #[derive(Template)]
 #[template(path = "members.html")]
 struct Confirmation<'a> {
     cx: &'a Context<'a>,
     title: String,
-    cluster: &'a ClusterStatus<'a>,
+    cluster: &'a Cluster<'a>,
     /// The node to promote or remove, and the quorum after that.
-    change: Option<(&'a NodeStatus<'a>, Quorum)>,
+    change: Option<(&'a ClusterNode<'a>, Quorum)>,
 }
 
 #[derive(Template)]
 #[template(path = "removed.html")]
 struct Removed<'a> {
     cx: &'a Context<'a>,
-    cluster: &'a ClusterStatus<'a>,
+    cluster: &'a Cluster<'a>,
 }
 
 impl Confirmation<'_> {
@@ -51,7 +51,7 @@ pub(super) async fn remove(cx: &Context<'_>) -> Reply {
     let id = id(cx)?;
     // A node that removes itself stops: it can serve neither a later read nor a redirect.
     let itself = cx.is_post() && cx.stats.as_ref().is_ok_and(|stats| stats.node_id == id);
-    let before: Option<ClusterStatus<'_>> =
+    let before: Option<Cluster<'_>> =
         if itself { Some(cx.get("/v1/cluster").send().await?) } else { None };
     if act(cx, "/v1/cluster/remove", || Ok(json!({ "id": id }))).await {
         return match &before {
@@ -86,7 +86,7 @@ async fn act(cx: &Context<'_>, path: &str, body: impl Fn() -> Block<serde_json::
 
 /// `change` is a node's id, and whether it votes afterwards.
 async fn confirm(cx: &Context<'_>, title: String, change: Option<(u64, bool)>) -> Reply {
-    let cluster: &ClusterStatus<'_> = &cx.get("/v1/cluster").send().await?;
+    let cluster: &Cluster<'_> = &cx.get("/v1/cluster").send().await?;
     let change = change.map(|(id, votes)| {
         let quorum = Quorum::of(cluster, |node| if node.id == id { votes } else { node.voter });
         let node = cluster.nodes.iter().find(|node| node.id == id);

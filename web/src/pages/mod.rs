@@ -1,7 +1,6 @@
 //! The routes below `/ui/`, and the page for an error.
 
 mod access;
-mod api;
 mod audit;
 mod changes;
 mod clients;
@@ -19,6 +18,7 @@ mod members;
 mod overview;
 mod performance;
 mod policies;
+mod reference;
 mod search;
 mod shedding;
 mod stale;
@@ -35,7 +35,7 @@ mod prelude {
     pub(super) use crate::notice::Notice;
     pub(super) use crate::{filters, format};
     pub(super) use askama::Template;
-    pub(super) use leasehold_wire as wire;
+    pub(super) use leasehold_wire::api;
     pub(super) use serde_json::json;
     pub(super) use tokio::join;
 }
@@ -70,10 +70,10 @@ enum Needs {
 }
 
 /// What a caller lacks for a page.
-pub(crate) fn lacks(caller: &wire::Caller, page: &str) -> Option<&'static str> {
+pub(crate) fn lacks(caller: &api::Caller, page: &str) -> Option<&'static str> {
     match find(page)?.needs {
-        Needs::Admin if caller.role < wire::Role::Admin => Some("the role admin"),
-        Needs::Operator | Needs::Unscoped if caller.role < wire::Role::Operator => {
+        Needs::Admin if caller.role < api::Role::Admin => Some("the role admin"),
+        Needs::Operator | Needs::Unscoped if caller.role < api::Role::Operator => {
             Some("the role operator")
         }
         Needs::Unscoped if !caller.scopes.is_empty() => {
@@ -149,7 +149,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "sign-in-sso"       Fixed  Viewer   access      access::begin_sso;
     "sign-in-callback"  Fixed  Viewer   access      access::finish_sso;
     "sign-out"          Form   Viewer   access      access::sign_out;
-    "api"               Fixed  Viewer   api         api::page;
+    "api"               Fixed  Viewer   api         reference::page;
 };
 
 #[derive(Template)]
@@ -178,9 +178,9 @@ fn own_page(address: &str) -> Link {
 fn context<'a>(
     request: &'a Request,
     client: Client<'a>,
-    (stats, who): (Block<wire::Stats<'static>>, Block<wire::Caller>),
+    (stats, who): (Block<api::Stats<'static>>, Block<api::Caller>),
     cluster_name: String,
-    now: wire::Time,
+    now: api::Time,
 ) -> Context<'a> {
     let route = find(request.page());
     Context {
@@ -205,7 +205,7 @@ pub(crate) fn refuse(
     request: &Request,
     failure: Failure,
     cluster_name: String,
-    now: wire::Time,
+    now: api::Time,
 ) -> Response {
     let cx = context(
         request,
@@ -244,12 +244,12 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
         })?;
         if !allowed.split(", ").any(|method| method == request.method) {
             let detail = format!("This page accepts only the HTTP methods {allowed}.");
-            return Err(Failure::new(405, wire::Code::MethodNotAllowed, detail));
+            return Err(Failure::new(405, api::Code::MethodNotAllowed, detail));
         }
         if let Some(what) = cx.who.as_ref().ok().and_then(|caller| lacks(caller, name)) {
             return Err(Failure::new(
                 403,
-                wire::Code::Forbidden,
+                api::Code::Forbidden,
                 format!("This page needs {what}."),
             ));
         }

@@ -5,7 +5,7 @@ use super::cluster::{Quorum, warnings};
 use super::concerns::Concern;
 use super::prelude::*;
 use super::tiles::{self, Tile};
-use wire::{ClusterStatus, Performance, Refusals, Severity};
+use api::{Cluster, Performance, Refusals, Severity};
 
 /// The most rows in each of the page's lists.
 const ROWS: usize = 5;
@@ -16,13 +16,13 @@ const SORTED_MAX: u64 = 500;
 #[template(path = "overview.html")]
 struct Overview<'a> {
     cx: &'a Context<'a>,
-    attention: Block<wire::Attention<'a>>,
-    cluster: Block<ClusterStatus<'a>>,
+    attention: Block<api::Attention<'a>>,
+    cluster: Block<Cluster<'a>>,
     performance: Block<Performance>,
     refusals: Block<Refusals>,
-    contended: Block<wire::Page<'a, wire::LockSummary<'a>>>,
-    report: Block<wire::HealthReport>,
-    stale: Block<wire::StaleHolders>,
+    contended: Block<api::Page<'a, api::LockSummary<'a>>>,
+    report: Block<api::HealthReport>,
+    stale: Block<api::StaleHolders>,
     change_rows: Vec<ChangeRow>,
 }
 
@@ -42,7 +42,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         contended(cx),
         health_report(cx),
         cx.get("/v1/stale-holders")
-            .query("window_ms", wire::Window::DEFAULT_MS)
+            .query("window_ms", api::Window::DEFAULT_MS)
             .query("limit", 1)
             .send(),
     );
@@ -63,17 +63,17 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     })
 }
 
-async fn health_report(cx: &Context<'_>) -> Block<wire::HealthReport> {
-    let mut report: wire::HealthReport = cx.get("/v1/health").send().await?;
+async fn health_report(cx: &Context<'_>) -> Block<api::HealthReport> {
+    let mut report: api::HealthReport = cx.get("/v1/health").send().await?;
     report.longest_holders.truncate(ROWS);
     report.most_refused.truncate(ROWS);
     report.denials.truncate(ROWS);
     Ok(report)
 }
 
-async fn contended<'a>(cx: &Context<'_>) -> Block<wire::Page<'a, wire::LockSummary<'a>>> {
+async fn contended<'a>(cx: &Context<'_>) -> Block<api::Page<'a, api::LockSummary<'a>>> {
     let call = cx.get("/v1/locks").query("state", "contended").query("limit", ROWS);
-    let by_name: wire::Page<'_, _> = call.clone().send().await?;
+    let by_name: api::Page<'_, _> = call.clone().send().await?;
     // Sorting reads every contended lock. A leader that cannot sort gives no total.
     match by_name.total {
         Some(2..=SORTED_MAX) => call.query("sort", "waiting").send().await.or(Ok(by_name)),
@@ -93,7 +93,7 @@ impl Overview<'_> {
         concerns.extend(self.cluster.iter().flat_map(warnings).map(plain));
         let mut unread =
             [self.attention.as_ref().err(), self.cluster.as_ref().err()].into_iter().flatten();
-        let unread = unread.find(|failure| failure.code != wire::Code::Forbidden);
+        let unread = unread.find(|failure| failure.code != api::Code::Forbidden);
         concerns.extend(unread.map(Failure::sentence).map(plain));
         if self.cx.is_stale() {
             concerns
@@ -114,7 +114,7 @@ impl Overview<'_> {
         Health { tone, title, concerns }
     }
 
-    fn quorum(cluster: &ClusterStatus<'_>) -> String {
+    fn quorum(cluster: &Cluster<'_>) -> String {
         Quorum::of(cluster, |node| node.voter).words()
     }
 

@@ -4,7 +4,7 @@ use super::changes::{self, ChangeRow};
 use super::prelude::*;
 use crate::chart::{Chart, Kind, Series};
 use crate::format::Unit;
-use wire::{Percentiles, Performance, Stage, Window};
+use api::{Percentiles, Performance, Stage, Window};
 
 #[derive(Template)]
 #[template(path = "performance.html")]

@@ -2,7 +2,7 @@
 
 use super::grants::Grant;
 use super::prelude::*;
-use wire::{GrantRecord, Page};
+use api::{GrantRecord, Page};
 
 const SHOWN: usize = 10;
 /// The API searches the names of ended grants. For live ones and for a part of a token, the page
@@ -14,9 +14,9 @@ const GRANTS_SEARCHED: usize = 1_000;
 struct Search<'a> {
     cx: &'a Context<'a>,
     text: &'a str,
-    locks: Block<Page<'a, wire::LockSummary<'a>>>,
-    clients: Block<Page<'a, wire::ClientSummary<'a>>>,
-    names: Block<wire::GrantMatches<'a>>,
+    locks: Block<Page<'a, api::LockSummary<'a>>>,
+    clients: Block<Page<'a, api::ClientSummary<'a>>>,
+    names: Block<api::GrantMatches<'a>>,
     grants: Block<Vec<GrantRecord<'a>>>,
 }
 
@@ -26,12 +26,12 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let (locks, clients, names, mut grants) = join!(
         search("/v1/locks").send(),
         search("/v1/clients").send(),
-        search("/v1/grants/search").send::<wire::GrantMatches<'_>>(),
+        search("/v1/grants/search").send::<api::GrantMatches<'_>>(),
         grants(cx, text),
     );
     if let (Ok(grants), Ok(names)) = (&mut grants, &names) {
         for named in &names.items {
-            add_if_new(grants, named.inner.clone());
+            add_if_new(grants, named.clone());
         }
     }
     cx.page(Search { cx, text, locks, clients, names, grants })

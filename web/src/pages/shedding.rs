@@ -5,7 +5,7 @@ use super::gate;
 use super::prelude::*;
 use crate::chart::{Chart, Kind, Series};
 use crate::format::Unit;
-use wire::{Code, RefusalKind, RefusalReason, Refusals, Window};
+use api::{Code, RefusalKind, RefusalReason, Refusals, Window};
 
 const FILTERS: [&str; 4] = ["resource", "client_id", "policy", "kind"];
 /// Contention is left out: it is normal, and would dwarf the rest.
@@ -21,8 +21,8 @@ const CHARTED: [(RefusalKind, &str); 4] = [
 struct Page<'a> {
     cx: &'a Context<'a>,
     refusals: Refusals,
-    leader: Block<wire::Gate>,
-    report: Block<wire::HealthReport>,
+    leader: Block<api::Gate>,
+    report: Block<api::HealthReport>,
     change_rows: Vec<ChangeRow>,
     window_ms: u64,
     limit: u64,
@@ -31,7 +31,7 @@ struct Page<'a> {
 
 /// The requests of one domain that were shed for one reason.
 struct Cause<'a> {
-    counted: &'a wire::DomainRefusals,
+    counted: &'a api::DomainRefusals,
     /// The binding that shed the last of them, if the visitor may open it.
     binding: Option<&'a str>,
     /// Whether the domain gets no grant at all.
@@ -133,7 +133,7 @@ pub(super) fn points(refusals: &Refusals, pick: impl Fn(&RefusalReason) -> bool)
 }
 
 /// Identifies a recent refusal. A batch can yield several equal ones.
-pub(super) fn key(recent: &[wire::Refusal], index: &usize) -> String {
+pub(super) fn key(recent: &[api::Refusal], index: &usize) -> String {
     let rest = &recent[*index..];
     format!("{:?}{}", rest[0], rest.iter().filter(|other| **other == rest[0]).count())
 }
@@ -163,8 +163,8 @@ pub(super) fn chart(cx: &Context<'_>, refusals: &Refusals) -> String {
 }
 
 /// The newest refusals by `policy`, or else those of the page's resource and client.
-pub(super) async fn recent(cx: &Context<'_>, policy: Option<&str>) -> Block<Vec<wire::Refusal>> {
-    let call = cx.get("/v1/refusals").query("window_ms", wire::Window::MAX_MS).query("limit", 5);
+pub(super) async fn recent(cx: &Context<'_>, policy: Option<&str>) -> Block<Vec<api::Refusal>> {
+    let call = cx.get("/v1/refusals").query("window_ms", api::Window::MAX_MS).query("limit", 5);
     let call = match policy {
         Some(policy) => call.query("policy", policy),
         None => call.pass(&["resource", "client_id"]),

@@ -1,7 +1,7 @@
 //! The clients that used a grant after they had lost it.
 
 use super::prelude::*;
-use wire::{StaleHolder, StaleHolders, Window};
+use api::{StaleHolder, StaleHolders, Window};
 
 const FILTERS: [&str; 3] = ["domain", "resource", "client_id"];
 /// The largest size of other lists. The API leaves out the rows of the most frequent clients.

@@ -3,7 +3,7 @@
 use super::shedding;
 use crate::chart::sparkline;
 use crate::format::{self, Unit};
-use leasehold_wire::{
+use leasehold_wire::api::{
     Percentiles, Performance, RefusalKind, Refusals, StaleHolders, Stats, Window,
 };
 

@@ -3,7 +3,7 @@
 use super::grants::Grant;
 use super::prelude::*;
 use super::stale;
-use wire::{GrantRecord, StaleHolder, Time, WithSlot};
+use api::{GrantRecord, StaleHolder, Time};
 
 /// In percent. A grant of a millisecond must still be seen.
 const WIDTH_MIN: f64 = 0.5;
@@ -30,10 +30,10 @@ struct Mark {
 impl<'a> Timeline<'a> {
     pub(super) fn of(
         cx: &'a Context<'a>,
-        newest_first: &'a [WithSlot<GrantRecord<'a>>],
+        newest_first: &'a [GrantRecord<'a>],
         reported: &'a [StaleHolder],
     ) -> Self {
-        let grants: Vec<_> = newest_first.iter().rev().map(|it| &it.inner).collect();
+        let grants: Vec<_> = newest_first.iter().rev().collect();
         let from = grants.iter().map(|it| it.granted_at).min().unwrap_or(cx.now);
         let to = grants.iter().map(|it| it.ended_at.unwrap_or(cx.now)).max().unwrap_or(cx.now);
         let is_shown = |token: u64| grants.iter().any(|grant| grant.token == token);

@@ -2,7 +2,7 @@
 
 use super::fake::{Visit, answer, form, get, problem, sample, unescape, visit};
 use crate::{Request, Response};
-use leasehold_wire::{Backtested, Code, Problem};
+use leasehold_wire::api::{Backtested, Code, Problem};
 use serde_json::{Value, json};
 
 /// Has the binding `cel`, enforced at revision 2, and answers every write with `written`.

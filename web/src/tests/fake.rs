@@ -5,7 +5,7 @@ use crate::{Api, Request, Response, respond};
 use fastrand::Rng;
 use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, ready};
-use leasehold_wire::{self as wire, Code, Page, Problem, Time, schema::Schemas};
+use leasehold_wire::api::{self, Code, Page, Problem, Time, schema::Schemas};
 use serde_json::{Map, Value, json};
 use std::cell::RefCell;
 use std::sync::LazyLock;
@@ -24,32 +24,32 @@ const NOW: Time = Time(1_777_863_600_000);
 static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
     let mut of = Schemas::default();
     let reads = [
-        ("access", of.answer::<wire::Access>()),
-        ("attention", of.answer::<wire::Attention<'_>>()),
-        ("audit", of.answer::<Page<'_, wire::AuditRecord<'_>>>()),
-        ("bindings", of.answer::<Page<'_, wire::WithCoverage<wire::Binding>>>()),
-        ("bindings/*", of.answer::<wire::WithCoverage<wire::Binding>>()),
-        ("clients", of.answer::<Page<'_, wire::ClientSummary<'_>>>()),
-        ("cluster", of.answer::<wire::ClusterReport<'_>>()),
-        ("credentials", of.answer::<Page<'_, wire::Credential>>()),
-        ("domains", of.answer::<Page<'_, wire::DomainSettings<'_>>>()),
-        ("domains/*", of.answer::<wire::DomainSettings<'_>>()),
-        ("gate", of.answer::<wire::Gate>()),
-        ("grants", of.answer::<Page<'_, wire::WithSlot<wire::GrantRecord<'_>>>>()),
-        ("grants/*", of.answer::<wire::GrantMatches<'_>>()),
-        ("health", of.answer::<wire::HealthReport>()),
-        ("leases", of.answer::<Page<'_, wire::LeaseWithPrincipal<'_>>>()),
-        ("leases/*", of.answer::<wire::LeaseWithPrincipal<'_>>()),
-        ("lock", of.answer::<wire::WithPrincipals<wire::LockWithWait<'_>>>()),
-        ("lock/*", of.answer::<wire::WithPrincipals<wire::WhyWithWait<'_>>>()),
-        ("locks", of.answer::<Page<'_, wire::WithPrincipals<wire::LockSummary<'_>>>>()),
-        ("performance", of.answer::<wire::Performance>()),
-        ("policies", of.answer::<Page<'_, wire::Policy>>()),
-        ("policies/*", of.answer::<wire::Policy>()),
-        ("ready-policies", of.answer::<Page<'_, wire::Policy>>()),
-        ("refusals", of.answer::<wire::Refusals>()),
-        ("stale-holders", of.answer::<wire::StaleHolders>()),
-        ("stats", of.answer::<wire::Stats<'_>>()),
+        ("access", of.answer::<api::Access>()),
+        ("attention", of.answer::<api::Attention<'_>>()),
+        ("audit", of.answer::<Page<'_, api::AuditRecord<'_>>>()),
+        ("bindings", of.answer::<Page<'_, api::Binding>>()),
+        ("bindings/*", of.answer::<api::Binding>()),
+        ("clients", of.answer::<Page<'_, api::ClientSummary<'_>>>()),
+        ("cluster", of.answer::<api::Cluster<'_>>()),
+        ("credentials", of.answer::<Page<'_, api::Credential>>()),
+        ("domains", of.answer::<Page<'_, api::Domain<'_>>>()),
+        ("domains/*", of.answer::<api::Domain<'_>>()),
+        ("gate", of.answer::<api::Gate>()),
+        ("grants", of.answer::<Page<'_, api::GrantRecord<'_>>>()),
+        ("grants/*", of.answer::<api::GrantMatches<'_>>()),
+        ("health", of.answer::<api::HealthReport>()),
+        ("leases", of.answer::<Page<'_, api::Lease<'_>>>()),
+        ("leases/*", of.answer::<api::Lease<'_>>()),
+        ("lock", of.answer::<api::Lock<'_>>()),
+        ("lock/*", of.answer::<api::Why<'_>>()),
+        ("locks", of.answer::<Page<'_, api::LockSummary<'_>>>()),
+        ("performance", of.answer::<api::Performance>()),
+        ("policies", of.answer::<Page<'_, api::Policy>>()),
+        ("policies/*", of.answer::<api::Policy>()),
+        ("ready-policies", of.answer::<Page<'_, api::Policy>>()),
+        ("refusals", of.answer::<api::Refusals>()),
+        ("stale-holders", of.answer::<api::StaleHolders>()),
+        ("stats", of.answer::<api::Stats<'_>>()),
     ];
     of.into_components().into_iter().chain(reads.map(|(path, it)| (path.into(), it))).collect()
 });
@@ -87,7 +87,7 @@ fn fill(schema: &Value, text: &str, pick: &mut dyn FnMut(usize) -> usize) -> Val
     match schema["type"].as_str().or_else(|| schema["type"][1 - pick(2)].as_str()) {
         _ if schema["const"].is_string() => schema["const"].clone(),
         Some("string") if schema["format"] == "date-time" => json!(NOW),
-        Some("string") if schema["pattern"] == wire::schema::HEX_ID => json!("a".repeat(32)),
+        Some("string") if schema["pattern"] == api::schema::HEX_ID => json!("a".repeat(32)),
         Some("string") => json!(text),
         Some("integer" | "number") => json!(pick(3)),
         Some("boolean") => json!(pick(2) == 1),

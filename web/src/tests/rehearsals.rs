@@ -2,7 +2,7 @@
 
 use super::fake::{answer, form, get, sample, visit};
 use crate::{Request, Response};
-use leasehold_wire::{Backtested, Coverage, CoverageGap, Time};
+use leasehold_wire::api::{Backtested, Coverage, CoverageGap, Time};
 use serde_json::{Value, json};
 
 const ENFORCE: &str = "mode?name=cel&mode=enforce";
@@ -12,7 +12,8 @@ fn api(call: &Request, coverage: Option<&Coverage>) -> Response {
     let refused = json!([{"at": Time(0), "count": 1, "resource": "a", "client_id": "payroll"}]);
     let mut body: Value = serde_json::from_slice(&sample(call, "cel", 0).body).expect("JSON");
     if call.path.ends_with("/backtest") {
-        body = json!(Backtested { recorded: 1, ..Backtested::default() });
+        body = json!(Backtested::default());
+        body["recorded"] = json!(1);
         body["refused"] = refused;
         body["coverage"] = json!(coverage);
     } else if call.path == "/v1/bindings/cel" {

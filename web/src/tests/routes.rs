@@ -7,7 +7,7 @@ use super::values::random_texts;
 use crate::message::find;
 use crate::pages::{Kind, ROUTES};
 use crate::{Request, Response};
-use leasehold_wire::Code;
+use leasehold_wire::api::Code;
 use serde_json::{Value, json};
 
 const MARKUP: &str = ODD_NAMES[1];

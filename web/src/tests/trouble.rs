@@ -2,7 +2,7 @@
 
 use super::fake::{answer, get, problem, sample, visit};
 use crate::{Request, Response};
-use leasehold_wire::{Code, Window};
+use leasehold_wire::api::{Code, Window};
 use serde_json::{Value, json};
 
 /// A cluster in which a policy sheds the domain `pay`, after Alice deleted a binding.

@@ -4,9 +4,9 @@ use super::stored::{BINDING, OF_OPERATOR, TEAM};
 use super::{Author, Bound, Catalog, Change, LARGE, Rank, STANDARD, Writes, key, set};
 use crate::refusal::{Refusal, at_most, conflict, invalid, listed, not_found, quoted, wrong};
 use crate::sandbox::Prepared;
-use leasehold_wire::pattern::Pattern;
-use leasehold_wire::{
-    Binding, BindingMode, BindingRevision, BindingRule, Code, Problem, Settings, Tier, Time,
+use leasehold_wire::api::pattern::Pattern;
+use leasehold_wire::api::{
+    Binding, BindingMode, BindingRevision, Code, Problem, SetBinding, Settings, Tier, Time,
 };
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ impl Catalog {
     pub fn bind(
         &self,
         name: &str,
-        wanted: BindingRule,
+        wanted: SetBinding,
         author: &Author,
     ) -> Result<Change<Binding>, Refusal> {
         let (key, mark) = (key(BINDING, name)?, self.mark(name, author, author.rank)?);
@@ -263,7 +263,7 @@ fn outranked(name: &str, by: Rank) -> Refusal {
     };
     let detail = format!("{who} created the binding `{name}`, and {rule}");
     let problem = Problem::new(403, Code::Forbidden, detail);
-    Box::new(Problem { reason: Some(reason.into()), ..problem })
+    Box::new(problem.with_reason(reason))
 }
 
 /// Bounds the chain here, so that no binding is ever skipped when a request is judged.

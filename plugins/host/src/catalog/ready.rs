@@ -6,7 +6,7 @@
 use super::Catalog;
 use super::stored::{POLICY, StoredVersion};
 use crate::sandbox::sha256;
-use leasehold_wire::{Policy, PolicyAbout, Tier, Time};
+use leasehold_wire::api::{Policy, PolicyAbout, Tier, Time};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 

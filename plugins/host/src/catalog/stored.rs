@@ -3,12 +3,12 @@
 //! | key | value |
 //! | --- | --- |
 //! | `policy/NAME` | [`StoredPolicy`] as JSON |
-//! | `binding/NAME` | [`leasehold_wire::Binding`] as JSON |
+//! | `binding/NAME` | [`leasehold_wire::api::Binding`] as JSON |
 //! | `team/NAME` | who made the binding's current revision: empty for a team, [`OF_OPERATOR`], or absent for an admin |
 //! | `wasm/SHA256/N` | chunk N of an upload, from 0 |
 //! | `retired` | [`Retired`] as JSON |
 
-use leasehold_wire::{PolicyAbout, Tier, Time};
+use leasehold_wire::api::{PolicyAbout, Tier, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::{Author, Catalog, Change, Rank, Writes};
 use crate::refusal::Refusal;
-use leasehold_wire::{Binding, PolicyAbout};
+use leasehold_wire::api::{Binding, PolicyAbout};
 use serde_json::{Value, json};
 
 pub(crate) fn author() -> Author {

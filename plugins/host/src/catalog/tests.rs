@@ -3,7 +3,7 @@
 use super::stored::CHUNK_BYTES;
 use super::testing::{Store, author, refused};
 use super::*;
-use leasehold_wire::{BindingMode, BindingRule, PolicyAbout};
+use leasehold_wire::api::{BindingMode, PolicyAbout, SetBinding};
 use serde_json::json;
 
 type Test = Result<(), Refusal>;
@@ -121,7 +121,7 @@ fn a_rollback_is_one_write_and_reaches_the_kept_revisions() -> Test {
     for (asked, target) in [(None, &kept[0]), (Some(4), &kept[8])] {
         let Change { value, prepare, commit } = store.0.rollback("b", asked, &author())?;
         assert_eq!((value.current.revision, prepare.len(), commit.len()), (14, 0, 1));
-        assert_eq!(BindingRule::from(value.current), target.clone().into());
+        assert_eq!(SetBinding::from(value.current), target.clone().into());
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use super::stored::{CHUNK_BYTES, POLICY, StoredPolicy, StoredVersion, json};
 use super::{Author, Catalog, Change, LARGE, STANDARD, key, set};
 use crate::refusal::{Refusal, at_most, conflict, invalid_policy, listed, not_found, quoted};
 use crate::sandbox;
-use leasehold_wire::{Policy, PolicyAbout, PolicyVersion, Tier, Time};
+use leasehold_wire::api::{Policy, PolicyAbout, PolicyVersion, Tier, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

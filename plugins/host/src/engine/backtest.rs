@@ -8,10 +8,10 @@ use super::snapshot::Snapshot;
 use super::survey::Survey;
 use crate::refusal::{Refusal, conflict, wrong};
 use crate::sandbox::{Failure, FailureKind, Needs};
-use leasehold_wire::pattern::Pattern;
-use leasehold_wire::{
+use leasehold_wire::api::pattern::Pattern;
+use leasehold_wire::api::{
     Backtest, BacktestChange, Backtested, Coverage, CoverageGap, PolicyInput, PolicyOperation,
-    PolicyOutcome, Time, Verdict, VerdictCounts, WithCoverage,
+    PolicyOutcome, Time, Verdict, VerdictCounts,
 };
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ impl Policies {
         asked: Backtest,
         survey: &Survey,
         may_see: impl Fn(&str) -> bool,
-    ) -> Result<WithCoverage<Backtested>, Refusal> {
+    ) -> Result<Backtested, Refusal> {
         let snapshot = self.snapshot();
         let binding = asked.binding.as_deref();
         let rule =
@@ -96,9 +96,10 @@ impl Policies {
 
         let since = oldest.filter(|_| found.report.recorded > 0);
         let gaps = [found.gaps(needs), not_recorded].concat();
-        let coverage = Coverage::new(since, gaps, found.refused.more);
-        let report = Backtested { refused: found.refused.rows(), ..found.report };
-        Ok(WithCoverage::new(report, Some(coverage)))
+        let mut report = found.report;
+        report.coverage = Some(Coverage::new(since, gaps, found.refused.more));
+        report.refused = found.refused.rows();
+        Ok(report)
     }
 }
 
@@ -266,7 +267,9 @@ mod tests {
 
     #[test]
     fn lack_of_time_is_a_gap_and_a_missing_fact_is_one_only_if_it_is_needed() {
-        let report = Backtested { recorded: 2, evaluated: 1, ..Backtested::default() };
+        let mut report = Backtested::default();
+        report.recorded = 2;
+        report.evaluated = 1;
         let found = Findings { report, without_previous: 1, ..Findings::default() };
         let codes = |needs| found.gaps(needs).into_iter().map(|gap| gap.code).collect::<Vec<_>>();
         assert_eq!(codes(Needs::default()), ["out_of_time"]);

@@ -8,9 +8,9 @@ use super::link::{Link, Ruling};
 use super::question::{Occasion, Question};
 use super::recording::{Said, Step};
 use super::snapshot::Snapshot;
-use crate::refusal::{Objection, Refusal};
+use crate::refusal::Refusal;
 use leasehold_util::group::Grouping;
-use leasehold_wire::{PolicyOperation, PolicyOutcome, Tier};
+use leasehold_wire::api::{PolicyOperation, PolicyOutcome, Tier};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -136,16 +136,16 @@ impl Chain {
     }
 
     /// Asks the policies and records the request.
-    pub fn judge(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Objection> {
+    pub fn judge(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Refusal> {
         self.run(question.into(), Tier::Large, now)
     }
 
     /// As [`Self::judge`], when no thread is free: large policies give no answer, the others run.
-    pub fn busy(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Objection> {
+    pub fn busy(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Refusal> {
         self.run(question.into(), Tier::Standard, now)
     }
 
-    fn run(&self, mut question: Question, up_to: Tier, now: Instant) -> Result<Terms, Objection> {
+    fn run(&self, mut question: Question, up_to: Tier, now: Instant) -> Result<Terms, Refusal> {
         self.readable()?;
         let (recording, occasion) = (&self.snapshot.recording, question.occasion);
         let records = recording.is_on() && occasion != Occasion::Waiting;
@@ -172,10 +172,7 @@ impl Chain {
                     request.priority = admitted.priority.unwrap_or(priority);
                     match passed {
                         Ok(ruling) => admitted.verdicts.push(ruling),
-                        Err(problem) => {
-                            let binding = Some(Arc::clone(&link.name));
-                            result = Err(Objection { problem, binding });
-                        }
+                        Err(problem) => result = Err(problem),
                     }
                     answer.map_or(Said::Failed, Said::Answer)
                 }

@@ -9,7 +9,7 @@ use super::tally::Tally;
 use crate::catalog::Bound;
 use crate::refusal::{RETRY_MS, Refusal, unavailable};
 use crate::sandbox::{Evaluation, Failure, FailureKind};
-use leasehold_wire::{
+use leasehold_wire::api::{
     BindingMode, BindingRevision, Code, OnFailure, PolicyOperation, PolicyOutcome, Problem, Tier,
     Verdict,
 };
@@ -257,18 +257,19 @@ impl Link {
             Verdict::Deny if let Some(cap_ms) = outcome.ttl_ms => {
                 let detail =
                     format!("{} allows a TTL of at most {cap_ms} ms for this grant", self.title());
-                Problem {
-                    reason_code: Some(TTL_ABOVE_CAP.into()),
-                    field: Some("ttl_ms".into()),
-                    max: Some(cap_ms),
-                    ..Problem::new(403, Code::PolicyDenied, detail)
-                }
+                let mut problem = Problem::new(403, Code::PolicyDenied, detail)
+                    .with_field("ttl_ms")
+                    .with_max(cap_ms);
+                problem.reason_code = Some(TTL_ABOVE_CAP.into());
+                problem
             }
-            Verdict::Deny => Problem {
-                reason_code: outcome.code.clone().map(Into::into),
-                reason: outcome.reason.clone().map(Into::into),
-                ..Problem::new(403, Code::PolicyDenied, detail("denied the request"))
-            },
+            Verdict::Deny => {
+                let mut problem =
+                    Problem::new(403, Code::PolicyDenied, detail("denied the request"));
+                problem.reason_code = outcome.code.clone().map(Into::into);
+                problem.reason = outcome.reason.clone().map(Into::into);
+                problem
+            }
             Verdict::Shed => {
                 shed(detail("shed the request"), outcome.retry_after_ms.map_or(RETRY_MS, u64::from))
             }
@@ -287,11 +288,11 @@ impl Link {
         let detail = || format!("{} could not evaluate the request: {}", self.title(), no.message);
         Err(self.signed(match on_failure {
             OnFailure::Open => return Ok(self.failed_open.clone()),
-            OnFailure::Closed if no.cause != BUSY => Problem {
-                reason: Some(no.cause.name().into()),
-                retry_after_ms: no.retry_ms,
-                ..*unavailable(detail())
-            },
+            OnFailure::Closed if no.cause != BUSY => {
+                let mut problem = unavailable(detail()).with_reason(no.cause.name());
+                problem.retry_after_ms = no.retry_ms;
+                problem
+            }
             OnFailure::Closed | OnFailure::Shed => shed(detail(), no.retry_ms.unwrap_or(RETRY_MS)),
         }))
     }
@@ -305,20 +306,16 @@ impl Link {
         )
     }
 
-    fn signed(&self, problem: Problem<'static>) -> Refusal {
-        let policy = Some(self.rule().policy.clone().into());
-        Box::new(Problem {
-            policy,
-            version: Some(self.rule().version.to_string().into()),
-            ..problem
-        })
+    fn signed(&self, mut problem: Problem<'static>) -> Refusal {
+        problem.binding = Some(self.name.to_string().into());
+        problem.policy = Some(self.rule().policy.clone().into());
+        problem.version = Some(self.rule().version.to_string().into());
+        Box::new(problem)
     }
 }
 
 fn shed(detail: String, retry_after_ms: u64) -> Problem<'static> {
-    Problem {
-        reason: Some("policy".into()),
-        retry_after_ms: Some(retry_after_ms.max(1)),
-        ..Problem::new(429, Code::Shed, detail)
-    }
+    Problem::new(429, Code::Shed, detail)
+        .with_reason("policy")
+        .with_retry_after_ms(retry_after_ms.max(1))
 }

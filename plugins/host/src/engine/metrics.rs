@@ -2,7 +2,7 @@
 
 use crate::sandbox::FailureKind;
 use leasehold_util::declare_metrics;
-use leasehold_wire::{BindingMode, BindingRevision, Verdict};
+use leasehold_wire::api::{BindingMode, BindingRevision, Verdict};
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec};
 
 const SECONDS: [f64; 13] =

@@ -32,7 +32,7 @@ use crate::catalog::Catalog;
 use crate::sandbox::{self, Policy, Rejection, Sandbox};
 use compiler::Compiler;
 use leasehold_util::metrics::Maker;
-use leasehold_wire::PolicyOperation;
+use leasehold_wire::api::PolicyOperation;
 use metrics::Metrics;
 use parking_lot::{Mutex, RwLock};
 use prometheus::Registry;

@@ -2,7 +2,7 @@
 
 use crate::catalog::StoredVersion;
 use crate::sandbox::{self, Policy};
-use leasehold_wire::Tier;
+use leasehold_wire::api::Tier;
 use parking_lot::{Condvar, Mutex};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};

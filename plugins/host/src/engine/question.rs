@@ -1,7 +1,7 @@
 //! A request as the engine needs it: what a policy sees, and what decides the effect of its answer.
 
 use super::quarantine::Caller;
-use leasehold_wire::{
+use leasehold_wire::api::{
     PolicyFacts, PolicyInput, PolicyOperation, PolicyOutcome, PolicyRequest, Verdict,
 };
 use std::net::{IpAddr, Ipv6Addr};

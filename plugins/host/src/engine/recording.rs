@@ -6,7 +6,7 @@
 use super::likeness::{Crowd, Likeness, hash};
 use super::question::Question;
 use crate::refusal::{listed, quoted};
-use leasehold_wire::{CountBy, PolicyFacts, PolicyInput, PolicyOutcome, RefusedRequest, Time};
+use leasehold_wire::api::{CountBy, PolicyFacts, PolicyInput, PolicyOutcome, RefusedRequest, Time};
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::HashMap;

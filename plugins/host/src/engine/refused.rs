@@ -2,7 +2,7 @@
 
 use super::likeness::{ANY, Crowd, Likeness, common_name, hash};
 use super::recording::REDACTED;
-use leasehold_wire::RefusedRequest;
+use leasehold_wire::api::RefusedRequest;
 use std::cmp::Reverse;
 
 /// So many rows with full notes fit into a report to the leader.
@@ -110,7 +110,7 @@ impl Refused {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use leasehold_wire::{PolicyOutcome, Time};
+    use leasehold_wire::api::{PolicyOutcome, Time};
 
     fn request(at: u64, client_id: &str, resource: &str) -> RefusedRequest {
         RefusedRequest {

@@ -4,9 +4,9 @@ use super::Policies;
 use crate::catalog::prepare;
 use crate::refusal::{Refusal, invalid_policy, quoted, unavailable};
 use crate::sandbox::{Failure, FailureKind, Needs, Policy, Prepared};
-use leasehold_wire::{
+use leasehold_wire::api::{
     Binding, BindingMatches, BindingMode, BindingRevision, PolicyInput, PolicyTested, Settings,
-    TestPolicyWithFacts, Time,
+    TestPolicy, Time,
 };
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -57,7 +57,7 @@ impl Policies {
         &self,
         name: &str,
         version: u64,
-        test: TestPolicyWithFacts,
+        test: TestPolicy,
     ) -> Result<PolicyTested, Refusal> {
         let (policy, settings, _) = self.checked(name, version, &test.settings)?;
         let facts = test.facts.unwrap_or_default();

@@ -6,7 +6,7 @@ use super::module::Module;
 use super::recording::Recording;
 use crate::catalog::Catalog;
 use crate::refusal::Refusal;
-use leasehold_wire::BindingMode;
+use leasehold_wire::api::BindingMode;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 

@@ -5,8 +5,10 @@ use super::link::Link;
 use super::module::Module;
 use super::snapshot::Snapshot;
 use crate::catalog::json;
-use leasehold_wire::PolicyState::{self, Compiling, Failed, Quarantined, Ready, Unknown};
-use leasehold_wire::{About, Binding, BindingActivity, Concern, Policy, PolicyOnNode, Severity};
+use leasehold_wire::api::PolicyState::{self, Compiling, Failed, Quarantined, Ready, Unknown};
+use leasehold_wire::api::{
+    About, Binding, BindingActivity, Concern, Policy, PolicyOnNode, Severity,
+};
 use parking_lot::RwLock;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;

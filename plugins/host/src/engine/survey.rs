@@ -3,9 +3,7 @@
 use super::Policies;
 use super::refused::Refused;
 use crate::catalog::json;
-use leasehold_wire::{
-    Binding, Coverage, CoverageGap, RefusedRequest, Time, VerdictCounts, WithCoverage,
-};
+use leasehold_wire::api::{Binding, Coverage, CoverageGap, RefusedRequest, Time, VerdictCounts};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -134,14 +132,9 @@ impl Policies {
 
     /// A binding with what its current revision did on all members.
     #[must_use]
-    pub fn with_activity(
-        &self,
-        mut binding: Binding,
-        survey: &Survey,
-        now: Instant,
-    ) -> WithCoverage<Binding> {
+    pub fn with_activity(&self, mut binding: Binding, survey: &Survey, now: Instant) -> Binding {
         let Some(mut activity) = self.activity(&binding, now) else {
-            return WithCoverage::new(binding, None);
+            return binding;
         };
         let mut verdicts = VerdictCounts::default();
         let mut refused = Refused::default();
@@ -160,8 +153,8 @@ impl Policies {
         let changed_at = binding.current.changed_at;
         let first_start = survey.reports.values().map(|report| report.started).min();
         let since = first_start.max(Some(changed_at));
-        let coverage = Coverage::new(since, survey.gaps(changed_at), refused.more);
-        WithCoverage::new(binding, Some(coverage))
+        binding.coverage = Some(Coverage::new(since, survey.gaps(changed_at), refused.more));
+        binding
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::failures::Failures;
 use super::refused::Refused;
-use leasehold_wire::{RefusedRequest, Verdict, VerdictCounts};
+use leasehold_wire::api::{RefusedRequest, Verdict, VerdictCounts};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};

@@ -7,7 +7,7 @@ use super::limits::Tier;
 use super::meter;
 use super::runtime::Runtime;
 use super::values::{self, DATA_BYTES, Input, Needs, Prepared, facts_wit};
-use leasehold_wire::{PolicyAbout, PolicyFacts, PolicyInput, PolicyOutcome};
+use leasehold_wire::api::{PolicyAbout, PolicyFacts, PolicyInput, PolicyOutcome};
 use std::fmt;
 use std::sync::Arc;
 

@@ -1,11 +1,11 @@
 //! Converts between the wire shapes and the types of the WIT world, and bounds what a guest says.
 
 use super::errors::{Failure, MESSAGE_BYTES, Problem, clean};
-use leasehold_wire::policy::{
+use leasehold_wire::api::policy::{
     HOLDERS_MAX, PolicyAbout, PolicyLoad, PolicyOperation, PolicyOutcome, PolicyRequest,
     SettingHelp, SettingValue, Settings, Verdict,
 };
-use leasehold_wire::{EndedHow, Mode, PolicyFacts, PolicyInput};
+use leasehold_wire::api::{EndedHow, Mode, PolicyFacts, PolicyInput};
 use std::sync::OnceLock;
 
 pub(super) use additions::leasehold::policy0_2_0::facts as facts_wit;

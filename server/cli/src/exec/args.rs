@@ -6,7 +6,7 @@ use crate::exec_args::Exec;
 use crate::failure::Failure;
 use crate::service::Connection;
 use clap::ArgMatches;
-use leasehold_wire::Mode;
+use leasehold_wire::api::Mode;
 use std::ffi::OsString;
 use std::time::Duration;
 

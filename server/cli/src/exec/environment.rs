@@ -14,7 +14,7 @@ pub(crate) fn set(job: &mut Command, named: &[String], held: &[Lock]) -> io::Res
     job.env("FENCING_TOKEN", first.grant.token.to_string());
     job.env("FENCING_MODE", holder::mode(first.grant.mode));
     job.env(nesting::VARIABLE, nesting::for_job(held.iter().map(|lock| &lock.grant))?);
-    if let Some(slot) = first.slot {
+    if let Some(slot) = first.grant.slot {
         job.env("LEASEHOLD_SLOT", slot.to_string());
     }
     // A script with one lock may use the numbered names for its own purposes.

@@ -4,7 +4,7 @@ use crate::duration::human;
 use crate::service::Credential;
 use crate::{args, notice};
 use leasehold_client::Client;
-use leasehold_wire::Code;
+use leasehold_wire::api::Code;
 use serde::de::IgnoredAny;
 use std::time::Duration;
 

@@ -2,9 +2,10 @@
 
 use super::renewal::{self, News};
 use crate::notice;
+use leasehold_client::api::Error;
 use leasehold_client::renewal::{Linger, Renewal, Renewer};
-use leasehold_client::{Answer, BootInstant, Client, Error};
-use leasehold_wire::{Code, Grant, Problem, WithSlot};
+use leasehold_client::{Answer, BootInstant, Client};
+use leasehold_wire::api::{Code, Grant, Problem};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -16,7 +17,6 @@ const REPORT_WITHIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Lock {
     pub(crate) grant: Grant<'static>,
-    pub(crate) slot: Option<u16>,
     /// The end of its validity.
     pub(crate) until: BootInstant,
 }
@@ -39,10 +39,8 @@ impl Locks {
     pub(crate) fn add(
         &mut self,
         client: &Client,
-        granted: Answer<WithSlot<Grant<'static>>>,
+        granted: Answer<Grant<'static>>,
     ) -> Result<(), Error> {
-        let slot = granted.slot;
-        let granted = granted.map(|it| it.inner);
         let mut renewer = Renewer::for_grant(client, &granted)?;
         // A policy may have shortened the TTL.
         renewer.timeout = renewal::timeout(Duration::from_millis(granted.ttl_ms));
@@ -53,7 +51,7 @@ impl Locks {
             self.paused.subscribe(),
             self.reporter.clone(),
         ));
-        self.held.push(Lock { until: granted.valid_until(), grant: granted.value, slot });
+        self.held.push(Lock { until: granted.valid_until(), grant: granted.value });
         Ok(())
     }
 
@@ -115,7 +113,7 @@ impl Locks {
 
     /// Releases all after their job, and names those that are left to their TTL.
     pub(crate) async fn release(self, client: &Client) {
-        self.end_each(client, |client, Lock { grant, until, .. }| async move {
+        self.end_each(client, |client, Lock { grant, until }| async move {
             let client = client.with_budget(until.remaining().min(GRACE));
             let resource = &grant.resource;
             if let Err(error) = client.release(resource, grant.token).await {
@@ -130,8 +128,9 @@ impl Locks {
 
     /// Keeps all until `end`, and releases them.
     pub(crate) async fn release_at(self, client: &Client, end: BootInstant) {
-        self.end_each(client, |client, Lock { grant, until, .. }| {
-            Linger { client, grant, until, end }.release()
+        self.end_each(client, |client, Lock { grant, until }| {
+            Linger { client, resource: grant.resource.into_owned(), token: grant.token, until, end }
+                .release()
         })
         .await;
     }

@@ -6,7 +6,8 @@ use super::signals::{Signals, ends};
 use super::terminal;
 use crate::service::FAIL_FAST;
 use crate::waiting;
-use leasehold_client::{Acquire, Client, Error, new_request_id};
+use leasehold_client::api::Error;
+use leasehold_client::{Acquire, Client, new_request_id};
 use rustix::process::{Signal, WaitOptions, wait};
 use std::time::{Duration, Instant};
 
@@ -56,7 +57,7 @@ impl LockRequest<'_> {
         locks: &mut Locks,
         signals: &mut Signals,
     ) -> Result<WaitOutcome, Error> {
-        let mut granted = Box::pin(self.request(client).wait(self.wait).grant_with_slot());
+        let mut granted = Box::pin(self.request(client).wait(self.wait).api().grant());
         loop {
             let signal = tokio::select! {
                 // A grant is of no use if an earlier lock is lost by then.
@@ -128,7 +129,7 @@ impl LockRequest<'_> {
         if self.leave(client).await {
             return;
         }
-        if let Ok(grant) = self.request(&client.with_budget(GRACE)).grant().await {
+        if let Ok(grant) = self.request(&client.with_budget(GRACE)).api().grant().await {
             release(client, &grant).await;
         }
     }

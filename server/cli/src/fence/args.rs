@@ -7,7 +7,7 @@ use crate::{complain, exit, service};
 use clap::builder::PossibleValuesParser;
 use clap::{ArgGroup, Args, Command, CommandFactory as _, Parser, value_parser};
 use leasehold_fences::{Race, postgres, redis};
-use leasehold_wire::schema::EXACT_MAX;
+use leasehold_wire::api::schema::EXACT_MAX;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use crate::service;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Command, Subcommand as _};
 use leasehold_ready_policies::LANGUAGES;
-use leasehold_wire::{BindingMode, BindingRole, CountBy, OnFailure};
+use leasehold_wire::api::{BindingMode, BindingRole, CountBy, OnFailure};
 use std::path::PathBuf;
 
 const AFTER: &str = "\

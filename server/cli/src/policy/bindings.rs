@@ -9,7 +9,7 @@ use super::{input, render, versions};
 use crate::failure::Failure;
 use crate::service::Service;
 use clap::ArgMatches;
-use leasehold_wire::{Binding, BindingMode, BindingRule, WithCoverage};
+use leasehold_wire::api::{Binding, BindingMode, SetBinding};
 
 pub(super) async fn bind(
     given: &Bind,
@@ -17,7 +17,7 @@ pub(super) async fn bind(
     service: &Service,
 ) -> Result<(), Failure> {
     let name = given.target.binding.as_str();
-    let old = versions::if_found(service.client.binding_with_coverage(name).await)?;
+    let old = versions::if_found(service.client.api().binding(name).await)?;
     // Only a new binding gets its policy from a rule, so that none replaces another policy unasked.
     let has_rules = !RuleSet::of_flags(line)?.is_empty();
     let cel = Named { name: rules::POLICY.to_owned(), version: None };
@@ -28,8 +28,8 @@ pub(super) async fn bind(
         let advice = "to create it, give --pattern and --policy or --rule";
         return Err(Failure::Usage(format!("there is no binding `{name}`; {advice}")));
     }
-    let mut new = old.clone().map(|old| BindingRule::from(old.inner.current)).unwrap_or_default();
-    let bound = Named { name: new.policy, version: new.version };
+    let mut new = old.clone().map(|old| SetBinding::from(old.current)).unwrap_or_default();
+    let bound = Named { name: new.policy.clone(), version: new.version };
     let policy = policy.unwrap_or(&bound);
     let version = versions::find(service, policy).await?;
     if policy.name != bound.name {
@@ -40,19 +40,17 @@ pub(super) async fn bind(
     if let Some(patterns) = &mut except {
         patterns.retain(|pattern| !pattern.is_empty());
     }
-    let new = BindingRule {
-        except: except.or(new.except),
-        count_by: given.count_by.or(new.count_by),
-        pattern: pattern.map_or(new.pattern, str::to_owned),
-        policy: policy.name.clone(),
-        version: Some(version.version),
-        settings: input::settings(line, &version.about, new.settings)?,
-        order: given.order.unwrap_or(new.order),
-        role: given.role.unwrap_or(new.role),
-        on_failure: given.on_failure.unwrap_or(new.on_failure),
-        mode: given.mode.or(new.mode),
-        on_renew: given.on_renew.unwrap_or(new.on_renew),
-    };
+    new.except = except.or(new.except);
+    new.count_by = given.count_by.or(new.count_by);
+    new.pattern = pattern.map_or(new.pattern, str::to_owned);
+    new.policy.clone_from(&policy.name);
+    new.version = Some(version.version);
+    new.settings = input::settings(line, &version.about, new.settings)?;
+    new.order = given.order.unwrap_or(new.order);
+    new.role = given.role.unwrap_or(new.role);
+    new.on_failure = given.on_failure.unwrap_or(new.on_failure);
+    new.mode = given.mode.or(new.mode);
+    new.on_renew = given.on_renew.unwrap_or(new.on_renew);
     put(&given.target, service, &new, old.as_ref()).await
 }
 
@@ -61,32 +59,35 @@ pub(super) async fn switch(
     service: &Service,
     mode: BindingMode,
 ) -> Result<(), Failure> {
-    let old = service.client.binding_with_coverage(&given.binding).await?.value;
-    put(given, service, &BindingRule { mode: Some(mode), ..old.current.clone().into() }, Some(&old))
-        .await
+    let old = service.client.api().binding(&given.binding).await?.value;
+    put(given, service, &in_mode(&old, mode), Some(&old)).await
+}
+
+/// The current revision with nothing but its mode changed.
+fn in_mode(binding: &Binding, mode: BindingMode) -> SetBinding {
+    let mut rule = SetBinding::from(binding.current.clone());
+    rule.mode = Some(mode);
+    rule
 }
 
 async fn put(
     given: &Target,
     service: &Service,
-    new: &BindingRule,
-    old: Option<&WithCoverage<Binding>>,
+    new: &SetBinding,
+    old: Option<&Binding>,
 ) -> Result<(), Failure> {
     let expected = given.if_revision.or(old.map(|old| old.current.revision));
     // A second, equal revision would turn the next rollback into no change.
     if let Some(old) = old
         && expected == Some(old.current.revision)
-        && *new == BindingRule::from(old.current.clone())
+        && *new == SetBinding::from(old.current.clone())
     {
-        return service.output.show(old, |old| render::unchanged(old));
+        return service.output.show(old, render::unchanged);
     }
-    let replaced = old.map(|old| &old.inner);
-    let now = set(service, &given.binding, new, replaced, expected, given.reason.text()).await?;
+    let now = set(service, &given.binding, new, old, expected, given.reason.text()).await?;
     // Whom a rehearsal would have refused is the last thing to know before it counts.
-    let is_rehearsed = |old: &&WithCoverage<Binding>| {
-        old.current.mode == BindingMode::Shadow
-            && *new
-                == BindingRule { mode: Some(BindingMode::Enforce), ..old.current.clone().into() }
+    let is_rehearsed = |old: &&Binding| {
+        old.current.mode == BindingMode::Shadow && *new == in_mode(old, BindingMode::Enforce)
     };
     let rehearsal = old.filter(is_rehearsed).and_then(render::activity);
     service.output.show(&now, |now| {
@@ -102,7 +103,7 @@ async fn put(
 pub(super) async fn set(
     service: &Service,
     name: &str,
-    new: &BindingRule,
+    new: &SetBinding,
     old: Option<&Binding>,
     expected: Option<u64>,
     reason: Option<&str>,
@@ -110,14 +111,15 @@ pub(super) async fn set(
     let (mut new, old) = (new.clone(), old.map(|old| &old.current));
     new.except.take_if(|except| **except == *old.map_or(&[][..], |old| &old.except));
     new.count_by.take_if(|by| *by == old.map(|old| old.count_by).unwrap_or_default());
-    let answer = service.client.set_binding_rule(name, &new, expected, reason).await;
+    let answer = service.client.api().set_binding(name, &new, expected, reason).await;
     Ok(answer.map_err(|error| point_at_mistakes(error.into(), &new.settings))?.value)
 }
 
 pub(super) async fn roll_back(given: &Rollback, service: &Service) -> Result<(), Failure> {
     let Target { binding, reason, .. } = &given.target;
     let expected = expected(&given.target, service).await?;
-    let now = service.client.roll_back_binding(binding, given.to, expected, reason.text()).await?;
+    let now =
+        service.client.api().roll_back_binding(binding, given.to, expected, reason.text()).await?;
     service.output.show(&now.value, render::binding)
 }
 
@@ -132,6 +134,6 @@ pub(super) async fn unbind(given: &Target, service: &Service) -> Result<(), Fail
 async fn expected(given: &Target, service: &Service) -> Result<u64, Failure> {
     match given.if_revision {
         Some(revision) => Ok(revision),
-        None => Ok(service.client.binding(&given.binding).await?.current.revision),
+        None => Ok(service.client.api().binding(&given.binding).await?.current.revision),
     }
 }

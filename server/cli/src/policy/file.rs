@@ -10,10 +10,10 @@ use super::{bindings, input, render, versions};
 use crate::failure::Failure;
 use crate::output::{self, Output, escape};
 use crate::service::Service;
-use leasehold_wire::pattern::{Pattern, doubt};
-use leasehold_wire::policy_version::{NAME_ALLOWED, is_name};
-use leasehold_wire::{
-    Binding, BindingMode, BindingRole, BindingRule, CountBy, OnFailure, PolicyRequest, Settings,
+use leasehold_wire::api::pattern::{Pattern, doubt};
+use leasehold_wire::api::policy_version::{NAME_ALLOWED, is_name};
+use leasehold_wire::api::{
+    Binding, BindingMode, BindingRole, CountBy, OnFailure, PolicyRequest, SetBinding, Settings,
     TestPolicy,
 };
 use serde::{Deserialize, Serialize};
@@ -78,20 +78,18 @@ impl Entry {
     }
 
     /// The binding of an entry whose rules are expanded, for this version of its policy.
-    fn into_rule(self, policy: String, version: u64) -> BindingRule {
-        BindingRule {
-            pattern: self.pattern,
-            except: Some(self.except),
-            policy,
-            version: Some(version),
-            mode: Some(self.mode),
-            role: self.role,
-            order: self.order,
-            on_failure: self.on_failure,
-            on_renew: self.on_renew,
-            count_by: Some(self.count_by),
-            settings: self.settings,
-        }
+    fn into_rule(self, policy: String, version: u64) -> SetBinding {
+        let mut rule = SetBinding::new(self.pattern, policy);
+        rule.except = Some(self.except);
+        rule.version = Some(version);
+        rule.mode = Some(self.mode);
+        rule.role = self.role;
+        rule.order = self.order;
+        rule.on_failure = self.on_failure;
+        rule.on_renew = self.on_renew;
+        rule.count_by = Some(self.count_by);
+        rule.settings = self.settings;
+        rule
     }
 }
 
@@ -99,8 +97,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-impl From<BindingRule> for Entry {
-    fn from(mut rule: BindingRule) -> Self {
+impl From<SetBinding> for Entry {
+    fn from(mut rule: SetBinding) -> Self {
         let RuleSet { rules, max_ttl } = RuleSet::take(&rule.policy, &mut rule.settings);
         Self {
             pattern: rule.pattern,
@@ -127,7 +125,7 @@ struct Step {
     action: &'static str,
     differences: Vec<Difference>,
     #[serde(skip)]
-    new: Option<BindingRule>,
+    new: Option<SetBinding>,
 }
 
 #[derive(Serialize)]
@@ -138,7 +136,7 @@ struct Difference {
 }
 
 pub(super) async fn export(service: &Service) -> Result<(), Failure> {
-    let all = service.client.bindings().all().await?;
+    let all = service.client.api().bindings().all().await?;
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| !one.read_only);
     if !others.is_empty() {
         let names: Vec<_> = others.iter().map(|one| &*one.name).collect();
@@ -147,7 +145,7 @@ pub(super) async fn export(service: &Service) -> Result<(), Failure> {
             names.join(", ")
         ));
     }
-    let entries = own.into_iter().map(|one| (one.name, BindingRule::from(one.current).into()));
+    let entries = own.into_iter().map(|one| (one.name, SetBinding::from(one.current).into()));
     let file = File { bindings: entries.collect() };
     let text = toml::to_string(&file).map_err(|error| Failure::Local(error.to_string()))?;
     service.output.show(&file, |_| text.trim_end())
@@ -156,7 +154,7 @@ pub(super) async fn export(service: &Service) -> Result<(), Failure> {
 pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failure> {
     let Apply { file: path, reason, .. } = given;
     let wanted = read(path, service).await?;
-    let all = service.client.bindings().all().await?;
+    let all = service.client.api().bindings().all().await?;
     let old = |name: &str| all.iter().find(|one| one.name == name);
     let mut steps: Vec<_> =
         wanted.iter().map(|(name, new)| step(name, old(name), Some(new))).collect();
@@ -222,7 +220,7 @@ async fn make(
 }
 
 /// The rules of a file, with their versions, and with settings that their policies accept.
-async fn read(path: &Path, service: &Service) -> Result<BTreeMap<String, BindingRule>, Failure> {
+async fn read(path: &Path, service: &Service) -> Result<BTreeMap<String, SetBinding>, Failure> {
     // A rule of several lines must not differ between two checkouts of one file.
     let text = input::text(path)?.replace("\r\n", "\n");
     let at = |offset: usize, why: &str| {
@@ -262,7 +260,7 @@ async fn read(path: &Path, service: &Service) -> Result<BTreeMap<String, Binding
     Ok(rules)
 }
 
-async fn checked(mut entry: Entry, service: &Service) -> Result<BindingRule, Failure> {
+async fn checked(mut entry: Entry, service: &Service) -> Result<SetBinding, Failure> {
     Pattern::parse(&entry.pattern)
         .and_then(|it| it.exceptions(&entry.except))
         .map_err(|wrong| Failure::Usage(wrong.to_string()))?;
@@ -281,14 +279,13 @@ async fn checked(mut entry: Entry, service: &Service) -> Result<BindingRule, Fai
     // A binding can be switched off while its policy is broken.
     if entry.mode != BindingMode::Off {
         let request = PolicyRequest { resource: "a".into(), ..PolicyRequest::default() };
-        let test =
-            TestPolicy { request, settings: entry.settings.clone(), ..TestPolicy::default() };
-        service.client.test_policy(&named.name, version.version, &test).await?;
+        let test = TestPolicy::new(request, entry.settings.clone());
+        service.client.api().test_policy(&named.name, version.version, &test).await?;
     }
     Ok(entry.into_rule(named.name, version.version))
 }
 
-fn step(name: &str, old: Option<&Binding>, new: Option<&BindingRule>) -> Step {
+fn step(name: &str, old: Option<&Binding>, new: Option<&SetBinding>) -> Step {
     let (from, to) = (fields(old.map(|old| old.current.clone().into())), fields(new.cloned()));
     let names: BTreeSet<_> = from.keys().chain(to.keys()).collect();
     let pairs = names.into_iter().map(|field| Difference {
@@ -310,7 +307,7 @@ fn step(name: &str, old: Option<&Binding>, new: Option<&BindingRule>) -> Step {
 }
 
 /// What the file would say of a rule, by key.
-fn fields(rule: Option<BindingRule>) -> BTreeMap<String, Value> {
+fn fields(rule: Option<SetBinding>) -> BTreeMap<String, Value> {
     let mut all: BTreeMap<String, Value> =
         serde_json::from_value(json!(rule.map(Entry::from))).unwrap_or_default();
     if let Some(Value::Object(settings)) = all.remove("settings") {
@@ -353,9 +350,8 @@ mod tests {
             json!({"rules": ["a"], "messages": ["one", "too many"]}),
         ] {
             let settings: Settings = serde_json::from_value(settings).expect("settings");
-            let policy = rules::POLICY.to_owned();
-            let bound =
-                BindingRule { policy, settings: settings.clone(), ..BindingRule::default() };
+            let mut bound = SetBinding::new("", rules::POLICY);
+            bound.settings = settings.clone();
             let exported = toml::to_string(&Entry::from(bound)).expect("TOML");
             let mut entry: Entry = toml::from_str(&exported).expect("an entry");
             entry.expand_rules().expect("nothing is set twice");

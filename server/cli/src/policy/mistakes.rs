@@ -3,7 +3,7 @@
 use super::rules::{MAX_TTL, RULES, texts};
 use crate::failure::Failure;
 use crate::output::escape;
-use leasehold_wire::Settings;
+use leasehold_wire::api::Settings;
 
 /// How many characters are shown of a long line. If it wrapped, the caret would point elsewhere.
 const WIDTH: usize = 70;

@@ -32,7 +32,7 @@ use crate::failure::Failure;
 use crate::service::Service;
 use args::Remote;
 use clap::ArgMatches;
-use leasehold_wire::BindingMode;
+use leasehold_wire::api::BindingMode;
 
 /// The name of the command.
 pub const NAME: &str = "policy";

@@ -40,7 +40,7 @@ pub fn new(dir: &Path, language: &str, output: Output) -> Result<(), Failure> {
 
 /// Both a policy and a crate can have such a name.
 fn is_name(name: &str) -> bool {
-    leasehold_wire::policy_version::is_name(name)
+    leasehold_wire::api::policy_version::is_name(name)
         && name.starts_with(char::is_alphabetic)
         && !name.contains('.')
 }

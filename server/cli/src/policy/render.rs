@@ -5,9 +5,9 @@ use crate::duration::human;
 use crate::output::escape;
 use crate::table::Table;
 use crate::when;
-use leasehold_wire::{
+use leasehold_wire::api::{
     Backtested, Binding, BindingMode, BindingRevision, Coverage, Policy, PolicyAbout, PolicyOnNode,
-    PolicyOutcome, PolicyUploaded, RefusedRequest, Settings, VerdictCounts, WithCoverage,
+    PolicyOutcome, PolicyUploaded, RefusedRequest, Settings, VerdictCounts,
 };
 use serde_json::json;
 
@@ -145,7 +145,7 @@ pub(super) fn changed(now: &Binding) -> String {
 }
 
 /// What a revision has said, and to whom it has said no.
-pub(super) fn activity(binding: &WithCoverage<Binding>) -> Option<String> {
+pub(super) fn activity(binding: &Binding) -> Option<String> {
     let did = binding.activity.as_ref()?;
     let VerdictCounts { allow, adjust, deny, shed, failed } = did.verdicts;
     let is_shadow = binding.current.mode == BindingMode::Shadow;
@@ -195,7 +195,7 @@ fn said(answer: Option<&PolicyOutcome>, failure: Option<&str>) -> String {
     answer.map_or_else(|| format!("failed: {}", failure.unwrap_or_default()), outcome)
 }
 
-pub(super) fn history(one: &WithCoverage<Binding>) -> String {
+pub(super) fn history(one: &Binding) -> String {
     let all = [&one.current].into_iter().chain(&one.earlier).map(|revision| (&one.name, revision));
     let head = format!("{}\n\n{}", binding(one), revisions(all).without("BINDING"));
     join([head].into_iter().chain(activity(one)), "\n\n")
@@ -242,8 +242,8 @@ pub(super) fn settings(settings: &Settings) -> String {
     join(settings.iter().map(|(key, value)| format!("{key}={}", json!(value))), " ")
 }
 
-pub(super) fn backtested(tested: &WithCoverage<Backtested>) -> String {
-    let Backtested { recorded, evaluated, changed, .. } = tested.inner;
+pub(super) fn backtested(tested: &Backtested) -> String {
+    let Backtested { recorded, evaluated, changed, .. } = *tested;
     let covered = tested.coverage.as_ref();
     if recorded == 0 {
         return format!("No recorded request matches.\n{}", coverage(covered));

@@ -6,7 +6,7 @@ use crate::args::parsed;
 use crate::failure::Failure;
 use crate::output::escape;
 use clap::ArgMatches;
-use leasehold_wire::{SettingValue, Settings};
+use leasehold_wire::api::{SettingValue, Settings};
 use serde::{Deserialize, Serialize};
 
 pub(super) const POLICY: &str = "cel";

@@ -8,8 +8,9 @@ use crate::notice;
 use crate::output::escape;
 use crate::service::Service;
 use clap::ArgMatches;
-use leasehold_client::{Answer, Error};
-use leasehold_wire::{Backtest, Code, PolicyVersion, Problem};
+use leasehold_client::Answer;
+use leasehold_client::api::Error;
+use leasehold_wire::api::{Backtest, Code, PolicyVersion, Problem};
 use serde_json::json;
 use std::fs::File;
 use std::io::Write as _;
@@ -17,7 +18,7 @@ use std::io::Write as _;
 pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Failure> {
     let name = given.name.as_str();
     // A quick read first, so that a long compile is not announced as a service that is down.
-    if_found(service.client.binding(name).await)?;
+    if_found(service.client.api().binding(name).await)?;
     let wasm = match &given.file {
         Some(path) => input::wasm(path)?,
         None => {
@@ -62,8 +63,8 @@ pub(super) async fn pull(given: &args::Pull, service: &Service) -> Result<(), Fa
 
 pub(super) async fn list(service: &Service) -> Result<(), Failure> {
     let policies = service.client.policies().all().await?;
-    let bindings = service.client.bindings().all().await?;
-    let ready = match service.client.ready_policies().all().await {
+    let bindings = service.client.api().bindings().all().await?;
+    let ready = match service.client.ready_policies().all().await.map_err(Error::from) {
         Err(error) if is_no_route(&error) => Vec::new(),
         ready => ready?,
     };
@@ -74,7 +75,7 @@ pub(super) async fn list(service: &Service) -> Result<(), Failure> {
 /// A policy and a binding may have the same name.
 pub(super) async fn show(name: &str, service: &Service) -> Result<(), Failure> {
     let policy = if_found(service.client.policy(name).await)?;
-    let binding = if_found(service.client.binding_with_coverage(name).await)?;
+    let binding = if_found(service.client.api().binding(name).await)?;
     let mut parts: Vec<_> =
         policy.iter().map(render::policy).chain(binding.iter().map(render::history)).collect();
     if parts.is_empty() {
@@ -111,7 +112,7 @@ pub(super) async fn backtest(
     let candidate = find(service, named).await?;
     let binding = given.binding.clone();
     let bound = match &binding {
-        Some(name) => Some(service.client.binding(name).await?.value.current),
+        Some(name) => Some(service.client.api().binding(name).await?.value.current),
         None => None,
     };
     // The same settings that `bind` would keep.
@@ -121,8 +122,7 @@ pub(super) async fn backtest(
     let settings = input::settings(line, &candidate.about, kept)?;
     let pattern = given.pattern.clone();
     let request = Backtest { binding, pattern, settings: Some(settings.clone()) };
-    let tested =
-        service.client.backtest_with_coverage(&named.name, candidate.version, &request).await;
+    let tested = service.client.api().backtest(&named.name, candidate.version, &request).await;
     let tested = tested.map_err(|error| point_at_mistakes(error.into(), &settings))?;
     if tested.redacted > 0 {
         let count = tested.redacted;
@@ -162,8 +162,8 @@ pub(super) async fn find(service: &Service, named: &Named) -> Result<PolicyVersi
     })
 }
 
-pub(super) fn if_found<T>(answer: Result<Answer<T>, Error>) -> Result<Option<T>, Error> {
-    match answer {
+pub(super) fn if_found<T>(answer: Result<Answer<T>, impl Into<Error>>) -> Result<Option<T>, Error> {
+    match answer.map_err(Into::<Error>::into) {
         Err(error) if error.code() == Some(Code::NotFound) && !is_no_route(&error) => Ok(None),
         other => other.map(|answer| Some(answer.value)),
     }
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn only_an_unknown_route_hints_at_an_upgrade() {
         let found = |detail: &'static str| {
-            if_found::<()>(Err(Problem::new(404, Code::NotFound, detail).into()))
+            if_found::<()>(Err(Error::from(Problem::new(404, Code::NotFound, detail))))
         };
         assert_eq!(found("there is no binding `b`"), Ok(None));
         let error = found("there is nothing at this address").expect_err("no route");

@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
-use leasehold_wire::Access;
+use leasehold_wire::api::Access;
 
 const AFTER: &str = "\
 The report covers the last hour. A straggler is a client that still connects without a credential

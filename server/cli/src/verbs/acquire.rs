@@ -4,7 +4,7 @@ use crate::duration::{duration, human};
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::{args, holder, nesting, notice, output, waiting, when};
-use leasehold_wire::{Grant, WithSlot};
+use leasehold_wire::api::Grant;
 use std::time::Duration;
 
 const AFTER: &str = "\
@@ -106,12 +106,12 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
         request = request.holding_token(resource, *token);
     }
     let line = async { Some(waiting::for_lock(client, resource, wait).await) };
-    let granted = waiting::announce(request.grant_with_slot(), line).await?;
+    let granted = waiting::announce(request.api().grant(), line).await?;
     service.output.show(&granted.value, |grant| render(grant, granted.remaining()))
 }
 
-fn render(grant: &WithSlot<Grant<'_>>, remaining: Duration) -> String {
-    let mode = holder::slot_or_mode(grant, grant.mode);
+fn render(grant: &Grant<'_>, remaining: Duration) -> String {
+    let mode = holder::slot_or_mode(grant.slot, grant.permits, grant.mode);
     let policies = match &*grant.policies {
         [] => String::new(),
         all => format!("; TTL {}, policies: {}", human(grant.ttl_ms), holder::verdicts(all)),

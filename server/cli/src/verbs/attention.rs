@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
-use leasehold_wire::{Attention, Severity};
+use leasehold_wire::api::{Attention, Severity};
 
 const AFTER: &str = "\
 Example:

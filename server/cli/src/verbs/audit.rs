@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{pages, when};
-use leasehold_wire::AuditRecord;
+use leasehold_wire::api::AuditRecord;
 
 const AFTER: &str = "\
 Example:

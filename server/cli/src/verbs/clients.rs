@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{holder, pages, when};
-use leasehold_wire::ClientSummary;
+use leasehold_wire::api::ClientSummary;
 
 const AFTER: &str = "\
 Example:

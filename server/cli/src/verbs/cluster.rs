@@ -7,16 +7,16 @@ use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
-use leasehold_wire::{
-    AddNode, ClusterAccess, ClusterReport, ClusterStatus, LiftHold, NodeChanged, NodeRole,
-    NodeStanding, NodeStatus, TransferLeadership,
+use leasehold_wire::api::{
+    AddNode, Cluster, ClusterAccess, ClusterNode, LiftHold, NodeChanged, NodeRole, NodeStanding,
+    TransferLeadership,
 };
 
 pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failure> {
     let client = &service.client;
     match action {
         Action::Status => {
-            let report = service.get::<ClusterReport<'static>>("/v1/cluster", &[]).await?;
+            let report = service.get::<Cluster<'static>>("/v1/cluster", &[]).await?;
             service.show(&report, render_report)
         }
         Action::Init { wait } => members::init(Wait::new(*wait), service).await,
@@ -31,7 +31,7 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
         Action::Promote { node, wait, reason } => {
             let request = change(*node, reason);
             let promoted = Wait::new(*wait)
-                .retry(is_behind, async || client.promote_node(&request).await)
+                .retry(is_behind, async || Ok(client.promote_node(&request).await?))
                 .await?;
             service.output.show(&promoted.value, render_change)
         }
@@ -78,8 +78,8 @@ fn render_change(changed: &NodeChanged) -> String {
     }
 }
 
-fn render_report(report: &ClusterReport<'_>) -> String {
-    let mut paragraphs = vec![render(&report.status)];
+fn render_report(report: &Cluster<'_>) -> String {
+    let mut paragraphs = vec![render(report)];
     for member in &report.network {
         let named = |warning: &String| format!("Node {}: {}", member.id, escape(warning));
         paragraphs.extend(member.warnings.iter().map(named));
@@ -100,7 +100,7 @@ fn render_access(access: &ClusterAccess) -> String {
     paragraphs.join("\n\n")
 }
 
-fn render(cluster: &ClusterStatus<'_>) -> String {
+fn render(cluster: &Cluster<'_>) -> String {
     let id = cluster.cluster_id.as_deref().map_or_else(|| "none yet".to_owned(), escape);
     let leads = match cluster.leader {
         Some(leader) => format!("node {leader} is the leader in term {}", cluster.term),
@@ -119,8 +119,8 @@ fn render(cluster: &ClusterStatus<'_>) -> String {
     format!("Cluster {id}: {leads}, {}.\n\n{table}", majority(cluster))
 }
 
-fn details(report: &ClusterReport<'_>) -> Table {
-    Table::of(report.status.nodes.iter().filter(|node| node.role != NodeRole::Unreachable))
+fn details(report: &Cluster<'_>) -> Table {
+    Table::of(report.nodes.iter().filter(|node| node.role != NodeRole::Unreachable))
         .column("NODE", |node| node.id)
         .optional("LOG", |node| node.log_index)
         .optional("COMMITTED", |node| node.committed_index)
@@ -140,7 +140,7 @@ fn details(report: &ClusterReport<'_>) -> Table {
 }
 
 /// Describes how many more voters may fail.
-fn majority(cluster: &ClusterStatus<'_>) -> String {
+fn majority(cluster: &Cluster<'_>) -> String {
     let voters = || cluster.nodes.iter().filter(|node| node.voter);
     let answering = voters().filter(|node| node.role != NodeRole::Unreachable).count();
     let needed = voters().count() / 2 + 1;
@@ -162,7 +162,7 @@ const CLOCK_OFF_MS: u64 = 1_000;
 /// A smaller lag is normal under load.
 const BEHIND: u64 = 100;
 
-fn notes(node: &NodeStatus<'_>, cluster: &ClusterStatus<'_>, newest: u64) -> Vec<String> {
+fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<String> {
     let mut notes = Vec::new();
     if node.id == cluster.this_node {
         notes.push("served this request".to_owned());
@@ -191,7 +191,7 @@ fn notes(node: &NodeStatus<'_>, cluster: &ClusterStatus<'_>, newest: u64) -> Vec
 }
 
 /// Mixed profiles break election timing.
-fn profiles_differ(cluster: &ClusterStatus<'_>) -> bool {
+fn profiles_differ(cluster: &Cluster<'_>) -> bool {
     let mut profiles = cluster.nodes.iter().filter_map(|node| node.raft_profile.as_deref());
     let first = profiles.next();
     profiles.any(|profile| Some(profile) != first)

@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
-use leasehold_wire::Config;
+use leasehold_wire::api::Config;
 
 const AFTER: &str = "\
 Example:

@@ -10,9 +10,7 @@ use crate::{args, complain, pages};
 use clap::ArgGroup;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use leasehold_util::{file, secret};
-use leasehold_wire::{
-    CreateCredential, Credential, CredentialCreated, CredentialRequest, Page, Role, WithRule,
-};
+use leasehold_wire::api::{CreateCredential, Credential, CredentialCreated, Page, Role};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -173,8 +171,12 @@ async fn ids_of(principal: &str, service: &Service) -> Result<Vec<String>, Failu
             "no credential has the principal {principal:?}: {advice}"
         )));
     }
-    let own =
-        service.client.get::<leasehold_wire::Caller>("/v1/whoami", &[]).await?.value.credential;
+    let own = service
+        .client
+        .get::<leasehold_wire::api::Caller>("/v1/whoami", &[])
+        .await?
+        .value
+        .credential;
     ids.sort_by_key(|id| Some(id) == own.as_ref());
     Ok(ids)
 }
@@ -182,29 +184,25 @@ async fn ids_of(principal: &str, service: &Service) -> Result<Vec<String>, Failu
 async fn create(given: &Create, service: &Service) -> Result<(), Failure> {
     let own = given.secret_file.as_ref().map(|path| file::secret(path));
     let own = own.transpose().map_err(Failure::Usage)?;
-    let wanted = CreateCredential {
-        role: given.role,
-        scopes: given.scope.clone(),
-        read_scopes: given.read_scope.clone(),
-        principal: given.principal.clone(),
-        expires_in_ms: given.expires_in.map(args::ms),
-        jwt_subject: given.jwt_subject.clone(),
-        certificate_name: given.certificate_name.clone(),
-        sha256: own.map(|text| secret::to_hex(&secret::sha256(text.as_bytes()))),
-        reason: given.reason.text().map(str::to_owned),
-    };
-    let mut wanted = CredentialRequest::from(wanted);
+    let mut wanted = CreateCredential::new(given.role);
+    wanted.scopes = given.scope.clone();
+    wanted.read_scopes = given.read_scope.clone();
+    wanted.principal = given.principal.clone();
+    wanted.expires_in_ms = given.expires_in.map(args::ms);
+    wanted.jwt_subject = given.jwt_subject.clone();
+    wanted.certificate_name = given.certificate_name.clone();
+    wanted.sha256 = own.map(|text| secret::to_hex(&secret::sha256(text.as_bytes())));
+    wanted.reason = given.reason.text().map(str::to_owned);
     wanted.issuer = given.issuer.clone();
     wanted.claims = given.claim.clone();
     wanted.unscoped = given.unscoped;
     wanted.replace = given.replace.clone();
-    let made = service.client.request_credential(&wanted).await?.value;
-    let CredentialCreated {
-        credential: Credential { id, principal, role, scopes, read_scopes, .. },
-        secret,
-    } = &made.base;
-    let who =
-        made.rule().map_or_else(|| principal.clone(), |rule| format!("{principal} with {rule}"));
+    let made = service.client.api().create_credential(&wanted).await?.value;
+    let CredentialCreated { credential, secret, .. } = &made;
+    let Credential { id, principal, role, scopes, read_scopes, .. } = credential;
+    let who = credential
+        .rule()
+        .map_or_else(|| principal.clone(), |rule| format!("{principal} with {rule}"));
     let line = format!(
         "{} gives {} the role {role} on {}",
         escape(id),
@@ -218,7 +216,7 @@ async fn create(given: &Create, service: &Service) -> Result<(), Failure> {
     service.output.show(&made, |_| secret.clone().unwrap_or(line))
 }
 
-fn table(all: &[WithRule<Credential>]) -> Table {
+fn table(all: &[Credential]) -> Table {
     Table::of(all)
         .column("ID", |one| &one.id)
         .column("PRINCIPAL", |one| &one.principal)

@@ -5,7 +5,7 @@ use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{args, pages};
-use leasehold_wire::{Code, DomainSettings, SetDomainSettings};
+use leasehold_wire::api::{Code, Domain, SetDomain};
 
 const AFTER: &str = "\
 The domain of a lock is the part before the first slash of its name, or `default`.
@@ -38,7 +38,7 @@ pub(crate) struct Set {
     queue_max: Option<u64>,
     /// The domain's weight when an overloaded cluster divides its capacity [default: 1]
     #[arg(long, value_name = "N")]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=SetDomainSettings::SHARE_MAX))]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=SetDomain::SHARE_MAX))]
     share: Option<u64>,
     /// Keep this domain's latency low by throttling flooding domains harder
     #[arg(long)]
@@ -69,19 +69,11 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
     match action {
         Action::List(paging) => {
             let empty = "No domain has settings of its own.";
-            pages::show::<DomainSettings<'static>>(
-                service,
-                paging,
-                "/v1/domains",
-                &[],
-                empty,
-                table,
-            )
-            .await
+            pages::show::<Domain<'static>>(service, paging, "/v1/domains", &[], empty, table).await
         }
         Action::Get { domain } => {
             let query = [("domain", Some(domain.as_str()))];
-            let reply = service.get::<DomainSettings<'static>>("/v1/domains", &query).await?;
+            let reply = service.get::<Domain<'static>>("/v1/domains", &query).await?;
             service.show(&reply, render)
         }
         Action::Set(given) => set(given, service).await,
@@ -91,16 +83,15 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
 
 async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
     let domain = given.domain.as_str();
-    let settings = SetDomainSettings {
-        queue_max: given.queue_max,
-        share: given.share,
-        strict_latency: given.strict_latency,
-        long_waits: given.long_waits,
-    };
+    let mut settings = SetDomain::default();
+    settings.queue_max = given.queue_max;
+    settings.share = given.share;
+    settings.strict_latency = given.strict_latency;
+    settings.long_waits = given.long_waits;
     let version = version(given, service, domain).await?;
     let reason = given.reason.text();
     let now =
-        service.client.set_domain_settings(domain, &settings, version.as_deref(), reason).await?;
+        service.client.api().set_domain(domain, &settings, version.as_deref(), reason).await?;
     service.output.show(&now.value, render)
 }
 
@@ -108,7 +99,7 @@ async fn reset(given: &Reset, service: &Service) -> Result<(), Failure> {
     let domain = given.domain.as_str();
     let version = match given.if_version.as_deref() {
         Some(version) => version.to_owned(),
-        None => service.client.domain(domain).await?.version.clone().into_owned(),
+        None => service.client.api().domain(domain).await?.version.clone().into_owned(),
     };
     let done = service.client.reset_domain(domain, &version, given.reason.text()).await?;
     service.output.show(&done.value, |_| "the domain now uses the default settings")
@@ -119,32 +110,30 @@ async fn version(given: &Set, service: &Service, domain: &str) -> Result<Option<
     if let Some(version) = given.if_version.as_deref() {
         return Ok(Some(version.to_owned()));
     }
-    match service.client.domain(domain).await {
+    match service.client.api().domain(domain).await {
         Ok(found) => Ok(Some(found.version.clone().into_owned())),
         Err(error) if error.code() == Some(Code::NotFound) => Ok(None),
         Err(error) => Err(error.into()),
     }
 }
 
-fn render(
-    DomainSettings { domain, share, strict_latency, long_waits }: &DomainSettings<'_>,
-) -> String {
+fn render(domain: &Domain<'_>) -> String {
     let queue_max = match domain.queue_max {
         Some(max) => format!("at most {max} waiters per lock"),
         None => "the default limit on waiters per lock".to_owned(),
     };
-    let share = share.map(|share| format!(", a share of {share}")).unwrap_or_default();
-    let strict = if *strict_latency { ", strict latency" } else { "" };
-    let waits = if *long_waits { ", long waits" } else { "" };
+    let share = domain.share.map(|share| format!(", a share of {share}")).unwrap_or_default();
+    let strict = if domain.strict_latency { ", strict latency" } else { "" };
+    let waits = if domain.long_waits { ", long waits" } else { "" };
     let (name, version) = (escape(&domain.domain), escape(&domain.version));
     format!("{name}: {queue_max}{share}{strict}{waits} (version {version})")
 }
 
-fn table(domains: &[DomainSettings<'static>]) -> Table {
+fn table(domains: &[Domain<'static>]) -> Table {
     Table::of(domains)
-        .column("DOMAIN", |one| &one.domain.domain)
-        .optional("QUEUE MAX", |one| one.domain.queue_max)
-        .column("VERSION", |one| &one.domain.version)
+        .column("DOMAIN", |one| &one.domain)
+        .optional("QUEUE MAX", |one| one.queue_max)
+        .column("VERSION", |one| &one.version)
         .optional("SHARE", |one| one.share)
         .optional("LATENCY", |one| one.strict_latency.then_some("strict"))
         .optional("WAITS", |one| one.long_waits.then_some("long"))

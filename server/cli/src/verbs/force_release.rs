@@ -3,7 +3,7 @@
 use crate::duration::human;
 use crate::failure::Failure;
 use crate::service::Service;
-use leasehold_wire::{ForceRelease, ForceReleased, ForceWhen};
+use leasehold_wire::api::{ForceRelease, ForceReleased, ForceWhen};
 
 const AFTER: &str = "\
 By default the grant drains: it can no longer be renewed, and ends when its TTL runs out. No other

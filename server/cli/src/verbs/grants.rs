@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{holder, pages, when};
-use leasehold_wire::{EndedHow, GrantRecord, GrantState, WithSlot};
+use leasehold_wire::api::{EndedHow, GrantRecord, GrantState};
 
 const AFTER: &str = "\
 Current grants come before ended ones. Use --token with --at to check whether a token was valid
@@ -57,25 +57,18 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
         ("how", given.how.as_deref()),
     ];
     let empty = "No such grant is on record: it never existed, or is no longer in the history.";
-    pages::show::<WithSlot<GrantRecord<'static>>>(
-        service,
-        &given.paging,
-        "/v1/grants",
-        &query,
-        empty,
-        table,
-    )
-    .await
+    pages::show::<GrantRecord<'static>>(service, &given.paging, "/v1/grants", &query, empty, table)
+        .await
 }
 
-fn table(grants: &[WithSlot<GrantRecord<'static>>]) -> Table {
+fn table(grants: &[GrantRecord<'static>]) -> Table {
     let table = Table::of(grants)
         .column("TOKEN", |one| one.token)
         .column("LOCK", |one| &one.resource)
         .column("CLIENT", |one| &one.client_id)
-        .column("MODE", |one| holder::slot_or_mode(one, one.mode))
+        .column("MODE", |one| holder::slot_or_mode(one.slot, one.permits, one.mode))
         .column("GRANTED", |one| when::both(one.granted_at))
-        .column("STATE", |one| state(&one.inner))
+        .column("STATE", |one| state(one))
         .column("WAITED", |one| human(one.granted_at.0.saturating_sub(one.asked_at.0)))
         .column("PRINCIPAL", |one| &one.principal)
         .optional("FROM", |one| one.address.as_deref())

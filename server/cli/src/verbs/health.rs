@@ -4,7 +4,7 @@ use crate::duration::duration;
 use crate::failure::Failure;
 use crate::notice;
 use crate::service::{ATTEMPT_MAX, FAIL_FAST, Service};
-use leasehold_wire::Health;
+use leasehold_wire::api::Health;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 

@@ -6,8 +6,8 @@ use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{args, holder, pages, when};
-use leasehold_wire::{
-    DrainingGrant, EndedGrant, HexId, KeepAlive, KeptAlive, LeaseWithPrincipal, Metadata, OpenLease,
+use leasehold_wire::api::{
+    DrainingGrant, EndedGrant, HexId, KeepAlive, KeptAlive, Lease, Metadata, OpenLease,
 };
 use std::time::Duration;
 
@@ -95,15 +95,7 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
 async fn list(given: &List, service: &Service) -> Result<(), Failure> {
     let query = [("client_id", given.client_id.as_deref())];
     let empty = "No lease is open.";
-    pages::show::<LeaseWithPrincipal<'static>>(
-        service,
-        &given.paging,
-        "/v1/leases",
-        &query,
-        empty,
-        table,
-    )
-    .await
+    pages::show::<Lease<'static>>(service, &given.paging, "/v1/leases", &query, empty, table).await
 }
 
 async fn open(given: &Open, service: &Service) -> Result<(), Failure> {
@@ -156,7 +148,7 @@ async fn end(id: HexId, client_id: Option<&str>, service: &Service) -> Result<()
     let ended = match client_id {
         Some(_) => service.client.end_lease(id).await?,
         None => {
-            let lease = service.client.lease_status(id).await?;
+            let lease = service.client.api().lease_status(id).await?;
             let owner = lease.client_id.clone().into_owned();
             service.client.with_client_id(&owner).end_lease(id).await?
         }
@@ -165,12 +157,11 @@ async fn end(id: HexId, client_id: Option<&str>, service: &Service) -> Result<()
 }
 
 async fn show(id: HexId, service: &Service) -> Result<(), Failure> {
-    let lease =
-        service.get::<LeaseWithPrincipal<'static>>(&format!("/v1/leases/{id}"), &[]).await?;
+    let lease = service.get::<Lease<'static>>(&format!("/v1/leases/{id}"), &[]).await?;
     service.show(&lease, render)
 }
 
-fn render(lease: &LeaseWithPrincipal<'_>) -> String {
+fn render(lease: &Lease<'_>) -> String {
     let table = Table::of(lease.grants.iter().flatten())
         .column("LOCK", |one| &one.resource)
         .column("TOKEN", |one| one.token)
@@ -191,10 +182,10 @@ fn render(lease: &LeaseWithPrincipal<'_>) -> String {
     }
 }
 
-fn table(leases: &[LeaseWithPrincipal<'_>]) -> Table {
+fn table(leases: &[Lease<'_>]) -> Table {
     Table::of(leases)
         .column("LEASE", |one| one.lease_id)
-        .column("CLIENT", |one| holder::label(&one.client_id, one.principal.as_ref()))
+        .column("CLIENT", |one| holder::label(&one.client_id, one.principal.as_deref()))
         .column("TTL", |one| human(one.ttl_ms))
         .column("OPENED", |one| when::ago(one.opened_at))
         .column("ENDS IN", |one| human(one.earliest_end_in_ms))

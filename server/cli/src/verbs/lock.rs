@@ -6,7 +6,7 @@ use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{holder, when};
-use leasehold_wire::{Holder, LockWithWait, Semaphore, Waiter, WithPrincipals};
+use leasehold_wire::api::{Holder, Lock, Semaphore, Waiter};
 
 const AFTER: &str = "\
 Example:
@@ -22,24 +22,23 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> {
     let query = [("resource", Some(given.resource.as_str()))];
-    service.show(
-        &service.get::<WithPrincipals<LockWithWait<'static>>>("/v1/lock", &query).await?,
-        render,
-    )
+    service.show(&service.get::<Lock<'static>>("/v1/lock", &query).await?, render)
 }
 
-fn render(answer: &WithPrincipals<LockWithWait<'_>>) -> String {
-    let LockWithWait { lock, predicted_wait_ms, typical_hold_ms } = &answer.inner;
+fn render(lock: &Lock<'_>) -> String {
     let token = lock.last_token.map(|token| format!(" The last token was {token}."));
     let token = token.unwrap_or_default();
     let name = escape(&lock.resource);
     if lock.holders.is_empty() && lock.queue.is_empty() {
         return format!("{name} is free.{token}");
     }
-    let usage = answer.semaphore.as_ref().map(|it| format!(" {}", usage(it))).unwrap_or_default();
+    let usage = lock.semaphore.as_ref().map(|it| format!(" {}", usage(it))).unwrap_or_default();
     let mut text = match lock.holders.len() {
         0 => format!("{name} is free.{token}\n"),
-        _ => format!("{name} is held.{usage}\n\n{}\n", holders(&lock.holders, answer)),
+        _ => format!(
+            "{name} is held.{usage}\n\n{}\n",
+            holders(&lock.holders, &lock.holder_principals, lock.semaphore.as_ref())
+        ),
     };
     text.push('\n');
     match lock.queue_length {
@@ -51,7 +50,7 @@ fn render(answer: &WithPrincipals<LockWithWait<'_>>) -> String {
             }
         }
     }
-    if let Some((wait, hold)) = predicted_wait_ms.zip(*typical_hold_ms) {
+    if let Some((wait, hold)) = lock.predicted_wait_ms.zip(lock.typical_hold_ms) {
         let (wait, hold) = (human(wait), human(hold));
         text.push_str(&format!(
             "\n\nRecent holders kept it for about {hold}, so a new waiter would wait about {wait}."
@@ -64,11 +63,13 @@ pub(crate) fn usage(semaphore: &Semaphore) -> String {
     format!("{} of {} permits are taken.", semaphore.used, semaphore.permits)
 }
 
-pub(crate) fn holders<T>(holders: &[Holder<'_>], answer: &WithPrincipals<T>) -> Table {
-    let principals = &answer.holder_principals;
-    let semaphore = answer.semaphore.as_ref();
+pub(crate) fn holders(
+    holders: &[Holder<'_>],
+    principals: &[String],
+    semaphore: Option<&Semaphore>,
+) -> Table {
     let table = Table::of(holders.iter().enumerate())
-        .column("HOLDER", |(at, one)| holder::label(&one.client_id, principals.get(at)))
+        .column("HOLDER", |(at, one)| holder::label_of(one, principals.get(at)))
         .column("TOKEN", |(_, one)| one.token)
         .column("MODE", |(_, one)| holder::mode(one.mode))
         .optional("SLOT", |(_, one)| semaphore.and_then(|it| it.slot_of(one.token)))
@@ -84,8 +85,11 @@ pub(crate) fn holders<T>(holders: &[Holder<'_>], answer: &WithPrincipals<T>) -> 
 pub(crate) fn waiters(waiters: &[Waiter<'_>]) -> Table {
     Table::of(waiters)
         .column("#", |one| one.position)
-        .column("WAITER", |one| &one.client_id)
-        .column("MODE", |one| holder::mode(one.mode))
+        .column("WAITER", |one| holder::label(&one.client_id, one.principal.as_deref()))
+        .column("MODE", |one| match one.permits {
+            Some(permits) => format!("1 of {permits} permits"),
+            None => holder::mode(one.mode).to_owned(),
+        })
         .column("PRIORITY", |one| one.priority)
         .column("WAITED", |one| human(one.waiting_ms))
         .optional("FROM", |one| one.address.as_deref())

@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{holder, pages, when};
-use leasehold_wire::{LockSummary, WithPrincipals};
+use leasehold_wire::api::LockSummary;
 
 const AFTER: &str = "\
 Example:
@@ -59,11 +59,11 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
     pages::show(service, &given.paging, "/v1/locks", &query, empty, table).await
 }
 
-fn table(locks: &[WithPrincipals<LockSummary<'static>>]) -> Table {
+fn table(locks: &[LockSummary<'static>]) -> Table {
     Table::of(locks.iter().map(|lock| (lock, lock.holders.first())))
         .column("LOCK", |(lock, _)| &lock.resource)
         .optional("HOLDER", |(lock, first)| {
-            let label = holder::label(&first?.client_id, lock.holder_principals.first());
+            let label = holder::label_of(first?, lock.holder_principals.first());
             match lock.holders_total.saturating_sub(1) {
                 0 => Some(label),
                 more => Some(format!("{label} and {more} more")),

@@ -5,9 +5,10 @@ use crate::args;
 use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
-use leasehold_client::{Client, Error};
-use leasehold_wire::{
-    ChangeNode, ClusterFounded, ClusterStatus, Code, MoveConfirmed, NodeRole, NodeStatus, Problem,
+use leasehold_client::Client;
+use leasehold_client::api::Error;
+use leasehold_wire::api::{
+    ChangeNode, Cluster, ClusterFounded, ClusterNode, Code, MoveConfirmed, NodeRole, Problem,
 };
 use serde::Serialize;
 use std::time::{Duration, Instant};
@@ -65,7 +66,7 @@ pub(super) fn is_behind(problem: &Problem<'_>) -> bool {
 pub(super) async fn init(wait: Wait, service: &Service) -> Result<(), Failure> {
     let budget = wait.limit.max(FOUNDING_MIN);
     let client = service.client.with_budget(budget);
-    let founded = wait.retry(is_absent, async || client.found_cluster().await).await?;
+    let founded = wait.retry(is_absent, async || Ok(client.found_cluster().await?)).await?;
     wait_until_all_serve(&client, budget).await;
     service.output.show(&founded.value, |ClusterFounded { voters }| {
         format!("the nodes {voters:?} now form a cluster")
@@ -81,9 +82,9 @@ async fn wait_until_all_serve(client: &Client, budget: Duration) {
 
 async fn until_all_serve(client: &Client) {
     loop {
-        if let Ok(cluster) = client.get::<ClusterStatus<'static>>("/v1/cluster", &[]).await
+        if let Ok(cluster) = client.api().cluster().await
             && cluster.value.leader.is_some()
-            && cluster.value.nodes.iter().all(NodeStatus::is_fit)
+            && cluster.value.nodes.iter().all(ClusterNode::is_fit)
         {
             return;
         }
@@ -98,7 +99,7 @@ fn is_absent(problem: &Problem<'_>) -> bool {
 pub(super) async fn confirm_move(wait: Wait, service: &Service) -> Result<(), Failure> {
     let budget = wait.limit.max(FOUNDING_MIN);
     let client = service.client.with_budget(budget);
-    let confirmed = wait.retry(is_absent, async || client.confirm_move().await).await?;
+    let confirmed = wait.retry(is_absent, async || Ok(client.confirm_move().await?)).await?;
     if confirmed.value.missing.is_empty() {
         wait_until_all_serve(&client, budget).await;
     }
@@ -140,15 +141,16 @@ pub(super) async fn replace(given: &Replace, service: &Service) -> Result<(), Fa
     let client = &service.client;
     let wait = Wait::new(given.wait);
     let look = async || {
-        let cluster = client.get::<ClusterStatus<'static>>("/v1/cluster", &[]).await?;
+        let cluster = client.api().cluster().await?;
         pairs(&cluster.value, given.node, given.by).map_err(|problem| Error::from(*problem))
     };
     for pair in wait.retry(is_behind, look).await? {
         let remove = change(pair.removed, &given.reason);
         let promote = change(pair.promoted, &given.reason);
         let is_busy = |problem: &Problem<'_>| problem.retry_after_ms.is_some();
-        wait.retry(is_busy, async || client.remove_node(&remove).await).await?;
-        let promoted = wait.retry(is_behind, async || client.promote_node(&promote).await).await;
+        wait.retry(is_busy, async || Ok(client.remove_node(&remove).await?)).await?;
+        let promoted =
+            wait.retry(is_behind, async || Ok(client.promote_node(&promote).await?)).await;
         promoted.inspect_err(|_| {
             crate::complain(&format!(
                 "node {} was removed, but promoting its replacement failed; run `leasehold \
@@ -168,16 +170,16 @@ pub(super) async fn replace(given: &Replace, service: &Service) -> Result<(), Fa
 
 /// Each lost voter with its learner. Not found means that the learner may still come.
 pub(super) fn pairs(
-    ClusterStatus { nodes, leader, .. }: &ClusterStatus<'_>,
+    Cluster { nodes, leader, .. }: &Cluster<'_>,
     old: Option<u64>,
     new: Option<u64>,
 ) -> Result<Vec<Replaced>, Box<Problem<'static>>> {
     let learners = || nodes.iter().filter(|node| node.role == NodeRole::Learner);
-    let is_lost = |node: &&NodeStatus<'_>| node.voter && node.role == NodeRole::Unreachable;
+    let is_lost = |node: &&ClusterNode<'_>| node.voter && node.role == NodeRole::Unreachable;
     let lost = || nodes.iter().filter(is_lost).filter(|node| old.is_none_or(|id| id == node.id));
     let pairs = lost().filter_map(|lost| {
         let fits =
-            |it: &&NodeStatus<'_>| new.map_or(it.peer_addr == lost.peer_addr, |id| id == it.id);
+            |it: &&ClusterNode<'_>| new.map_or(it.peer_addr == lost.peer_addr, |id| id == it.id);
         Some(Replaced { removed: lost.id, promoted: learners().find(fits)?.id })
     });
     let pairs: Vec<_> = pairs.collect();

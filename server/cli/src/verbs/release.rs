@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use crate::service::Service;
-use leasehold_wire::{Release, Released};
+use leasehold_wire::api::{Release, Released};
 
 const AFTER: &str = "\
 Releasing a lock twice is not an error.

@@ -4,7 +4,7 @@ use crate::args;
 use crate::duration::{duration, human};
 use crate::failure::Failure;
 use crate::service::Service;
-use leasehold_wire::Renewed;
+use leasehold_wire::api::Renewed;
 use std::time::Duration;
 
 const AFTER: &str = "\
@@ -30,7 +30,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> {
-    let body = leasehold_wire::Renew {
+    let body = leasehold_wire::api::Renew {
         resource: given.resource.as_str().into(),
         token: given.token,
         client_id: given.client_id.as_deref().map(Into::into),

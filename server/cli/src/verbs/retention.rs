@@ -5,7 +5,7 @@ use crate::duration::{duration, human};
 use crate::failure::Failure;
 use crate::service::Service;
 use clap::ArgGroup;
-use leasehold_wire::{Retention, SetRetention};
+use leasehold_wire::api::{Retention, SetRetention};
 use std::time::Duration;
 
 const PATH: &str = "/v1/retention";

@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
-use leasehold_wire::Stats;
+use leasehold_wire::api::Stats;
 
 const AFTER: &str = "\
 Example:

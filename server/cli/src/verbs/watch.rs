@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::output::{self, Output, escape, json};
 use crate::service::Service;
 use leasehold_client::{WatchFilter, WatchItem};
-use leasehold_wire::{Event, Gap};
+use leasehold_wire::api::{Event, Gap};
 use serde::Serialize;
 use std::pin::pin;
 

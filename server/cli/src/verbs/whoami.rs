@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
-use leasehold_wire::{AuthMode, Caller, WithRule};
+use leasehold_wire::api::{AuthMode, Caller};
 
 const AFTER: &str = "\
 Example:
@@ -15,11 +15,11 @@ Example:
 pub(crate) struct Args {}
 
 pub(crate) async fn run(service: &Service) -> Result<(), Failure> {
-    service.show(&service.get::<WithRule<Caller>>("/v1/whoami", &[]).await?, render)
+    service.show(&service.get::<Caller>("/v1/whoami", &[]).await?, render)
 }
 
-fn render(caller: &WithRule<Caller>) -> String {
-    let Caller { principal, role, scopes, read_scopes, .. } = &caller.base;
+fn render(caller: &Caller) -> String {
+    let Caller { principal, role, scopes, read_scopes, .. } = caller;
     let basis = match (&caller.credential, caller.auth) {
         (Some(id), _) => format!("credential {}", escape(id)),
         (None, AuthMode::Off) => "this node checks no credentials".to_owned(),

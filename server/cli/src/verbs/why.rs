@@ -7,7 +7,7 @@ use crate::holder;
 use crate::output::escape;
 use crate::service::Service;
 use clap::ArgGroup;
-use leasehold_wire::{WhyWithWait, WithPrincipals};
+use leasehold_wire::api::Why;
 
 const AFTER: &str = "\
 Example:
@@ -33,13 +33,11 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
         ("client_id", given.client_id.as_deref()),
         ("request_id", given.request_id.as_deref()),
     ];
-    let answer =
-        service.get::<WithPrincipals<WhyWithWait<'static>>>("/v1/lock/why", &query).await?;
+    let answer = service.get::<Why<'static>>("/v1/lock/why", &query).await?;
     service.show(&answer, render)
 }
 
-fn render(answer: &WithPrincipals<WhyWithWait<'_>>) -> String {
-    let why = &answer.inner.why;
+fn render(why: &Why<'_>) -> String {
     let mut parts = vec![escape(&why.explanation)];
     if let Some(waiter) = &why.waiter {
         parts.push(format!(
@@ -48,11 +46,13 @@ fn render(answer: &WithPrincipals<WhyWithWait<'_>>) -> String {
             waiters(std::slice::from_ref(waiter))
         ));
     }
-    let taken = answer.semaphore.as_ref().map(usage);
+    let taken = why.semaphore.as_ref().map(usage);
     // The explanation has these words if the permits are the reason for a wait.
     parts.extend(taken.filter(|it| !why.explanation.contains(it.trim_end_matches('.'))));
     if !why.holders.is_empty() {
-        parts.push(holders(&why.holders, answer).to_string());
+        parts.push(
+            holders(&why.holders, &why.holder_principals, why.semaphore.as_ref()).to_string(),
+        );
     }
     if why.holders_total > why.holders.len() {
         parts.push(format!("The lock has {} holders in total.", why.holders_total));
@@ -68,9 +68,7 @@ fn render(answer: &WithPrincipals<WhyWithWait<'_>>) -> String {
             waiters(&why.ahead)
         ));
     }
-    for step in why.cycle.iter().flatten() {
-        parts.push(format!("{} waits for {}", escape(&step.client_id), escape(&step.resource)));
-    }
+    parts.extend(why.cycle.iter().flatten().map(holder::step));
     let reached = why.limits.iter().filter(|limit| limit.used >= limit.max);
     for limit in reached {
         parts.push(format!("The limit {} is reached: {} of {}", limit.name, limit.used, limit.max));

@@ -294,7 +294,7 @@ async fn a_slow_renewal_is_hedged_and_outlasts_the_refusal_of_another_server() {
     let (slow, third) = (slow.await, third.await);
     let client = Client::builder().servers([slow.url(), refusing.url(), third.url()]);
     let client = client.attempt_timeout(PATIENCE).build().expect("legal settings");
-    let grant = client.acquire("r").grant().await.expect("a grant");
+    let grant = client.acquire("r").api().grant().await.expect("a grant");
     let mut renewer = Renewer::for_grant(&client, &grant).expect("it can be encoded");
     renewer.timeout = PATIENCE;
 

@@ -3,7 +3,7 @@
 use super::key_set::KeySet;
 use super::{Access, AccessSettings};
 use crate::tls::now_ms;
-use leasehold_wire::{AuthMode, Concern, Severity, Time};
+use leasehold_wire::api::{AuthMode, Concern, Severity, Time};
 use std::collections::BTreeMap;
 
 /// A credential needs attention in the last fifth of its life, and at most for a long weekend.

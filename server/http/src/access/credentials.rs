@@ -15,7 +15,7 @@ use leasehold_core::{Catalog, Principal, Scope};
 use leasehold_node::{CLOSED_KEY, CREDENTIAL_KEYS};
 use leasehold_util::reload::Reloaded;
 use leasehold_util::{file, secret};
-use leasehold_wire::{Credential, CredentialKind, WithRule};
+use leasehold_wire::api::{Credential, CredentialKind};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -41,7 +41,7 @@ pub(crate) fn person_keys(principal: &Principal) -> (String, String) {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Stored {
     #[serde(flatten)]
-    pub(crate) credential: WithRule<Credential>,
+    pub(crate) credential: Credential,
     /// Of the secret, in hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sha256: Option<String>,
@@ -62,14 +62,14 @@ pub(crate) enum Proof {
 }
 
 impl Stored {
-    pub(crate) fn new(credential: WithRule<Credential>, sha256: Option<String>) -> Self {
+    pub(crate) fn new(credential: Credential, sha256: Option<String>) -> Self {
         Self { credential, sha256, subject_of_issuer: None }
     }
 
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let mut stored: Self = serde_json::from_slice(bytes).ok()?;
         if let Some(subject) = stored.subject_of_issuer.take() {
-            stored.credential.base.subject = Some(subject);
+            stored.credential.subject = Some(subject);
         }
         Some(stored)
     }
@@ -77,7 +77,7 @@ impl Stored {
     /// `jwt_issuer` is the URL of `--jwt-issuer`.
     pub(crate) fn write(mut self, jwt_issuer: Option<&str>) -> Vec<u8> {
         if self.credential.issuer.as_deref().is_some_and(|own| Some(own) != jwt_issuer) {
-            self.subject_of_issuer = self.credential.base.subject.take();
+            self.subject_of_issuer = self.credential.subject.take();
         }
         serde_json::to_vec(&self).expect("all keys are text")
     }
@@ -93,18 +93,18 @@ impl Stored {
     }
 
     pub(crate) fn proof(&self) -> Option<Proof> {
-        let WithRule { base, issuer, claims, .. } = self.credential.clone();
-        match base.kind {
+        let Credential { kind, subject, principal, issuer, claims, .. } = self.credential.clone();
+        match kind {
             CredentialKind::Secret => secret::from_hex(self.sha256.as_ref()?).map(Proof::Secret),
-            CredentialKind::Certificate => base.subject.map(Proof::Certificate),
-            CredentialKind::Jwt if claims.is_empty() => Some(Proof::Subject(issuer, base.subject?)),
-            CredentialKind::Jwt => Some(Proof::Claims(issuer, base.principal, claims)),
+            CredentialKind::Certificate => subject.map(Proof::Certificate),
+            CredentialKind::Jwt if claims.is_empty() => Some(Proof::Subject(issuer, subject?)),
+            CredentialKind::Jwt => Some(Proof::Claims(issuer, principal, claims)),
         }
     }
 
     fn caller(&self) -> Option<Caller> {
         let Credential { id, principal, role, scopes, read_scopes, expires_at, .. } =
-            &self.credential.base;
+            &self.credential;
         let scope = |more: &[String]| match scopes.is_empty() {
             true => Scope::default(),
             false => Scope::of(scopes.iter().chain(more).cloned()),
@@ -124,7 +124,7 @@ impl Stored {
 #[derive(Debug, Default)]
 pub(crate) struct Credentials {
     pub(crate) version: u64,
-    pub(crate) by_id: BTreeMap<String, (WithRule<Credential>, Caller)>,
+    pub(crate) by_id: BTreeMap<String, (Credential, Caller)>,
     pub(crate) by_proof: HashMap<Proof, Caller>,
     /// The certificates' names, in lower case.
     by_dns_name: HashMap<String, Caller>,

@@ -6,7 +6,7 @@ use super::jwk::{Key, read_keys};
 use crate::caller::Denied;
 use crate::failure::Fault;
 use leasehold_util::{file, secret};
-use leasehold_wire::{Concern, Severity};
+use leasehold_wire::api::{Concern, Severity};
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -46,7 +46,7 @@ use leasehold_core::{Command, Principal};
 use leasehold_node::{Failure, Node};
 use leasehold_util::metrics::Maker;
 use leasehold_util::secret;
-use leasehold_wire::{self as wire, AuthMode, Code, Problem, Time};
+use leasehold_wire::api::{self, AuthMode, Code, Problem, Time};
 use parking_lot::RwLock;
 use prometheus::{IntCounterVec, IntGaugeVec, Registry};
 use ring::hmac;
@@ -440,10 +440,7 @@ impl Access {
             (caller.principal.is_anonymous(), !channel.is_tls && self.settings.tls.is_some());
         if self.mode() != AuthMode::Transitional {
             let detail = "this port requires TLS: write https:// instead of http://";
-            let problem = || Problem {
-                reason: Some("tls".into()),
-                ..Problem::new(403, Code::Forbidden, detail)
-            };
+            let problem = || Problem::new(403, Code::Forbidden, detail).with_reason("tls");
             return if plain { Err(Box::new(problem())) } else { Ok(()) };
         }
         if anonymous || plain {
@@ -456,14 +453,14 @@ impl Access {
         Ok(())
     }
 
-    pub(crate) fn report(&self) -> wire::Access {
+    pub(crate) fn report(&self) -> api::Access {
         self.visitors.report()
     }
 
-    pub(crate) fn as_member(&self) -> wire::MemberAccess {
+    pub(crate) fn as_member(&self) -> api::MemberAccess {
         let keys =
             self.settings.cluster_keys.as_ref().map(|keys| keys.get().fingerprints().to_vec());
-        wire::MemberAccess::new(self.node.id(), self.settings.auth, keys.unwrap_or_default())
+        api::MemberAccess::new(self.node.id(), self.settings.auth, keys.unwrap_or_default())
     }
 }
 
@@ -479,5 +476,5 @@ fn cut_off() -> Denied {
         credential is still valid; the credential in --admin-credential-file works without a \
         leader";
     let problem = Problem::new(503, Code::NoLeader, detail);
-    Box::new(Problem { reason: Some("credentials".into()), retry_after_ms: Some(250), ..problem })
+    Box::new(problem.with_reason("credentials").with_retry_after_ms(250))
 }

@@ -6,7 +6,7 @@ use super::fetch::{self, blocking, https_url};
 use super::issuer::{Discovery, Issuer};
 use crate::caller::{Denied, quoted, unauthenticated};
 use leasehold_util::file;
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 use oauth2::basic::{
     BasicErrorResponse, BasicErrorResponseType, BasicRevocationErrorResponse,
     BasicTokenIntrospectionResponse, BasicTokenType,

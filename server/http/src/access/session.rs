@@ -8,7 +8,7 @@ use actix_web::http::header::{HeaderMap, HeaderValue};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use leasehold_core::Principal;
 use leasehold_util::secret;
-use leasehold_wire::CredentialKind;
+use leasehold_wire::api::CredentialKind;
 
 pub(super) struct Session {
     credential: String,

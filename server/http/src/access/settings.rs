@@ -6,7 +6,7 @@ use super::provider::Oidc;
 use crate::tls::Tls;
 use leasehold_node::ClusterKeys;
 use leasehold_util::reload::Reloaded;
-use leasehold_wire::AuthMode;
+use leasehold_wire::api::AuthMode;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! a stranger can neither write to the log of the cluster nor push records out of the audit.
 
 use crate::tls::now_ms;
-use leasehold_wire::{Access, Denial, Straggler, Time};
+use leasehold_wire::api::{Access, Denial, Straggler, Time};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -22,7 +22,7 @@ use crate::tls::Channel;
 use crate::trace::TraceId;
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_util::tls::Stream;
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 use socket2::SockRef;
 use std::io;
 use std::pin::Pin;
@@ -331,8 +331,10 @@ fn recognise(bytes: &[u8]) -> Option<Problem<'static>> {
         (b"31", true) => {
             let detail = "the request has more than 96 headers, or its request line and headers \
                 exceed 128 KiB";
-            let expected = Some("at most 96 headers and 128 KiB in all".into());
-            Some(Problem { expected, ..Problem::new(431, Code::HeadersTooLarge, detail) })
+
+            let mut problem = Problem::new(431, Code::HeadersTooLarge, detail);
+            problem.expected = Some("at most 96 headers and 128 KiB in all".into());
+            Some(problem)
         }
         _ => None,
     }

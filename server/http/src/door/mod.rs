@@ -16,7 +16,7 @@ use actix_http::RequestHead;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use leasehold_node::{Call, Failure};
-use leasehold_wire::{AuthMode, Code};
+use leasehold_wire::api::{AuthMode, Code};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

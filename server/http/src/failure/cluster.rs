@@ -3,7 +3,7 @@
 use super::{outcome_unknown, retry, soon, with_field};
 use crate::failure::Fault;
 use leasehold_node::{MembershipError, TransferError};
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 
 /// Retry delay while a change is in progress or a learner catches up.
 const CHANGED_MS: u64 = 1_000;
@@ -23,14 +23,16 @@ pub(crate) fn membership(error: &MembershipError) -> Problem<'static> {
             "the leader changed during the request; the cluster membership was not changed",
         ),
         E::ShuttingDown => soon(Code::ShuttingDown, "the node is stopping"),
-        E::OutcomeUnknown => Problem { detail: error.to_string().into(), ..outcome_unknown(None) },
+        E::OutcomeUnknown => {
+            let mut problem = outcome_unknown(None);
+            problem.detail = error.to_string().into();
+            problem
+        }
         E::NoSuchNode { .. } => {
             with_field("id", Problem::new(404, Code::NotFound, error.to_string()))
         }
-        E::Removed { .. } => Problem {
-            reason: Some("id_retired".into()),
-            ..with_field("id", Problem::new(404, Code::NotFound, error.to_string()))
-        },
+        E::Removed { .. } => with_field("id", Problem::new(404, Code::NotFound, error.to_string()))
+            .with_reason("id_retired"),
         E::InProgress { .. } => retry(CHANGED_MS, conflict("in_progress")),
         E::Behind { .. } => retry(CHANGED_MS, conflict("behind")),
         E::NotHeardOf { .. } => retry(CHANGED_MS, conflict("not_heard_of")),
@@ -84,7 +86,7 @@ pub(crate) fn unfit(id: u64, why: &str) -> Problem<'static> {
 
 fn conflict(reason: &'static str, error: &dyn ToString) -> Problem<'static> {
     let problem = Problem::new(409, Code::Conflict, error.to_string());
-    Problem { reason: Some(reason.into()), ..problem }
+    problem.with_reason(reason)
 }
 
 #[cfg(test)]

@@ -1,16 +1,12 @@
 //! The error type of handlers.
 
-use leasehold_policy_host::Objection;
-use leasehold_wire::{Code, Invalid, Problem};
+use leasehold_wire::api::{Code, Invalid, Problem};
 use std::any::Any;
-use std::sync::Arc;
 
 /// A problem with its headers and its cause for the log.
 #[derive(Debug)]
 pub(crate) struct Fault {
     pub(crate) problem: Box<Problem<'static>>,
-    /// The binding that refused the request.
-    pub(crate) binding: Option<Arc<str>>,
     /// The methods that the route takes.
     pub(crate) allow: Option<String>,
     /// For the log only: what must not be shown to clients.
@@ -23,26 +19,13 @@ pub(crate) struct Fault {
 
 impl From<Box<Problem<'static>>> for Fault {
     fn from(problem: Box<Problem<'static>>) -> Self {
-        Self {
-            problem,
-            binding: None,
-            allow: None,
-            internal: None,
-            warnings: Vec::new(),
-            was_queued: false,
-        }
+        Self { problem, allow: None, internal: None, warnings: Vec::new(), was_queued: false }
     }
 }
 
 impl From<Problem<'static>> for Fault {
     fn from(problem: Problem<'static>) -> Self {
         Box::new(problem).into()
-    }
-}
-
-impl From<Objection> for Fault {
-    fn from(objection: Objection) -> Self {
-        Self { binding: objection.binding, ..Self::from(objection.problem) }
     }
 }
 
@@ -72,12 +55,12 @@ impl Fault {
     pub(crate) fn headers_too_large(max: usize) -> Self {
         let detail = format!("the request line and headers have more than {max} bytes");
         let problem = Problem::new(431, Code::HeadersTooLarge, detail);
-        Problem { max: Some(max as u64), ..problem }.into()
+        problem.with_max(max as u64).into()
     }
 
     pub(crate) fn stuck(thread: &str) -> Self {
         let detail = format!("{thread} is stuck: restart the process");
-        Problem { reason: Some("stuck".into()), ..Problem::new(503, Code::NotReady, detail) }.into()
+        Problem::new(503, Code::NotReady, detail).with_reason("stuck").into()
     }
 
     pub(crate) fn not_ready(waits_for: &str) -> Self {
@@ -88,7 +71,7 @@ impl Fault {
     /// A refusal at a bound of this node.
     pub(crate) fn at_bound(code: Code, reason: &'static str, max: usize, detail: String) -> Self {
         let problem = super::retry(super::SOON_MS, Problem::new(503, code, detail));
-        Problem { reason: Some(reason.into()), max: Some(max as u64), ..problem }.into()
+        problem.with_reason(reason).with_max(max as u64).into()
     }
 
     pub(crate) fn panicked(panic: &(dyn Any + Send)) -> Self {

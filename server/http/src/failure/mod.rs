@@ -11,7 +11,7 @@ use crate::to_wire;
 use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, CycleStep, Grant, Refusal};
 use leasehold_node::{Failure, Gone, Holder, OverQuota, WaitTimeout};
-use leasehold_wire::{Code, Problem, Time};
+use leasehold_wire::api::{Code, Problem, Time};
 
 /// Retry delay for a short-lived cause.
 const SOON_MS: u64 = 1_000;
@@ -152,18 +152,19 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         }
         Refusal::Draining => {
             let detail = "an operator is force-releasing the grant, so it can no longer be renewed";
-            Problem { reason: Some("draining".into()), ..Problem::new(409, Code::Conflict, detail) }
+            Problem::new(409, Code::Conflict, detail).with_reason("draining")
         }
-        Refusal::RequestEnded { token, how, ended_at_ms } => Problem {
-            how: Some(to_wire::ended_how(how).into()),
-            ended_at: Some(Time(ended_at_ms)),
-            token: token.map(|token| token.0),
-            ..Problem::new(
+        Refusal::RequestEnded { token, how, ended_at_ms } => {
+            let mut problem = Problem::new(
                 410,
                 Code::GrantEnded,
                 "the grant or wait that this request refers to has already ended",
-            )
-        },
+            );
+            problem.how = Some(to_wire::ended_how(how).into());
+            problem.ended_at = Some(Time(ended_at_ms));
+            problem.token = token.map(|token| token.0);
+            problem
+        }
         Refusal::RequestReused => {
             let detail = "this request id was already used for a different request";
             with_field("request_id", Problem::new(422, Code::RequestIdReused, detail))
@@ -171,10 +172,9 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         Refusal::VersionDiffers { current } => {
             let current = current.map_or_else(|| "none".to_owned(), |now| now.0.to_string());
             let detail = format!("version conflict: the current version is {current}");
-            Problem {
-                current: Some(current.into()),
-                ..Problem::new(412, Code::PreconditionFailed, detail)
-            }
+            let mut problem = Problem::new(412, Code::PreconditionFailed, detail);
+            problem.current = Some(current.into());
+            problem
         }
         Refusal::NotWaiting => Problem::new(
             404,
@@ -203,12 +203,11 @@ fn blocked(blockers: &Blockers) -> Problem<'static> {
 
 fn held(holders: &[Holder], total: usize, queue_length: usize) -> Problem<'static> {
     let detail = who_holds(holders, total);
-    Problem {
-        holders: Some(to_wire::holders(holders)),
-        holders_total: Some(total),
-        queue_length: Some(queue_length),
-        ..Problem::new(409, Code::Held, detail)
-    }
+    let mut problem = Problem::new(409, Code::Held, detail);
+    problem.holders = Some(to_wire::holders(holders));
+    problem.holders_total = Some(total);
+    problem.queue_length = Some(queue_length);
+    problem
 }
 
 /// It names the lock, because a client may have asked for several in one call.
@@ -216,10 +215,13 @@ fn who_holds(holders: &[Holder], total: usize) -> String {
     let Some(Holder { grant, .. }) = holders.first() else {
         return "other clients are queued for the lock".to_owned();
     };
-    let client = &grant.owner.client;
+    let client = match to_wire::principal(&grant.owner.principal) {
+        Some(principal) => format!("{} ({principal})", grant.owner.client),
+        None => grant.owner.client.to_string(),
+    };
     let who = match (total, grant.address) {
         (1, Some(address)) => format!("{client} from {address}"),
-        (1, None) => client.to_string(),
+        (1, None) => client,
         _ => format!("{total} clients"),
     };
     match grant.permit {
@@ -255,15 +257,14 @@ fn wait_timeout(timeout: &WaitTimeout) -> Problem<'static> {
         timeout.waited_ms,
         who_holds(&timeout.holders, timeout.holders_total)
     );
-    Problem {
-        waited_ms: Some(timeout.waited_ms),
-        position: Some(timeout.position),
-        retry_after_ms: timeout.retry_after_ms,
-        holders: Some(holders),
-        holders_total: Some(timeout.holders_total),
-        queue_length: Some(timeout.queue_length),
-        ..Problem::new(409, Code::WaitTimeout, detail)
-    }
+    let mut problem = Problem::new(409, Code::WaitTimeout, detail);
+    problem.waited_ms = Some(timeout.waited_ms);
+    problem.position = Some(timeout.position);
+    problem.retry_after_ms = timeout.retry_after_ms;
+    problem.holders = Some(holders);
+    problem.holders_total = Some(timeout.holders_total);
+    problem.queue_length = Some(timeout.queue_length);
+    problem
 }
 
 fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
@@ -292,13 +293,12 @@ fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
             None,
         ),
     };
-    Problem {
-        reason: Some(reason.into()),
-        max: Some(max),
-        queue_length: Some(queue_length),
-        retry_after_ms: retry_ms,
-        ..Problem::new(429, Code::Shed, format!("a limit is reached: {max} {what}"))
-    }
+    let mut problem = Problem::new(429, Code::Shed, format!("a limit is reached: {max} {what}"))
+        .with_reason(reason)
+        .with_max(max);
+    problem.queue_length = Some(queue_length);
+    problem.retry_after_ms = retry_ms;
+    problem
 }
 
 fn client_full(max: u64) -> Problem<'static> {
@@ -306,11 +306,7 @@ fn client_full(max: u64) -> Problem<'static> {
         "the client has reached client_grants_max ({max}), the limit on grants per client: \
          release some of its locks"
     );
-    Problem {
-        reason: Some("client".into()),
-        max: Some(max),
-        ..retry(ROOM_MS, Problem::new(429, Code::Shed, detail))
-    }
+    retry(ROOM_MS, Problem::new(429, Code::Shed, detail)).with_reason("client").with_max(max)
 }
 
 fn team_full(OverQuota { principal, bound, reserve }: &OverQuota) -> Problem<'static> {
@@ -318,35 +314,31 @@ fn team_full(OverQuota { principal, bound, reserve }: &OverQuota) -> Problem<'st
         "the team of `{principal}` (all callers with the same scope) has used its quota of \
          {bound}; the share reserved for each team is {reserve}"
     );
-    Problem {
-        reason: Some("capacity".into()),
-        max: Some(*reserve),
-        ..retry(ROOM_MS, Problem::new(429, Code::Shed, detail))
-    }
+    retry(ROOM_MS, Problem::new(429, Code::Shed, detail)).with_reason("capacity").with_max(*reserve)
 }
 
 fn deadlock(cycle: &[CycleStep]) -> Problem<'static> {
     let detail = "the wait would deadlock: it closes a cycle of clients that wait for each other";
-    Problem { cycle: Some(to_wire::cycle(cycle)), ..Problem::new(409, Code::WouldDeadlock, detail) }
+    let mut problem = Problem::new(409, Code::WouldDeadlock, detail);
+    problem.cycle = Some(to_wire::cycle(cycle));
+    problem
 }
 
 fn ttl_out_of_range(min_ms: u64, max_ms: u64) -> Problem<'static> {
     let detail = format!("`ttl_ms` must be from {min_ms} to {max_ms}");
-    Problem {
-        allowed: Some(format!("{min_ms} to {max_ms}").into()),
-        min: Some(min_ms),
-        max: Some(max_ms),
-        ..with_field("ttl_ms", Problem::new(400, Code::InvalidRequest, detail))
-    }
+    let mut problem =
+        with_field("ttl_ms", Problem::new(400, Code::InvalidRequest, detail)).with_max(max_ms);
+    problem.allowed = Some(format!("{min_ms} to {max_ms}").into());
+    problem.min = Some(min_ms);
+    problem
 }
 
 fn ttl_above_cap(cap_ms: u64) -> Problem<'static> {
     let detail = format!("the policies allow a TTL of at most {cap_ms} ms for this grant");
-    Problem {
-        reason_code: Some("ttl_above_cap".into()),
-        max: Some(cap_ms),
-        ..with_field("ttl_ms", Problem::new(403, Code::PolicyDenied, detail))
-    }
+    let mut problem =
+        with_field("ttl_ms", Problem::new(403, Code::PolicyDenied, detail)).with_max(cap_ms);
+    problem.reason_code = Some("ttl_above_cap".into());
+    problem
 }
 
 fn gone(gone: Gone) -> Problem<'static> {
@@ -354,12 +346,11 @@ fn gone(gone: Gone) -> Problem<'static> {
         Gone::Known(record) => {
             let how = to_wire::ended_how(record.how);
             let detail = format!("grant {} has ended: {how}", record.grant.token);
-            Problem {
-                how: Some(how.into()),
-                ended_at: Some(Time(record.ended_at_ms)),
-                token: Some(record.grant.token.0),
-                ..Problem::new(410, Code::GrantEnded, detail)
-            }
+            let mut problem = Problem::new(410, Code::GrantEnded, detail);
+            problem.how = Some(how.into());
+            problem.ended_at = Some(Time(record.ended_at_ms));
+            problem.token = Some(record.grant.token.0);
+            problem
         }
         Gone::Forgotten => Problem::new(
             410,
@@ -375,10 +366,9 @@ fn never(Holding { resource, token }: &Holding, holders: &[Holder]) -> Problem<'
     let detail = format!(
         "token {token} does not hold {resource}; the token of the current holder is {holder}"
     );
-    Problem {
-        holders: Some(to_wire::holders(holders)),
-        ..Problem::new(409, Code::NotHolder, detail)
-    }
+    let mut problem = Problem::new(409, Code::NotHolder, detail);
+    problem.holders = Some(to_wire::holders(holders));
+    problem
 }
 
 fn outcome_unknown(request_id: Option<&leasehold_core::RequestId>) -> Problem<'static> {
@@ -392,10 +382,9 @@ fn outcome_unknown(request_id: Option<&leasehold_core::RequestId>) -> Problem<'s
              state before you repeat it"
         }
     };
-    Problem {
-        request_id: request_id.map(|id| id.as_str().to_owned().into()),
-        ..soon(Code::OutcomeUnknown, detail)
-    }
+    let mut problem = soon(Code::OutcomeUnknown, detail);
+    problem.request_id = request_id.map(|id| id.as_str().to_owned().into());
+    problem
 }
 
 /// The problem for a forwarded read that got no answer.
@@ -408,11 +397,11 @@ fn soon(code: Code, detail: &'static str) -> Problem<'static> {
 }
 
 fn retry(after_ms: u64, problem: Problem<'static>) -> Problem<'static> {
-    Problem { retry_after_ms: Some(after_ms), ..problem }
+    problem.with_retry_after_ms(after_ms)
 }
 
 fn with_field(field: &'static str, problem: Problem<'static>) -> Problem<'static> {
-    Problem { field: Some(field.into()), ..problem }
+    problem.with_field(field)
 }
 
 #[cfg(test)]

@@ -2,16 +2,14 @@
 
 use leasehold_gate::{Budget, Refusal};
 use leasehold_node::WaitRefused;
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 use std::borrow::Cow;
 
 pub(super) fn at_gate(refusal: &Refusal) -> Problem<'static> {
-    let at_limit = |status, code, reason: &'static str, detail: &'static str| Problem {
-        reason: Some(reason.into()),
-        max: Some(refusal.max as u64),
-        ..Problem::new(status, code, detail)
+    let at_limit = |status, code, reason: &'static str, detail: &'static str| {
+        Problem::new(status, code, detail).with_reason(reason).with_max(refusal.max as u64)
     };
-    let problem = match &refusal.budget {
+    let mut problem = match &refusal.budget {
         Budget::Limit => {
             let detail =
                 "requests arrive faster than the Raft log can commit them; nothing was done";
@@ -20,25 +18,23 @@ pub(super) fn at_gate(refusal: &Refusal) -> Problem<'static> {
         Budget::Share(domain) => {
             let detail = "the domain is throttled, because it exceeds its share of the \
                  overloaded Raft log; nothing was done";
-            let domain = Some(domain.to_string().into());
-            Problem { domain, ..at_limit(429, Code::Shed, "domain", detail) }
+
+            let mut problem = at_limit(429, Code::Shed, "domain", detail);
+            problem.domain = Some(domain.to_string().into());
+            problem
         }
         Budget::Deadline => out_of_time(
             "the Raft log is too slow to commit the request within the time in its \
              Leasehold-Timeout-Ms header; nothing was done",
         ),
     };
-    let retry_after_ms = Some(refusal.retry_after.as_millis() as u64);
-    Problem { queue_length: Some(refusal.queue_length), retry_after_ms, ..problem }
+    problem.queue_length = Some(refusal.queue_length);
+    problem.with_retry_after_ms(refusal.retry_after.as_millis() as u64)
 }
 
 /// A 503, because clients repeat those and give up on a 408.
 pub(crate) fn out_of_time(detail: impl Into<Cow<'static, str>>) -> Problem<'static> {
-    Problem {
-        reason: Some("timeout".into()),
-        retry_after_ms: Some(250),
-        ..Problem::new(503, Code::Overloaded, detail)
-    }
+    Problem::new(503, Code::Overloaded, detail).with_reason("timeout").with_retry_after_ms(250)
 }
 
 pub(super) fn wait_refused(refused: &WaitRefused) -> Problem<'static> {
@@ -60,12 +56,11 @@ pub(super) fn wait_refused(refused: &WaitRefused) -> Problem<'static> {
             ),
         ),
     };
-    Problem {
-        reason: Some(reason.into()),
-        max: queue_max,
-        position: Some(queue_length + 1),
-        queue_length: Some(queue_length),
-        retry_after_ms: Some(retry_after_ms),
-        ..Problem::new(429, Code::Shed, detail)
-    }
+    let mut problem = Problem::new(429, Code::Shed, detail)
+        .with_reason(reason)
+        .with_retry_after_ms(retry_after_ms);
+    problem.max = queue_max;
+    problem.position = Some(queue_length + 1);
+    problem.queue_length = Some(queue_length);
+    problem
 }

@@ -7,7 +7,7 @@ use crate::testing::{Alone, Leader, PATIENCE, PeerEvent, alone, alone_with, api,
 use actix_web::http::{Method, StatusCode};
 use actix_web::test::TestRequest;
 use bytes::Bytes;
-use leasehold_wire::Code;
+use leasehold_wire::api::Code;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt as _;

@@ -6,7 +6,7 @@ use leasehold_core::limits::{DomainLimits, Share};
 use leasehold_core::name::NameError;
 use leasehold_core::{ClientId, LeaseId, Limits, Owner, RequestId, ResourceName, Token};
 use leasehold_node::{Node, Operation, Timing};
-use leasehold_wire::{self as wire, Invalid, schema};
+use leasehold_wire::api::{self, Invalid, schema};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -30,10 +30,11 @@ impl LeaseIds for Node {
 
 /// An acquire, and how long it may wait. `key` is what the `Idempotency-Key` header says.
 pub(crate) fn acquire(
-    shape: wire::Acquire<'_>,
+    shape: api::Acquire<'_>,
     key: Option<&str>,
     rules: &Rules<'_>,
 ) -> Result<(command::Acquire, u64), Invalid> {
+    let permits = shape.permits.map(|number| permits(number, shape.mode)).transpose()?;
     let resource = resource(&shape.resource)?;
     let owner = rules.caller.owner(client_id(&shape.client_id)?);
     let wait_ms = wait_ms(shape.wait_ms)?;
@@ -51,14 +52,14 @@ pub(crate) fn acquire(
         address: rules.caller.address(),
         priority: 0,
         ttl_cap_ms: None,
-        permits: None,
+        permits,
         policies: None,
     };
     Ok((command, wait_ms))
 }
 
 pub(crate) fn renew(
-    shape: &wire::Renew<'_>,
+    shape: &api::Renew<'_>,
     rules: &Rules<'_>,
 ) -> Result<(GrantRef, Option<u64>), Invalid> {
     let grant = grant_ref(&shape.resource, shape.token, shape.client_id.as_deref(), rules.caller)?;
@@ -66,24 +67,24 @@ pub(crate) fn renew(
     Ok((grant, ttl_ms))
 }
 
-pub(crate) fn release(shape: &wire::Release<'_>, caller: &Caller) -> Result<GrantRef, Invalid> {
+pub(crate) fn release(shape: &api::Release<'_>, caller: &Caller) -> Result<GrantRef, Invalid> {
     grant_ref(&shape.resource, shape.token, shape.client_id.as_deref(), caller)
 }
 
 pub(crate) fn cancel_wait(
-    shape: &wire::CancelWait<'_>,
+    shape: &api::CancelWait<'_>,
     caller: &Caller,
 ) -> Result<(Owner, RequestId), Invalid> {
     let owner = caller.owner(client_id(&shape.client_id)?);
     Ok((owner, request_id("request_id", &shape.request_id)?))
 }
 
-pub(crate) fn fence_check(shape: &wire::FenceCheck<'_>) -> Result<(ResourceName, Token), Invalid> {
+pub(crate) fn fence_check(shape: &api::FenceCheck<'_>) -> Result<(ResourceName, Token), Invalid> {
     Ok((resource(&shape.resource)?, token(shape.token)?))
 }
 
 pub(crate) fn open_lease(
-    shape: wire::OpenLease<'_>,
+    shape: api::OpenLease<'_>,
     rules: &Rules<'_>,
 ) -> Result<command::OpenLease, Invalid> {
     Ok(command::OpenLease {
@@ -96,10 +97,10 @@ pub(crate) fn open_lease(
 }
 
 pub(crate) fn keep_alive_many(
-    shape: &wire::KeepAliveMany<'_>,
+    shape: &api::KeepAliveMany<'_>,
     caller: &Caller,
 ) -> Result<(command::Caller, Vec<LeaseId>), Invalid> {
-    bounded("lease_ids", shape.lease_ids.len(), wire::KeepAliveMany::LEASES_MAX)?;
+    bounded("lease_ids", shape.lease_ids.len(), api::KeepAliveMany::LEASES_MAX)?;
     let leases = shape.lease_ids.iter().enumerate().map(|(index, text)| {
         lease_id(text).map_err(|invalid| within(&format!("lease_ids[{index}]"), invalid))
     });
@@ -107,8 +108,8 @@ pub(crate) fn keep_alive_many(
 }
 
 /// One invalid operation rejects the whole batch.
-pub(crate) fn batch(shape: wire::Batch<'_>, rules: &Rules<'_>) -> Result<Vec<Operation>, Invalid> {
-    bounded("operations", shape.operations.len(), wire::Batch::OPERATIONS_MAX)?;
+pub(crate) fn batch(shape: api::Batch<'_>, rules: &Rules<'_>) -> Result<Vec<Operation>, Invalid> {
+    bounded("operations", shape.operations.len(), api::Batch::OPERATIONS_MAX)?;
     let operations = shape.operations.into_iter().enumerate().map(|(index, raw)| {
         let read = raw.shaped().and_then(|shape| operation(shape, rules));
         read.map_err(|invalid| within(&format!("operations[{index}]."), invalid))
@@ -116,13 +117,14 @@ pub(crate) fn batch(shape: wire::Batch<'_>, rules: &Rules<'_>) -> Result<Vec<Ope
     operations.collect()
 }
 
-fn operation(shape: wire::Operation<'_>, rules: &Rules<'_>) -> Result<Operation, Invalid> {
+fn operation(shape: api::Operation<'_>, rules: &Rules<'_>) -> Result<Operation, Invalid> {
     match shape {
-        wire::Operation::Acquire(shape) => Ok(Operation::Acquire(acquire(shape, None, rules)?.0)),
-        wire::Operation::Renew(shape) => {
+        api::Operation::Acquire(shape) => Ok(Operation::Acquire(acquire(shape, None, rules)?.0)),
+        api::Operation::Renew(shape) => {
             renew(&shape, rules).map(|(grant, ttl_ms)| Operation::Renew(grant, ttl_ms))
         }
-        wire::Operation::Release(shape) => release(&shape, rules.caller).map(Operation::Release),
+        api::Operation::Release(shape) => release(&shape, rules.caller).map(Operation::Release),
+        _ => Err(Invalid::field("op", "is not known", "acquire, renew or release")),
     }
 }
 
@@ -179,18 +181,18 @@ fn one_request_id(body: Option<&str>, key: Option<&str>) -> Result<Option<Reques
 }
 
 pub(crate) fn force_release(
-    shape: &wire::ForceRelease<'_>,
+    shape: &api::ForceRelease<'_>,
 ) -> Result<(ResourceName, Token, ForceWhen), Invalid> {
     let when = match shape.when {
-        wire::ForceWhen::Drain => ForceWhen::Drain,
-        wire::ForceWhen::Now => ForceWhen::Now,
+        api::ForceWhen::Drain => ForceWhen::Drain,
+        api::ForceWhen::Now => ForceWhen::Now,
     };
     Ok((resource(&shape.resource)?, token(shape.token)?, when))
 }
 
 /// The reason for an audit record.
 pub(crate) fn reason(text: &str) -> Result<Arc<str>, Invalid> {
-    let max = wire::ForceRelease::REASON_MAX;
+    let max = api::ForceRelease::REASON_MAX;
     if (1..=max).contains(&text.len()) && !text.chars().any(char::is_control) {
         return Ok(Arc::from(text));
     }
@@ -251,13 +253,13 @@ pub(crate) fn name_part(field: &'static str, text: &str) -> Result<String, Inval
     }
 }
 
-pub(crate) fn domain_limits(shape: &wire::SetDomainSettings) -> Result<DomainLimits, Invalid> {
+pub(crate) fn domain_limits(shape: &api::SetDomain) -> Result<DomainLimits, Invalid> {
     let read = |field, number: Option<u64>, max| {
         let number = number.map(|number| number_within(field, number, 1, max)).transpose()?;
         Ok::<_, Invalid>(number.and_then(|number| u32::try_from(number).ok()))
     };
     let queue_max = read("queue_max", shape.queue_max, QUEUE_MAX)?;
-    let weight = read("share", shape.share, wire::SetDomainSettings::SHARE_MAX)?;
+    let weight = read("share", shape.share, api::SetDomain::SHARE_MAX)?;
     Ok(DomainLimits {
         queue_max,
         share: Share { weight, strict: shape.strict_latency, long_waits: shape.long_waits },
@@ -293,9 +295,9 @@ fn ttl_ms(number: u64, limits: &Limits) -> Result<u64, Invalid> {
     number_within("ttl_ms", number, min, max)
 }
 
-pub(crate) fn permits(number: u64, mode: wire::Mode) -> Result<u16, Invalid> {
-    let permits = number_within("permits", number, 1, wire::PERMITS_MAX.into())?;
-    if mode == wire::Mode::Exclusive {
+fn permits(number: u64, mode: api::Mode) -> Result<u16, Invalid> {
+    let permits = number_within("permits", number, 1, api::PERMITS_MAX.into())?;
+    if mode == api::Mode::Exclusive {
         let problem =
             format!("is exclusive, but a semaphore (`permits` {permits}) needs the mode shared");
         return Err(Invalid::field("mode", problem, "shared"));
@@ -304,7 +306,7 @@ pub(crate) fn permits(number: u64, mode: wire::Mode) -> Result<u16, Invalid> {
 }
 
 fn wait_ms(number: u64) -> Result<u64, Invalid> {
-    number_within("wait_ms", number, 0, wire::Acquire::WAIT_MS_MAX)
+    number_within("wait_ms", number, 0, api::Acquire::WAIT_MS_MAX)
 }
 
 fn claim_ms(number: Option<u64>, limits: &Limits) -> Result<Option<u64>, Invalid> {
@@ -354,16 +356,16 @@ fn basis(ttl: Option<u64>, lease: Option<&str>, rules: &Rules<'_>) -> Result<Bas
     }
 }
 
-fn mode(mode: wire::Mode) -> command::Mode {
+fn mode(mode: api::Mode) -> command::Mode {
     match mode {
-        wire::Mode::Exclusive => command::Mode::Exclusive,
-        wire::Mode::Shared => command::Mode::Shared,
+        api::Mode::Exclusive => command::Mode::Exclusive,
+        api::Mode::Shared => command::Mode::Shared,
     }
 }
 
-fn holding(grants: &[wire::Holding<'_>]) -> Result<Vec<Holding>, Invalid> {
-    bounded("holding", grants.len(), wire::Acquire::HOLDING_MAX)?;
-    let read = |grant: &wire::Holding<'_>| {
+fn holding(grants: &[api::Holding<'_>]) -> Result<Vec<Holding>, Invalid> {
+    bounded("holding", grants.len(), api::Acquire::HOLDING_MAX)?;
+    let read = |grant: &api::Holding<'_>| {
         Ok(Holding { resource: resource(&grant.resource)?, token: token(grant.token)? })
     };
     let grants = grants.iter().enumerate().map(|(index, grant)| {
@@ -372,7 +374,7 @@ fn holding(grants: &[wire::Holding<'_>]) -> Result<Vec<Holding>, Invalid> {
     grants.collect()
 }
 
-fn metadata(pairs: wire::Metadata<'_>) -> command::Metadata {
+fn metadata(pairs: api::Metadata<'_>) -> command::Metadata {
     pairs.0.into_iter().map(|(name, value)| (Arc::from(&*name), Arc::from(&*value))).collect()
 }
 

@@ -20,7 +20,7 @@ fn with_rules<T>(check: impl FnOnce(&Rules<'_>) -> T) -> T {
 }
 
 fn convert_body(body: &str, key: Option<&str>) -> Result<(command::Acquire, u64), Invalid> {
-    let shape: wire::Acquire<'_> = wire::parse(body.as_bytes())?;
+    let shape: api::Acquire<'_> = api::parse(body.as_bytes())?;
     with_rules(|rules| acquire(shape, key, rules))
 }
 
@@ -123,7 +123,7 @@ fn what_is_held_already_is_checked_one_by_one() {
 #[test]
 fn a_token_is_below_two_to_the_fifty_third() {
     let read = |token: u64| {
-        let shape = wire::Release { resource: "r".into(), token, client_id: None };
+        let shape = api::Release { resource: "r".into(), token, client_id: None };
         release(&shape, &Caller::anonymous()).map(|grant| grant.token)
     };
     assert_eq!(read(1).expect("the first"), Token(1));
@@ -137,7 +137,7 @@ fn a_token_is_below_two_to_the_fifty_third() {
 fn a_batch_is_read_whole_or_not_at_all() {
     let read = |operations: &str| {
         let body = format!(r#"{{"operations":[{operations}]}}"#);
-        let shape: wire::Batch<'_> = wire::parse(body.as_bytes()).expect("a batch");
+        let shape: api::Batch<'_> = api::parse(body.as_bytes()).expect("a batch");
         with_rules(|rules| batch(shape, rules))
     };
     let acquire = r#"{"op":"acquire","resource":"r","client_id":"c","ttl_ms":500}"#;
@@ -162,7 +162,7 @@ fn leases_are_named_by_their_place() {
     let id = "0123456789abcdef0123456789abcdef";
     let read = |ids: Vec<&'static str>| {
         let lease_ids = ids.into_iter().map(Into::into).collect();
-        let shape = wire::KeepAliveMany { lease_ids, client_id: None };
+        let shape = api::KeepAliveMany { lease_ids, client_id: None };
         keep_alive_many(&shape, &Caller::anonymous())
     };
     assert_eq!(read(vec![id, id]).expect("two").1.len(), 2);

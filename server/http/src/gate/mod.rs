@@ -12,7 +12,7 @@ use crate::metrics::Metrics;
 use crate::route::{Class, Gives, Mark, Route};
 use crate::settings::Settings;
 use leasehold_node::{Failure, Node};
-use leasehold_wire::{Code, Concern, Severity};
+use leasehold_wire::api::{Code, Concern, Severity};
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntGauge};
 use std::sync::Arc;

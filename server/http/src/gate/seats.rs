@@ -2,7 +2,7 @@
 
 use crate::failure::Fault;
 use bytes::Bytes;
-use leasehold_wire::Code;
+use leasehold_wire::api::Code;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

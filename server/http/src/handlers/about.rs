@@ -9,7 +9,7 @@ use crate::request::Request;
 use crate::telemetry::health::{self, Health};
 use leasehold_core::Scope;
 use leasehold_node::{Stats, Topic, Usage};
-use leasehold_wire as wire;
+use leasehold_wire::api;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,12 +20,12 @@ const CONCERN_ALL: [&str; 4] = ["no_leader", "storage_full", "on_hold", "members
 const CONCERN_OWNER: [&str; 5] =
     ["old_waiter", "grants_lost", "policy_denies", "always_shed", "holder_stuck"];
 
-/// What one member tells another. An earlier release reads it as a [`wire::Attention`].
+/// What one member tells another. An earlier release reads it as a [`api::Attention`].
 #[derive(Serialize, Deserialize)]
 struct OfMember<'a> {
-    items: Vec<wire::Concern<'a>>,
+    items: Vec<api::Concern<'a>>,
     /// What it has shed. An earlier release does not say.
-    summary: Option<wire::HealthReport>,
+    summary: Option<api::HealthReport>,
 }
 
 /// `GET /v1/stats`
@@ -41,9 +41,9 @@ pub(crate) async fn stats(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&stats).no_store())
 }
 
-fn to_stats(app: &App, stats: &Stats) -> wire::Stats<'static> {
+fn to_stats(app: &App, stats: &Stats) -> api::Stats<'static> {
     let (node, counts) = (&app.node, &stats.counts);
-    wire::Stats {
+    api::Stats {
         node_id: node.id(),
         cluster_id: node.cluster().map(|id| id.to_string().into()),
         leader: node.leader(),
@@ -81,7 +81,7 @@ pub(crate) async fn attention(app: &App, request: &Request<'_>) -> Answered {
         attention::replace(&mut all.items, of_cluster);
     }
     if !request.caller.scope.is_whole() {
-        let is_own = |concern: &wire::Concern<'_>| {
+        let is_own = |concern: &api::Concern<'_>| {
             concern.about.resource.as_ref().is_some_and(|it| scope.covers(it))
         };
         all.items.retain(|it| {
@@ -127,7 +127,7 @@ pub(crate) async fn export(app: &App) {
 }
 
 /// The scope selects only among the streaks, so that other teams' cannot fill their short list.
-fn to_attention(app: &App, stats: &Stats, scope: &Scope) -> wire::Attention<'static> {
+fn to_attention(app: &App, stats: &Stats, scope: &Scope) -> api::Attention<'static> {
     let usage = all_usage(app, stats);
     let seen = Seen {
         leader: app.node.leader().is_some(),
@@ -163,14 +163,14 @@ fn to_attention(app: &App, stats: &Stats, scope: &Scope) -> wire::Attention<'sta
     let mut items = attention::concerns(&seen, others);
     items.iter_mut().for_each(|concern| concern.about.node = Some(app.node.id()));
     debug_assert!(items.iter().all(AttentionGauges::has_series), "{items:?}");
-    wire::Attention { items }
+    api::Attention { items }
 }
 
 /// `GET /v1/config`
 pub(crate) async fn config(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let settings = (app.list_settings)(&app.node.limits());
-    Ok(Answer::json(&wire::Config { settings }).no_store())
+    Ok(Answer::json(&api::Config { settings }).no_store())
 }
 
 /// The bounds of the node, then those of the HTTP layer.
@@ -191,6 +191,6 @@ fn all_usage(app: &App, stats: &Stats) -> Vec<Usage> {
     stats.usage.iter().copied().chain(own).collect()
 }
 
-fn usage(usage: &Usage) -> wire::Usage<'static> {
-    wire::Usage { name: usage.name.into(), used: usage.used, max: usage.max }
+fn usage(usage: &Usage) -> api::Usage<'static> {
+    api::Usage { name: usage.name.into(), used: usage.used, max: usage.max }
 }

@@ -9,7 +9,7 @@ use crate::failure::Fault;
 use crate::request::Request;
 use leasehold_core::Principal;
 use leasehold_node::{CatalogAudit, Topic};
-use leasehold_wire::{self as wire, Time};
+use leasehold_wire::api::{self, Time};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -28,18 +28,13 @@ fn describe(app: &App, caller: &Caller) -> Answer {
     let settings = &app.access.settings;
     let scopes: Vec<_> = caller.scope.parts().map(str::to_owned).collect();
     let more = caller.read_scope.parts().map(str::to_owned).filter(|it| !scopes.contains(it));
-    let shape = wire::Caller {
-        principal: caller.principal.to_string(),
-        role: caller.role,
-        read_scopes: more.collect(),
-        scopes,
-        credential: caller.credential().map(str::to_owned),
-        expires_at: caller.until_ms.map(Time),
-        auth: app.access.mode(),
-        open: app.access.is_open(),
-        cluster_name: settings.cluster_name.clone(),
-    };
-    let mut shape = wire::WithRule::new(shape, None, Vec::new());
+    let mut shape = api::Caller::new(caller.principal.to_string(), caller.role, app.access.mode());
+    shape.read_scopes = more.collect();
+    shape.scopes = scopes;
+    shape.credential = caller.credential().map(str::to_owned);
+    shape.expires_at = caller.until_ms.map(Time);
+    shape.open = app.access.is_open();
+    shape.cluster_name.clone_from(&settings.cluster_name);
     if let Some((credential, _)) =
         app.access.credentials().by_id.get(caller.credential().unwrap_or_default())
     {
@@ -88,12 +83,12 @@ pub(crate) async fn end_sessions(app: &App, request: &Request<'_>) -> Answered {
         let has_rule = all.by_id.values().any(|(it, _)| Some(&it.principal) == of_rules.as_ref());
         let principal = Principal::parse(name).ok().filter(|_| has_rule).ok_or_else(|| {
             let detail = format!("no claim rule matches the principal {}: write it as in the audit log, like `sso:lead@example.com`", quoted(name));
-            wire::Problem::new(404, wire::Code::NotFound, detail)
+            api::Problem::new(404, api::Code::NotFound, detail)
         })?;
         sign_out_person(app, all, &principal)
     });
     let (revision, _) = changed.await?;
-    Ok(Answer::json(&wire::Empty::default()).at(revision).no_store())
+    Ok(Answer::json(&api::Empty::default()).at(revision).no_store())
 }
 
 fn sign_out_person(app: &App, all: &Credentials, principal: &Principal) -> Result<Writes, Fault> {
@@ -108,7 +103,7 @@ fn sign_out_person(app: &App, all: &Credentials, principal: &Principal) -> Resul
     if people.len() > SIGN_OUTS_MAX {
         let detail = "the limit on recorded sign-outs is reached: to end the user's sessions, \
             revoke the claim rule (the credential) that lets the user sign in";
-        return Err(wire::Problem::new(409, wire::Code::Conflict, detail).into());
+        return Err(api::Problem::new(409, api::Code::Conflict, detail).into());
     }
     Ok(vec![(format!("{SIGN_OUT_KEYS}{list}"), serde_json::to_vec(&people).ok())])
 }
@@ -116,9 +111,9 @@ fn sign_out_person(app: &App, all: &Credentials, principal: &Principal) -> Resul
 /// `GET /v1/access`
 pub(crate) async fn visitors(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let mut all = wire::Access::default();
+    let mut all = api::Access::default();
     for (node, report) in app.node.reports(Topic::Access, Vec::new()).await {
-        match report.and_then(|bytes| serde_json::from_slice::<wire::Access>(&bytes).ok()) {
+        match report.and_then(|bytes| serde_json::from_slice::<api::Access>(&bytes).ok()) {
             Some(report) => {
                 all.denials.extend(report.denials);
                 all.stragglers.extend(report.stragglers);

@@ -9,11 +9,11 @@ use crate::telemetry::Cause;
 use crate::{from_wire, to_wire};
 use leasehold_core::{Command, ResourceName};
 use leasehold_node::{Failure, Wait};
-use leasehold_wire::{self as wire, Code, Invalid};
+use leasehold_wire::api::{self, Code, Invalid};
 use std::sync::Arc;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::AcquireRequest<'_> = wire::parse(&request.body)?;
+    let shape: api::Acquire<'_> = api::parse(&request.body)?;
     request.caller.may_change(&shape.resource)?;
     shape.holding.iter().try_for_each(|held| request.caller.may_read(&held.resource))?;
     let key = head::idempotency_key(request.head, shape.request_id.as_deref())?;
@@ -21,12 +21,10 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
         app.node.check_gate_early(request.call, ResourceName::domain_of(&shape.resource))?;
     }
     let mut shed_early = shape.shed_early;
-    let permits = shape.permits.map(|number| from_wire::permits(number, shape.mode)).transpose()?;
-    let (mut command, mut wait_ms) =
-        from_wire::acquire(shape.into(), key.as_deref(), &request.rules(&app.node))?;
-    if permits.is_some() {
-        check_semaphores(app)?;
-        command.permits = permits;
+    let (command, mut wait_ms) =
+        from_wire::acquire(shape, key.as_deref(), &request.rules(&app.node))?;
+    if command.permits.is_some() {
+        check_semaphores(app, "permits")?;
     }
     let mut warnings = ignored::in_acquire(&command);
     if shed_early && (command.keep_place || wait_ms == 0) {
@@ -65,12 +63,12 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     if let Err(fault) = &acquired
         && !(keeps_place && fault.problem.code == Code::WaitTimeout)
     {
-        let cause = Cause::of(&fault.problem, fault.binding.as_deref());
+        let cause = Cause::of(&fault.problem);
         app.telemetry.recorder.health.refused(&resource, &client, &cause);
     }
     let answered = acquired.map(|granted| {
         app.telemetry.granted(&granted, request.call.received.elapsed());
-        let answer = Answer::json(&to_wire::with_slot(to_wire::granted(&granted), &granted.grant));
+        let answer = Answer::json(&to_wire::granted(&granted));
         answer.with_token(to_wire::fencing_token(&granted.grant)).at(granted.revision)
     });
     answer::with_warnings(answered, warnings)
@@ -78,12 +76,12 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
 
 /// During an upgrade, a request with permits is invalid, as it is for a leader of an earlier release.
 /// A new cluster is at the first version for a moment, so there the client is told to retry.
-fn check_semaphores(app: &App) -> Result<(), Fault> {
+pub(super) fn check_semaphores(app: &App, field: &str) -> Result<(), Fault> {
     match app.node.check_level(Command::FIFTH) {
         Err(Failure::AboveLevel { level, .. }) if level > Command::FIRST => {
             let problem = "cannot be used yet: semaphores need every node of the cluster upgraded, \
                            and running without --command-version-max";
-            Err(Invalid::field("permits", problem, "a request without `permits`").into())
+            Err(Invalid::field(field.to_owned(), problem, "a request without `permits`").into())
         }
         checked => Ok(checked?),
     }

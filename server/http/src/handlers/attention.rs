@@ -1,7 +1,7 @@
 //! Derives what needs an operator's attention. Pure functions.
 
 use leasehold_node::{ClockJump, JumpEffect, Usage};
-use leasehold_wire::{About, Concern, Severity};
+use leasehold_wire::api::{About, Concern, Severity};
 
 /// The facts to judge.
 #[derive(Debug, Clone, Copy)]

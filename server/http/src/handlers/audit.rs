@@ -10,8 +10,8 @@ use crate::to_wire;
 use leasehold_core::Scope;
 use leasehold_core::command::Action;
 use leasehold_node::{AuditEntry, Failure};
-use leasehold_wire as wire;
-use leasehold_wire::pattern::Pattern;
+use leasehold_wire::api;
+use leasehold_wire::api::pattern::Pattern;
 
 const SKIPPED_AT_ONCE: usize = 1_000;
 
@@ -33,7 +33,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
         page.value.items.truncate(limit);
         page.value.next = page.value.items.last().map(|last| last.revision.to_string());
     }
-    let shape = wire::Page {
+    let shape = api::Page {
         items: page.value.items.iter().map(to_wire::history::audit_record).collect(),
         next_cursor: page.value.next.as_deref().map(Into::into),
         total: None,

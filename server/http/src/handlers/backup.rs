@@ -11,7 +11,7 @@ use actix_web::http::header::{HeaderValue, USER_AGENT};
 use bytes::Bytes;
 use futures_util::stream;
 use leasehold_node::backup::Backup;
-use leasehold_wire::{BackupSaved, Empty};
+use leasehold_wire::api::{BackupSaved, Empty};
 use std::io;
 
 const BACKUP: HeaderValue = HeaderValue::from_static("application/octet-stream");

@@ -7,10 +7,10 @@ use crate::request::{Request, ignored};
 use crate::telemetry::{Cause, Measure, Subject};
 use crate::{from_wire, to_wire};
 use leasehold_node::{Operated, Operation};
-use leasehold_wire::{self as wire, BatchResult};
+use leasehold_wire::api::{self, BatchResult};
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::Batch<'_> = wire::parse(&request.body)?;
+    let shape: api::Batch<'_> = api::parse(&request.body)?;
     let operations = from_wire::batch(shape, &request.rules(&app.node))?;
     let mut warnings = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
@@ -24,6 +24,9 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
                 .holding
                 .iter()
                 .try_for_each(|held| request.caller.may_read(held.resource.as_str()))?;
+            if command.permits.is_some() {
+                super::acquire::check_semaphores(app, &format!("operations[{index}].permits"))?;
+            }
             let found = ignored::in_acquire(command).into_iter();
             warnings.extend(found.map(|warning| format!("operations[{index}]: {warning}")));
         }
@@ -39,7 +42,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     }
     let results = operated.value.iter().map(result).collect();
     answer::with_warnings(
-        Ok(Answer::json(&wire::BatchResults { results }).at(operated.revision)),
+        Ok(Answer::json(&api::BatchResults::new(results)).at(operated.revision)),
         warnings,
     )
 }
@@ -50,10 +53,7 @@ fn note_health(app: &App, subject: &Subject, result: &Verdict<Operated>) {
     match result {
         Ok(Operated::Granted(_)) => health.granted(resource, client),
         Ok(_) => {}
-        Err(objection) => {
-            let cause = Cause::of(&objection.problem, objection.binding.as_deref());
-            health.refused(resource, client, &cause);
-        }
+        Err(problem) => health.refused(resource, client, &Cause::of(problem)),
     }
 }
 
@@ -66,20 +66,15 @@ fn measure(operated: &Operated) -> Measure {
 }
 
 fn result(operated: &Verdict<Operated>) -> BatchResult<'_> {
-    let good = BatchResult { status: 200, ..BatchResult::default() };
+    let mut result = BatchResult::new(200);
     match operated {
-        Ok(Operated::Granted(granted)) => {
-            BatchResult { grant: Some(to_wire::granted(granted)), ..good }
-        }
-        Ok(Operated::Renewed(renewed)) => {
-            BatchResult { renewed: Some(to_wire::renewed(renewed)), ..good }
-        }
-        Ok(Operated::Released(released)) => {
-            BatchResult { released: Some(to_wire::released(released)), ..good }
-        }
-        Err(objection) => {
-            let problem = &objection.problem;
-            BatchResult { status: problem.status, problem: Some(problem.clone()), ..good }
+        Ok(Operated::Granted(granted)) => result.grant = Some(to_wire::granted(granted)),
+        Ok(Operated::Renewed(renewed)) => result.renewed = Some(to_wire::renewed(renewed)),
+        Ok(Operated::Released(released)) => result.released = Some(to_wire::released(released)),
+        Err(problem) => {
+            result.status = problem.status;
+            result.problem = Some(problem.clone());
         }
     }
+    result
 }

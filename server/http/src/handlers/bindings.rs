@@ -11,7 +11,7 @@ use leasehold_core::command::Expected;
 use leasehold_core::{Command, Revision};
 use leasehold_node::Team;
 use leasehold_policy_host::{Catalog, Change, Inquiry, Policies};
-use leasehold_wire::{self as wire, Binding, Code, Problem, WithCoverage};
+use leasehold_wire::api::{self, Binding, Code, Problem};
 use std::time::Instant;
 
 /// `GET /v1/bindings`
@@ -30,7 +30,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let survey = app.policies.survey(Inquiry::Verdicts).await;
     let with_activity = |it| app.policies.engine.with_activity(it, &survey, Instant::now());
     let items = page.items.into_iter().map(with_activity).collect();
-    let page = wire::Page { items, next_cursor: page.next_cursor, total: page.total };
+    let page = api::Page { items, next_cursor: page.next_cursor, total: page.total };
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
 
@@ -96,7 +96,7 @@ fn check_quota(
 /// `PUT /v1/bindings/{name}`
 pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
-    let wanted: wire::BindingRule = wire::parse(&request.body)?;
+    let wanted: api::SetBinding = api::parse(&request.body)?;
     checked_name("policy", &wanted.policy)?;
     // An earlier release would ignore them.
     if wanted.except.as_ref().is_some_and(|it| !it.is_empty())
@@ -105,8 +105,8 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
         app.node.check_level(Command::FOURTH)?;
     }
     let patterns = [&wanted.pattern].into_iter().chain(wanted.except.iter().flatten());
-    let doubt = wire::pattern::doubt_of_settings(&wanted.policy, &wanted.settings);
-    let warnings = patterns.filter_map(|it| wire::pattern::doubt(it)).chain(doubt).collect();
+    let doubt = api::pattern::doubt_of_settings(&wanted.policy, &wanted.settings);
+    let warnings = patterns.filter_map(|it| api::pattern::doubt(it)).chain(doubt).collect();
     let (headers, caller, by) =
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let _portion = app.teams.take(&app.teams.changes, &request.caller)?;
@@ -123,7 +123,7 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
         });
     let done = app.teams.audited(&request.caller, change).await?;
     let (node, name) = (app.node.clone(), done.value.name.clone());
-    app.telemetry.recorder.changed(wire::ChangeKind::Binding, &name);
+    app.telemetry.recorder.changed(api::ChangeKind::Binding, &name);
     let count =
         move |all: &Policies| Ok(all.matches(&name, |matches| node.count_matching(matches)));
     // The change is made, also if the node is too busy to count.
@@ -131,14 +131,15 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
         Ok(_portion) => app.policies.rehearse(count).await.ok().and_then(|counted| counted.value),
         Err(_) => None,
     };
-    let binding = WithCoverage::new(Binding { matches, ..done.value }, None);
+    let mut binding = done.value;
+    binding.matches = matches;
     with_warnings(Ok(tagged(binding, &request.caller, done.revision)), warnings)
 }
 
 /// `POST /v1/bindings/{name}/rollback`. It runs no policy, so no policy can prevent it.
 pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
-    let wanted: wire::Rollback = request.body_or_default()?;
+    let wanted: api::Rollback = request.body_or_default()?;
     let (headers, caller, by) =
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let _portion = app.teams.take(&app.teams.changes, &request.caller)?;
@@ -157,14 +158,14 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
             Ok(with_target(change))
         });
     let done = app.teams.audited(&request.caller, change).await?;
-    app.telemetry.recorder.changed(wire::ChangeKind::Binding, &done.value.name);
-    Ok(tagged(WithCoverage::new(done.value, None), &request.caller, done.revision))
+    app.telemetry.recorder.changed(api::ChangeKind::Binding, &done.value.name);
+    Ok(tagged(done.value, &request.caller, done.revision))
 }
 
 /// `DELETE /v1/bindings/{name}`
 pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
-    let shape = wire::BindingDeleted { name: name.clone(), deleted: true };
+    let shape = api::BindingDeleted { name: name.clone(), deleted: true };
     let (headers, caller, by) =
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let _portion = app.teams.take(&app.teams.changes, &request.caller)?;
@@ -176,7 +177,7 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
             Ok((catalog.unbind(&name, author)?, target))
         });
     let done = app.teams.audited(&request.caller, change).await?;
-    app.telemetry.recorder.changed(wire::ChangeKind::Binding, &shape.name);
+    app.telemetry.recorder.changed(api::ChangeKind::Binding, &shape.name);
     Ok(Answer::json(&shape).at(done.revision).no_store())
 }
 
@@ -196,13 +197,14 @@ fn check_precondition(headers: &HeaderMap, catalog: &Catalog, name: &str) -> Res
              somebody changed the binding"
         ),
     };
-    let problem = Problem::new(412, Code::PreconditionFailed, detail);
-    Err(Problem { current: Some(current.into()), ..problem }.into())
+    let mut problem = Problem::new(412, Code::PreconditionFailed, detail);
+    problem.current = Some(current.into());
+    Err(problem.into())
 }
 
 /// The audit outlives the kept revisions, so it says what was bound.
 fn target(Binding { name, current, .. }: &Binding) -> String {
-    let wire::BindingRevision { revision, policy, version, pattern, mode, .. } = current;
+    let api::BindingRevision { revision, policy, version, pattern, mode, .. } = current;
     format!("{name} (revision {revision}: {mode} {policy}@{version} on {pattern})")
 }
 
@@ -217,7 +219,7 @@ fn with_target(change: Change<Binding>) -> (Change<Binding>, String) {
     (change, target)
 }
 
-fn tagged(mut binding: WithCoverage<Binding>, caller: &Caller, revision: u64) -> Answer {
-    binding.inner.earlier.retain(|earlier| is_within(&caller.read_scope, &earlier.pattern));
+fn tagged(mut binding: Binding, caller: &Caller, revision: u64) -> Answer {
+    binding.earlier.retain(|earlier| is_within(&caller.read_scope, &earlier.pattern));
     Answer::json(&binding).tagged(binding.current.revision).at(revision).no_store()
 }

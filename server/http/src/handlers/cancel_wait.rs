@@ -4,10 +4,10 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::from_wire;
 use crate::request::Request;
-use leasehold_wire as wire;
+use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::CancelWait<'_> = wire::parse(&request.body)?;
+    let shape: api::CancelWait<'_> = api::parse(&request.body)?;
     let (owner, request_id) = from_wire::cancel_wait(&shape, &request.caller)?;
     if let Some(resource) = app.node.resource_of_request(&owner, &request_id) {
         let caller = &request.caller;
@@ -18,5 +18,5 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     }
     let cancelled = app.node.cancel_wait(request.call, owner, request_id).await?;
     app.telemetry.recorder.served(None, &[]);
-    Ok(Answer::json(&wire::WaitCancelled { cancelled: cancelled.value }).at(cancelled.revision))
+    Ok(Answer::json(&api::WaitCancelled { cancelled: cancelled.value }).at(cancelled.revision))
 }

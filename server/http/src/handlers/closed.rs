@@ -10,7 +10,7 @@ use crate::request::Request;
 use crate::tls::now_ms;
 use leasehold_core::Principal;
 use leasehold_node::{CLOSED_KEY, CatalogAudit, Operator, Topic};
-use leasehold_wire::{AuthMode, ClusterAccess, MemberAccess};
+use leasehold_wire::api::{AuthMode, ClusterAccess, MemberAccess};
 use std::time::Duration;
 
 /// The members are asked only while the cluster may be about to close.
@@ -21,7 +21,7 @@ const REOPENED_FOR_MS: u64 = 3_600_000;
 /// `POST /v1/cluster/reopen`
 pub(crate) async fn reopen(app: &App, request: &Request<'_>) -> Answered {
     own_credential(app, &request.caller)?;
-    let shape: leasehold_wire::Reopen<'_> = leasehold_wire::parse(&request.body)?;
+    let shape: leasehold_wire::api::Reopen<'_> = leasehold_wire::api::parse(&request.body)?;
     let operator = request.caller.operator(crate::from_wire::reason(&shape.reason)?);
     let writes = vec![
         (CLOSED_KEY.to_owned(), None),

@@ -11,7 +11,7 @@ use crate::{from_wire, to_wire};
 use leasehold_core::command::ClusterChange;
 use leasehold_core::command::Stage::{Begun, Done, Refused};
 use leasehold_node::{ConfirmedMove, Operator};
-use leasehold_wire::{self as wire, Code, NodeStanding};
+use leasehold_wire::api::{self, Code, NodeStanding};
 use std::future::Future;
 
 /// `GET /v1/cluster`. Asks every member for its status, and works without a leader.
@@ -25,15 +25,15 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
 
 /// `POST /v1/cluster/found`. There is no audit yet to write to.
 pub(crate) async fn found(app: &App, request: &Request<'_>) -> Answered {
-    request.body_or_default::<wire::Empty>()?;
+    request.body_or_default::<api::Empty>()?;
     let voters = app.node.found().await?;
     tracing::info!(?voters, by = %request.caller.principal, "the cluster was bootstrapped");
-    Ok(Answer::json(&wire::ClusterFounded { voters }).no_store())
+    Ok(Answer::json(&api::ClusterFounded { voters }).no_store())
 }
 
 /// `POST /v1/cluster/confirm-move`. There is no leader yet to write an audit record.
 pub(crate) async fn confirm_move(app: &App, request: &Request<'_>) -> Answered {
-    request.body_or_default::<wire::Empty>()?;
+    request.body_or_default::<api::Empty>()?;
     let ConfirmedMove { moved, missing, unverified, .. } = app.node.confirm_move().await?;
     tracing::warn!(
         ?moved,
@@ -41,12 +41,12 @@ pub(crate) async fn confirm_move(app: &App, request: &Request<'_>) -> Answered {
         by = %request.caller.principal,
         "an operator confirmed the new addresses of cluster members"
     );
-    Ok(Answer::json(&wire::MoveConfirmed::new(moved, missing, unverified)).no_store())
+    Ok(Answer::json(&api::MoveConfirmed::new(moved, missing, unverified)).no_store())
 }
 
 /// `POST /v1/cluster/add`
 pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::AddNode<'_> = wire::parse(&request.body)?;
+    let shape: api::AddNode<'_> = api::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
     let address = from_wire::peer_addr(&shape.peer_addr)?;
     // A new member without --auth must not keep a young cluster from closing.
@@ -60,7 +60,7 @@ pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
 
 /// `POST /v1/cluster/promote`
 pub(crate) async fn promote(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::ChangeNode<'_> = wire::parse(&request.body)?;
+    let shape: api::ChangeNode<'_> = api::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
     let promoting = app.node.promote(node);
     change(app, request, shape.reason.as_deref(), ClusterChange::Promote { node }, promoting)
@@ -70,7 +70,7 @@ pub(crate) async fn promote(app: &App, request: &Request<'_>) -> Answered {
 
 /// `POST /v1/cluster/remove`
 pub(crate) async fn remove(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::ChangeNode<'_> = wire::parse(&request.body)?;
+    let shape: api::ChangeNode<'_> = api::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
     let removing = app.node.remove(node);
     change(app, request, shape.reason.as_deref(), ClusterChange::Remove { node }, removing).await?;
@@ -78,12 +78,12 @@ pub(crate) async fn remove(app: &App, request: &Request<'_>) -> Answered {
 }
 
 fn changed(id: u64, standing: NodeStanding) -> Answer {
-    Answer::json(&wire::NodeChanged { id, standing }).no_store()
+    Answer::json(&api::NodeChanged { id, standing }).no_store()
 }
 
 /// `POST /v1/cluster/transfer`
 pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::TransferLeadership<'_> = request.body_or_default()?;
+    let shape: api::TransferLeadership<'_> = request.body_or_default()?;
     let node = shape.to.map(|to| from_wire::node_id("to", to)).transpose()?;
     let transferring = async {
         let to = app.policies.successor(node).await?;
@@ -96,7 +96,7 @@ pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
         ClusterChange::Transfer { node },
         transferring,
     );
-    Ok(Answer::json(&wire::LeadershipTransferred { leader: change.await? }).no_store())
+    Ok(Answer::json(&api::LeadershipTransferred { leader: change.await? }).no_store())
 }
 
 /// Runs a change between its two audit records.

@@ -11,9 +11,8 @@ use crate::request::Request;
 use crate::{catalog, from_wire};
 use leasehold_core::{Command, Scope};
 use leasehold_node::{CREDENTIAL_KEYS, CatalogAudit, Operator, Topic};
-use leasehold_wire::{
-    self as wire, AuthMode, Code, CreateCredential, Credential, CredentialKind, CredentialRequest,
-    Invalid, Problem, WithRule,
+use leasehold_wire::api::{
+    self, AuthMode, Code, CreateCredential, Credential, CredentialKind, Invalid, Problem,
 };
 use std::time::{Duration, Instant};
 
@@ -35,9 +34,9 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 
 /// `POST /v1/credentials`. A repeat with the same subject or hash returns what the first has made.
 pub(crate) async fn create(app: &App, request: &Request<'_>) -> Answered {
-    let wanted: CredentialRequest = wire::parse(&request.body)?;
+    let wanted: CreateCredential = api::parse(&request.body)?;
     own_credential(app, &request.caller)?;
-    let reason = from_wire::reason_or_none(wanted.base.reason.as_deref())?;
+    let reason = from_wire::reason_or_none(wanted.reason.as_deref())?;
     let settings = &app.settings.access;
     let (mut stored, mut secret) =
         new_credential::read(&wanted, &settings.issuers, &request.caller)?;
@@ -57,7 +56,7 @@ pub(crate) async fn create(app: &App, request: &Request<'_>) -> Answered {
     let changed = change(app, &request.caller, Some(audit), |all| {
         if let Some(id) = &wanted.replace {
             all.by_id.get(id).ok_or_else(|| not_stored(id))?;
-        } else if let Some(earlier) = check_new(all, &stored, &wanted.base)? {
+        } else if let Some(earlier) = check_new(all, &stored, &wanted)? {
             credential = earlier.clone();
             return Ok(Vec::new());
         }
@@ -66,9 +65,7 @@ pub(crate) async fn create(app: &App, request: &Request<'_>) -> Answered {
     });
     let (revision, _) = changed.await?;
     let warnings = warnings(app, &credential);
-    let WithRule { base, issuer, claims, .. } = credential;
-    let created =
-        WithRule::new(wire::CredentialCreated { credential: base, secret }, issuer, claims);
+    let created = api::CredentialCreated::new(credential, secret);
     answer::with_warnings(Ok(Answer::json(&created).at(revision).no_store()), warnings)
 }
 
@@ -77,7 +74,7 @@ fn check_new<'a>(
     all: &'a Credentials,
     stored: &Stored,
     wanted: &CreateCredential,
-) -> Result<Option<&'a WithRule<Credential>>, Fault> {
+) -> Result<Option<&'a Credential>, Fault> {
     let mut stored = stored.clone();
     stored.default_issuer(all.first_issuer.as_deref());
     let new = &stored.credential;
@@ -93,7 +90,7 @@ fn check_new<'a>(
         };
         return is_repeat(old, new, wanted).then_some(Some(old)).ok_or_else(differs);
     }
-    let is_namesake = |old: &WithRule<Credential>| {
+    let is_namesake = |old: &Credential| {
         old.principal == new.principal
             && old.issuer.as_ref().zip(new.issuer.as_ref()).is_some_and(|(a, b)| a != b)
     };
@@ -127,7 +124,7 @@ async fn stored_as(app: &App, id: &str) -> Result<Stored, Fault> {
 fn replacement(
     mut old: Stored,
     new: Stored,
-    CredentialRequest { base: wanted, unscoped, .. }: &CredentialRequest,
+    wanted: &CreateCredential,
     names_proof: bool,
 ) -> Result<Stored, Fault> {
     if names_proof && new.proof() != old.proof() {
@@ -140,7 +137,7 @@ fn replacement(
     if wanted.principal.is_some() && !old.credential.claims.is_empty() {
         return Err(new_credential::principal_of_rule().into());
     }
-    if wanted.scopes.is_empty() && !old.credential.scopes.is_empty() && !unscoped {
+    if wanted.scopes.is_empty() && !old.credential.scopes.is_empty() && !wanted.unscoped {
         let scopes = quoted(&old.credential.scopes.join(", "));
         let problem = format!(
             "is required, because the credential being replaced has the scopes {scopes}: repeat \
@@ -148,11 +145,16 @@ fn replacement(
         );
         return Err(Invalid::field("scopes", problem, "the whole new scope").into());
     }
-    // Its age decides between equal rules, so that stays too.
-    let Credential { id, kind, subject, principal, created_at, .. } = old.credential.base;
-    let principal = wanted.principal.clone().unwrap_or(principal);
-    old.credential.base =
-        Credential { id, kind, subject, principal, created_at, ..new.credential.base };
+    // Its age decides between equal rules, so `created_at` stays too.
+    let kept = &mut old.credential;
+    kept.role = new.credential.role;
+    kept.scopes = new.credential.scopes;
+    kept.read_scopes = new.credential.read_scopes;
+    kept.expires_at = new.credential.expires_at;
+    kept.created_by = new.credential.created_by;
+    if let Some(principal) = &wanted.principal {
+        kept.principal.clone_from(principal);
+    }
     Ok(old)
 }
 
@@ -200,7 +202,7 @@ pub(crate) async fn revoke(app: &App, request: &Request<'_>) -> Answered {
          their issuer: see `credential list`"
             .to_owned()
     });
-    let answer = Answer::json(&wire::CredentialRevoked { id, missing_nodes });
+    let answer = Answer::json(&api::CredentialRevoked { id, missing_nodes });
     answer::with_warnings(Ok(answer.at(revision).no_store()), Vec::from_iter(warning))
 }
 
@@ -255,8 +257,8 @@ pub(super) async fn change(
 }
 
 /// The audit outlives the credential, so it says what that permitted.
-fn audit(operator: Operator, action: &str, credential: &WithRule<Credential>) -> CatalogAudit {
-    let Credential { id, principal, role, scopes, .. } = &credential.base;
+fn audit(operator: Operator, action: &str, credential: &Credential) -> CatalogAudit {
+    let Credential { id, principal, role, scopes, .. } = credential;
     let who = match &credential.claims[..] {
         [] => principal.clone(),
         claims => format!("{principal} with {:.200}", claims.join(" and ")),

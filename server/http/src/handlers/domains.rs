@@ -8,7 +8,7 @@ use crate::request::query::{Query, bad_cursor};
 use crate::request::{Request, precondition};
 use leasehold_core::limits::{DomainLimits, DomainSettings};
 use leasehold_core::{Revision, Scope};
-use leasehold_wire::{self as wire, Code, Invalid, Problem};
+use leasehold_wire::api::{self, Code, Invalid, Problem};
 use std::sync::Arc;
 
 /// `GET /v1/domains`: one of them, or a page of all.
@@ -36,7 +36,7 @@ async fn list(app: &App, scope: &Scope, query: &Query, limit: usize) -> Answered
     let after = after.transpose()?.map(from_wire::domain).transpose().map_err(|_| bad_cursor())?;
     let page = app.node.domains(scope, after.as_deref(), limit).await?;
     let value = &page.value;
-    let shape = wire::Page {
+    let shape = api::Page {
         items: value.items.iter().map(|(name, settings)| shape(name, *settings)).collect(),
         next_cursor: value.next.as_deref().map(|name| format!("d{name}").into()),
         total: value.total,
@@ -46,7 +46,7 @@ async fn list(app: &App, scope: &Scope, query: &Query, limit: usize) -> Answered
 
 /// `PUT /v1/domains?domain=`
 pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
-    let wanted: wire::SetDomainSettings = wire::parse(&request.body)?;
+    let wanted: api::SetDomain = api::parse(&request.body)?;
     let limits = from_wire::domain_limits(&wanted)?;
     let (domain, version, revision) = change(app, request, Some(limits)).await?;
     let version = version
@@ -59,7 +59,7 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
 /// `DELETE /v1/domains?domain=`
 pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
     let (domain, _, revision) = change(app, request, None).await?;
-    let shape = wire::DomainReset { domain: (&*domain).into(), reset: true };
+    let shape = api::DomainReset { domain: (&*domain).into(), reset: true };
     Ok(Answer::json(&shape).at(revision).no_store())
 }
 
@@ -88,20 +88,18 @@ async fn change(
     Ok((domain, done.value, done.revision))
 }
 
-fn shape(
-    name: &str,
-    DomainSettings { limits, version }: DomainSettings,
-) -> wire::DomainSettings<'static> {
-    let domain = wire::Domain {
-        domain: name.to_owned().into(),
-        queue_max: limits.queue_max.map(u64::from),
-        version: version.0.to_string().into(),
-    };
-    let (share, strict_latency) = (limits.share.weight.map(u64::from), limits.share.strict);
-    wire::DomainSettings { domain, share, strict_latency, long_waits: limits.share.long_waits }
+fn shape(name: &str, DomainSettings { limits, version }: DomainSettings) -> api::Domain<'static> {
+    let mut shape = api::Domain::new(name.to_owned(), version.0.to_string());
+    shape.queue_max = limits.queue_max.map(u64::from);
+    shape.share = limits.share.weight.map(u64::from);
+    shape.strict_latency = limits.share.strict;
+    shape.long_waits = limits.share.long_waits;
+    shape
 }
 
 fn none_set(domain: &str) -> Problem<'static> {
     let detail = format!("the domain `{domain}` has no settings of its own: the defaults apply");
-    Problem { domain: Some(domain.to_owned().into()), ..Problem::new(404, Code::NotFound, detail) }
+    let mut problem = Problem::new(404, Code::NotFound, detail);
+    problem.domain = Some(domain.to_owned().into());
+    problem
 }

@@ -4,10 +4,10 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use crate::{from_wire, to_wire};
-use leasehold_wire as wire;
+use leasehold_wire::api;
 
 pub(crate) async fn check(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::FenceCheck<'_> = wire::parse(&request.body)?;
+    let shape: api::FenceCheck<'_> = api::parse(&request.body)?;
     let (resource, token) = from_wire::fence_check(&shape)?;
     request.caller.may_read(resource.as_str())?;
     let checked = app.node.fence_check(resource, token).await?;

@@ -4,16 +4,16 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::from_wire;
 use crate::request::Request;
-use leasehold_wire as wire;
+use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::ForceRelease<'_> = wire::parse(&request.body)?;
+    let shape: api::ForceRelease<'_> = api::parse(&request.body)?;
     let (resource, token, when) = from_wire::force_release(&shape)?;
     request.caller.may_change(resource.as_str())?;
     let operator = request.caller.operator(from_wire::reason(&shape.reason)?);
     let change = app.node.force_release(request.call, operator, resource, token, when);
     let done = app.teams.audited(&request.caller, change).await?;
-    let shape = wire::ForceReleased {
+    let shape = api::ForceReleased {
         ended: done.value.ended,
         expires_in_ms: done.value.expires_in_ms,
         overlap: done.value.overlap,

@@ -10,7 +10,7 @@ use crate::{from_wire, to_wire};
 use leasehold_core::command::EndedHow;
 use leasehold_core::{ResourceName, Token};
 use leasehold_node::{GrantSeen, GrantsFilter, NoGrant};
-use leasehold_wire::{self as wire, Code, Invalid, Problem, Time};
+use leasehold_wire::api::{self, Code, Invalid, Problem, Time};
 
 const ENDS: [EndedHow; 6] = {
     use EndedHow::{Expired, Forced, PassedOn, Released, Restored, Revoked};
@@ -61,12 +61,12 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let limit = query.limit()?;
     let page = app.node.grants(filter, cursor, limit).await?;
     let shape = to_wire::page(&page.value, |seen| to_wire::history::grant_record(seen, None));
-    let shape = wire::Page { total: None, ..shape };
+    let shape = api::Page { total: None, ..shape };
     let mut warnings = Vec::new();
     // The end of such a list would say that nothing came before.
     if from_ms.is_none() && page.value.next.is_none() && app.node.is_history_short().await? {
         let since = Time(app.node.grants_complete_since_ms());
-        warnings.push(format!("grants that ended before {since} {}", wire::retention::INCOMPLETE));
+        warnings.push(format!("grants that ended before {since} {}", api::retention::INCOMPLETE));
     }
     answer::with_warnings(Ok(Answer::json(&shape).at(page.revision).no_store()), warnings)
 }
@@ -78,7 +78,7 @@ pub(crate) async fn search(app: &App, request: &Request<'_>) -> Answered {
     let limit = query.limit()?;
     let found = app.node.search_grants(text, request.caller.read_scope.clone(), limit).await?;
     let records = found.value.grants.iter().map(|seen| to_wire::history::grant_record(seen, None));
-    let mut shape = wire::GrantMatches::default();
+    let mut shape = api::GrantMatches::default();
     shape.items.extend(records);
     shape.more = found.value.more;
     shape.timed_out = found.value.timed_out;
@@ -110,7 +110,7 @@ async fn one(
         return Err(other_resource(&seen).into());
     }
     let items = vec![to_wire::history::grant_record(&seen, at_ms)];
-    let shape = wire::Page { items, next_cursor: None, total: Some(1) };
+    let shape = api::Page { items, next_cursor: None, total: Some(1) };
     Ok(Answer::json(&shape).at(found.revision).no_store())
 }
 
@@ -136,8 +136,9 @@ fn unknown(token: Token, why: NoGrant) -> Fault {
             ),
         ),
     };
-    let problem = Problem::new(404, Code::NotFound, detail);
-    Problem { reason: Some(reason.into()), token: Some(token.0), ..problem }.into()
+    let mut problem = Problem::new(404, Code::NotFound, detail).with_reason(reason);
+    problem.token = Some(token.0);
+    problem.into()
 }
 
 /// An empty page would wrongly claim that no grant was valid.
@@ -147,15 +148,13 @@ fn before_the_record(since_ms: u64) -> Problem<'static> {
         "the grant history no longer covers the requested time: it is complete only since \
          {since}"
     );
-    Problem { reason: Some("forgotten".into()), ..Problem::new(404, Code::NotFound, detail) }
+    Problem::new(404, Code::NotFound, detail).with_reason("forgotten")
 }
 
 fn other_resource(seen: &GrantSeen) -> Problem<'static> {
     let token = seen.grant.token;
     let detail = format!("token {token} was issued for another resource");
-    Problem {
-        reason: Some("other_resource".into()),
-        token: Some(token.0),
-        ..Problem::new(404, Code::NotFound, detail)
-    }
+    let mut problem = Problem::new(404, Code::NotFound, detail).with_reason("other_resource");
+    problem.token = Some(token.0);
+    problem
 }

@@ -5,8 +5,8 @@ use crate::app::App;
 use crate::failure::Fault;
 use crate::request::Request;
 use actix_web::http::header::HeaderValue;
-use leasehold_wire::Health;
-use leasehold_wire::health::HealthStatus;
+use leasehold_wire::api::Health;
+use leasehold_wire::api::health::HealthStatus;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 
 /// Whether the process can serve. It cannot while one of its threads is stuck.

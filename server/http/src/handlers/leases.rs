@@ -12,18 +12,18 @@ use crate::telemetry::{Measure, Subject};
 use crate::{from_wire, to_wire};
 use leasehold_core::LeaseId;
 use leasehold_node::{LeasesFilter, Opened, Renewed};
-use leasehold_wire::{self as wire, KeptAlive};
+use leasehold_wire::api::{self, KeptAlive};
 
 /// `POST /v1/leases`
 pub(crate) async fn open(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::OpenLease<'_> = wire::parse(&request.body)?;
+    let shape: api::OpenLease<'_> = api::parse(&request.body)?;
     let command = from_wire::open_lease(shape, &request.rules(&app.node))?;
     let (lease, client) = (command.lease, command.owner.client.clone());
     let opened = app.node.open_lease(app.teams.call(request), command).await?;
     app.teams.note_lease(&request.caller);
     app.telemetry.recorder.served(None, &[]);
     let Opened { validity, ttl_ms } = opened.value;
-    let shape = wire::LeaseOpened {
+    let shape = api::LeaseOpened {
         lease_id: to_wire::hex(lease),
         client_id: client.as_str().into(),
         ttl_ms,
@@ -36,7 +36,7 @@ pub(crate) async fn open(app: &App, request: &Request<'_>) -> Answered {
 
 /// `POST /v1/leases/{id}/keep-alive`
 pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::KeepAlive<'_> = request.body_or_default()?;
+    let shape: api::KeepAlive<'_> = request.body_or_default()?;
     let lease = from_wire::lease_id(request.segment(0))?;
     may_use(app, &request.caller, || Some(lease))?;
     let caller = from_wire::acting_for(shape.client_id.as_deref(), &request.caller)?;
@@ -52,7 +52,7 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
 
 /// `POST /v1/leases/keep-alive`
 pub(crate) async fn keep_alive_many(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::KeepAliveMany<'_> = wire::parse(&request.body)?;
+    let shape: api::KeepAliveMany<'_> = api::parse(&request.body)?;
     let (caller, leases) = from_wire::keep_alive_many(&shape, &request.caller)?;
     leases.iter().try_for_each(|lease| may_use(app, &request.caller, || Some(*lease)))?;
     let before = app.node.revision();
@@ -66,7 +66,7 @@ pub(crate) async fn keep_alive_many(app: &App, request: &Request<'_>) -> Answere
     let seen = renewed.iter().flatten().map(|renewed| renewed.revision).min();
     let results =
         leases.into_iter().zip(&renewed).map(|(lease, renewed)| kept_alive(lease, renewed));
-    let answer = Answer::json(&wire::KeptAliveMany { results: results.collect() });
+    let answer = Answer::json(&api::KeptAliveMany { results: results.collect() });
     Ok(answer.at(seen.unwrap_or(before)))
 }
 
@@ -88,7 +88,7 @@ fn kept_alive(lease: LeaseId, renewed: &Verdict<Renewed>) -> KeptAlive<'static> 
             result.ended_grants = to_wire::ended_grants(&renewed.lost);
             result.draining_grants = to_wire::draining_grants(&renewed.draining);
         }
-        Err(objection) => result.code = Some(objection.problem.code),
+        Err(problem) => result.code = Some(problem.code),
     }
     result
 }
@@ -134,7 +134,7 @@ pub(crate) async fn end(app: &App, request: &Request<'_>) -> Answered {
     }
     let caller = from_wire::acting_for(query.text("client_id"), &request.caller)?;
     let ended = app.node.end_lease(request.call, caller, lease).await?;
-    Ok(Answer::json(&wire::LeaseEnded { ended: true }).at(ended.revision))
+    Ok(Answer::json(&api::LeaseEnded { ended: true }).at(ended.revision))
 }
 
 /// The leases that an operator may see and end.
@@ -170,5 +170,5 @@ async fn revoke(app: &App, request: &Request<'_>, lease: LeaseId, reason: &str) 
     let operator = request.caller.operator(from_wire::reason(reason)?);
     let change = app.node.revoke_lease(request.call, operator, lease);
     let revoked = app.teams.audited(&request.caller, change).await?;
-    Ok(Answer::json(&wire::LeaseEnded { ended: true }).at(revoked.revision))
+    Ok(Answer::json(&api::LeaseEnded { ended: true }).at(revoked.revision))
 }

@@ -4,11 +4,11 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::from_wire;
 use crate::request::Request;
-use leasehold_wire as wire;
+use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::LiftHold<'_> = wire::parse(&request.body)?;
+    let shape: api::LiftHold<'_> = api::parse(&request.body)?;
     let operator = request.caller.operator(from_wire::reason_or_none(Some(&shape.reason))?);
     let lifted = app.node.lift_hold(request.call, operator).await?;
-    Ok(Answer::json(&wire::HoldLifted { lifted }).no_store())
+    Ok(Answer::json(&api::HoldLifted { lifted }).no_store())
 }

@@ -8,7 +8,7 @@ use crate::request::query::bad_cursor;
 use crate::{from_wire, to_wire};
 use leasehold_core::search::LockOrder;
 use leasehold_node::{LockState, LocksFilter};
-use leasehold_wire::Invalid;
+use leasehold_wire::api::Invalid;
 use std::time::{Duration, Instant};
 
 /// Waiters that one lock's answer lists; its `queue_length` counts them all.

@@ -6,9 +6,7 @@ use crate::caller::{Caller, Role, quoted};
 use crate::{from_wire, tls};
 use leasehold_core::{Principal, Scope};
 use leasehold_util::secret;
-use leasehold_wire::{
-    CreateCredential, Credential, CredentialKind, CredentialRequest, Invalid, Time, WithRule,
-};
+use leasehold_wire::api::{CreateCredential, Credential, CredentialKind, Invalid, Time};
 
 /// A hundred years.
 const LIFE_MAX_MS: u64 = 3_155_760_000_000;
@@ -17,42 +15,37 @@ const CLAIM_BYTES_MAX: usize = 512;
 
 /// The credential, and its secret if the service makes one.
 pub(super) fn read(
-    wanted: &CredentialRequest,
+    wanted: &CreateCredential,
     issuers: &[Issuer],
     by: &Caller,
 ) -> Result<(Stored, Option<String>), Invalid> {
-    let CreateCredential { role, scopes, read_scopes, expires_in_ms, .. } = &wanted.base;
+    let CreateCredential { role, scopes, read_scopes, expires_in_ms, .. } = wanted;
     let (kind, subject) = proof(wanted)?;
     let issuer = issuer(wanted, kind, issuers)?;
     let secret =
-        (kind == CredentialKind::Secret && wanted.base.sha256.is_none()).then(secret::new_bearer);
-    let given_hash = wanted.base.sha256.as_deref().map(hash).transpose()?;
+        (kind == CredentialKind::Secret && wanted.sha256.is_none()).then(secret::new_bearer);
+    let given_hash = wanted.sha256.as_deref().map(hash).transpose()?;
     let sha256 = given_hash.or(secret.as_ref().map(|it| secret::sha256(it.as_bytes())));
-    check_reach(&wanted.base)?;
+    check_reach(wanted)?;
     let life = expires_in_ms
         .map(|ms| from_wire::number_within("expires_in_ms", ms, 1, LIFE_MAX_MS))
         .transpose()?;
     let id = format!("cred-{}", secret::to_hex(&secret::random::<6>()));
     let now = tls::now_ms();
-    let credential = Credential {
-        principal: principal(wanted, issuer, subject.as_ref().unwrap_or(&id))?,
-        id,
-        role: *role,
-        scopes: checked_scopes("scopes", scopes)?,
-        read_scopes: checked_scopes("read_scopes", read_scopes)?,
-        kind,
-        subject,
-        created_at: Time(now),
-        created_by: by.principal.to_string(),
-        expires_at: life.map(|ms| Time(now + ms)),
-    };
-    let credential =
-        WithRule::new(credential, issuer.map(|it| it.url.clone()), conditions(&wanted.claims)?);
+    let principal = principal(wanted, issuer, subject.as_ref().unwrap_or(&id))?;
+    let created_by = by.principal.to_string();
+    let mut credential = Credential::new(id, principal, *role, kind, Time(now), created_by);
+    credential.scopes = checked_scopes("scopes", scopes)?;
+    credential.read_scopes = checked_scopes("read_scopes", read_scopes)?;
+    credential.subject = subject;
+    credential.expires_at = life.map(|ms| Time(now + ms));
+    credential.issuer = issuer.map(|it| it.url.clone());
+    credential.claims = conditions(&wanted.claims)?;
     Ok((Stored::new(credential, sha256.map(|hash| secret::to_hex(&hash))), secret))
 }
 
-fn proof(wanted: &CredentialRequest) -> Result<(CredentialKind, Option<String>), Invalid> {
-    let CreateCredential { jwt_subject, certificate_name, sha256, .. } = &wanted.base;
+fn proof(wanted: &CreateCredential) -> Result<(CredentialKind, Option<String>), Invalid> {
+    let CreateCredential { jwt_subject, certificate_name, sha256, .. } = wanted;
     let field = match (jwt_subject, certificate_name, sha256, &wanted.claims[..]) {
         (None, None, _, []) => return Ok((CredentialKind::Secret, None)),
         (None, None, None, _) => return Ok((CredentialKind::Jwt, None)),
@@ -77,7 +70,7 @@ fn proof(wanted: &CredentialRequest) -> Result<(CredentialKind, Option<String>),
 
 /// A subject without an issuer is of `--jwt-issuer`, also if the nodes get that flag only later.
 fn issuer<'a>(
-    wanted: &CredentialRequest,
+    wanted: &CreateCredential,
     kind: CredentialKind,
     all: &'a [Issuer],
 ) -> Result<Option<&'a Issuer>, Invalid> {
@@ -108,12 +101,12 @@ fn issuer<'a>(
 }
 
 fn principal(
-    wanted: &CredentialRequest,
+    wanted: &CreateCredential,
     issuer: Option<&Issuer>,
     subject_or_id: &str,
 ) -> Result<String, Invalid> {
     let is_rule = !wanted.claims.is_empty();
-    let principal = match (&wanted.base.principal, issuer) {
+    let principal = match (&wanted.principal, issuer) {
         (Some(_), _) if is_rule => return Err(principal_of_rule()),
         (Some(given), _) => name("principal", given)?,
         (None, Some(issuer)) if is_rule => format!("{}:*", issuer.name),
@@ -122,7 +115,7 @@ fn principal(
         }
         (None, _) => subject_or_id.to_owned(),
     };
-    if principal == "admin" && wanted.base.role != Role::Admin {
+    if principal == "admin" && wanted.role != Role::Admin {
         let problem = "is `admin`, which is reserved for the first admin";
         return Err(Invalid::field("principal", problem, "another name, unless the role is admin"));
     }
@@ -136,7 +129,7 @@ pub(super) fn principal_of_rule() -> Invalid {
 
 /// In order, so that equal rules are seen to be equal.
 fn conditions(given: &[String]) -> Result<Vec<String>, Invalid> {
-    from_wire::bounded("claims", given.len(), CredentialRequest::CLAIMS_MAX)?;
+    from_wire::bounded("claims", given.len(), CreateCredential::CLAIMS_MAX)?;
     for condition in given {
         let checked = if condition.len() > CLAIM_BYTES_MAX {
             Err("is too long")

@@ -14,10 +14,10 @@ use leasehold_node::Operator;
 use leasehold_node::Topic;
 use leasehold_policy_host::sandbox::{Policy, Rejection, Step};
 use leasehold_policy_host::{Catalog, Change, Inquiry, Rank, add_states};
-use leasehold_wire::parse::without_bom;
-use leasehold_wire::policy::HOLDERS_MAX;
-use leasehold_wire::policy_version::{NAME_ALLOWED, is_name};
-use leasehold_wire::{self as wire, Code, Invalid, Problem};
+use leasehold_wire::api::parse::without_bom;
+use leasehold_wire::api::policy::HOLDERS_MAX;
+use leasehold_wire::api::policy_version::{NAME_ALLOWED, is_name};
+use leasehold_wire::api::{self, Code, Invalid, Problem};
 
 /// `GET /v1/policies`
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
@@ -58,7 +58,7 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&policy).at(catalog.revision).no_store())
 }
 
-fn hide_foreign(policy: &mut wire::Policy, catalog: &Catalog, caller: &Caller) {
+fn hide_foreign(policy: &mut api::Policy, catalog: &Catalog, caller: &Caller) {
     let is_shown = |name: &String| {
         catalog.binding(name).is_ok_and(|it| is_within(&caller.read_scope, &it.current.pattern))
     };
@@ -91,18 +91,18 @@ pub(crate) async fn upload(app: &App, request: &Request<'_>) -> Answered {
         .change(operator, ("upload_policy", name.clone()), move |catalog, _, author| {
             let Change { value, prepare, commit } =
                 catalog.upload(&name, &file, policy.about(), author)?;
-            let wire::PolicyVersion { version, sha256, bytes, tier, about, .. } = value;
+            let api::PolicyVersion { version, sha256, bytes, tier, about, .. } = value;
             let (target, created) = (format!("{name}@{version}"), !commit.is_empty());
             let checks = Step::ALL.map(|step| passed(step, &policy, bytes)).into();
             let value =
-                wire::PolicyUploaded { name, version, created, sha256, bytes, tier, about, checks };
+                api::PolicyUploaded { name, version, created, sha256, bytes, tier, about, checks };
             Ok((Change { value, prepare, commit }, target))
         })
         .await?;
     Ok(Answer::json(&done.value).at(done.revision).no_store())
 }
 
-fn passed(step: Step, policy: &Policy, bytes: u64) -> wire::PolicyCheck {
+fn passed(step: Step, policy: &Policy, bytes: u64) -> api::PolicyCheck {
     let detail = match step {
         Step::Size => format!("{bytes} bytes of at most {}", policy.tier().limits().upload_bytes),
         Step::Parse => "valid WebAssembly with allowed features only".into(),
@@ -112,29 +112,30 @@ fn passed(step: Step, policy: &Policy, bytes: u64) -> wire::PolicyCheck {
         Step::Link => "imports nothing, exports the policy world".into(),
         Step::Describe => format!("{} {}", policy.about().name, policy.about().version),
     };
-    wire::PolicyCheck { step: step.name().into(), detail }
+    api::PolicyCheck { step: step.name().into(), detail }
 }
 
 fn rejected(why: &Rejection, file: &[u8]) -> Fault {
-    let reason = Some(why.step.name().into());
     if why.transient {
         let detail = format!("the node cannot check a policy now; try again ({why})");
-        let problem = Problem::new(503, Code::PolicyUnavailable, detail);
-        return Problem { reason, retry_after_ms: Some(1_000), ..problem }.into();
+        let problem =
+            Problem::new(503, Code::PolicyUnavailable, detail).with_reason(why.step.name());
+        return problem.with_retry_after_ms(1_000).into();
     }
     let mut detail = format!("the policy fails at step {why}");
     // `curl -d @FILE` drops zero bytes and line ends.
     if !file.starts_with(b"\0asm") {
         detail.push_str(" (with curl, send the file with --data-binary @FILE)");
     }
-    let max = why.problems.iter().find_map(|problem| problem.limit);
-    Problem { reason, max, ..Problem::new(422, Code::InvalidPolicy, detail) }.into()
+    let mut problem = Problem::new(422, Code::InvalidPolicy, detail).with_reason(why.step.name());
+    problem.max = why.problems.iter().find_map(|problem| problem.limit);
+    problem.into()
 }
 
 /// `DELETE /v1/policies/{name}/versions/{version}`
 pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
     let ((name, version), operator) = (name_and_version(request)?, operator(request)?);
-    let shape = wire::PolicyDeleted { name: name.clone(), version, deleted: true };
+    let shape = api::PolicyDeleted { name: name.clone(), version, deleted: true };
     let done = app
         .policies
         .change(operator, ("delete_policy", format!("{name}@{version}")), move |catalog, _, _| {
@@ -147,7 +148,7 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
 /// `POST /v1/policies/{name}/versions/{version}/test`
 pub(crate) async fn test(app: &App, request: &Request<'_>) -> Answered {
     let (name, version) = name_and_version(request)?;
-    let mut asked: wire::TestPolicyWithFacts = wire::parse(&request.body)?;
+    let mut asked: api::TestPolicy = api::parse(&request.body)?;
     let given: serde_json::Value =
         serde_json::from_slice(without_bom(&request.body)).unwrap_or_default();
     asked.request.complete(|field| given["request"].get(field).is_some(), app.node.wall_clock_ms());
@@ -155,7 +156,7 @@ pub(crate) async fn test(app: &App, request: &Request<'_>) -> Answered {
         .map_err(|invalid| Invalid { field: Some("request.resource".into()), ..invalid })?;
     at_most("load.resource_holders", asked.load.resource_holders.len(), HOLDERS_MAX, "holders")?;
     let holding = asked.facts.as_ref().map_or(0, |facts| facts.holding.len());
-    at_most("facts.holding", holding, wire::Acquire::HOLDING_MAX, "locks")?;
+    at_most("facts.holding", holding, api::Acquire::HOLDING_MAX, "locks")?;
     let _portion = app.teams.take(&app.teams.rehearsals, &request.caller)?;
     let tested = app.policies.rehearse(move |all| all.test(&name, version, asked)).await?;
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())
@@ -172,7 +173,7 @@ fn at_most(field: &'static str, count: usize, max: usize, what: &str) -> Result<
 /// `POST /v1/policies/{name}/versions/{version}/backtest`
 pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
     let (name, version) = name_and_version(request)?;
-    let asked: wire::Backtest = request.body_or_default()?;
+    let asked: api::Backtest = request.body_or_default()?;
     if let Some(binding) = &asked.binding {
         checked_name("binding", binding)?;
         super::bindings::shown(&app.policies.read().await?.value, binding, &request.caller)?;
@@ -232,7 +233,7 @@ pub(super) fn page<T>(
     request: &Request<'_>,
     all: impl ExactSizeIterator<Item = T>,
     name: fn(&T) -> &str,
-) -> Result<wire::Page<'static, T>, Invalid> {
+) -> Result<api::Page<'static, T>, Invalid> {
     let query = request.query()?;
     let (limit, total) = (query.limit()?, Some(all.len() as u64));
     let after = match query.text("cursor") {
@@ -243,7 +244,7 @@ pub(super) fn page<T>(
     let more = items.len() > limit;
     items.truncate(limit);
     let next_cursor = items.last().filter(|_| more).map(|last| format!("p{}", name(last)).into());
-    Ok(wire::Page { items, next_cursor, total })
+    Ok(api::Page { items, next_cursor, total })
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ use crate::app::App;
 use crate::request::Request;
 use crate::telemetry::Measure;
 use crate::{from_wire, to_wire};
-use leasehold_wire as wire;
+use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::Renew<'_> = wire::parse(&request.body)?;
+    let shape: api::Renew<'_> = api::parse(&request.body)?;
     let (grant, ttl_ms) = from_wire::renew(&shape, &request.rules(&app.node))?;
     let resource = grant.resource.clone();
     request.caller.may_change(resource.as_str())?;

@@ -5,8 +5,8 @@ use crate::app::App;
 use crate::from_wire;
 use crate::request::Request;
 use leasehold_node::{AtRevision, Retention};
-use leasehold_wire::schema::EXACT_MAX;
-use leasehold_wire::{self as wire, Concern, Invalid, Severity, Time};
+use leasehold_wire::api::schema::EXACT_MAX;
+use leasehold_wire::api::{self, Concern, Invalid, Severity, Time};
 use std::time::Duration;
 
 /// The same as for `--history-ms`.
@@ -22,7 +22,7 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
 
 /// `POST /v1/retention`
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::SetRetention = wire::parse(&request.body)?;
+    let shape: api::SetRetention = api::parse(&request.body)?;
     let history_max = at_least("history_max", shape.history_max, 1)?;
     let history_ms = at_least("history_ms", shape.history_ms, HISTORY_MS_MIN)?;
     let operator = request.caller.operator(from_wire::reason_or_none(shape.reason.as_deref())?);
@@ -64,7 +64,7 @@ fn at_least(field: &'static str, given: Option<u64>, min: u64) -> Result<Option<
 }
 
 fn answer(retention: &AtRevision<Retention>) -> Answer {
-    let mut shape = wire::Retention::default();
+    let mut shape = api::Retention::default();
     shape.history_max = retention.value.history_max;
     shape.history_ms = retention.value.history_ms;
     shape.history_max_bytes = retention.value.max_bytes;

@@ -9,7 +9,7 @@ use crate::request::Request;
 use crate::request::query::Query;
 use leasehold_core::Scope;
 use leasehold_node::Failure;
-use leasehold_wire::{
+use leasehold_wire::api::{
     ChangeKind, Invalid, Performance, Refusal, RefusalKind, Refusals, Stage, Window,
 };
 use std::sync::Arc;

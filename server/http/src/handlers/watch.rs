@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
 use leasehold_node::{Change, Failure, Watch, WatchFilter, Watched};
 use leasehold_util::metrics::GaugeGuard;
-use leasehold_wire::{Code, Gap, Invalid, Problem};
+use leasehold_wire::api::{Code, Gap, Invalid, Problem};
 use prometheus::IntCounter;
 use std::fmt::Write as _;
 use std::io;
@@ -52,12 +52,10 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
 
 fn too_many(max: usize) -> Problem<'static> {
     let detail = format!("a limit is reached: {max} watch streams are open on this node");
-    Problem {
-        reason: Some("capacity".into()),
-        max: Some(max as u64),
-        retry_after_ms: Some(1_000),
-        ..Problem::new(429, Code::Shed, detail)
-    }
+    Problem::new(429, Code::Shed, detail)
+        .with_reason("capacity")
+        .with_max(max as u64)
+        .with_retry_after_ms(1_000)
 }
 
 fn filter(request: &Request<'_>) -> Result<WatchFilter, Invalid> {

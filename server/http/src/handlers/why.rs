@@ -9,7 +9,7 @@ use leasehold_core::client_position::{ClientPosition, Subject, Usage};
 use leasehold_core::command::Mode;
 use leasehold_core::outcome::{Bound, Grant, Refusal};
 use leasehold_node::WhyStatus;
-use leasehold_wire::{self as wire, Code, Invalid, WhyState};
+use leasehold_wire::api::{self, Code, Invalid, WhyState};
 
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
@@ -30,18 +30,15 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         .into());
     }
     let status = app.node.why(resource, subject, &request.caller.read_scope).await?;
-    let predicted_wait_ms = status.value.prediction.map(|it| it.wait.as_millis() as u64);
-    let mut shape = wire::WhyWithWait { why: shape(&status.value), predicted_wait_ms };
-    request.caller.hide_foreign(shape.why.cycle.as_mut());
+    let mut shape = shape(&status.value);
+    request.caller.hide_foreign(shape.cycle.as_mut());
     if !request.caller.scope.is_whole() {
-        shape.why.limits.retain(|it| matches!(&*it.name, "queue_max" | "client_waiters_max"));
+        shape.limits.retain(|it| matches!(&*it.name, "queue_max" | "client_waiters_max"));
     }
-    let WhyStatus { holders, client_position: position, .. } = &status.value;
-    let shape = to_wire::with_holders(shape, holders, position.holders_total, position.permits);
     Ok(Answer::json(&shape).at(status.revision).no_store())
 }
 
-fn shape(status: &WhyStatus) -> wire::Why<'_> {
+fn shape(status: &WhyStatus) -> api::Why<'_> {
     let client_position = &status.client_position;
     let (grant, ticket) = (client_position.grants.first(), client_position.ticket.as_ref());
     let request_id = status.subject.request.as_ref().or_else(|| match grant {
@@ -49,23 +46,24 @@ fn shape(status: &WhyStatus) -> wire::Why<'_> {
         None => ticket.and_then(|ticket| ticket.request_id.as_ref()),
     });
     let policies = grant.map(|grant| &grant.policies).or(ticket.map(|ticket| &ticket.policies));
-    wire::Why {
-        resource: status.resource.as_str().into(),
-        client_id: client(status).map(Into::into),
-        request_id: request_id.map(|id| id.as_str().into()),
-        state: state(status),
-        explanation: explanation(status).into(),
-        code: code(client_position.refusal.as_ref(), state(status)),
-        token: grant.map(|grant| grant.token.0),
-        waiter: status.waiter.as_ref().map(to_wire::waiter),
-        ahead: status.ahead.iter().map(to_wire::waiter).collect(),
-        ahead_total: client_position.ahead_total,
-        holders: to_wire::holders(&status.holders),
-        holders_total: client_position.holders_total,
-        limits: client_position.bounds.iter().map(usage).collect(),
-        cycle: client_position.cycle.as_deref().map(to_wire::cycle),
-        policies: to_wire::policies(policies.and_then(|policies| policies.as_deref())),
-    }
+    let mut shape = api::Why::new(status.resource.as_str(), state(status), explanation(status));
+    shape.client_id = client(status).map(Into::into);
+    shape.request_id = request_id.map(|id| id.as_str().into());
+    shape.code = code(client_position.refusal.as_ref(), state(status));
+    shape.token = grant.map(|grant| grant.token.0);
+    shape.waiter = status.waiter.as_ref().map(to_wire::waiter);
+    shape.ahead = status.ahead.iter().map(to_wire::waiter).collect();
+    shape.ahead_total = client_position.ahead_total;
+    shape.holders = to_wire::holders(&status.holders);
+    shape.holders_total = client_position.holders_total;
+    shape.limits = client_position.bounds.iter().map(usage).collect();
+    shape.cycle = client_position.cycle.as_deref().map(to_wire::cycle);
+    shape.policies = to_wire::policies(policies.and_then(|policies| policies.as_deref()));
+    shape.predicted_wait_ms = status.prediction.map(|it| it.wait.as_millis() as u64);
+    shape.holder_principals = to_wire::holder_principals(&status.holders);
+    shape.semaphore =
+        to_wire::semaphore(client_position.permits, &status.holders, client_position.holders_total);
+    shape
 }
 
 fn client(status: &WhyStatus) -> Option<&str> {
@@ -95,8 +93,8 @@ fn code(refusal: Option<&Refusal>, state: WhyState) -> Option<Code> {
     }
 }
 
-fn usage(usage: &Usage) -> wire::Usage<'static> {
-    wire::Usage { name: setting(usage.bound).into(), used: usage.used, max: usage.max }
+fn usage(usage: &Usage) -> api::Usage<'static> {
+    api::Usage { name: setting(usage.bound).into(), used: usage.used, max: usage.max }
 }
 
 /// The setting behind a bound.
@@ -214,7 +212,7 @@ fn describe_holders(status: &WhyStatus) -> String {
         (None, _) => "nobody holds the lock at the moment".to_owned(),
         (Some(grant), 1) => {
             let (client, token) = (&grant.owner.client, grant.token);
-            let since = wire::Time(grant.granted_at_ms);
+            let since = api::Time(grant.granted_at_ms);
             let of = to_wire::principal(&grant.owner.principal).map(|name| format!(" of {name}"));
             let of = of.unwrap_or_default();
             format!("client {client}{of} holds the lock since {since} under token {token}")

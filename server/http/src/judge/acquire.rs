@@ -8,7 +8,7 @@ use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{AtRevision, Call, Failure, Granted, Operated, Operation, Wait};
 use leasehold_policy_host::{Chain, Terms};
-use leasehold_wire::{Code, PolicyOperation};
+use leasehold_wire::api::{Code, PolicyOperation};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -67,9 +67,8 @@ impl Judge {
             };
             let mut terms = match verdict {
                 Ok(terms) => terms,
-                Err(objection) => {
+                Err(problem) => {
                     turn.clear();
-                    let problem = &objection.problem;
                     // A denial is final, so it must not answer the repeat of a request in flight.
                     // One with a token is that of a renewal.
                     let is_denial = problem.code == Code::PolicyDenied && problem.token.is_none();
@@ -77,7 +76,7 @@ impl Judge {
                         self.node.dismiss(ticket).await?;
                     }
                     if !is_denial || ticket.is_some() || !self.node.will_remember(&asked).await {
-                        return Err(objection.into());
+                        return Err(problem.into());
                     }
                     continue;
                 }

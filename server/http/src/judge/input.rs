@@ -8,7 +8,7 @@ use leasehold_core::outcome::Grant;
 use leasehold_core::{Owner, ResourceName};
 use leasehold_node::{Call, Failure, group_of};
 use leasehold_policy_host::{Chain, Question};
-use leasehold_wire::{
+use leasehold_wire::api::{
     PolicyFacts, PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyRequest,
     PreviousGrant,
 };

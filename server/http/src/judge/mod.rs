@@ -22,15 +22,14 @@ use latency::Latency;
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{Failure, Node};
-use leasehold_policy_host::Objection;
-use leasehold_wire::Problem;
+use leasehold_wire::api::Problem;
 use prometheus::{IntCounter, IntGauge};
 use std::sync::Arc;
 use std::time::Instant;
 use turns::Turns;
 
 /// A value, or the problem that the client gets instead.
-pub(crate) type Verdict<T = ()> = Result<T, Objection>;
+pub(crate) type Verdict<T = ()> = Result<T, Box<Problem<'static>>>;
 
 pub(crate) struct Judge {
     node: Node,
@@ -77,7 +76,9 @@ fn was_new(failure: &Failure) -> bool {
 
 fn send_again() -> Problem<'static> {
     let detail = "the deduplication record of the request_id has just expired; nothing was done: send the request again".into();
-    Problem { detail, ..failure::problem(Failure::NotReady) }
+    let mut problem = failure::problem(Failure::NotReady);
+    problem.detail = detail;
+    problem
 }
 
 fn retain_allowed<T, U>(operations: &mut Vec<T>, verdicts: &[Verdict<U>]) {
@@ -97,11 +98,11 @@ fn merge<T, U>(
             let mut problem =
                 if was_new(&failure) { send_again() } else { failure::problem(failure) };
             explain(&mut problem, &terms);
-            Objection::from(problem)
+            Box::new(problem)
         })),
-        Err(mut objection) => {
-            failure::spread(&mut objection.problem);
-            Some(Err(objection))
+        Err(mut problem) => {
+            failure::spread(&mut problem);
+            Some(Err(problem))
         }
     });
     merged.collect()

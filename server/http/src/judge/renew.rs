@@ -11,7 +11,7 @@ use leasehold_core::command::{Acquire, Caller, GrantRef};
 use leasehold_core::outcome::Grant;
 use leasehold_node::{Call, Failure, Renewed};
 use leasehold_policy_host::Occasion;
-use leasehold_wire::PolicyOperation;
+use leasehold_wire::api::PolicyOperation;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -130,13 +130,12 @@ impl Renewals<'_> {
             }
             let verdict = self.one(grant, ttl_ms, new_ttl_ms).await;
             self.overdue = Instant::now() >= self.until;
-            verdict.map_err(|mut objection| {
-                let problem = &mut objection.problem;
+            verdict.map_err(|mut problem| {
                 problem.detail =
                     format!("the lock {} is not renewed: {}", grant.resource, problem.detail)
                         .into();
                 problem.token = Some(grant.token.0);
-                objection
+                problem
             })?;
         }
         Ok(())

@@ -6,7 +6,7 @@ use leasehold_core::command::{Acquire, PolicyVerdict};
 use leasehold_core::{Command, Token};
 use leasehold_node::{Call, Failure};
 use leasehold_policy_host::{Chain, Question, Ruling, Terms};
-use leasehold_wire::{Code, PolicyOperation, Problem, Stage};
+use leasehold_wire::api::{Code, PolicyOperation, Problem, Stage};
 use std::time::Instant;
 
 /// Room for the full notes of six policies. A member that catches up gets 32 grants in one frame,

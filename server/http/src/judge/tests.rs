@@ -7,7 +7,7 @@ use crate::testing::{Alone, api, exchange, from_peer, ready_for_policies};
 use actix_web::test::TestRequest;
 use futures_util::FutureExt as _;
 use leasehold_node::{Call, Forwarded};
-use leasehold_wire::{BatchResults, PolicyInput, PolicyOperation, PolicyRequest};
+use leasehold_wire::api::{BatchResults, PolicyInput, PolicyOperation, PolicyRequest};
 
 /// Sets a key to a byte. A binding that cannot be read refuses every acquire.
 async fn write(alone: &Alone, key: &str) {
@@ -88,7 +88,7 @@ async fn a_repeat_is_not_judged_and_a_batch_keeps_its_order_around_refusals() {
     let release = r#"{"op":"release","resource":"old","token":9}"#;
     let response =
         post("/v1/batch", format!(r#"{{"operations":[{new},{old},{new},{release}]}}"#)).await;
-    let BatchResults { results } = serde_json::from_slice(&response.body).expect("results");
+    let BatchResults { results, .. } = serde_json::from_slice(&response.body).expect("results");
     assert_eq!(results.iter().map(|it| it.status).collect::<Vec<_>>(), [503, 200, 503, 409]);
     alone.app.node.shutdown().await;
 }
@@ -103,7 +103,7 @@ async fn a_policy_is_told_the_request_and_the_load_as_they_are() {
     };
     let ask = |resource, client| {
         let body = json(resource, client);
-        let shape = leasehold_wire::parse(body.as_bytes()).expect("an acquire");
+        let shape = leasehold_wire::api::parse(body.as_bytes()).expect("an acquire");
         let rules = Rules { caller: &alone.app.access.anonymous, limits: node.limits(), ids: node };
         from_wire::acquire(shape, None, &rules).expect("it is valid").0
     };

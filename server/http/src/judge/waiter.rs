@@ -6,9 +6,9 @@ use super::{Judge, Verdict, input};
 use leasehold_core::command::Acquire;
 use leasehold_core::row::Ticket;
 use leasehold_node::{Call, Failure, Granted, Stop, Wait, Warden};
-use leasehold_policy_host::{Chain, Objection, Occasion, Terms};
+use leasehold_policy_host::{Chain, Occasion, Terms};
 use leasehold_util::metrics::GaugeGuard;
-use leasehold_wire::{Code, PolicyOperation};
+use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -78,7 +78,7 @@ struct Waiter<'a> {
     ends: Instant,
     /// Whether a changed binding has set `ends`.
     shortened: bool,
-    refusal: Option<Objection>,
+    refusal: Option<Box<Problem<'static>>>,
 }
 
 impl Warden for Waiter<'_> {
@@ -109,7 +109,7 @@ impl Warden for Waiter<'_> {
                 }
                 Ok(_) => {}
                 Err(refusal) => {
-                    let is_denial = self.refusal.insert(refusal).problem.code == Code::PolicyDenied;
+                    let is_denial = self.refusal.insert(refusal).code == Code::PolicyDenied;
                     return Some(if is_denial { Stop::Denied } else { Stop::Unjudged });
                 }
             }

@@ -2,7 +2,7 @@
 
 use leasehold_node::Usage;
 use leasehold_util::metrics::Maker;
-use leasehold_wire::{Concern, Severity};
+use leasehold_wire::api::{Concern, Severity};
 use prometheus::IntGaugeVec;
 
 const CRITICAL: &[&str] =

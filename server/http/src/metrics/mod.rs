@@ -7,7 +7,7 @@ pub(crate) use attention::AttentionGauges;
 pub(crate) use operations::{Counted, Operations, SHED_REASONS};
 
 use leasehold_util::metrics::Maker;
-use leasehold_wire::{Code, Latency};
+use leasehold_wire::api::{Code, Latency};
 use prometheus::core::Collector as _;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
 use std::sync::OnceLock;

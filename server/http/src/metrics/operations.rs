@@ -1,7 +1,7 @@
 //! The metrics of operations, in all and by domain. Only the telemetry's recorder feeds them.
 
 use leasehold_util::metrics::Maker;
-use leasehold_wire::{RefusalKind, Stage};
+use leasehold_wire::api::{RefusalKind, Stage};
 use parking_lot::RwLock;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Registry};
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 use super::problems;
 use crate::request::{TIMEOUT, TIMEOUT_MS_MAX, upload::WASM};
 use crate::route::{Answers, Body, Gives, Mark, Parameter, Route, Where};
-use leasehold_wire::schema::Schemas;
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::schema::Schemas;
+use leasehold_wire::api::{Code, Problem};
 use serde_json::{Map, Value, json};
 
 const DESCRIPTION: &str = "A lock service with fencing tokens. A grant carries a token that is \
@@ -46,10 +46,21 @@ pub(super) fn build<'r>(routes: impl Iterator<Item = &'r Route>) -> Value {
         "security": [{}, { "bearer": [] }],
         "paths": paths,
         "components": {
-            "schemas": schemas.into_components(),
+            "schemas": components(schemas),
             "securitySchemes": { "bearer": { "type": "http", "scheme": "bearer" } },
         },
     })
+}
+
+/// Release 0.4.0 called the grant of a batch `Grant2`, and generated clients may import that name.
+fn components(schemas: Schemas) -> Map<String, Value> {
+    let mut all = schemas.into_components();
+    if let Some(mut alias) = all.get("Grant").cloned() {
+        alias["description"] = "The same as `Grant`.".into();
+        alias["deprecated"] = true.into();
+        all.insert("Grant2".to_owned(), alias);
+    }
+    all
 }
 
 fn operation(route: &Route, tag: &str, problem: &Value, schemas: &mut Schemas) -> Value {

@@ -1,7 +1,7 @@
 //! Which problems a route can answer with.
 
 use crate::route::Route;
-use leasehold_wire::Code;
+use leasehold_wire::api::Code;
 
 pub(super) type Pair = (u16, Code);
 

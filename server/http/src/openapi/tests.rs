@@ -10,7 +10,7 @@ use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, Refusal};
 use leasehold_core::{ClientId, RequestId, ResourceName};
 use leasehold_node::{Failure, Gone};
-use leasehold_wire::{Code, schema};
+use leasehold_wire::api::{Code, schema};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -225,4 +225,45 @@ fn bounds_of_names_are_those_of_the_rules() {
     assert_eq!(schema::CLIENT_ID_MAX as usize, ClientId::MAX_BYTES);
     assert_eq!(schema::REQUEST_ID_MAX as usize, RequestId::MAX_BYTES);
     assert_eq!(schema::EXACT_MAX, leasehold_core::Token::LIMIT - 1);
+}
+
+/// The fields and words of each schema, and the parameters of each operation.
+fn names(document: &Value) -> BTreeMap<String, BTreeSet<String>> {
+    let texts = |list: &Value| list.as_array().cloned().unwrap_or_default().into_iter();
+    let text = |value: &Value| value.as_str().expect("a name").to_owned();
+    let mut names = BTreeMap::new();
+    for (name, schema) in document["components"]["schemas"].as_object().expect("schemas") {
+        let fields = schema["properties"].as_object().into_iter().flat_map(|all| all.keys());
+        let words = texts(&schema["enum"]).map(|word| text(&word));
+        names.insert(name.clone(), fields.cloned().chain(words).collect());
+    }
+    for operation in operations(document).values() {
+        let parameters = texts(&operation["parameters"]).map(|one| text(&one["name"]));
+        names.insert(text(&operation["operationId"]), parameters.collect());
+    }
+    names
+}
+
+#[test]
+fn no_released_name_or_field_has_left() {
+    let today = names(&served());
+    for line in include_str!("../../../../tests/data/openapi-0.4.0.txt").lines() {
+        let mut words = line.split(' ');
+        let name = words.next().expect("a name");
+        let parts = today.get(name).unwrap_or_else(|| panic!("{name} has left"));
+        for part in words {
+            assert!(parts.contains(part), "{part} has left {name}");
+        }
+    }
+}
+
+/// The generator numbers a second type that has the name of another.
+#[test]
+fn each_shape_has_one_type() {
+    let document = served();
+    walk(&document, &mut |map| {
+        if let Some(Value::String(reference)) = map.get("$ref") {
+            assert!(!reference.ends_with(|c: char| c.is_ascii_digit()), "{reference} is a twin");
+        }
+    });
 }

@@ -16,7 +16,7 @@ use crate::trace::TraceId;
 use actix_http::{RequestHead, Response};
 use actix_web::http::{ConnectionType, Version, header};
 use bytes::Bytes;
-use leasehold_wire::Code;
+use leasehold_wire::api::Code;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -180,7 +180,7 @@ impl Exchange<'_> {
             // A page that shows a refusal of the API has done its job.
             Ok(answer) if self.is_dashboard && answer.status != 500 => None,
             Ok(answer) => Some(Cause::parse(answer.whole())),
-            Err(fault) => Some(Cause::of(&fault.problem, fault.binding.as_deref())),
+            Err(fault) => Some(Cause::of(&fault.problem)),
         }
     }
 

@@ -46,7 +46,7 @@ impl Pass {
 mod tests {
     use super::*;
     use futures_util::FutureExt as _;
-    use leasehold_wire::Code;
+    use leasehold_wire::api::Code;
 
     #[tokio::test]
     async fn abandoned_work_keeps_its_place_and_a_full_lane_refuses_at_once() {

@@ -1,6 +1,6 @@
 //! Notices when a member leaves the cluster, since its counts of verdicts leave with it.
 
-use leasehold_wire::Time;
+use leasehold_wire::api::Time;
 
 #[derive(Default)]
 pub(super) struct Members {

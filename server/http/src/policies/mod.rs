@@ -16,9 +16,9 @@ use lane::Lane;
 use leasehold_node::{AtRevision, Failure, Node, Team, Topic};
 use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox};
 use leasehold_policy_host::{
-    Catalog, Chain, Inquiry, Objection, Options, Policies, Question, Refusal, Survey, Terms,
+    Catalog, Chain, Inquiry, Options, Policies, Question, Refusal, Survey, Terms,
 };
-use leasehold_wire::Time;
+use leasehold_wire::api::Time;
 use members::Members;
 use prometheus::Registry;
 use std::sync::Arc;
@@ -145,7 +145,7 @@ impl Host {
         team: Option<Team>,
         chain: Chain,
         question: Question,
-    ) -> Result<Terms, Objection> {
+    ) -> Result<Terms, Refusal> {
         if !chain.is_large() {
             return chain.judge(question, Instant::now());
         }
@@ -162,7 +162,7 @@ impl Host {
             let _pass = pass;
             chain.judge(question, Instant::now())
         });
-        judged.await.map_err(|error| Objection::from(crate::failure::problem(lost(error))))?
+        judged.await.map_err(|error| Box::new(crate::failure::problem(lost(error))))?
     }
 
     /// The policies and bindings with every acknowledged change.

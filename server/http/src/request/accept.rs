@@ -3,7 +3,7 @@
 use crate::failure::Fault;
 use crate::route::Gives;
 use actix_web::http::header::{self, HeaderMap};
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 
 impl Gives {
     fn ranges(self) -> &'static [&'static str] {

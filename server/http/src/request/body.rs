@@ -5,7 +5,7 @@ use actix_web::error::PayloadError;
 use actix_web::http::header::{self, HeaderMap};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _};
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 

@@ -7,7 +7,7 @@
 use crate::failure::Fault;
 use actix_web::http::Method;
 use actix_web::http::header::{self, HeaderMap};
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 use std::net::IpAddr;
 use std::sync::Once;
 

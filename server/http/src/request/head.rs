@@ -5,7 +5,7 @@ use crate::trace::TraceContext;
 use actix_http::RequestHead;
 use actix_web::http::Version;
 use actix_web::http::header::{HeaderName, HeaderValue};
-use leasehold_wire::Invalid;
+use leasehold_wire::api::Invalid;
 use std::borrow::Cow;
 
 pub(crate) const CORRELATION_ID: HeaderName = HeaderName::from_static("leasehold-correlation-id");

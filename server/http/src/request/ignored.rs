@@ -9,7 +9,7 @@ use actix_web::http::Method;
 use actix_web::http::header::{HeaderMap, HeaderName};
 use leasehold_core::ResourceName;
 use leasehold_core::command::{Acquire, Basis};
-use leasehold_wire::Invalid;
+use leasehold_wire::api::Invalid;
 use std::sync::Once;
 
 const NO_CREDENTIALS: &str = "this node checks no credentials: the Authorization header is \
@@ -33,13 +33,13 @@ pub(crate) fn in_head(
     route: &Route,
     head: &RequestHead,
     settings: &Settings,
-    mode: leasehold_wire::AuthMode,
+    mode: leasehold_wire::api::AuthMode,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
     for name in head.headers.keys() {
         let repeated = || head.headers.get_all(name).count() > 1;
         match name.as_str() {
-            "authorization" if mode == leasehold_wire::AuthMode::Off => {
+            "authorization" if mode == leasehold_wire::api::AuthMode::Off => {
                 static LOGGED: Once = Once::new();
                 let client = head.peer_addr.map(tracing::field::display);
                 LOGGED.call_once(|| tracing::warn!(client, "{NO_CREDENTIALS} (logged once)"));
@@ -67,7 +67,7 @@ pub(crate) fn in_head(
     warnings.dedup();
     warnings.extend(in_query(route, head::query(head)));
     // A probe only warns of an unknown host name, and a closed node accepts every name.
-    if !(route.is_ops() && mode == leasehold_wire::AuthMode::Required) {
+    if !(route.is_ops() && mode == leasehold_wire::api::AuthMode::Required) {
         warnings.extend(route.warning.and_then(|warning| warning(head, settings)));
     }
     warnings

@@ -21,9 +21,9 @@ use actix_web::http::header::HeaderMap;
 use bytes::Bytes;
 use leasehold_core::RequestId;
 use leasehold_node::{Call, Node};
-use leasehold_wire::batch::Verb;
-use leasehold_wire::parse::without_bom;
-use leasehold_wire::{Batch, Invalid, Shape};
+use leasehold_wire::api::batch::Verb;
+use leasehold_wire::api::parse::without_bom;
+use leasehold_wire::api::{Batch, Invalid, Shape};
 use serde::Deserialize;
 use std::borrow::Cow;
 use std::time::{Duration, Instant};
@@ -65,7 +65,7 @@ impl<'a> Request<'a> {
 
     /// Parses a body that may be left out.
     pub(crate) fn body_or_default<T: Shape<'a> + Default>(&'a self) -> Result<T, Invalid> {
-        if self.body.is_empty() { Ok(T::default()) } else { leasehold_wire::parse(&self.body) }
+        if self.body.is_empty() { Ok(T::default()) } else { leasehold_wire::api::parse(&self.body) }
     }
 
     /// A variable segment of the path, such as `{id}`.
@@ -78,7 +78,7 @@ impl<'a> Request<'a> {
         let is_of_holder =
             |batch: Batch<'_>| batch.operations.iter().all(|it| it.op != Verb::Acquire);
         if self.route.is(Mark::ClassByContent)
-            && leasehold_wire::parse(&self.body).is_ok_and(is_of_holder)
+            && leasehold_wire::api::parse(&self.body).is_ok_and(is_of_holder)
         {
             return Class::Release;
         }

@@ -6,7 +6,7 @@ use crate::request::query::digits;
 use actix_web::http::header::{self, HeaderMap};
 use leasehold_core::Revision;
 use leasehold_core::command::Expected;
-use leasehold_wire::{Code, Invalid, Problem};
+use leasehold_wire::api::{Code, Invalid, Problem};
 
 /// Reads the precondition. `absent` says, for people, that there is no current version.
 pub(crate) fn expected(
@@ -19,11 +19,11 @@ pub(crate) fn expected(
     match (text(header::IF_MATCH), text(header::IF_NONE_MATCH)) {
         (Some("*"), None) => match current {
             Some(version) => Ok(Expected::Version(version)),
-            None => Err(Problem {
-                current: Some(shown.into()),
-                ..Problem::new(412, Code::PreconditionFailed, absent)
+            None => {
+                let mut problem = Problem::new(412, Code::PreconditionFailed, absent);
+                problem.current = Some(shown.into());
+                Err(problem.into())
             }
-            .into()),
         },
         (Some(_), None) => listed(headers, current).map(Expected::Version).ok_or_else(|| {
             let problem =
@@ -40,8 +40,9 @@ pub(crate) fn expected(
             let detail = "a change must name the version that it replaces: send If-Match with the \
                 current ETag, or If-None-Match: * to create a binding or domain settings that do \
                 not exist yet";
-            let problem = Problem::new(428, Code::PreconditionRequired, detail);
-            Err(Problem { current: Some(shown.into()), ..problem }.into())
+            let mut problem = Problem::new(428, Code::PreconditionRequired, detail);
+            problem.current = Some(shown.into());
+            Err(problem.into())
         }
     }
 }

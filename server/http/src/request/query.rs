@@ -2,7 +2,7 @@
 
 use crate::from_wire;
 use leasehold_core::{ClientId, Token};
-use leasehold_wire::Invalid;
+use leasehold_wire::api::Invalid;
 use std::ops::RangeInclusive;
 
 /// Items of one page.

@@ -9,7 +9,7 @@ use actix_web::http::header::{self, HeaderMap};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use leasehold_policy_host::sandbox::{Step, Tier};
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -80,8 +80,9 @@ fn check_type(headers: &HeaderMap) -> Result<(), Fault> {
     let detail = "the upload's Content-Type or Content-Encoding is not supported: send the \
         policy's .wasm file uncompressed, as application/wasm; with curl, use --data-binary \
         @FILE";
-    let problem = Problem::new(415, Code::UnsupportedMediaType, detail);
-    Err(Problem { expected: Some(WASM.into()), ..problem }.into())
+    let mut problem = Problem::new(415, Code::UnsupportedMediaType, detail);
+    problem.expected = Some(WASM.into());
+    Err(problem.into())
 }
 
 fn too_large(size: Option<usize>, max: usize) -> Fault {
@@ -94,7 +95,7 @@ fn too_large(size: Option<usize>, max: usize) -> Fault {
         ));
     }
     let problem = Problem::new(422, Code::InvalidPolicy, detail);
-    Problem { max: Some(max as u64), reason: Some(Step::Size.name().into()), ..problem }.into()
+    problem.with_max(max as u64).with_reason(Step::Size.name()).into()
 }
 
 async fn drain(payload: &mut impl Chunks) {

@@ -1,8 +1,8 @@
 //! The input and output of a route. One declaration serves the checks and the OpenAPI document.
 
 use super::{Answers, Body, Gives, Route};
-use leasehold_wire::Code;
-use leasehold_wire::schema::Schemas;
+use leasehold_wire::api::Code;
+use leasehold_wire::api::schema::Schemas;
 use schemars::JsonSchema;
 use serde_json::Value;
 
@@ -77,17 +77,17 @@ impl Route {
         self
     }
 
-    pub(crate) fn takes<T: JsonSchema + leasehold_wire::Shape<'static>>(self) -> Self {
+    pub(crate) fn takes<T: JsonSchema + leasehold_wire::api::Shape<'static>>(self) -> Self {
         self.takes_as(Body::Single(T::FIELDS), Schemas::request::<T>)
     }
 
     /// Like [`Route::takes`], with the size limit of batches.
-    pub(crate) fn takes_bulk<T: JsonSchema + leasehold_wire::Shape<'static>>(self) -> Self {
+    pub(crate) fn takes_bulk<T: JsonSchema + leasehold_wire::api::Shape<'static>>(self) -> Self {
         self.takes_as(Body::Bulk(T::FIELDS), Schemas::request::<T>)
     }
 
     /// Like [`Route::takes`], but the body may be left out.
-    pub(crate) fn may_take<T: JsonSchema + leasehold_wire::Shape<'static>>(mut self) -> Self {
+    pub(crate) fn may_take<T: JsonSchema + leasehold_wire::api::Shape<'static>>(mut self) -> Self {
         self.about.request_optional = true;
         self.takes::<T>()
     }

@@ -11,7 +11,7 @@ use crate::caller::Permission;
 use crate::settings::Settings;
 use actix_http::RequestHead;
 use actix_web::http::Method;
-use leasehold_wire::parse::Field;
+use leasehold_wire::api::parse::Field;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Route {

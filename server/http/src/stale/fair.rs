@@ -1,7 +1,7 @@
 //! Chooses which stale holders stay when there are too many.
 
 use leasehold_core::ResourceName;
-use leasehold_wire::StaleHolder;
+use leasehold_wire::api::StaleHolder;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 

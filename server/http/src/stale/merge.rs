@@ -3,7 +3,7 @@
 use super::fair;
 use super::notes::{Report, merge_into};
 use leasehold_core::{ResourceName, Scope};
-use leasehold_wire::{StaleHolder, StaleHolders, Time};
+use leasehold_wire::api::{StaleHolder, StaleHolders, Time};
 
 /// What a reader asks for, and may see.
 pub(crate) struct Filter<'a> {

@@ -11,7 +11,7 @@ mod tests;
 pub(crate) use merge::Filter;
 
 use leasehold_node::{Node, Topic};
-use leasehold_wire::{self as wire, Time};
+use leasehold_wire::api::{self, Time};
 use merge::Collected;
 use notes::{Notes, Report};
 use prometheus::Registry;
@@ -41,7 +41,7 @@ impl StaleHolders {
         leases::look_up(&self.node, &self.notes).await;
     }
 
-    pub(crate) async fn list(&self, filter: &Filter<'_>) -> wire::StaleHolders {
+    pub(crate) async fn list(&self, filter: &Filter<'_>) -> api::StaleHolders {
         self.collect().await.select(filter)
     }
 

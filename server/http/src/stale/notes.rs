@@ -6,7 +6,7 @@ use leasehold_core::LeaseId;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_node::{LostLease, StaleObserver, StaleUse};
 use leasehold_util::metrics::Maker;
-use leasehold_wire::{StaleHolder, Time, Window};
+use leasehold_wire::api::{StaleHolder, Time, Window};
 use parking_lot::Mutex;
 use prometheus::{IntCounterVec, Registry};
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@ use super::merge::{Collected, Filter};
 use super::notes::{HOLDERS_MAX, Report};
 use leasehold_core::Scope;
 use leasehold_node::REPORT_BYTES_MAX;
-use leasehold_wire::{EndedHow, StaleHolder, StaleHolders, Time};
+use leasehold_wire::api::{EndedHow, StaleHolder, StaleHolders, Time};
 
 const NOW: Time = Time(1_777_863_600_000);
 

@@ -5,13 +5,13 @@ use crate::app::Row;
 use crate::caller::Permission;
 use crate::handlers::{access, closed, credentials};
 use crate::route::{Class, Mark, Parameter, Route, Where};
-use leasehold_wire::{self as wire, Code};
+use leasehold_wire::api::{self, Code};
 use schemars::SchemaGenerator;
 use serde_json::{Value, json};
 
 /// An id is spelt like the name of a policy. A secret in its place is refused.
 fn credential_id() -> Value {
-    let mut id = wire::schema::policy_name(&mut SchemaGenerator::default()).to_value();
+    let mut id = api::schema::policy_name(&mut SchemaGenerator::default()).to_value();
     id["not"] = json!({ "pattern": "^lhs_" });
     id
 }
@@ -30,7 +30,7 @@ pub(super) fn rows() -> Vec<Row> {
             .scoped()
             .mark(Mark::Diagnosis)
             .about("Who am I", "The principal, role and scope that this node gives the caller.")
-            .gives::<wire::WithRule<wire::Caller>>()
+            .gives::<api::Caller>()
             .to(access::whoami),
         Route::new("GET /v1/credentials", "credentials", Permission::Administer, Class::Read)
             .mark(Mark::Paged)
@@ -39,7 +39,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "Secrets are not included: the service stores only their hashes.",
             )
             .with([limit(), cursor()])
-            .gives::<wire::Page<'_, wire::WithRule<wire::Credential>>>()
+            .gives::<api::Page<'_, api::Credential>>()
             .to(credentials::list),
         Route::new(
             "POST /v1/credentials",
@@ -52,8 +52,8 @@ pub(super) fn rows() -> Vec<Row> {
             "Create a credential",
             "A new secret is shown only once, in this response. The action is audited.",
         )
-        .takes::<wire::CredentialRequest>()
-        .gives::<wire::WithRule<wire::CredentialCreated>>()
+        .takes::<api::CreateCredential>()
+        .gives::<api::CredentialCreated>()
         .fails([(404, Code::NotFound), (409, Code::Conflict)])
         .to(credentials::create),
         Route::new(
@@ -69,7 +69,7 @@ pub(super) fn rows() -> Vec<Row> {
                  The action is audited.",
         )
         .with([id, reason("The reason, for the audit log.")])
-        .gives::<wire::CredentialRevoked>()
+        .gives::<api::CredentialRevoked>()
         .fails([(404, Code::NotFound), (409, Code::Conflict)])
         .to(credentials::revoke),
         Route::new(
@@ -83,8 +83,8 @@ pub(super) fn rows() -> Vec<Row> {
             "Stop enforcing authentication cluster-wide",
             "Each member follows its own `--auth` again. The action is audited.",
         )
-        .takes::<wire::Reopen<'_>>()
-        .gives::<wire::ClusterAccess>()
+        .takes::<api::Reopen<'_>>()
+        .gives::<api::ClusterAccess>()
         .fails([(409, Code::Conflict)])
         .to(closed::reopen),
         Route::new("DELETE /v1/sessions", "end-sessions", Permission::Administer, Class::Release)
@@ -95,7 +95,7 @@ pub(super) fn rows() -> Vec<Row> {
                  action is audited.",
             )
             .with([person.required(), reason("The reason, for the audit log.")])
-            .gives::<wire::Empty>()
+            .gives::<api::Empty>()
             .fails([(404, Code::NotFound), (409, Code::Conflict)])
             .to(access::end_sessions),
         Route::new("GET /v1/access", "access", Permission::Operate, Class::Read)
@@ -104,7 +104,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "List denials, and clients without a credential or TLS",
                 "Summed by source, from the memory of all nodes.",
             )
-            .gives::<wire::Access>()
+            .gives::<api::Access>()
             .to(access::visitors),
         Route::new("POST /v1/sign-in", "sign-in", Permission::Read, Class::Read)
             .here()
@@ -114,7 +114,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "Begin a session",
                 "Sets the cookie that the dashboard's pages use. The API does not accept cookies.",
             )
-            .gives::<wire::WithRule<wire::Caller>>()
+            .gives::<api::Caller>()
             .to(access::sign_in),
         Route::new("POST /v1/sign-out", "sign-out", Permission::Read, Class::Release)
             .revised(false)
@@ -123,7 +123,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "End the sessions",
                 "Ends all sessions of the caller's credential, on every node.",
             )
-            .gives::<wire::WithRule<wire::Caller>>()
+            .gives::<api::Caller>()
             .fails([(409, Code::Conflict)])
             .to(access::sign_out),
     ]

@@ -4,7 +4,7 @@ use crate::app::Row;
 use crate::caller::Permission;
 use crate::handlers::{cluster, lift_hold};
 use crate::route::{Class, Mark, Route};
-use leasehold_wire::{self as wire, Code};
+use leasehold_wire::api::{self, Code};
 
 pub(super) fn rows() -> Vec<Row> {
     vec![
@@ -16,7 +16,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "The answering node asks all others at once; one that does not answer within a \
                  second is `unreachable`. Needs no leader.",
             )
-            .gives::<wire::ClusterReport<'_>>()
+            .gives::<api::Cluster<'_>>()
             .to(cluster::get),
         Route::new(
             "POST /v1/cluster/found",
@@ -32,8 +32,8 @@ pub(super) fn rows() -> Vec<Row> {
                  of its `--join` become voters. Refused unless each of them is reachable and \
                  empty.",
         )
-        .may_take::<wire::Empty>()
-        .gives::<wire::ClusterFounded>()
+        .may_take::<api::Empty>()
+        .gives::<api::ClusterFounded>()
         .fails([(409, Code::Conflict)])
         .to(cluster::found),
         Route::new(
@@ -50,8 +50,8 @@ pub(super) fn rows() -> Vec<Row> {
                  lists. Refused while an original node is reachable at an old address. It cannot \
                  see one that is stopped or in another network.",
         )
-        .may_take::<wire::Empty>()
-        .gives::<wire::MoveConfirmed>()
+        .may_take::<api::Empty>()
+        .gives::<api::MoveConfirmed>()
         .fails([(409, Code::Conflict)])
         .to(cluster::confirm_move),
         Route::new("POST /v1/cluster/add", "add-node", Permission::Administer, Class::Release)
@@ -62,8 +62,8 @@ pub(super) fn rows() -> Vec<Row> {
                  cluster had before. It becomes a learner: it replicates the log and has no vote \
                  yet. A node that is a member already stays what it is. The action is audited.",
             )
-            .takes::<wire::AddNode<'_>>()
-            .gives::<wire::NodeChanged>()
+            .takes::<api::AddNode<'_>>()
+            .gives::<api::NodeChanged>()
             .fails([(409, Code::Conflict)])
             .to(cluster::add),
         Route::new(
@@ -78,8 +78,8 @@ pub(super) fn rows() -> Vec<Row> {
             "Makes a learner a voter once it has caught up. It has no effect on a voter. The \
              action is audited.",
         )
-        .takes::<wire::ChangeNode<'_>>()
-        .gives::<wire::NodeChanged>()
+        .takes::<api::ChangeNode<'_>>()
+        .gives::<api::NodeChanged>()
         .fails([(404, Code::NotFound), (409, Code::Conflict)])
         .to(cluster::promote),
         Route::new(
@@ -95,8 +95,8 @@ pub(super) fn rows() -> Vec<Row> {
                  of the remaining voters is reachable. The removed node stops. The action is \
                  audited.",
         )
-        .takes::<wire::ChangeNode<'_>>()
-        .gives::<wire::NodeChanged>()
+        .takes::<api::ChangeNode<'_>>()
+        .gives::<api::NodeChanged>()
         .fails([(404, Code::NotFound), (409, Code::Conflict)])
         .to(cluster::remove),
         Route::new(
@@ -112,8 +112,8 @@ pub(super) fn rows() -> Vec<Row> {
                  may be left out: the voter that has caught up furthest takes over. The action is \
                  audited.",
         )
-        .may_take::<wire::TransferLeadership<'_>>()
-        .gives::<wire::LeadershipTransferred>()
+        .may_take::<api::TransferLeadership<'_>>()
+        .gives::<api::LeadershipTransferred>()
         .fails([(404, Code::NotFound), (409, Code::Conflict)])
         .to(cluster::transfer),
         Route::new(
@@ -129,8 +129,8 @@ pub(super) fn rows() -> Vec<Row> {
                  every lock that is not on record has expired. Lift that only if all holders have \
                  stopped, or a fence guards all that they write. The action is audited.",
         )
-        .takes::<wire::LiftHold<'_>>()
-        .gives::<wire::HoldLifted>()
+        .takes::<api::LiftHold<'_>>()
+        .gives::<api::HoldLifted>()
         .to(lift_hold::post),
     ]
 }

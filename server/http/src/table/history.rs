@@ -7,8 +7,8 @@ use crate::app::Row;
 use crate::caller::Permission;
 use crate::handlers::{grants, retention, watch};
 use crate::route::{Class, Gives, Mark, Parameter, Route, Where};
-use leasehold_wire::schema::{self, Schemas};
-use leasehold_wire::{self as wire, Code};
+use leasehold_wire::api::schema::{self, Schemas};
+use leasehold_wire::api::{self, Code};
 use serde_json::{Value, json};
 
 pub(super) fn rows() -> Vec<Row> {
@@ -74,7 +74,7 @@ pub(super) fn rows() -> Vec<Row> {
                 limit(),
                 cursor(),
             ])
-            .gives::<wire::Page<'_, wire::WithSlot<wire::GrantRecord<'_>>>>()
+            .gives::<api::Page<'_, api::GrantRecord<'_>>>()
             .fails([(404, Code::NotFound)])
             .to(grants::list),
         Route::new("GET /v1/retention", "retention", Permission::Operate, Class::Read)
@@ -83,7 +83,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "How much history the cluster keeps, and since when the leader's history is \
                  complete.",
             )
-            .gives::<wire::Retention>()
+            .gives::<api::Retention>()
             .to(retention::get),
         Route::new("POST /v1/retention", "set-retention", Permission::Administer, Class::Release)
             .mark(Mark::NotWhileDraining)
@@ -92,8 +92,8 @@ pub(super) fn rows() -> Vec<Row> {
                 "Every member deletes the ended grants beyond the new limits for good. The action \
                  is audited. A repeat changes nothing.",
             )
-            .takes::<wire::SetRetention>()
-            .gives::<wire::Retention>()
+            .takes::<api::SetRetention>()
+            .gives::<api::Retention>()
             .to(retention::post),
         Route::new("GET /v1/grants/search", "search-grants", Permission::Read, Class::Read)
             .scoped()
@@ -108,14 +108,14 @@ pub(super) fn rows() -> Vec<Row> {
                 name_part("search", "Only names that contain this text, ignoring case."),
                 Parameter { description: "The maximum number of grants in the answer.", ..limit() },
             ])
-            .gives::<wire::GrantMatches<'_>>()
+            .gives::<api::GrantMatches<'_>>()
             .to(grants::search),
     ]
 }
 
 /// No schema can refer to the data of an event, but the document lists their shapes.
 fn events(schemas: &mut Schemas) -> Value {
-    schemas.answer::<wire::Event<'_>>();
-    schemas.answer::<wire::Gap<'_>>();
+    schemas.answer::<api::Event<'_>>();
+    schemas.answer::<api::Gap<'_>>();
     json!({ "type": "string" })
 }

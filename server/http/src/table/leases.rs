@@ -6,7 +6,7 @@ use crate::caller::Permission;
 use crate::handlers::leases;
 use crate::request::ignored;
 use crate::route::{Class, Mark, Route};
-use leasehold_wire::{self as wire, Code};
+use leasehold_wire::api::{self, Code};
 
 pub(super) fn rows() -> Vec<Row> {
     vec![
@@ -16,16 +16,16 @@ pub(super) fn rows() -> Vec<Row> {
                 "Open a lease",
                 "Acquires can name it, and then one heartbeat keeps all their grants.",
             )
-            .takes::<wire::OpenLease<'_>>()
-            .gives::<wire::LeaseOpened<'_>>()
+            .takes::<api::OpenLease<'_>>()
+            .gives::<api::LeaseOpened<'_>>()
             .fails([(429, Code::Shed)])
             .to(leases::open),
         Route::new("POST /v1/leases/{id}/keep-alive", "keep-alive", Permission::Lock, Class::Renew)
             .scoped()
             .about("Renew a lease", "The body may be left out.")
             .with([lease_id()])
-            .may_take::<wire::KeepAlive<'_>>()
-            .gives::<wire::KeptAlive<'_>>()
+            .may_take::<api::KeepAlive<'_>>()
+            .gives::<api::KeptAlive<'_>>()
             .fails([
                 (403, Code::PolicyDenied),
                 (404, Code::NotFound),
@@ -40,14 +40,14 @@ pub(super) fn rows() -> Vec<Row> {
                 "Renew many leases",
                 "Each has an outcome of its own, in the order of the request.",
             )
-            .takes_bulk::<wire::KeepAliveMany<'_>>()
-            .gives::<wire::KeptAliveMany<'_>>()
+            .takes_bulk::<api::KeepAliveMany<'_>>()
+            .gives::<api::KeptAliveMany<'_>>()
             .to(leases::keep_alive_many),
         Route::new("GET /v1/leases/{id}", "lease", Permission::Lock, Class::Read)
             .scoped()
             .about("Get a lease", "Includes its grants and the resources that it waits for.")
             .with([lease_id()])
-            .gives::<wire::LeaseWithPrincipal<'_>>()
+            .gives::<api::Lease<'_>>()
             .fails([(404, Code::NotFound), (410, Code::LeaseEnded)])
             .to(leases::get),
         Route::new("GET /v1/leases", "leases", Permission::Operate, Class::Read)
@@ -55,7 +55,7 @@ pub(super) fn rows() -> Vec<Row> {
             .mark(Mark::Paged)
             .about("List leases", "Lists the leases of all clients, for operators.")
             .with([client_filter(), limit(), cursor(), consistency()])
-            .gives::<wire::Page<'_, wire::LeaseWithPrincipal<'_>>>()
+            .gives::<api::Page<'_, api::Lease<'_>>>()
             .to(leases::list),
         Route::new("DELETE /v1/leases/{id}", "end-lease", Permission::Lock, Class::Release)
             .scoped()
@@ -69,7 +69,7 @@ pub(super) fn rows() -> Vec<Row> {
                      the audit log.",
                 ),
             ])
-            .gives::<wire::LeaseEnded>()
+            .gives::<api::LeaseEnded>()
             .fails([(404, Code::NotFound), (410, Code::LeaseEnded)])
             .to(leases::end),
     ]

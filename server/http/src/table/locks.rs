@@ -9,8 +9,8 @@ use crate::caller::Permission;
 use crate::handlers::{acquire, batch, cancel_wait, fence, locks, release, renew, why};
 use crate::request::ignored;
 use crate::route::{Class, Mark, Route};
-use leasehold_wire::schema::{self, REQUEST_ID_MAX};
-use leasehold_wire::{self as wire, Code};
+use leasehold_wire::api::schema::{self, REQUEST_ID_MAX};
+use leasehold_wire::api::{self, Code};
 
 pub(super) fn rows() -> Vec<Row> {
     vec![
@@ -30,8 +30,8 @@ pub(super) fn rows() -> Vec<Row> {
                  and a `Retry-After`; nothing was done then.",
             )
             .with([idempotency_key()])
-            .takes::<wire::AcquireRequest<'_>>()
-            .gives::<wire::WithSlot<wire::Grant<'_>>>()
+            .takes::<api::Acquire<'_>>()
+            .gives::<api::Grant<'_>>()
             .header(
                 "Fencing-Token",
                 false,
@@ -57,8 +57,8 @@ pub(super) fn rows() -> Vec<Row> {
                 "Renew a lock",
                 "Moves the end of the grant's lease to a full time to live from now.",
             )
-            .takes::<wire::Renew<'_>>()
-            .gives::<wire::Renewed<'_>>()
+            .takes::<api::Renew<'_>>()
+            .gives::<api::Renewed<'_>>()
             .fails([
                 (403, Code::PolicyDenied),
                 (409, Code::NotHolder),
@@ -70,8 +70,8 @@ pub(super) fn rows() -> Vec<Row> {
         Route::new("POST /v1/release-lock", "release-lock", Permission::Lock, Class::Release)
             .scoped()
             .about("Release a lock", "A repeat is safe, and reports the earlier release.")
-            .takes::<wire::Release<'_>>()
-            .gives::<wire::Released>()
+            .takes::<api::Release<'_>>()
+            .gives::<api::Released>()
             .fails([(409, Code::NotHolder), (410, Code::GrantEnded)])
             .to(release::post),
         Route::new("POST /v1/cancel-wait", "cancel-wait", Permission::Lock, Class::Release)
@@ -81,8 +81,8 @@ pub(super) fn rows() -> Vec<Row> {
                 "Ends the wait of a request that was sent with a `request_id`, and gives up its \
                  place.",
             )
-            .takes::<wire::CancelWait<'_>>()
-            .gives::<wire::WaitCancelled>()
+            .takes::<api::CancelWait<'_>>()
+            .gives::<api::WaitCancelled>()
             .fails([(404, Code::NotFound), (409, Code::Conflict), (410, Code::GrantEnded)])
             .to(cancel_wait::post),
         Route::new("POST /v1/batch", "batch", Permission::Lock, Class::Acquire)
@@ -94,14 +94,14 @@ pub(super) fn rows() -> Vec<Row> {
                 "Operations in order, without waits, each with an outcome of its own. If any \
                  operation is invalid, none is run.",
             )
-            .takes_bulk::<wire::Batch<'_>>()
-            .gives::<wire::BatchResults<'_>>()
+            .takes_bulk::<api::Batch<'_>>()
+            .gives::<api::BatchResults<'_>>()
             .to(batch::post),
         Route::new("GET /v1/lock", "lock", Permission::Read, Class::Read)
             .scoped()
             .about("Get a lock", "Returns the lock's holders and waiters.")
             .with([resource("Which lock.").required(), consistency()])
-            .gives::<wire::WithPrincipals<wire::LockWithWait<'_>>>()
+            .gives::<api::Lock<'_>>()
             .to(locks::one),
         Route::new("GET /v1/lock/why", "why", Permission::Read, Class::Read)
             .scoped()
@@ -115,7 +115,7 @@ pub(super) fn rows() -> Vec<Row> {
                 client_id("Which client."),
                 query("request_id", "Which request.", schema::name(REQUEST_ID_MAX).to_value()),
             ])
-            .gives::<wire::WithPrincipals<wire::WhyWithWait<'_>>>()
+            .gives::<api::Why<'_>>()
             .to(why::get),
         Route::new("GET /v1/locks", "locks", Permission::Read, Class::Read)
             .scoped()
@@ -147,7 +147,7 @@ pub(super) fn rows() -> Vec<Row> {
                 cursor(),
                 consistency(),
             ])
-            .gives::<wire::Page<'_, wire::WithPrincipals<wire::LockSummary<'_>>>>()
+            .gives::<api::Page<'_, api::LockSummary<'_>>>()
             .to(locks::list),
         Route::new("POST /v1/fence/check", "fence-check", Permission::Read, Class::Read)
             .scoped()
@@ -157,8 +157,8 @@ pub(super) fn rows() -> Vec<Row> {
                  check inside the write itself: between the answer and the write the grant may \
                  end.",
             )
-            .takes::<wire::FenceCheck<'_>>()
-            .gives::<wire::FenceChecked>()
+            .takes::<api::FenceCheck<'_>>()
+            .gives::<api::FenceChecked>()
             .to(fence::check),
     ]
 }

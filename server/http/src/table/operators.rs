@@ -8,8 +8,8 @@ use crate::app::Row;
 use crate::caller::Permission;
 use crate::handlers::{audit, backup, clients, domains, force_release};
 use crate::route::{Class, Gives, Mark, Parameter, Route};
-use leasehold_wire::schema::Schemas;
-use leasehold_wire::{self as wire, Code};
+use leasehold_wire::api::schema::Schemas;
+use leasehold_wire::api::{self, Code};
 use serde_json::{Value, json};
 
 pub(super) fn rows() -> Vec<Row> {
@@ -28,7 +28,7 @@ pub(super) fn rows() -> Vec<Row> {
                 cursor(),
                 consistency(),
             ])
-            .gives::<wire::Page<'_, wire::ClientSummary<'_>>>()
+            .gives::<api::Page<'_, api::ClientSummary<'_>>>()
             .to(clients::list),
         Route::new("GET /v1/domains", "domains", Permission::Read, Class::Read)
             .scoped()
@@ -53,8 +53,8 @@ pub(super) fn rows() -> Vec<Row> {
                 if_match(),
                 if_none_match(),
             ])
-            .takes::<wire::SetDomainSettings>()
-            .gives::<wire::DomainSettings<'_>>()
+            .takes::<api::SetDomain>()
+            .gives::<api::Domain<'_>>()
             .header("ETag", true, "The new version.")
             .fails([
                 (404, Code::NotFound),
@@ -69,7 +69,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "The domain uses the defaults again. The action is audited.",
             )
             .with([domain_name().required(), reason("The reason, for the audit log."), if_match()])
-            .gives::<wire::DomainReset<'_>>()
+            .gives::<api::DomainReset<'_>>()
             .fails([
                 (404, Code::NotFound),
                 (412, Code::PreconditionFailed),
@@ -89,8 +89,8 @@ pub(super) fn rows() -> Vec<Row> {
                  client in at once, and then only fencing stops the old holder. The action is \
                  audited.",
         )
-        .takes::<wire::ForceRelease<'_>>()
-        .gives::<wire::ForceReleased>()
+        .takes::<api::ForceRelease<'_>>()
+        .gives::<api::ForceReleased>()
         .fails([(409, Code::NotHolder), (409, Code::Conflict), (410, Code::GrantEnded)])
         .to(force_release::post),
         Route::new("GET /v1/backup", "backup", Permission::Operate, Class::Read)
@@ -111,15 +111,15 @@ pub(super) fn rows() -> Vec<Row> {
                 "Sets `leasehold_last_backup_timestamp_seconds`. Only the caller knows whether a \
                  download has reached its disk.",
             )
-            .may_take::<wire::Empty>()
-            .gives::<wire::BackupSaved>()
+            .may_take::<api::Empty>()
+            .gives::<api::BackupSaved>()
             .to(backup::saved),
         Route::new("GET /v1/audit", "audit", Permission::Operate, Class::Read)
             .scoped()
             .mark(Mark::Paged)
             .about("List audit records", "Newest first.")
             .with([limit(), cursor()])
-            .gives::<wire::Page<'_, wire::AuditRecord<'_>>>()
+            .gives::<api::Page<'_, api::AuditRecord<'_>>>()
             .to(audit::list),
     ]
 }
@@ -129,7 +129,7 @@ fn domain_name() -> Parameter {
 }
 
 fn one_or_all(schemas: &mut Schemas) -> Value {
-    let one = schemas.answer::<wire::DomainSettings<'static>>();
-    let all = schemas.answer::<wire::Page<'static, wire::DomainSettings<'static>>>();
+    let one = schemas.answer::<api::Domain<'static>>();
+    let all = schemas.answer::<api::Page<'static, api::Domain<'static>>>();
     json!({ "anyOf": [one, all] })
 }

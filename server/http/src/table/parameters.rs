@@ -2,7 +2,7 @@
 
 use crate::request::query::{LIMIT, LIMIT_DEFAULT};
 use crate::route::{Parameter, Where};
-use leasehold_wire::schema::{self, CLIENT_ID_MAX, REQUEST_ID_MAX, RESOURCE_MAX, Schemas};
+use leasehold_wire::api::schema::{self, CLIENT_ID_MAX, REQUEST_ID_MAX, RESOURCE_MAX, Schemas};
 use serde_json::{Value, json};
 
 pub(super) fn query(name: &'static str, description: &'static str, schema: Value) -> Parameter {

@@ -5,7 +5,7 @@ use crate::app::Row;
 use crate::caller::Permission;
 use crate::handlers::{bindings, policies};
 use crate::route::{Body, Class, Gives, Mark, Parameter, Route, Where};
-use leasehold_wire::{self as wire, Code, schema};
+use leasehold_wire::api::{self, Code, schema};
 use schemars::SchemaGenerator;
 
 /// From a route that calls a policy.
@@ -27,24 +27,20 @@ pub(super) fn rows() -> Vec<Row> {
             .fails([(412, Code::PreconditionFailed), (428, Code::PreconditionRequired)])
     };
     let tagged = |route: Route| {
-        route.gives::<wire::WithCoverage<wire::Binding>>().header(
-            "ETag",
-            true,
-            "The revision of the binding.",
-        )
+        route.gives::<api::Binding>().header("ETag", true, "The revision of the binding.")
     };
     vec![
         list("GET /v1/policies", "policies", "List policies")
-            .gives::<wire::Page<'_, wire::Policy>>()
+            .gives::<api::Page<'_, api::Policy>>()
             .to(policies::list),
         list("GET /v1/ready-policies", "ready-policies", "List the built-in policies that are not stored yet")
-            .gives::<wire::Page<'_, wire::Policy>>()
+            .gives::<api::Page<'_, api::Policy>>()
             .to(policies::list_ready),
         one("GET /v1/policies/{name}", "policy", Permission::Read, Class::Read)
             .scoped()
             .about("Get a policy", "Its versions, and their state on each node. A built-in policy can be read, \
                  tested and bound without an upload.")
-            .gives::<wire::Policy>()
+            .gives::<api::Policy>()
             .to(policies::get),
         change("POST /v1/policies/{name}/versions", "upload-policy", Class::Acquire)
             .about(
@@ -55,7 +51,7 @@ pub(super) fn rows() -> Vec<Row> {
                  failed check in `reason`.",
             )
             .takes_as(Body::Wasm, binary)
-            .gives::<wire::PolicyUploaded>()
+            .gives::<api::PolicyUploaded>()
             .fails(CALL)
             .to(policies::upload),
         one("GET /v1/policies/{name}/versions/{version}", "download-policy", Permission::Operate, Class::Read)
@@ -69,24 +65,24 @@ pub(super) fn rows() -> Vec<Row> {
         change("DELETE /v1/policies/{name}/versions/{version}", "delete-policy", Class::Acquire)
             .about("Delete a version of a policy", "A version cannot be deleted while a binding uses it.")
             .with([version()])
-            .gives::<wire::PolicyDeleted>()
+            .gives::<api::PolicyDeleted>()
             .to(policies::delete),
         rehearse("POST /v1/policies/{name}/versions/{version}/test", "test-policy")
             .about("Test a policy", "Nothing is locked or recorded.")
-            .takes::<wire::TestPolicyWithFacts>()
-            .gives::<wire::PolicyTested>()
+            .takes::<api::TestPolicy>()
+            .gives::<api::PolicyTested>()
             .to(policies::test),
         rehearse("POST /v1/policies/{name}/versions/{version}/backtest", "backtest-policy")
             .about(
                 "Back-test a policy",
                 "Shows which of the leader's recent verdicts it would have changed.",
             )
-            .may_take::<wire::Backtest>()
-            .gives::<wire::WithCoverage<wire::Backtested>>()
+            .may_take::<api::Backtest>()
+            .gives::<api::Backtested>()
             .fails([(409, Code::Conflict)])
             .to(policies::backtest),
         list("GET /v1/bindings", "bindings", "List bindings")
-            .gives::<wire::Page<'_, wire::WithCoverage<wire::Binding>>>()
+            .gives::<api::Page<'_, api::Binding>>()
             .to(bindings::list),
         tagged(one("GET /v1/bindings/{name}", "binding", Permission::Read, Class::Read))
             .scoped()
@@ -98,19 +94,19 @@ pub(super) fn rows() -> Vec<Row> {
                 "The policy checks the settings first. The change applies to the next request, and to those that wait.",
             )
             .with([if_none_match()])
-            .takes::<wire::BindingRule>()
+            .takes::<api::SetBinding>()
             .fails(CALL)
             .to(bindings::put),
         rebind("DELETE /v1/bindings/{name}", "delete-binding")
             .about("Delete a binding", "Its earlier revisions are deleted too.")
-            .gives::<wire::BindingDeleted>()
+            .gives::<api::BindingDeleted>()
             .to(bindings::delete),
         tagged(rebind("POST /v1/bindings/{name}/rollback", "rollback-binding"))
             .about(
                 "Roll back a binding",
                 "One write that runs no policy, so it also works while the current one fails.",
             )
-            .may_take::<wire::Rollback>()
+            .may_take::<api::Rollback>()
             .to(bindings::rollback),
     ]
 }

@@ -9,7 +9,7 @@ use crate::handlers::{about, health, resource_metrics, stale, telemetry};
 use crate::openapi;
 use crate::request::ignored;
 use crate::route::{Class, Gives, Mark, Parameter, Route};
-use leasehold_wire::{self as wire, Code};
+use leasehold_wire::api::{self, Code};
 use serde_json::json;
 
 pub(super) fn rows() -> Vec<Row> {
@@ -43,7 +43,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "Statistics",
                 "Counts of locks, leases and clients, usage of limits, and request latency.",
             )
-            .gives::<wire::Stats<'_>>()
+            .gives::<api::Stats<'_>>()
             .to(about::stats),
         Route::new("GET /v1/performance", "performance", Permission::Read, Class::Read)
             .scoped()
@@ -62,7 +62,7 @@ pub(super) fn rows() -> Vec<Row> {
                     json!({ "type": "string", "enum": stage_words() }),
                 ),
             ])
-            .gives::<wire::Performance>()
+            .gives::<api::Performance>()
             .to(telemetry::performance),
         Route::new("GET /v1/refusals", "refusals", Permission::Read, Class::Read)
             .scoped()
@@ -78,10 +78,10 @@ pub(super) fn rows() -> Vec<Row> {
                 resource("Only examples of this resource."),
                 client_id("Only examples of this client."),
                 text("policy", "Only examples that this policy caused."),
-                words("kind", "Only examples of this kind.", wire::RefusalKind::WORDS),
+                words("kind", "Only examples of this kind.", api::RefusalKind::WORDS),
                 Parameter { description: "The maximum number of examples.", ..limit() },
             ])
-            .gives::<wire::Refusals>()
+            .gives::<api::Refusals>()
             .to(telemetry::refusals),
         Route::new("GET /v1/stale-holders", "stale-holders", Permission::Read, Class::Read)
             .scoped()
@@ -97,7 +97,7 @@ pub(super) fn rows() -> Vec<Row> {
                 client_id("Only those of this client."),
                 Parameter { description: "The maximum number of items.", ..limit() },
             ])
-            .gives::<wire::StaleHolders>()
+            .gives::<api::StaleHolders>()
             .to(stale::list),
         Route::new("GET /v1/gate", "gate", Permission::Read, Class::Read)
             .revised(false)
@@ -106,7 +106,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "The leader's concurrency limit for acquires, and the domains that it throttles.",
             )
             .with([window()])
-            .gives::<wire::Gate>()
+            .gives::<api::Gate>()
             .to(telemetry::gate),
         Route::new("GET /v1/attention", "attention", Permission::Read, Class::Read)
             .scoped()
@@ -118,7 +118,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "Lists current problems, the worst first, from all members that answer within a \
                  second.",
             )
-            .gives::<wire::Attention<'_>>()
+            .gives::<api::Attention<'_>>()
             .to(about::attention),
         Route::new("GET /v1/health", "health", Permission::Read, Class::Read)
             .scoped()
@@ -128,19 +128,19 @@ pub(super) fn rows() -> Vec<Row> {
                 "Denials, shedding and the most refused locks of the last five minutes, from all \
                  nodes, and the longest holders. Probes use `/readyz` instead.",
             )
-            .gives::<wire::HealthReport>()
+            .gives::<api::HealthReport>()
             .to(about::health_report),
         Route::new("GET /v1/config", "config", Permission::Operate, Class::Read)
             .here()
             .about("Settings in force", "Secrets are left out.")
-            .gives::<wire::Config<'_>>()
+            .gives::<api::Config<'_>>()
             .to(about::config),
     ]
 }
 
 pub(super) fn health() -> Vec<Row> {
     let ops = |line, name| Route::new(line, name, Permission::None, Class::Ops).here();
-    let probe = |line, name| ops(line, name).gives::<wire::Health>().fails([(503, Code::NotReady)]);
+    let probe = |line, name| ops(line, name).gives::<api::Health>().fails([(503, Code::NotReady)]);
     let live = |line, name| {
         let description = "It fails, with the `reason` `stuck`, while an HTTP worker or a thread \
                            of the node's runtime has made no progress for 10 seconds.";
@@ -172,9 +172,9 @@ pub(super) fn health() -> Vec<Row> {
 fn window() -> Parameter {
     let schema = json!({
         "type": "integer",
-        "minimum": wire::Window::MIN_MS,
-        "maximum": wire::Window::MAX_MS,
-        "default": wire::Window::DEFAULT_MS,
+        "minimum": api::Window::MIN_MS,
+        "maximum": api::Window::MAX_MS,
+        "default": api::Window::DEFAULT_MS,
     });
     query("window_ms", "How far to look back. It is rounded up to whole steps.", schema)
 }

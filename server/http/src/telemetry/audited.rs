@@ -3,7 +3,7 @@
 use leasehold_core::command::Action;
 use leasehold_core::outcome::AuditResult;
 use leasehold_node::{AuditEntry, Node};
-use leasehold_wire::{Change, ChangeKind, Time, Window};
+use leasehold_wire::api::{Change, ChangeKind, Time, Window};
 
 /// Every open dashboard causes this read every two seconds.
 const RECORDS_MAX: usize = 1_000;

@@ -1,7 +1,7 @@
 //! What is counted in a span of time. All of it can be added up, over time and over nodes.
 
 use super::histogram::Histogram;
-use leasehold_wire::{RefusalKind, Stage};
+use leasehold_wire::api::{RefusalKind, Stage};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::cmp::Reverse;

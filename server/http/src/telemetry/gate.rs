@@ -2,7 +2,7 @@
 
 use super::report::Question;
 use leasehold_gate::{DomainStatus, Request, State, Status};
-use leasehold_wire::{Gate, GateDomain, GatePoint, GateState, Time, Window};
+use leasehold_wire::api::{Gate, GateDomain, GatePoint, GateState, Time, Window};
 use std::collections::VecDeque;
 
 const HELD_BACK_MAX: usize = 4;

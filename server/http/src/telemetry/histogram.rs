@@ -2,7 +2,7 @@
 //!
 //! It stores only the range of buckets in use: a node keeps thousands, and most are narrow or empty.
 
-use leasehold_wire::Percentiles;
+use leasehold_wire::api::Percentiles;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use super::figures::{Domains, Measure, OTHER, Tally};
 use super::histogram::Histogram;
 use super::recent::Example;
 use super::report::{Question, Report, Step};
-use leasehold_wire::{
+use leasehold_wire::api::{
     Change, DomainRefusals, DomainTiming, Performance, Refusal, RefusalReason, Refusals, Stage,
     StageTiming, Time, Timing, Window,
 };

@@ -26,10 +26,10 @@ pub(crate) use recorder::Recorder;
 pub(crate) use refusal::{Cause, Subject};
 pub(crate) use ring::Ring;
 
+use crate::judge::Verdict;
 use crate::metrics::Operations;
 use leasehold_node::{Granted, LogStage, Node, Topic};
-use leasehold_policy_host::Objection;
-use leasehold_wire::{ChangeKind, Code, Gate, Performance, Refusals, Stage, Time};
+use leasehold_wire::api::{ChangeKind, Code, Gate, Performance, Refusals, Stage, Time};
 use merge::Merged;
 use report::{Question, decode};
 use std::collections::VecDeque;
@@ -156,16 +156,13 @@ impl Telemetry {
     pub(crate) fn operated<T>(
         &self,
         subject: &Subject,
-        result: &Result<T, Objection>,
+        result: &Verdict<T>,
         measure: fn(&T) -> Measure,
         took: Duration,
     ) {
         match result {
             Ok(value) => self.recorder.served(subject.domain(), &[(measure(value), took)]),
-            Err(objection) => {
-                let cause = Cause::of(&objection.problem, objection.binding.as_deref());
-                self.recorder.refused(subject, &cause);
-            }
+            Err(problem) => self.recorder.refused(subject, &Cause::of(problem)),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::figures::Reason;
 use leasehold_core::{ClientId, ResourceName, Token};
-use leasehold_wire::Code;
+use leasehold_wire::api::Code;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::VecDeque;

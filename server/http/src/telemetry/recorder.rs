@@ -14,7 +14,7 @@ use super::strain::Strain;
 use crate::metrics::{Counted, Operations};
 use leasehold_core::{Owner, ResourceName};
 use leasehold_node::Ending;
-use leasehold_wire::{ChangeKind, Concern, Stage, Window};
+use leasehold_wire::api::{ChangeKind, Concern, Stage, Window};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;

@@ -4,8 +4,8 @@ use super::figures::Reason;
 use crate::metrics::SHED_REASONS;
 use leasehold_core::{ClientId, ResourceName, Token};
 use leasehold_node::Operation;
-use leasehold_wire::parse::without_bom;
-use leasehold_wire::{Batch, Code, KeepAliveMany, Problem, RefusalKind};
+use leasehold_wire::api::parse::without_bom;
+use leasehold_wire::api::{Batch, Code, KeepAliveMany, Problem, RefusalKind};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::borrow::Cow;
@@ -82,14 +82,14 @@ pub(crate) struct Cause<'a> {
 }
 
 impl<'a> Cause<'a> {
-    pub(crate) fn of(problem: &'a Problem<'_>, binding: Option<&'a str>) -> Self {
+    pub(crate) fn of(problem: &'a Problem<'_>) -> Self {
         Self {
             code: problem.code,
             detail: Cow::Borrowed(&problem.detail),
             reason: problem.reason.as_deref().map(Cow::Borrowed),
             policy: problem.policy.as_deref().map(Cow::Borrowed),
             version: problem.version.as_deref().map(Cow::Borrowed),
-            binding: binding.map(Cow::Borrowed),
+            binding: problem.binding.as_deref().map(Cow::Borrowed),
             token: problem.token,
         }
     }

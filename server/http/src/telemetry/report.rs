@@ -2,7 +2,7 @@
 
 use super::figures::{Domains, Measure, Service, Tally};
 use super::recent::Example;
-use leasehold_wire::ChangeKind;
+use leasehold_wire::api::ChangeKind;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use super::refusal::Subject;
 use super::ring::Ring;
-use leasehold_wire::{About, Concern, Severity};
+use leasehold_wire::api::{About, Concern, Severity};
 use std::collections::VecDeque;
 use std::time::Duration;
 

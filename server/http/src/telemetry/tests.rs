@@ -5,7 +5,7 @@ use super::report::encode;
 use super::*;
 use leasehold_core::{ClientId, Owner, Principal, ResourceName};
 use leasehold_node::{Ending, REPORT_BYTES_MAX};
-use leasehold_wire::{Code, RefusalKind, Window};
+use leasehold_wire::api::{Code, RefusalKind, Window};
 use serde_json::json;
 
 const NOW: Time = Time(1_000_000_000);

@@ -1,57 +1,52 @@
 //! Wire shapes of the cluster status.
 
 use leasehold_node::{ClusterView, NodeRole, NodeView};
-use leasehold_wire as wire;
+use leasehold_wire::api;
 
-pub(crate) fn cluster(view: &ClusterView) -> wire::ClusterReport<'_> {
-    let status = wire::ClusterStatus {
-        cluster_id: view.cluster.map(|id| id.to_string().into()),
-        leader: view.leader,
-        term: view.term,
-        this_node: view.this_node,
-        nodes: view.nodes.iter().map(node).collect(),
-    };
-    wire::ClusterReport::new(status, view.nodes.iter().filter_map(network).collect())
+pub(crate) fn cluster(view: &ClusterView) -> api::Cluster<'_> {
+    let mut shape = api::Cluster::new(view.this_node, view.nodes.iter().map(node).collect());
+    shape.cluster_id = view.cluster.map(|id| id.to_string().into());
+    shape.leader = view.leader;
+    shape.term = view.term;
+    shape.network = view.nodes.iter().filter_map(network).collect();
+    shape
 }
 
-fn network(view: &NodeView) -> Option<wire::MemberNetwork> {
+fn network(view: &NodeView) -> Option<api::MemberNetwork> {
     let network = view.status.as_ref()?.network.as_ref()?;
     let warnings = super::network::concerns(network).into_iter().map(|it| it.message.into_owned());
-    Some(wire::MemberNetwork::new(view.id, network.round_trip_us, warnings.collect()))
+    Some(api::MemberNetwork::new(view.id, network.round_trip_us, warnings.collect()))
 }
 
-fn node(view: &NodeView) -> wire::NodeStatus<'_> {
+fn node(view: &NodeView) -> api::ClusterNode<'_> {
     let status = view.status.as_ref();
-    let node = wire::ClusterNode {
-        id: view.id,
-        peer_addr: (&*view.peer_addr).into(),
-        http_addr: (&*view.http_addr).into(),
-        role: role(view.role),
-        voter: view.voter,
-        log_index: view.log_index,
-        committed_index: status.and_then(|status| status.committed_index),
-        applied_index: view.applied_index,
-        snapshot_index: status.and_then(|status| status.snapshot_index),
-        revision: status.map(|status| status.revision.to_string().into()),
-        version: view.version.as_deref().map(Into::into),
-        commit: status.map(|status| &*status.commit).filter(|it| !it.is_empty()).map(Into::into),
-        commands_version: status.map(|status| status.commands),
-        raft_profile: status.and_then(|status| status.timing?.profile()).map(Into::into),
-        uptime_ms: status.map(|status| status.uptime_ms),
-        disk_free_bytes: status.map(|status| status.disk_free_bytes),
-        storage_full: status.map(|status| status.storage_full),
-        clock_ahead_ms: view.clock_ahead_ms,
-        waits_for: status.and_then(|status| status.waits_for.as_deref()).map(Into::into),
-        unreachable: view.unreachable.as_deref().map(Into::into),
-    };
-    wire::NodeStatus { node, unfit: view.unfit.map(Into::into) }
+    let mut shape =
+        api::ClusterNode::new(view.id, &*view.peer_addr, &*view.http_addr, role(view.role));
+    shape.voter = view.voter;
+    shape.log_index = view.log_index;
+    shape.committed_index = status.and_then(|status| status.committed_index);
+    shape.applied_index = view.applied_index;
+    shape.snapshot_index = status.and_then(|status| status.snapshot_index);
+    shape.revision = status.map(|status| status.revision.to_string().into());
+    shape.version = view.version.as_deref().map(Into::into);
+    shape.commit = status.map(|status| &*status.commit).filter(|it| !it.is_empty()).map(Into::into);
+    shape.commands_version = status.map(|status| status.commands);
+    shape.raft_profile = status.and_then(|status| status.timing?.profile()).map(Into::into);
+    shape.uptime_ms = status.map(|status| status.uptime_ms);
+    shape.disk_free_bytes = status.map(|status| status.disk_free_bytes);
+    shape.storage_full = status.map(|status| status.storage_full);
+    shape.clock_ahead_ms = view.clock_ahead_ms;
+    shape.waits_for = status.and_then(|status| status.waits_for.as_deref()).map(Into::into);
+    shape.unreachable = view.unreachable.as_deref().map(Into::into);
+    shape.unfit = view.unfit.map(Into::into);
+    shape
 }
 
-fn role(role: NodeRole) -> wire::NodeRole {
+fn role(role: NodeRole) -> api::NodeRole {
     match role {
-        NodeRole::Leader => wire::NodeRole::Leader,
-        NodeRole::Follower => wire::NodeRole::Follower,
-        NodeRole::Learner => wire::NodeRole::Learner,
-        NodeRole::Unreachable => wire::NodeRole::Unreachable,
+        NodeRole::Leader => api::NodeRole::Leader,
+        NodeRole::Follower => api::NodeRole::Follower,
+        NodeRole::Learner => api::NodeRole::Learner,
+        NodeRole::Unreachable => api::NodeRole::Unreachable,
     }
 }

@@ -4,28 +4,28 @@ use super::{ended_how, left_how, mode, owned};
 use leasehold_core::command::{self, Action, ClusterChange};
 use leasehold_core::outcome::AuditResult;
 use leasehold_node::{AuditEntry, Change, ChangeKind, GrantSeen, Named, action_name};
-use leasehold_wire::{self as wire, EventKind, Time};
+use leasehold_wire::api::{self, EventKind, Time};
 
-pub(crate) fn event(change: &Change) -> wire::Event<'_> {
-    let blank = wire::Event::new(change.revision, EventKind::LeaseEnding, Time(change.at_ms));
+pub(crate) fn event(change: &Change) -> api::Event<'_> {
+    let blank = api::Event::new(change.revision, EventKind::LeaseEnding, Time(change.at_ms));
     match &change.kind {
-        ChangeKind::LeaseOpened { client, ttl_ms } => wire::Event {
+        ChangeKind::LeaseOpened { client, ttl_ms } => api::Event {
             event: EventKind::LeaseOpened,
             client_id: Some(client.as_str().into()),
             ttl_ms: Some(*ttl_ms),
             ..blank
         },
         ChangeKind::LeaseChanged { ttl_ms } => {
-            wire::Event { event: EventKind::LeaseChanged, ttl_ms: Some(*ttl_ms), ..blank }
+            api::Event { event: EventKind::LeaseChanged, ttl_ms: Some(*ttl_ms), ..blank }
         }
         ChangeKind::LeaseEnding => blank,
-        ChangeKind::LeaseEnded { client, how } => wire::Event {
+        ChangeKind::LeaseEnded { client, how } => api::Event {
             event: EventKind::LeaseEnded,
             client_id: Some(client.as_str().into()),
             how: Some(ended_how(*how).into()),
             ..blank
         },
-        ChangeKind::Queued { resource, client, mode: held, priority } => wire::Event {
+        ChangeKind::Queued { resource, client, mode: held, priority } => api::Event {
             event: EventKind::Queued,
             resource: Some(resource.as_str().into()),
             client_id: Some(client.as_str().into()),
@@ -33,29 +33,29 @@ pub(crate) fn event(change: &Change) -> wire::Event<'_> {
             priority: Some(*priority),
             ..blank
         },
-        ChangeKind::Left { resource, client, how } => wire::Event {
+        ChangeKind::Left { resource, client, how } => api::Event {
             event: EventKind::Left,
             resource: Some(resource.as_str().into()),
             client_id: Some(client.as_str().into()),
             how: Some(left_how(*how).into()),
             ..blank
         },
-        ChangeKind::Granted { grant, ttl_ms, policies } => wire::Event {
+        ChangeKind::Granted { grant, ttl_ms, policies } => api::Event {
             event: EventKind::Granted,
             policies: super::policies(policies.as_deref()),
             ttl_ms: Some(*ttl_ms),
             ..of_grant(grant, blank)
         },
-        ChangeKind::Ended { grant, granted_at_ms, how } => wire::Event {
+        ChangeKind::Ended { grant, granted_at_ms, how } => api::Event {
             event: ended(*how),
             granted_at: Some(Time(*granted_at_ms)),
             ..of_grant(grant, blank)
         },
         ChangeKind::Draining { grant } => {
-            wire::Event { event: EventKind::Draining, ..of_grant(grant, blank) }
+            api::Event { event: EventKind::Draining, ..of_grant(grant, blank) }
         }
         ChangeKind::Audited { by, action, resource, domain, token, reason, result: came } => {
-            wire::Event {
+            api::Event {
                 result: Some(result(*came).into()),
                 event: EventKind::Audited,
                 resource: resource.as_ref().map(|resource| resource.as_str().into()),
@@ -67,26 +67,26 @@ pub(crate) fn event(change: &Change) -> wire::Event<'_> {
                 ..blank
             }
         }
-        ChangeKind::LimitsChanged => wire::Event { event: EventKind::LimitsChanged, ..blank },
-        ChangeKind::DomainChanged { domain } => wire::Event {
+        ChangeKind::LimitsChanged => api::Event { event: EventKind::LimitsChanged, ..blank },
+        ChangeKind::DomainChanged { domain } => api::Event {
             event: EventKind::DomainChanged,
             domain: Some((&**domain).into()),
             ..blank
         },
-        ChangeKind::CatalogChanged { action, target } => wire::Event {
+        ChangeKind::CatalogChanged { action, target } => api::Event {
             event: EventKind::PolicyChanged,
             action: Some((&**action).into()),
             target: Some((&**target).into()),
             ..blank
         },
         ChangeKind::HistoryTrimmed { .. } => {
-            wire::Event { event: EventKind::HistoryTrimmed, ..blank }
+            api::Event { event: EventKind::HistoryTrimmed, ..blank }
         }
     }
 }
 
-fn of_grant<'a>(grant: &'a Named, blank: wire::Event<'a>) -> wire::Event<'a> {
-    wire::Event {
+fn of_grant<'a>(grant: &'a Named, blank: api::Event<'a>) -> api::Event<'a> {
+    api::Event {
         resource: Some(grant.resource.as_str().into()),
         client_id: Some(grant.client.as_str().into()),
         token: Some(grant.token.0),
@@ -108,52 +108,51 @@ fn ended(how: command::EndedHow) -> EventKind {
 }
 
 /// With `at_ms`, the record says whether the grant was valid then.
-pub(crate) fn grant_record(
-    seen: &GrantSeen,
-    at_ms: Option<u64>,
-) -> wire::WithSlot<wire::GrantRecord<'_>> {
+pub(crate) fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> api::GrantRecord<'_> {
     let grant = &*seen.grant;
     let (how, ended_at_ms) = seen.ended.unzip();
-    let record = wire::GrantRecord {
-        resource: grant.resource.as_str().into(),
-        token: grant.token.0,
-        client_id: grant.owner.client.as_str().into(),
-        principal: grant.owner.principal.as_str().into(),
-        mode: mode(grant.mode),
-        state: if how.is_some() { wire::GrantState::Ended } else { wire::GrantState::Live },
-        asked_at: Time(grant.asked_at_ms),
-        granted_at: Time(grant.granted_at_ms),
-        ended_at: ended_at_ms.map(Time),
-        how: how.map(ended_word),
-        expires_in_ms: seen.expires_in_ms,
-        valid: at_ms.map(|at_ms| seen.was_valid_at(at_ms)),
-        policies: super::policies(grant.policies.as_deref()),
-        metadata: grant.metadata.as_ref().map(super::metadata),
-        lease_metadata: seen.lease_metadata.as_ref().map(super::metadata),
-        address: super::address(grant.address),
-        renewed_at: seen.renewed_at_ms.map(Time),
-        ended_by: seen.ended_by.as_ref().map(|order| wire::EndedBy {
-            principal: order.by.as_str().into(),
-            source: (&*order.source).into(),
-            reason: (&*order.reason).into(),
-        }),
-    };
-    super::with_slot(record, grant)
+    let mut shape = api::GrantRecord::new(
+        grant.resource.as_str(),
+        grant.token.0,
+        grant.owner.client.as_str(),
+        grant.owner.principal.as_str(),
+        mode(grant.mode),
+        Time(grant.granted_at_ms),
+    );
+    shape.state = if how.is_some() { api::GrantState::Ended } else { api::GrantState::Live };
+    shape.asked_at = Time(grant.asked_at_ms);
+    shape.ended_at = ended_at_ms.map(Time);
+    shape.how = how.map(ended_word);
+    shape.expires_in_ms = seen.expires_in_ms;
+    shape.valid = at_ms.map(|at_ms| seen.was_valid_at(at_ms));
+    shape.policies = super::policies(grant.policies.as_deref());
+    shape.metadata = grant.metadata.as_ref().map(super::metadata);
+    shape.lease_metadata = seen.lease_metadata.as_ref().map(super::metadata);
+    shape.address = super::address(grant.address);
+    shape.renewed_at = seen.renewed_at_ms.map(Time);
+    shape.ended_by = seen.ended_by.as_ref().map(|order| api::EndedBy {
+        principal: order.by.as_str().into(),
+        source: (&*order.source).into(),
+        reason: (&*order.reason).into(),
+    });
+    shape.slot = grant.permit.map(|permit| permit.slot);
+    shape.permits = grant.permit.map(|permit| permit.permits);
+    shape
 }
 
-pub(crate) fn ended_word(how: command::EndedHow) -> wire::EndedHow {
+pub(crate) fn ended_word(how: command::EndedHow) -> api::EndedHow {
     match how {
-        command::EndedHow::Released => wire::EndedHow::Released,
-        command::EndedHow::Expired => wire::EndedHow::Expired,
-        command::EndedHow::Forced => wire::EndedHow::Forced,
-        command::EndedHow::Revoked => wire::EndedHow::Revoked,
-        command::EndedHow::PassedOn => wire::EndedHow::PassedOn,
-        command::EndedHow::Restored => wire::EndedHow::Restored,
-        command::EndedHow::Cancelled => wire::EndedHow::Cancelled,
+        command::EndedHow::Released => api::EndedHow::Released,
+        command::EndedHow::Expired => api::EndedHow::Expired,
+        command::EndedHow::Forced => api::EndedHow::Forced,
+        command::EndedHow::Revoked => api::EndedHow::Revoked,
+        command::EndedHow::PassedOn => api::EndedHow::PassedOn,
+        command::EndedHow::Restored => api::EndedHow::Restored,
+        command::EndedHow::Cancelled => api::EndedHow::Cancelled,
     }
 }
 
-pub(crate) fn audit_record(entry: &AuditEntry) -> wire::AuditRecord<'_> {
+pub(crate) fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
     let order = &entry.record.order;
     let (target, token) = match &order.action {
         Action::ForceRelease { resource, token, .. } => (owned(resource.as_str()), Some(token.0)),
@@ -166,7 +165,7 @@ pub(crate) fn audit_record(entry: &AuditEntry) -> wire::AuditRecord<'_> {
         Action::Hold { .. } | Action::LiftHold => ("cluster".into(), None),
         Action::ChangeCluster { change, .. } => (changed_node(*change).into(), None),
     };
-    wire::AuditRecord {
+    api::AuditRecord {
         revision: entry.revision.to_string().into(),
         happened_at: Time(entry.at_ms),
         principal: order.by.as_str().into(),

@@ -1,7 +1,7 @@
 //! Words for the faults of the network between the members.
 
 use leasehold_node::NetworkStatus;
-use leasehold_wire::{Concern, Severity};
+use leasehold_wire::api::{Concern, Severity};
 
 /// What is wrong with the network, as one member measures it.
 pub(crate) fn concerns(network: &NetworkStatus) -> Vec<Concern<'static>> {

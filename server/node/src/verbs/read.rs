@@ -93,7 +93,9 @@ pub(crate) fn waiter(position: usize, ticket: &Arc<Ticket>, now_ms: u64) -> Wait
     WaiterStatus {
         position,
         client_id: ticket.owner.client.to_string(),
+        principal: ticket.owner.principal.clone(),
         mode: ticket.mode,
+        permits: ticket.permits,
         priority: ticket.priority,
         waiting_ms: now_ms.saturating_sub(ticket.asked_at_ms),
         attached: ticket.attached,

@@ -1,6 +1,7 @@
 //! Every shape has a file that shows it. A change of a shape is a change of its file, which a
 //! reviewer sees. `LEASEHOLD_REWRITE_GOLDEN=1 cargo test --test shapes` rewrites the files.
 
+mod current;
 mod operators;
 mod policies;
 mod readers;

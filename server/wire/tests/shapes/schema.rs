@@ -1,8 +1,8 @@
 //! The schemas agree with the parser and with the answers.
 
-use leasehold_wire::parse::{Field, Kind};
-use leasehold_wire::schema::Schemas;
-use leasehold_wire::*;
+use leasehold_wire::api::parse::{Field, Kind};
+use leasehold_wire::api::schema::Schemas;
+use leasehold_wire::api::*;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
@@ -90,16 +90,10 @@ fn requests_have_the_fields_that_the_parser_knows() {
     agrees_as::<AddNode<'static>>();
     agrees_as::<ChangeNode<'static>>();
     agrees_as::<TransferLeadership<'static>>();
-    agrees_as::<AcquireLock<'static>>();
-    agrees_as::<AcquireRequest<'static>>();
-    agrees_as::<BindingRule>();
     agrees_as::<CreateCredential>();
-    agrees_as::<CredentialRequest>();
     agrees_as::<LiftHold<'static>>();
     agrees_as::<Reopen<'static>>();
-    agrees_as::<SetDomainSettings>();
     agrees_as::<SetRetention>();
-    agrees_as::<TestPolicyWithFacts>();
 }
 
 #[test]
@@ -114,6 +108,7 @@ fn an_operation_of_a_batch_has_the_fields_of_its_verb() {
     let mut acquire = of(Acquire::FIELDS);
     acquire.remove("wait_ms");
     acquire.remove("keep_place");
+    acquire.remove("shed_early");
     assert_eq!(names("BatchAcquire"), acquire);
     assert_eq!(names("BatchRenew"), of(Renew::FIELDS));
     assert_eq!(names("BatchRelease"), of(Release::FIELDS));

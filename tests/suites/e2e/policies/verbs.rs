@@ -34,6 +34,7 @@ fn every_form_of_acquire_is_judged() {
     let mixed = [plain("pay/x"), with_ticket("pay/x"), plain("payroll/x")];
     let results = client.batch(&mixed.map(in_batch));
     assert_eq!(results[0]["problem"]["policy"], "required-metadata");
+    assert_eq!(results[0]["problem"]["binding"], "gate");
     assert_eq!(results[1]["grant"]["policies"], allowed);
     assert_eq!(results[2]["grant"]["policies"], json!([]));
 

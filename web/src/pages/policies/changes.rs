@@ -1,16 +1,16 @@
 //! Changes of a binding. Each is conditional on the revision that its form showed.
 
 use super::subject::Subject;
-use super::{CountedBinding, binding_path, diff, fields};
+use super::{binding_path, diff, fields};
 use crate::call::Call;
 use crate::pages::prelude::*;
 use serde::de::IgnoredAny;
 
 /// Each mode, and the button that leads to it.
-pub(super) const SWITCHES: [(wire::BindingMode, &str); 3] = [
-    (wire::BindingMode::Enforce, "Enforce"),
-    (wire::BindingMode::Shadow, "Switch to shadow"),
-    (wire::BindingMode::Off, "Turn off"),
+pub(super) const SWITCHES: [(api::BindingMode, &str); 3] = [
+    (api::BindingMode::Enforce, "Enforce"),
+    (api::BindingMode::Shadow, "Switch to shadow"),
+    (api::BindingMode::Off, "Turn off"),
 ];
 
 /// The field `seen` is empty for a new binding.
@@ -22,7 +22,7 @@ pub(super) async fn change(cx: &Context<'_>, call: Call<'_>) -> Block<IgnoredAny
     call.query("reason", cx.required("reason")?).send().await
 }
 
-fn revision(binding: &wire::Binding, number: Option<u64>) -> Option<&wire::BindingRevision> {
+fn revision(binding: &api::Binding, number: Option<u64>) -> Option<&api::BindingRevision> {
     binding.earlier.iter().find(|kept| Some(kept.revision) == number)
 }
 
@@ -66,7 +66,7 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
         });
         // Only if they change: a leader of an earlier release knows neither.
         let except =
-            fields::read(cx, "except", "texts")?.unwrap_or(wire::SettingValue::Texts(Vec::new()));
+            fields::read(cx, "except", "texts")?.unwrap_or(api::SettingValue::Texts(Vec::new()));
         if fields::show_list(&subject.rule().except.unwrap_or_default()) != cx.value("except") {
             rule["except"] = json!(except);
         }
@@ -98,10 +98,10 @@ pub(super) fn pattern<'a>(cx: &'a Context<'_>, subject: &Subject) -> &'a str {
 #[template(path = "policies/mode.html")]
 struct Mode<'a> {
     cx: &'a Context<'a>,
-    binding: CountedBinding,
-    mode: wire::BindingMode,
+    binding: api::Binding,
+    mode: api::BindingMode,
     verb: &'static str,
-    said: wire::VerdictCounts,
+    said: api::VerdictCounts,
 }
 
 pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
@@ -114,9 +114,10 @@ pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     };
     let (mode, verb) =
         SWITCHES.into_iter().find(|(mode, _)| mode.as_str() == word).ok_or_else(invalid)?;
-    let binding: CountedBinding = cx.get(binding_path(name)).send().await?;
+    let binding: api::Binding = cx.get(binding_path(name)).send().await?;
     let said = binding.activity.as_ref().map(|did| did.verdicts).unwrap_or_default();
-    let rule = wire::SetBinding { mode: Some(mode), ..binding.current.clone().into() };
+    let mut rule = api::SetBinding::from(binding.current.clone());
+    rule.mode = Some(mode);
     match cx.attempt(change(cx, cx.put(binding_path(name)).json(rule))).await {
         Some(_) => cx.done(link("binding").with("name", name), Notice::Bound),
         None => cx.page(Mode { cx, binding, mode, verb, said }),
@@ -127,8 +128,8 @@ pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
 #[template(path = "policies/rollback.html")]
 struct Rollback<'a> {
     cx: &'a Context<'a>,
-    binding: &'a wire::Binding,
-    target: &'a wire::BindingRevision,
+    binding: &'a api::Binding,
+    target: &'a api::BindingRevision,
 }
 
 pub(crate) async fn rollback(cx: &Context<'_>) -> Reply {
@@ -148,7 +149,7 @@ pub(crate) async fn rollback(cx: &Context<'_>) -> Reply {
 #[template(path = "policies/unbind.html")]
 struct Unbind<'a> {
     cx: &'a Context<'a>,
-    binding: wire::Binding,
+    binding: api::Binding,
 }
 
 pub(crate) async fn unbind(cx: &Context<'_>) -> Reply {

@@ -1,7 +1,7 @@
 //! What differs between two revisions of a binding.
 
 use super::fields;
-use leasehold_wire::{Binding, BindingRevision};
+use leasehold_wire::api::{Binding, BindingRevision};
 use std::collections::BTreeSet;
 use std::iter::once;
 

@@ -1,9 +1,9 @@
 //! The editor of rules: checks them against the recorded requests, and saves them as a binding.
 
+use super::binding_path;
 use super::changes::{Overtaken, change, pattern};
 use super::rules::{POLICY, Rules};
 use super::subject::Subject;
-use super::{Report, binding_path};
 use crate::pages::prelude::*;
 use serde::de::IgnoredAny;
 
@@ -13,7 +13,7 @@ struct Editor<'a> {
     cx: &'a Context<'a>,
     subject: Subject,
     rules: Rules,
-    report: Option<Report>,
+    report: Option<api::Backtested>,
     overtaken: Option<Overtaken>,
     /// The revision that saving may replace.
     seen: Option<u64>,
@@ -44,7 +44,7 @@ fn name<'a>(cx: &'a Context<'_>) -> Block<&'a str> {
     cx.required("binding").or_else(|_| cx.required("name"))
 }
 
-async fn check(cx: &Context<'_>, subject: &Subject, rules: &Rules) -> Block<Report> {
+async fn check(cx: &Context<'_>, subject: &Subject, rules: &Rules) -> Block<api::Backtested> {
     let settings = rules.applied_to(subject.rule().settings)?;
     super::rehearsal::replay(cx, subject, settings).await
 }
@@ -52,15 +52,13 @@ async fn check(cx: &Context<'_>, subject: &Subject, rules: &Rules) -> Block<Repo
 async fn save(cx: &Context<'_>, subject: &Subject, rules: &Rules) -> Block<IgnoredAny> {
     // An edit must not lift the rules that are in force.
     let mode =
-        if subject.is_enforced() { wire::BindingMode::Enforce } else { wire::BindingMode::Shadow };
-    let wanted = wire::BindingRule {
-        pattern: pattern(cx, subject).to_owned(),
-        policy: subject.policy.name.clone(),
-        version: Some(subject.version),
-        settings: rules.applied_to(subject.rule().settings)?,
-        mode: Some(mode),
-        on_renew: cx.value("on_renew") == "true",
-        ..subject.rule()
-    };
+        if subject.is_enforced() { api::BindingMode::Enforce } else { api::BindingMode::Shadow };
+    let mut wanted = subject.rule();
+    wanted.pattern = pattern(cx, subject).to_owned();
+    wanted.policy.clone_from(&subject.policy.name);
+    wanted.version = Some(subject.version);
+    wanted.settings = rules.applied_to(wanted.settings)?;
+    wanted.mode = Some(mode);
+    wanted.on_renew = cx.value("on_renew") == "true";
     change(cx, cx.put(binding_path(name(cx)?)).json(wanted)).await
 }

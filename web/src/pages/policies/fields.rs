@@ -1,7 +1,7 @@
 //! A setting in a form: its label, and its value as one line of text, in the forms of `--set`.
 
 use crate::pages::prelude::*;
-use wire::SettingValue::{self, Flag, Int, Text, Texts};
+use api::SettingValue::{self, Flag, Int, Text, Texts};
 
 pub(super) fn kind(value: &SettingValue) -> &'static str {
     match value {

@@ -21,16 +21,13 @@ use super::shedding;
 /// The service keeps no more bindings than this, and fewer policies.
 const CATALOG_MAX: usize = 1_024;
 
-type CountedBinding = wire::WithCoverage<wire::Binding>;
-type Report = wire::WithCoverage<wire::Backtested>;
-
 #[derive(Template)]
 #[template(path = "policies/list.html")]
 struct Catalog<'a> {
     cx: &'a Context<'a>,
-    bindings: Block<List<CountedBinding>>,
-    policies: Block<Vec<wire::Policy>>,
-    ready: Vec<wire::Policy>,
+    bindings: Block<List<api::Binding>>,
+    policies: Block<Vec<api::Policy>>,
+    ready: Vec<api::Policy>,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
@@ -43,9 +40,9 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 #[template(path = "policies/policy.html")]
 struct PolicyPage<'a> {
     cx: &'a Context<'a>,
-    policy: wire::Policy,
-    bindings: Block<Vec<CountedBinding>>,
-    refusals: Block<Vec<wire::Refusal>>,
+    policy: api::Policy,
+    bindings: Block<Vec<api::Binding>>,
+    refusals: Block<Vec<api::Refusal>>,
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
@@ -62,15 +59,15 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 #[template(path = "policies/binding.html")]
 struct BindingPage<'a> {
     cx: &'a Context<'a>,
-    binding: CountedBinding,
+    binding: api::Binding,
     rules: Option<rules::Rules>,
     /// The settings that the binding leaves to its policy.
-    defaults: Vec<wire::SettingHelp>,
-    refusals: Block<Vec<wire::Refusal>>,
+    defaults: Vec<api::SettingHelp>,
+    refusals: Block<Vec<api::Refusal>>,
 }
 
 pub(super) async fn binding(cx: &Context<'_>) -> Reply {
-    let binding: CountedBinding = cx.get(binding_path(cx.required("name")?)).send().await?;
+    let binding: api::Binding = cx.get(binding_path(cx.required("name")?)).send().await?;
     let rule = &binding.current;
     let (refusals, version) = join!(
         shedding::recent(cx, Some(&rule.policy)),
@@ -82,13 +79,13 @@ pub(super) async fn binding(cx: &Context<'_>) -> Reply {
     cx.page(BindingPage { cx, binding, rules, defaults, refusals })
 }
 
-fn verdicts(counts: &wire::VerdictCounts) -> [(&'static str, u64); 5] {
-    let wire::VerdictCounts { allow, adjust, deny, shed, failed } = *counts;
+fn verdicts(counts: &api::VerdictCounts) -> [(&'static str, u64); 5] {
+    let api::VerdictCounts { allow, adjust, deny, shed, failed } = *counts;
     [("Allowed", allow), ("Adjusted", adjust), ("Denied", deny), ("Shed", shed), ("Failed", failed)]
 }
 
-fn refused_label(rule: &wire::BindingRevision) -> &'static str {
-    if rule.mode == wire::BindingMode::Shadow { "Whom it would refuse" } else { "Whom it refused" }
+fn refused_label(rule: &api::BindingRevision) -> &'static str {
+    if rule.mode == api::BindingMode::Shadow { "Whom it would refuse" } else { "Whom it refused" }
 }
 
 /// The form that makes a new binding of a policy.
@@ -104,31 +101,31 @@ fn binding_path(name: &str) -> String {
     format!("/v1/bindings/{}", segment(name))
 }
 
-async fn all_policies(cx: &Context<'_>) -> Block<Vec<wire::Policy>> {
+async fn all_policies(cx: &Context<'_>) -> Block<Vec<api::Policy>> {
     cx.get("/v1/policies").all(CATALOG_MAX).await
 }
 
 /// A leader of an earlier release has none.
-async fn ready_policies(cx: &Context<'_>) -> Vec<wire::Policy> {
+async fn ready_policies(cx: &Context<'_>) -> Vec<api::Policy> {
     cx.get("/v1/ready-policies").all(CATALOG_MAX).await.unwrap_or_default()
 }
 
 /// What is probably wrong with the patterns of a binding.
-fn doubts(rule: &wire::BindingRevision) -> impl Iterator<Item = String> {
+fn doubts(rule: &api::BindingRevision) -> impl Iterator<Item = String> {
     let patterns = [&rule.pattern].into_iter().chain(&rule.except);
-    let of_settings = wire::pattern::doubt_of_settings(&rule.policy, &rule.settings);
-    patterns.filter_map(|it| wire::pattern::doubt(it)).chain(of_settings)
+    let of_settings = api::pattern::doubt_of_settings(&rule.policy, &rule.settings);
+    patterns.filter_map(|it| api::pattern::doubt(it)).chain(of_settings)
 }
 
 /// The bindings whose patterns cover a resource.
-pub(super) async fn covering(cx: &Context<'_>, resource: &str) -> Block<Vec<wire::Binding>> {
+pub(super) async fn covering(cx: &Context<'_>, resource: &str) -> Block<Vec<api::Binding>> {
     let covers =
-        |text: &String| wire::pattern::Pattern::parse(text).is_ok_and(|it| it.matches(resource));
+        |text: &String| api::pattern::Pattern::parse(text).is_ok_and(|it| it.matches(resource));
     let mut all = all_bindings(cx).await?;
     all.retain(|it| covers(&it.current.pattern) && !it.current.except.iter().any(covers));
-    Ok(all.into_iter().map(|binding| binding.inner).collect())
+    Ok(all)
 }
 
-async fn all_bindings(cx: &Context<'_>) -> Block<Vec<CountedBinding>> {
+async fn all_bindings(cx: &Context<'_>) -> Block<Vec<api::Binding>> {
     cx.get("/v1/bindings").all(CATALOG_MAX).await
 }

@@ -2,7 +2,7 @@
 
 use super::changes::pattern;
 use super::subject::Subject;
-use super::{Report, fields, verdicts};
+use super::{fields, verdicts};
 use crate::pages::instant;
 use crate::pages::prelude::*;
 
@@ -19,12 +19,12 @@ const LOAD: [(&str, &str); 8] = [
 ];
 
 /// The tone and the word of an answer, or of the lack of one.
-fn label(outcome: &Option<wire::PolicyOutcome>) -> (&'static str, &'static str) {
+fn label(outcome: &Option<api::PolicyOutcome>) -> (&'static str, &'static str) {
     match outcome.as_ref().map(|outcome| outcome.verdict) {
-        Some(wire::Verdict::Allow) => ("ok", "Allowed"),
-        Some(wire::Verdict::Adjust) => ("info", "Adjusted"),
-        Some(wire::Verdict::Deny) => ("bad", "Denied"),
-        Some(wire::Verdict::Shed) => ("warn", "Shed"),
+        Some(api::Verdict::Allow) => ("ok", "Allowed"),
+        Some(api::Verdict::Adjust) => ("info", "Adjusted"),
+        Some(api::Verdict::Deny) => ("bad", "Denied"),
+        Some(api::Verdict::Shed) => ("warn", "Shed"),
         None => ("bad", "Failed"),
     }
 }
@@ -34,7 +34,7 @@ fn label(outcome: &Option<wire::PolicyOutcome>) -> (&'static str, &'static str) 
 struct Test<'a> {
     cx: &'a Context<'a>,
     subject: Subject,
-    tested: Option<wire::PolicyTested>,
+    tested: Option<api::PolicyTested>,
     /// Whether one of the rarely used fields is set.
     expanded: bool,
 }
@@ -43,7 +43,7 @@ pub(crate) async fn test(cx: &Context<'_>) -> Reply {
     let subject = Subject::read(cx).await?;
     let run = async {
         let ms = |key, default| {
-            fields::read(cx, key, "int").map(|ms| ms.unwrap_or(wire::SettingValue::Int(default)))
+            fields::read(cx, key, "int").map(|ms| ms.unwrap_or(api::SettingValue::Int(default)))
         };
         let request = json!({
             "operation": cx.required("operation").unwrap_or("acquire"),
@@ -69,7 +69,7 @@ pub(crate) async fn test(cx: &Context<'_>) -> Reply {
     cx.page(Test { cx, subject, tested, expanded })
 }
 
-fn received(cx: &Context<'_>) -> Block<wire::Time> {
+fn received(cx: &Context<'_>) -> Block<api::Time> {
     let Ok(text) = cx.required("at") else { return Ok(cx.now) };
     let detail = || format!("`{text:.64}` is not a valid time. Write it like 2026-05-04 03:12.");
     instant::read(text, cx.now, &cx.zone).ok_or_else(|| Failure::invalid("at", detail()))
@@ -94,7 +94,7 @@ fn metadata(text: &str) -> Block<serde_json::Value> {
 struct Backtest<'a> {
     cx: &'a Context<'a>,
     subject: Subject,
-    report: Option<Report>,
+    report: Option<api::Backtested>,
 }
 
 pub(crate) async fn backtest(cx: &Context<'_>) -> Reply {
@@ -108,9 +108,9 @@ pub(crate) async fn backtest(cx: &Context<'_>) -> Reply {
 pub(super) async fn replay(
     cx: &Context<'_>,
     subject: &Subject,
-    settings: wire::Settings,
-) -> Block<Report> {
-    let body = wire::Backtest {
+    settings: api::Settings,
+) -> Block<api::Backtested> {
+    let body = api::Backtest {
         binding: subject.binding.as_ref().map(|binding| binding.name.clone()),
         pattern: Some(pattern(cx, subject).to_owned()).filter(|typed| !typed.is_empty()),
         settings: Some(settings),

@@ -2,7 +2,7 @@
 
 use super::mistakes::Mistake;
 use crate::pages::prelude::*;
-use wire::SettingValue::{Text, Texts};
+use api::SettingValue::{Text, Texts};
 
 /// The ready policy that runs rules.
 pub(super) const POLICY: &str = "cel";
@@ -36,12 +36,12 @@ pub(super) struct Rules {
 
 impl Rules {
     /// Absent if the binding has other settings: an admin can upload any policy under that name.
-    pub(super) fn of(bound: &wire::BindingRevision) -> Option<Self> {
+    pub(super) fn of(bound: &api::BindingRevision) -> Option<Self> {
         let has_only_rules = bound.settings.keys().all(|key| KEYS.contains(&key.as_str()));
         (bound.policy == POLICY && has_only_rules).then(|| Self::stored(&bound.settings))
     }
 
-    pub(super) fn stored(settings: &wire::Settings) -> Self {
+    pub(super) fn stored(settings: &api::Settings) -> Self {
         let messages = texts(settings, "messages");
         let list = texts(settings, "rules").iter().enumerate().map(|(at, source)| Rule {
             condition: Expression::new(source),
@@ -68,7 +68,7 @@ impl Rules {
     }
 
     /// Replaces the rules in `settings`, and keeps whatever else is set.
-    pub(super) fn applied_to(&self, mut settings: wire::Settings) -> Block<wire::Settings> {
+    pub(super) fn applied_to(&self, mut settings: api::Settings) -> Block<api::Settings> {
         if let Some(at) = self.list.iter().position(|rule| rule.condition.source.is_empty()) {
             let detail = format!(
                 "Message {} has no rule. Enter the rule's condition, or clear the message.",
@@ -101,7 +101,7 @@ impl Rules {
     }
 }
 
-fn texts<'a>(settings: &'a wire::Settings, key: &str) -> &'a [String] {
+fn texts<'a>(settings: &'a api::Settings, key: &str) -> &'a [String] {
     match settings.get(key) {
         Some(Texts(texts)) => texts,
         Some(Text(text)) => std::slice::from_ref(text),

@@ -5,12 +5,12 @@ use crate::pages::prelude::*;
 
 pub(super) struct Subject {
     /// The binding that fills the form at first.
-    pub(super) binding: Option<wire::Binding>,
-    pub(super) policy: wire::Policy,
+    pub(super) binding: Option<api::Binding>,
+    pub(super) policy: api::Policy,
     pub(super) version: u64,
     pub(super) summary: String,
     /// Each setting, and the text in its field.
-    pub(super) fields: Vec<(wire::SettingHelp, String)>,
+    pub(super) fields: Vec<(api::SettingHelp, String)>,
 }
 
 impl Subject {
@@ -21,7 +21,7 @@ impl Subject {
 
     /// As [`Self::read`], with the policy for a form that names neither one nor a binding.
     pub(super) async fn read_or(cx: &Context<'_>, default: Option<&str>) -> Block<Self> {
-        let binding: Option<wire::Binding> = match cx.value("binding") {
+        let binding: Option<api::Binding> = match cx.value("binding") {
             "" => None,
             name => Some(cx.get(binding_path(name)).send().await?),
         };
@@ -31,19 +31,13 @@ impl Subject {
         let bound = bound.filter(|bound| bound.policy == name);
         let (policy, chosen) =
             find_version(cx, name, cx.number("version")?.or(bound.map(|b| b.version))).await?;
-        let wire::PolicyAbout { summary, mut settings, .. } = chosen.about;
+        let api::PolicyAbout { summary, mut settings, .. } = chosen.about;
         // Without a field, saving the form would drop such a setting unseen.
         for (key, value) in bound.into_iter().flat_map(|bound| &bound.settings) {
             if settings.iter().all(|described| described.key != *key) {
                 let (key, kind) = (key.clone(), fields::kind(value).into());
                 let help = "This version does not describe it.".into();
-                settings.push(wire::SettingHelp {
-                    key,
-                    kind,
-                    required: false,
-                    default: None,
-                    help,
-                });
+                settings.push(api::SettingHelp { key, kind, required: false, default: None, help });
             }
         }
         let fields = settings.into_iter().map(|setting| {
@@ -55,9 +49,9 @@ impl Subject {
     }
 
     /// The settings that were posted. An empty field leaves the policy its default.
-    pub(super) fn settings(&self, cx: &Context<'_>) -> Block<wire::Settings> {
-        let mut settings = wire::Settings::new();
-        for (wire::SettingHelp { key, kind, .. }, _) in &self.fields {
+    pub(super) fn settings(&self, cx: &Context<'_>) -> Block<api::Settings> {
+        let mut settings = api::Settings::new();
+        for (api::SettingHelp { key, kind, .. }, _) in &self.fields {
             if let Some(value) = fields::read(cx, &format!("set.{key}"), kind)? {
                 settings.insert(key.clone(), value);
             }
@@ -66,12 +60,12 @@ impl Subject {
     }
 
     /// The binding as it is now, or the defaults of a new one.
-    pub(super) fn rule(&self) -> wire::BindingRule {
+    pub(super) fn rule(&self) -> api::SetBinding {
         self.binding.as_ref().map(|binding| binding.current.clone().into()).unwrap_or_default()
     }
 
     pub(super) fn is_enforced(&self) -> bool {
-        self.rule().mode == Some(wire::BindingMode::Enforce)
+        self.rule().mode == Some(api::BindingMode::Enforce)
     }
 
     pub(super) fn takes_rules(&self) -> bool {
@@ -88,7 +82,7 @@ pub(super) async fn find_version(
     cx: &Context<'_>,
     name: &str,
     number: Option<u64>,
-) -> Block<(wire::Policy, wire::PolicyVersion)> {
+) -> Block<(api::Policy, api::PolicyVersion)> {
     let (ready, stored) = join!(ready_policies(cx), all_policies(cx));
     let policy = stored?.into_iter().chain(ready).find(|policy| policy.name == name);
     let policy =

@@ -11,7 +11,7 @@ const STEPS: [&str; 7] = ["size", "parse", "structure", "component", "compile", 
 #[template(path = "policies/upload.html")]
 struct Upload<'a> {
     cx: &'a Context<'a>,
-    uploaded: Option<wire::PolicyUploaded>,
+    uploaded: Option<api::PolicyUploaded>,
     /// The index of the check that failed, and what it found.
     rejected: Option<(usize, &'a str)>,
 }
@@ -31,7 +31,7 @@ pub(crate) async fn upload(cx: &Context<'_>) -> Reply {
 }
 
 fn failed_check(failure: &Failure) -> Option<(usize, &str)> {
-    let step = failure.reason.as_ref().filter(|_| failure.code == wire::Code::InvalidPolicy)?;
+    let step = failure.reason.as_ref().filter(|_| failure.code == api::Code::InvalidPolicy)?;
     let found = failure.detail.trim_start_matches(&format!("the policy fails at step {step}: "));
     let found = found.split(" (with curl").next()?;
     Some((STEPS.iter().position(|known| known == step)?, found))
@@ -41,8 +41,8 @@ fn failed_check(failure: &Failure) -> Option<(usize, &str)> {
 #[template(path = "policies/delete.html")]
 struct Delete<'a> {
     cx: &'a Context<'a>,
-    policy: wire::Policy,
-    version: wire::PolicyVersion,
+    policy: api::Policy,
+    version: api::PolicyVersion,
 }
 
 pub(crate) async fn delete(cx: &Context<'_>) -> Reply {
@@ -51,7 +51,7 @@ pub(crate) async fn delete(cx: &Context<'_>) -> Reply {
     let (policy, version) = find_version(cx, name, cx.number("version")?).await?;
     let delete = async {
         let call = cx.delete(format!("{}/versions/{}", policy_path(name), version.version));
-        call.query("reason", cx.required("reason")?).send::<wire::PolicyDeleted>().await
+        call.query("reason", cx.required("reason")?).send::<api::PolicyDeleted>().await
     };
     match cx.attempt(delete).await {
         Some(_) if policy.versions.len() == 1 => cx.done(link("policies"), Notice::Deleted),

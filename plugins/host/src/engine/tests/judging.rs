@@ -214,20 +214,10 @@ fn without_a_thread_only_enforced_large_policies_shed() -> Test {
     node.add("large", &guest::padded(guest::allow(), 1 << 20), json!({"mode": "shadow"}));
     let chain = node.chain("a/b").expect("a chain");
     assert!(chain.is_large() && !chain.enforces_large());
-    assert_eq!(
-        verdicts(&chain.busy(input(json!({})), node.now).map_err(|it| it.problem)?),
-        ["small@1 allow"]
-    );
+    assert_eq!(verdicts(&chain.busy(input(json!({})), node.now)?), ["small@1 allow"]);
     node.bind("large", json!({}));
     for _ in 0..6 {
-        refused(
-            node.chain("a/b")
-                .expect("a chain")
-                .busy(input(json!({})), node.now)
-                .map_err(|it| it.problem),
-            429,
-            "busy",
-        );
+        refused(node.chain("a/b").expect("a chain").busy(input(json!({})), node.now), 429, "busy");
     }
     assert_eq!(verdicts(&node.ask(json!({}))?), ["large@1 allow", "small@1 allow"]);
     Ok(())

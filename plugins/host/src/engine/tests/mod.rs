@@ -9,7 +9,7 @@ use super::*;
 use crate::catalog::testing::{Store, author, merged, refused};
 use crate::refusal::Refusal;
 use crate::sandbox::testing as guest;
-use leasehold_wire::{PolicyInput, PolicyLoad, PolicyState, Severity};
+use leasehold_wire::api::{PolicyInput, PolicyLoad, PolicyState, Severity};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -79,9 +79,7 @@ impl Node {
     fn ask(&self, fields: Value) -> Result<Terms, Refusal> {
         let input = input(fields);
         let chain = self.policies.chain(&input.request.resource, input.request.operation);
-        chain.map_or(Ok(Terms::default()), |chain| {
-            chain.judge(input, self.now).map_err(|it| it.problem)
-        })
+        chain.map_or(Ok(Terms::default()), |chain| chain.judge(input, self.now))
     }
 
     fn state(&self, name: &str) -> PolicyState {

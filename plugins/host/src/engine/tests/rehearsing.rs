@@ -1,15 +1,15 @@
 //! Recording, back-tests and checks of settings.
 
 use super::*;
-use leasehold_wire::{Backtested, TestPolicy, Time, WithCoverage};
+use leasehold_wire::api::{Backtested, Coverage, TestPolicy, Time};
 
-fn backtest(node: &Node, version: u64, body: Value) -> Result<WithCoverage<Backtested>, Refusal> {
+fn backtest(node: &Node, version: u64, body: Value) -> Result<Backtested, Refusal> {
     let asked = serde_json::from_value(body).expect("a back-test");
     node.policies.backtest("p", version, asked, &Survey::default(), |_| true)
 }
 
-fn gaps<T>(answer: &WithCoverage<T>) -> Vec<&str> {
-    let coverage = answer.coverage.as_ref().expect("a coverage");
+fn gaps(coverage: Option<&Coverage>) -> Vec<&str> {
+    let coverage = coverage.expect("a coverage");
     coverage.gaps.iter().map(|gap| gap.code.as_str()).collect()
 }
 
@@ -18,7 +18,7 @@ fn a_job_that_asked_once_outlasts_a_stream_of_new_clients() -> Test {
     let mut node = Node::recording(20, "none");
     node.push("p", &guest::deny_ttl_above(1000));
     node.ask(json!({"client_id": "web/1", "resource": "a/salaries", "ttl_ms": 2000}))?;
-    assert!(gaps(&backtest(&node, 1, json!({}))?).is_empty());
+    assert!(gaps(backtest(&node, 1, json!({}))?.coverage.as_ref()).is_empty());
     for n in 2..200 {
         for client_id in [format!("web/{n}"), "x".repeat(n)] {
             let resource = format!("a/{n}");
@@ -28,7 +28,7 @@ fn a_job_that_asked_once_outlasts_a_stream_of_new_clients() -> Test {
     let report = backtest(&node, 1, json!({}))?;
     assert_eq!(report.refused[0].resource, "a/salaries");
     assert!(report.recorded <= 40, "{report:?}");
-    assert_eq!(gaps(&report), ["evicted"]);
+    assert_eq!(gaps(report.coverage.as_ref()), ["evicted"]);
     assert_eq!(report.coverage.and_then(|it| it.since), Some(Time(190)));
     Ok(())
 }
@@ -39,7 +39,7 @@ fn the_renewal_of_an_old_grant_does_not_lengthen_the_covered_period() -> Test {
     node.add("p", &guest::allow(), json!({"mode": "shadow"}));
     let granted = Question::from(input(json!({"received_ms": 5})));
     let renewed = Question { occasion: Occasion::LongerTtl, backdated_ms: 95, ..granted };
-    node.chain("a/b").expect("it is bound").judge(renewed, node.now).map_err(|it| it.problem)?;
+    node.chain("a/b").expect("it is bound").judge(renewed, node.now)?;
     let coverage = backtest(&node, 1, json!({}))?.coverage;
     assert_eq!(coverage.and_then(|it| it.since), Some(Time(100)));
     Ok(())
@@ -65,12 +65,12 @@ fn the_counts_of_a_revision_are_merged_and_each_missing_member_is_named() -> Tes
     let whole = merge(vec![(1, started(early)), (2, started(early)), (3, outdated)], early);
     let did = whole.activity.as_ref().expect("it runs");
     assert_eq!((did.verdicts.deny, did.refused.len(), did.refused[0].count), (2, 1, 2));
-    assert!(gaps(&whole).is_empty());
+    assert!(gaps(whole.coverage.as_ref()).is_empty());
     assert_eq!(whole.coverage.and_then(|it| it.since), Some(binding.current.changed_at));
 
     let of_old_release = Some(node.policies.report(node.now));
     let partial = merge(vec![(1, started(late)), (2, None), (3, of_old_release)], late);
-    assert_eq!(gaps(&partial), ["silent", "old_release", "restarted", "removed"]);
+    assert_eq!(gaps(partial.coverage.as_ref()), ["silent", "old_release", "restarted", "removed"]);
     assert_eq!(partial.coverage.and_then(|it| it.since), Some(late));
     Ok(())
 }
@@ -119,7 +119,7 @@ fn the_newest_requests_are_recorded_from_the_first_upload_on() -> Test {
     let mut node = Node::recording(60, "none");
     node.ask(json!({}))?;
     node.push("p", &guest::deny("no", "never"));
-    assert_eq!(gaps(&backtest(&node, 1, json!({}))?), ["nothing_recorded"]);
+    assert_eq!(gaps(backtest(&node, 1, json!({}))?.coverage.as_ref()), ["nothing_recorded"]);
     for n in 1..=150 {
         node.ask(json!({"received_ms": n}))?;
     }
@@ -149,11 +149,7 @@ fn redacted_values_are_not_kept_and_the_backtest_says_so() -> Test {
         let mut input = input(json!({"client_id": "C1", "principal": "P1", "metadata": metadata}));
         input.load.resource_holders =
             serde_json::from_value(json!([{"client_id": "H1"}])).expect("holders");
-        refused(
-            node.chain("a/b").expect("a chain").judge(input, node.now).map_err(|it| it.problem),
-            403,
-            "R1",
-        );
+        refused(node.chain("a/b").expect("a chain").judge(input, node.now), 403, "R1");
         let ring = format!("{:?}", node.policies.snapshot().recording);
         for value in ["C1", "H1", "P1", "M1", "M2", "R1"] {
             assert_eq!(ring.contains(value), kept.contains(value), "{value} in {ring}");
@@ -176,9 +172,9 @@ fn settings_that_the_policy_refuses_are_named() -> Test {
     let next = node.store.bind("p", fields)?.current;
     refused(node.policies.check_settings(&next), 422, problem);
     refused(backtest(&node, 1, json!({"settings": next.settings})), 422, problem);
-    let test = TestPolicy { settings: next.settings, ..TestPolicy::default() };
-    refused(node.policies.test("p", 1, test.into()), 422, problem);
-    let tested = node.policies.test("p", 1, TestPolicy::default().into())?;
+    let test = TestPolicy::new(Default::default(), next.settings);
+    refused(node.policies.test("p", 1, test), 422, problem);
+    let tested = node.policies.test("p", 1, TestPolicy::default())?;
     assert!(tested.outcome.is_some() && tested.fuel > 0, "{tested:?}");
     Ok(())
 }

@@ -2,8 +2,8 @@
 
 use crate::sandbox::meter::Meter;
 use crate::sandbox::values::{Input, facts_wit, wit};
-use leasehold_wire::Mode;
-use leasehold_wire::policy::{HOLDERS_MAX, PolicyLoad, PolicyOperation, PolicyRequest};
+use leasehold_wire::api::Mode;
+use leasehold_wire::api::policy::{HOLDERS_MAX, PolicyLoad, PolicyOperation, PolicyRequest};
 use wasmtime::{Memory, Result, Store, TypedFunc, format_err};
 
 /// The alignment of whatever has a 64-bit field.

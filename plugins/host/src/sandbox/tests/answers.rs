@@ -31,7 +31,11 @@ fn a_guest_sees_the_request_and_recovers_from_a_trap() {
             let mut input = PolicyInput::default();
             input.request.ttl_ms = ttl_ms;
             policy
-                .evaluate(&input, &leasehold_wire::PolicyFacts::default(), &Prepared::default())
+                .evaluate(
+                    &input,
+                    &leasehold_wire::api::PolicyFacts::default(),
+                    &Prepared::default(),
+                )
                 .ok()
                 .map(|one| one.outcome.verdict)
         })

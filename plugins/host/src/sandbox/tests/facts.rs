@@ -1,7 +1,7 @@
 //! Version 0.2.0 of the interface, called directly and as a component.
 
 use super::*;
-use leasehold_wire::PolicyFacts;
+use leasehold_wire::api::PolicyFacts;
 use serde_json::{from_value, json};
 
 fn rules(rules: &[&str]) -> Prepared {

@@ -10,7 +10,7 @@ mod uploads;
 
 use super::testing::*;
 use super::*;
-use leasehold_wire::policy::{PolicyInput, Verdict};
+use leasehold_wire::api::policy::{PolicyInput, Verdict};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ fn load_into(guest: &[u8], runtime: Runtime) -> Policy {
 fn call(policy: &Policy) -> Result<Evaluation, Failure> {
     policy.evaluate(
         &PolicyInput::default(),
-        &leasehold_wire::PolicyFacts::default(),
+        &leasehold_wire::api::PolicyFacts::default(),
         &Prepared::default(),
     )
 }

@@ -4,7 +4,7 @@ use crate::testing::{Leader, PeerEvent, alone, exchange, from_peer};
 use actix_web::test::TestRequest;
 use bytes::Bytes;
 use leasehold_node::{Forwarded, ForwardedAnswer};
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::api::{Code, Problem};
 
 const UPLOAD: &str = "/v1/policies/p/versions?reason=new";
 

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream;
 use leasehold_web as web;
-use leasehold_wire::{Problem, Time};
+use leasehold_wire::api::{Problem, Time};
 
 /// Calls the API with the role and the address of the browser, within the trace of its page.
 pub(crate) struct Visitor<'a> {

@@ -8,7 +8,7 @@ use crate::testing::{Alone, Leader, PATIENCE, PeerEvent, Response, alone, exchan
 use actix_web::body::MessageBody as _;
 use actix_web::test::TestRequest;
 use leasehold_node::Failure;
-use leasehold_wire::Code;
+use leasehold_wire::api::Code;
 use serde_json::Value;
 use web::Api as _;
 

@@ -4,7 +4,7 @@ use super::counts::WINDOW_MS;
 use super::streaks::{MINUTE_MS, Streak, Streaks, Trouble, Unit};
 use leasehold_core::{ResourceName, Scope};
 use leasehold_node::OldestGrant;
-use leasehold_wire::{About, Concern, HealthReport, Severity};
+use leasehold_wire::api::{About, Concern, HealthReport, Severity};
 use std::cmp::Reverse;
 use std::collections::HashSet;
 

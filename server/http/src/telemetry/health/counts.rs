@@ -4,7 +4,7 @@ use super::table::{Crowd, Table, key};
 use crate::telemetry::refusal::{Cause, Subject};
 use crate::telemetry::ring::Ring;
 use leasehold_core::{ClientId, ResourceName, Scope};
-use leasehold_wire::{Code, DeniedClient, HealthReport, RefusalKind, RefusedLock, ShedDomain};
+use leasehold_wire::api::{Code, DeniedClient, HealthReport, RefusalKind, RefusedLock, ShedDomain};
 use std::borrow::Cow;
 use std::cmp::Reverse;
 

@@ -1,7 +1,7 @@
 //! Adds up the reports of the nodes.
 
 use super::counts::WINDOW_MS;
-use leasehold_wire::{DeniedClient, HealthReport, RefusedLock, ShedDomain};
+use leasehold_wire::api::{DeniedClient, HealthReport, RefusedLock, ShedDomain};
 use std::cmp::Reverse;
 
 /// The rows of each list: as many as a page can show at a glance.

@@ -18,7 +18,7 @@ use super::report::{decode, encode};
 use counts::{Counts, WINDOW_MS};
 use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_node::{Node, OldestGrant, Topic};
-use leasehold_wire::{Code, Concern, HealthReport, LongHolder, RefusalKind, ShedDomain};
+use leasehold_wire::api::{Code, Concern, HealthReport, LongHolder, RefusalKind, ShedDomain};
 use merge::LISTED;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

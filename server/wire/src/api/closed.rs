@@ -1,0 +1,90 @@
+//! Whether a cluster is closed, and how its members are set up.
+
+use crate::api::access::AuthMode;
+use crate::api::parse::{Field, Kind, Shape};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+
+/// `POST /v1/cluster/reopen`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Reopen<'a> {
+    /// The reason, for the audit log.
+    #[serde(borrow)]
+    #[schemars(schema_with = "crate::api::schema::reason")]
+    pub reason: Cow<'a, str>,
+}
+
+impl<'a> Shape<'a> for Reopen<'a> {
+    const FIELDS: &'static [Field] = &[Field::required("reason", Kind::Text)];
+}
+
+/// The cluster's authentication settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ClusterAccess {
+    /// Every member requires credentials, whatever its `--auth` says.
+    pub closed: bool,
+    /// The members that have reported. One of release 0.3.0 does not.
+    pub members: Vec<MemberAccess>,
+}
+
+/// The settings of one member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct MemberAccess {
+    /// Its node id.
+    pub id: u64,
+    /// Its `--auth`.
+    pub auth: AuthMode,
+    /// The last eight digits of each key in its `--cluster-key-file`, or `none`. It presents the
+    /// first.
+    pub cluster_keys: Vec<String>,
+}
+
+impl MemberAccess {
+    /// Without a key file, `cluster_keys` is empty.
+    #[must_use]
+    pub fn new(id: u64, auth: AuthMode, mut cluster_keys: Vec<String>) -> Self {
+        if cluster_keys.is_empty() {
+            cluster_keys.push("none".to_owned());
+        }
+        Self { id, auth, cluster_keys }
+    }
+}
+
+impl ClusterAccess {
+    /// Puts the reports together.
+    #[must_use]
+    pub fn new(closed: bool, members: Vec<MemberAccess>) -> Self {
+        Self { closed, members }
+    }
+
+    /// One sentence on the state.
+    #[must_use]
+    pub fn summary(&self) -> &'static str {
+        if self.closed {
+            "The cluster requires authentication on every member, whatever its flags say."
+        } else {
+            "Authentication is not enforced cluster-wide: each member follows its own --auth."
+        }
+    }
+
+    /// A sentence for each member whose first key another one lacks. Open connections hide that.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let warning = |member: &MemberAccess| {
+            let key = member.cluster_keys.first()?;
+            let other = self.members.iter().find(|other| !other.cluster_keys.contains(key))?;
+            let cure = "Add the key to the node that lacks it, or the next connection between \
+                        the two nodes will fail.";
+            Some(format!(
+                "Node {} presents the cluster key {key}, which node {} lacks. {cure}",
+                member.id, other.id
+            ))
+        };
+        self.members.iter().filter_map(warning).collect()
+    }
+}

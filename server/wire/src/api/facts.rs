@@ -1,0 +1,64 @@
+//! What version 0.2.0 of the policy interface adds: the types of `plugins/wit/0.2.0/policy.wit` as JSON.
+
+use crate::api::parse::{Field, Kind, Shape, given};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// What a policy can learn beyond the request and the load. What is left out is empty or 0.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PolicyFacts {
+    /// The locks that the caller declares it holds.
+    pub holding: Vec<String>,
+    /// The newest grant of the resource that has ended.
+    #[serde(deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "PreviousGrant")]
+    pub previous: Option<PreviousGrant>,
+    /// How long the request has been in the queue, in milliseconds.
+    #[schemars(range(max = u64::MAX))]
+    pub waited_ms: u64,
+    /// In a renewal, how long ago the lock was granted, in milliseconds.
+    #[schemars(range(max = u64::MAX))]
+    pub held_ms: u64,
+    /// The limit of a semaphore.
+    #[serde(deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "u16")]
+    pub permits: Option<u16>,
+}
+
+impl Shape<'_> for PolicyFacts {
+    const NESTED: bool = true;
+    const FIELDS: &'static [Field] = &[
+        Field::optional("holding", Kind::Texts),
+        Field::optional("previous", Kind::Object(PREVIOUS_FIELDS)),
+        Field::optional("waited_ms", Kind::Count),
+        Field::optional("held_ms", Kind::Count),
+        Field::optional("permits", Kind::UpTo(u16::MAX as u32)),
+    ];
+}
+
+/// How and when a grant ended. It does not name the holder, who may be of another team.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PreviousGrant {
+    /// How it ended.
+    pub how: crate::api::EndedHow,
+    /// When it ended, in milliseconds since 1970.
+    #[schemars(range(max = u64::MAX))]
+    pub ended_ms: u64,
+}
+
+impl PreviousGrant {
+    /// A grant that ended so.
+    #[must_use]
+    pub fn new(how: crate::api::EndedHow, ended_ms: u64) -> Self {
+        Self { how, ended_ms }
+    }
+}
+
+const ENDINGS: &[&str] =
+    &["released", "expired", "forced", "revoked", "passed_on", "restored", "cancelled"];
+const PREVIOUS_FIELDS: &[Field] =
+    &[Field::required("how", Kind::Choice(ENDINGS)), Field::required("ended_ms", Kind::Count)];

@@ -1,0 +1,241 @@
+//! `GET /v1/performance`: how long requests took, over all nodes.
+
+use crate::api::time::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Latency and load in a window of time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Performance {
+    /// The time and the nodes that the statistics cover.
+    pub window: Window,
+    /// Granted acquires, from receipt to answer, without their wait.
+    pub acquire: Timing,
+    /// Releases that were not refused, from receipt to answer.
+    pub release: Timing,
+    /// Renewals and keep-alives that were not refused, from receipt to answer.
+    pub renew: Timing,
+    /// Whole waits, each when it leaves its queue. A wait in parts counts once.
+    pub wait: Timing,
+    /// The stages, in the order of a request. They always cover all domains.
+    pub stages: Vec<StageTiming>,
+    /// All domains with requests, most acquires first.
+    pub domains: Vec<DomainTiming>,
+    /// The most locks held or waited for in each step, over all domains; `null` if not known.
+    pub locks: Vec<Option<u64>>,
+    /// The most waiters in each step, over all domains; `null` if not known.
+    pub waiters: Vec<Option<u64>>,
+    /// The grants that expired in each step.
+    #[serde(default)]
+    pub expired: Vec<u64>,
+}
+
+/// Equal steps of time, oldest first. The last is still running. They reach back at most to
+/// the start of the oldest node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Window {
+    /// The start of the first step.
+    pub from: Time,
+    /// When the statistics were collected, which is within the last step.
+    pub to: Time,
+    /// The length of a step.
+    pub step_ms: u64,
+    /// The number of steps.
+    pub steps: usize,
+    /// The nodes whose statistics are included. A node loses its statistics when it restarts.
+    pub nodes: Vec<u64>,
+    /// The members that did not report.
+    pub missing_nodes: Vec<u64>,
+    /// More than 32 domains had requests. Some are counted among the others, wholly or in part.
+    #[serde(default)]
+    pub domains_capped: bool,
+    /// For each step, how long a node led whose statistics are gone. What it served is not counted.
+    /// Absent if nothing is lost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_ms: Vec<u64>,
+    /// What happened to the cluster in the window, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<Change>,
+}
+
+/// An event that explains a turn in the statistics.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "WindowChange")]
+pub struct Change {
+    /// When it happened, to about a second.
+    pub at: Time,
+    /// What happened.
+    pub kind: ChangeKind,
+    /// The id of the node, or the name of the binding.
+    pub name: String,
+}
+
+words! {
+    /// What happened to the cluster.
+    ChangeKind {
+        /// A node started, without its earlier statistics.
+        Start = "start",
+        /// A node became the leader.
+        Election = "election",
+        /// A binding was changed or deleted.
+        Binding = "binding",
+    }
+}
+
+impl Window {
+    /// The window of a request without `window_ms`.
+    pub const DEFAULT_MS: u64 = 300_000;
+    /// The shortest `window_ms`.
+    pub const MIN_MS: u64 = 10_000;
+    /// The longest `window_ms`.
+    pub const MAX_MS: u64 = 3_600_000;
+    /// The changes that each node and the audit contribute. A chart has about as many steps.
+    pub const CHANGES_MAX: usize = 64;
+
+    /// The start of each step.
+    pub fn times(&self) -> impl Iterator<Item = Time> {
+        (0..self.steps as u64).map(|step| Time(self.from.0 + step * self.step_ms))
+    }
+
+    /// The time whose statistics are lost.
+    #[must_use]
+    pub fn lost_total_ms(&self) -> u64 {
+        self.lost_ms.iter().fold(0, |sum, ms| sum.saturating_add(*ms))
+    }
+
+    /// The nodes whose own counts lack a part of the window: they do not answer, or have started
+    /// in it, well after the first.
+    #[must_use]
+    pub fn partial_nodes(&self) -> Vec<String> {
+        const TOGETHER_MS: u64 = 5_000;
+        let starts = || self.changes.iter().filter(|change| change.kind == ChangeKind::Start);
+        let first = starts().map(|start| start.at).min();
+        let first = first.filter(|_| starts().count() >= self.nodes.len()).unwrap_or(self.from);
+        let late = starts().filter(|start| start.at.0 > first.0 + TOGETHER_MS);
+        let missing = self.missing_nodes.iter().map(u64::to_string);
+        missing.chain(late.map(|start| start.name.clone())).collect()
+    }
+
+    /// Whether no figure of a step is lost.
+    #[must_use]
+    pub fn is_whole(&self, step: usize) -> bool {
+        self.lost_ms.get(step).is_none_or(|ms| *ms == 0)
+    }
+
+    /// The sum of the steps that are whole. Followers count refusals also in the others, so only such
+    /// sums can be compared.
+    pub fn whole_sum(&self, counts: &[u64]) -> u64 {
+        let whole = counts.iter().enumerate().filter(|(step, _)| self.is_whole(*step));
+        whole.fold(0, |sum, (_, count)| sum.saturating_add(*count))
+    }
+
+    /// The rate of `count` served requests in the time that is not lost.
+    #[must_use]
+    pub fn per_second(&self, count: u64) -> f64 {
+        let covered_ms = self.to.0.saturating_sub(self.from.0).saturating_sub(self.lost_total_ms());
+        count as f64 * 1e3 / covered_ms.max(1) as f64
+    }
+
+    /// The mean rate of the steps that are whole, if there is one.
+    #[must_use]
+    pub fn mean(&self, counts: &[u64]) -> Option<f64> {
+        let covered_ms = self.whole_sum(&self.spans().collect::<Vec<_>>());
+        (covered_ms > 0).then(|| self.whole_sum(counts) as f64 * 1e3 / covered_ms as f64)
+    }
+
+    /// The rate in each step that is whole. The last step has none until it has run for a second.
+    pub fn rates(&self, counts: impl IntoIterator<Item = u64>) -> Vec<Option<f64>> {
+        let rate = |(step, (ms, count))| {
+            (ms >= 1_000 && self.is_whole(step)).then(|| count as f64 * 1e3 / ms as f64)
+        };
+        self.spans().zip(counts).enumerate().map(rate).collect()
+    }
+
+    /// Like [`Self::rates`], but an incomplete step that counted something has its lower bound.
+    pub fn rates_at_least(&self, counts: impl IntoIterator<Item = u64>) -> Vec<Option<f64>> {
+        let rate = |(step, (ms, count))| {
+            let is_known = count > 0 || self.is_whole(step);
+            (ms >= 1_000 && is_known).then(|| count as f64 * 1e3 / ms as f64)
+        };
+        self.spans().zip(counts).enumerate().map(rate).collect()
+    }
+
+    fn spans(&self) -> impl Iterator<Item = u64> {
+        self.times().map(|start| self.to.0.saturating_sub(start.0).min(self.step_ms))
+    }
+}
+
+/// Durations in microseconds, exact to about 3 %. Without samples there are no percentiles.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Percentiles {
+    /// The number of samples.
+    pub count: u64,
+    /// The median.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub p50_us: Option<u64>,
+    /// The 99th percentile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub p99_us: Option<u64>,
+    /// The 99.9th percentile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub p999_us: Option<u64>,
+}
+
+/// One kind of duration. Each operation of a batch counts, with the duration of the batch.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Timing {
+    /// The whole window.
+    pub total: Percentiles,
+    /// Each step.
+    pub points: Vec<Percentiles>,
+}
+
+words! {
+    /// A part of the work on a request. Stages overlap, so they do not add up.
+    Stage {
+        /// The policies evaluate one acquire or renewal.
+        Policy = "policy",
+        /// One command waits on the leader for its log entry.
+        Propose = "propose",
+        /// A node, leader or not, syncs one group of log entries to its disk.
+        Fsync = "fsync",
+        /// One log entry, from its proposal until the leader begins to apply it. Includes fsync.
+        Quorum = "quorum",
+        /// The leader applies one log entry to the locks.
+        Apply = "apply",
+    }
+}
+
+impl Stage {
+    /// All stages, in the order of a request.
+    pub const ALL: &'static [Self] =
+        &[Self::Policy, Self::Propose, Self::Fsync, Self::Quorum, Self::Apply];
+}
+
+/// The durations of one stage.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StageTiming {
+    /// The stage.
+    pub stage: Stage,
+    /// The whole window.
+    pub total: Percentiles,
+    /// Each step, if the query's `stage` is this one or `all`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub points: Vec<Percentiles>,
+}
+
+/// The durations of one domain in the whole window.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DomainTiming {
+    /// The domain. Absent in the row of all others: domains beyond the bound, and keep-alives.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
+    /// Granted acquires, without their wait.
+    pub acquire: Percentiles,
+    /// Releases.
+    pub release: Percentiles,
+    /// Renewals.
+    pub renew: Percentiles,
+    /// Waits.
+    pub wait: Percentiles,
+}

@@ -1,0 +1,50 @@
+//! `POST /v1/release-lock`: gives a grant back.
+
+use crate::api::parse::{Field, Kind, Shape, text};
+use crate::api::schema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+
+/// Which grant to release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Release<'a> {
+    /// The resource held.
+    #[serde(borrow)]
+    #[schemars(schema_with = "schema::resource")]
+    pub resource: Cow<'a, str>,
+    /// The token of the grant.
+    #[schemars(schema_with = "schema::token")]
+    pub token: u64,
+    /// The id of the holder. If given, it must match.
+    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::client_id")]
+    pub client_id: Option<Cow<'a, str>>,
+}
+
+impl<'a> Shape<'a> for Release<'a> {
+    const FIELDS: &'static [Field] = &[
+        Field::required("resource", Kind::Text),
+        Field::required("token", Kind::Count),
+        Field::optional("client_id", Kind::Text),
+    ];
+}
+
+/// The result of the release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Released {
+    /// Whether this request released the grant.
+    pub released: bool,
+    /// Why it did not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<NotReleased>,
+}
+
+/// Why there was nothing to release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum NotReleased {
+    /// The caller had released it before.
+    AlreadyReleased,
+}

@@ -1,0 +1,55 @@
+//! Semaphores: shared grants of which only so many hold at once.
+
+use crate::api::schema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The most permits that a request may name.
+pub const PERMITS_MAX: u16 = 1_024;
+
+/// The permits of a lock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Semaphore {
+    /// The highest `permits` among the requests of its holders.
+    pub permits: u16,
+    /// How many hold the lock. Shared holders without a permit count too.
+    pub used: usize,
+    /// The slots of the holders that this answer lists.
+    pub slots: Vec<Slot>,
+}
+
+impl Semaphore {
+    /// An answer of these parts.
+    #[must_use]
+    pub fn new(permits: u16, used: usize, slots: Vec<Slot>) -> Self {
+        Self { permits, used, slots }
+    }
+
+    /// The slot of the holder with this token.
+    #[must_use]
+    pub fn slot_of(&self, token: u64) -> Option<u16> {
+        self.slots.iter().find(|one| one.token == token).map(|one| one.slot)
+    }
+}
+
+/// A slot that is taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Slot {
+    /// Its number, from 0.
+    pub slot: u16,
+    /// The token of its holder.
+    #[schemars(schema_with = "schema::token")]
+    pub token: u64,
+    /// The `permits` of that holder's request.
+    pub permits: u16,
+}
+
+impl Slot {
+    /// An answer of these parts.
+    #[must_use]
+    pub fn new(slot: u16, token: u64, permits: u16) -> Self {
+        Self { slot, token, permits }
+    }
+}
