@@ -32,12 +32,14 @@ def existing(text: str) -> Path:
 
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tests/benchmarks/semaphores/run", description=__doc__)
-    parser.add_argument("--binary", type=existing, required=True, help="an optimised leasehold")
+    mode = parser.add_mutually_exclusive_group(required=True)
+    mode.add_argument("--binary", type=existing, help="an optimised leasehold")
+    mode.add_argument("--check", action="store_true", help="only compile; needs no ZooKeeper")
     parser.add_argument("--seconds", type=positive, default=10, help="of each run (%(default)s)")
     parser.add_argument("--pairs", type=positive, default=5, help="of runs (%(default)s)")
     parser.add_argument(
         "--zookeeper",
-        type=existing,
+        type=Path,
         default="/usr/share/java/zookeeper.jar",
         help="the server's jar (%(default)s)",
     )
@@ -48,7 +50,10 @@ def parse_options() -> argparse.Namespace:
         default=TOP / "target",
         help="for the servers' data and Maven's downloads (%(default)s)",
     )
-    return parser.parse_args()
+    options = parser.parse_args()
+    if not options.check and not options.zookeeper.exists():
+        parser.error(f"argument --zookeeper: '{options.zookeeper}' does not exist")
+    return options
 
 
 def build(home: Path, maven_repository: Path) -> str:
@@ -76,8 +81,10 @@ def main() -> int:
         scratch = tempfile.TemporaryDirectory(prefix="semaphores-", dir=directory)
         home = Path(exits.enter_context(scratch))
         class_path = build(home, directory / "tools/maven")
+        if options.check:
+            return 0
         clusters = Clusters(home, exits)
-        zookeeper = clusters.start_zookeeper(options.zookeeper)
+        zookeeper = clusters.start_zookeeper(options.zookeeper.absolute())
         leasehold = clusters.start_leasehold(options.binary)
         arguments = [leasehold, zookeeper, str(options.seconds), str(options.pairs)]
         command = ["java", "-cp", class_path, "Comparison", *arguments]

@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
 """Shows that the tests bite: each fault of faults.toml must fail the test that it names.
 
-    tests/suites/bite/run.py [--check] [NAME...]
+    tests/suites/bite/run.py [NAME...]
+    tests/suites/bite/run.py --check [--features LIST]
 
-All faults go into one build, each behind a switch. The sources are changed only while it builds.
---check only looks whether each fault still fits the sources.
+All faults go into one copy of the sources, each behind a switch. The copy and its programs are in
+target/bite, where no other test looks. --check only type-checks the copy. With the features that
+Clippy was given, it finds the dependencies checked.
 """
 
 import argparse
@@ -12,16 +14,20 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 import time
 import tomllib
-from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[3]
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[2]
+OWN_TARGET = ROOT / "target/bite"
+COPY = OWN_TARGET / "source"
 SWITCH = "DELIBERATE_FAULT"
 # As long as the test runner of CI waits for a test that hangs.
 PATIENCE_S = 600
@@ -31,11 +37,18 @@ Fault = dict[str, str]
 Binary = tuple[str, Path]
 
 
+@dataclass
+class Build:
+    # By the names that nextest gives them.
+    tests: dict[str, Binary]
+    programs: dict[str, str]
+
+
 def changed_sources(faults: list[Fault]) -> dict[Path, str]:
     texts: dict[Path, str] = {}
     for fault in faults:
-        path = ROOT / fault["file"]
-        text = texts.get(path) or path.read_text()
+        path = Path(fault["file"])
+        text = texts.get(path) or (ROOT / path).read_text()
         if (count := text.count(fault["find"])) != 1:
             sys.exit(f"{fault['name']}: {fault['file']} has its `find` {count} times, not once")
         is_on = f'std::env::var("{SWITCH}").is_ok_and(|it| it == "{fault["name"]}")'
@@ -43,38 +56,100 @@ def changed_sources(faults: list[Fault]) -> dict[Path, str]:
     return texts
 
 
-@contextlib.contextmanager
-def in_place(texts: dict[Path, str]) -> Iterator[None]:
-    originals = {path: path.read_bytes() for path in texts}
-    try:
-        for path, text in texts.items():
-            path.write_text(text)
-        yield
-    finally:
-        for path, original in originals.items():
-            path.write_bytes(original)
+def source_files() -> set[Path]:
+    """Includes the files that are not committed yet."""
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    names = subprocess.check_output(command, cwd=ROOT, text=True).split("\0")
+    return {Path(name) for name in names if (ROOT / name).is_file()}
 
 
-def build() -> dict[str, Binary]:
-    """The test binaries, by the names that nextest gives them."""
-    command = "cargo test --workspace --locked --no-run -q --message-format json-render-diagnostics"
-    output = subprocess.run(command.split(), cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
-    binaries = {}
-    for built in map(json.loads, output.splitlines()):
-        if built.get("executable") and built["profile"]["test"]:
-            manifest, target = Path(built["manifest_path"]), built["target"]
-            name = tomllib.loads(manifest.read_text())["package"]["name"]
-            name += "" if target["kind"] == ["lib"] else f"::{target['name']}"
-            binaries[name] = (built["executable"], manifest.parent)
-    return binaries
+def update_copy(changed: dict[Path, str]) -> None:
+    """Writes only the files that differ, because cargo goes by their times."""
+    wanted = source_files()
+    for copy in list(COPY.rglob("*")):
+        if copy.is_file() and copy.relative_to(COPY) not in wanted:
+            copy.unlink()
+    for path in wanted:
+        original = ROOT / path
+        content = changed[path].encode() if path in changed else original.read_bytes()
+        copy = COPY / path
+        is_current = copy.is_file() and copy.read_bytes() == content
+        if not is_current:
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            copy.write_bytes(content)
+        shutil.copymode(original, copy)
 
 
-def passes(binary: Binary, test: str, fault: str) -> bool:
+def cargo(command: str, *options: str) -> str:
+    """Runs in the copy. It shares the dependencies with the usual build, and nothing else."""
+    env = {
+        **os.environ,
+        "CARGO_BUILD_BUILD_DIR": str(ROOT / "target"),
+        "CARGO_TARGET_DIR": str(OWN_TARGET),
+        "RUSTC_WORKSPACE_WRAPPER": str(HERE / "rustc-wrapper"),
+    }
+    words = ["cargo", command, "--locked", "-q", *options]
+    done = subprocess.run(words, cwd=COPY, env=env, stdout=subprocess.PIPE, text=True)
+    if done.returncode != 0:
+        sys.exit(f"The sources do not compile with the faults. The lines are those of {COPY}.")
+    return done.stdout
+
+
+def check(faults: list[Fault], features: str) -> None:
+    for fault in faults:
+        function = fault["test"].split("::")[-1]
+        search = ["git", "grep", "--untracked", "-qw", function, "--", "*.rs"]
+        if subprocess.run(search, cwd=ROOT).returncode != 0:
+            sys.exit(f"{fault['name']}: there is no test {fault['test']}")
+    # With any test among the targets, cargo picks the features of the tests. This is the smallest.
+    cargo("check", "--bin", "leasehold", "--test", "house", "--features", features)
+    print(f"{len(faults)} faults fit the sources and compile")
+
+
+def build() -> Build:
+    output = cargo("build", "--bins", "--tests", "--message-format", "json-render-diagnostics")
+    made = Build(tests={}, programs={})
+    for message in map(json.loads, output.splitlines()):
+        if not message.get("executable"):
+            continue
+        target = message["target"]
+        if not message["profile"]["test"]:
+            made.programs[target["name"]] = message["executable"]
+            continue
+        manifest = Path(message["manifest_path"])
+        name = tomllib.loads(manifest.read_text())["package"]["name"]
+        if target["kind"] != ["lib"]:
+            name += f"::{target['name']}"
+        made.tests[name] = (message["executable"], manifest.parent)
+    return made
+
+
+def share_example_policies() -> None:
+    link = COPY / "target/policies"
+    link.parent.mkdir(exist_ok=True)
+    link.unlink(missing_ok=True)
+    link.symlink_to(ROOT / "target/policies")
+
+
+def environment_of_tests(made: Build) -> dict[str, str]:
+    """That of the CI tier. Without the programs' paths, the harness would call cargo."""
+    defaults = tomllib.loads((ROOT / ".cargo/config.toml").read_text())["env"]
+    env = {
+        **defaults,
+        **os.environ,
+        "LEASEHOLD_BIN": made.programs["leasehold"],
+        "LEASEHOLD_NEXT_BIN": made.programs["leasehold-next"],
+    }
+    env.pop("LEASEHOLD_FULL", None)
+    return env
+
+
+def passes(binary: Binary, test: str, env: dict[str, str]) -> bool:
     with tempfile.TemporaryFile() as output:
         process = subprocess.Popen(
             [ROOT / "tests/support/runner/launch", binary[0], "--exact", test, "--include-ignored"],
             cwd=binary[1],
-            env={**os.environ, SWITCH: fault},
+            env=env,
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
@@ -95,38 +170,37 @@ def passes(binary: Binary, test: str, fault: str) -> bool:
     return process.wait() == 0 and " 1 passed;" in said
 
 
-def verdict(fault: Fault, binary: Binary) -> str:
-    if not passes(binary, fault["test"], "none"):
+def verdict(fault: Fault, made: Build) -> str:
+    binary = made.tests[fault["binary"]]
+    env = environment_of_tests(made)
+    if not passes(binary, fault["test"], env | {SWITCH: "none"}):
         return "NO PROOF"
-    return "SURVIVED" if passes(binary, fault["test"], fault["name"]) else "caught"
+    return "SURVIVED" if passes(binary, fault["test"], env | {SWITCH: fault["name"]}) else "caught"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--check", action="store_true")
+    parser.add_argument("--features", default="")
     parser.add_argument("names", nargs="*")
     options = parser.parse_args()
-    faults = tomllib.loads(Path(__file__).with_name("faults.toml").read_text())["fault"]
+    faults = tomllib.loads((HERE / "faults.toml").read_text())["fault"]
     if unknown := set(options.names) - {fault["name"] for fault in faults}:
         sys.exit(f"faults.toml has no {', '.join(sorted(unknown))}")
-    texts = changed_sources(faults)
+    update_copy(changed_sources(faults))
     if options.check:
-        for fault in faults:
-            search = ["git", "grep", "-qw", fault["test"].split("::")[-1], "--", "*.rs"]
-            if subprocess.run(search, cwd=ROOT, check=False).returncode:
-                sys.exit(f"{fault['name']}: there is no test {fault['test']}")
-        print(f"{len(faults)} faults fit the sources")
+        check(faults, options.features)
         return
-    # The sources must be put back whatever ends the build.
+    # The default action would leave the nodes of a test running.
     for ending in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(ending, lambda number, _: sys.exit(128 + number))
-    with in_place(texts):
-        binaries = build()
+    share_example_policies()
+    made = build()
     verdicts = []
     for fault in faults:
         if fault["name"] in (options.names or [fault["name"]]):
             began = time.monotonic()
-            verdicts.append(verdict(fault, binaries[fault["binary"]]))
+            verdicts.append(verdict(fault, made))
             took = time.monotonic() - began
             print(f"{verdicts[-1]:8} {took:4.0f} s  {fault['name']}: {fault['test']}", flush=True)
     print(f"{verdicts.count('caught')} of {len(verdicts)} faults were caught")
