@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Drives clients through the scenarios. README.md says how to write a driver.
 
-run.py [--binary PATH] [--full] [--only PART]... [--skip PART]... [--no-namespaces]
+run.py [--binary PATH] [--short | --full] [--only PART]... [--skip PART]... [--no-namespaces]
        NAME=COMMAND...
 """
 
@@ -20,6 +20,13 @@ from stage import Node
 # Most scenarios wait. With more at once, two cores miss the renewals of a short TTL.
 AT_ONCE = 12
 LOG_LINES_SHOWN = 15
+# Without these a lock is not safe, so the short form plays them with every client.
+ESSENTIAL = (
+    "a_lock_is_renewed_and_released_once",
+    "the_time_left_counts_from_the_sending",
+    "silence_loses_it_before_a_rival_gets_it_and_for_good",
+    "dropped_answers_make_one_grant_and_no_error",
+)
 
 
 async def play(node: Node, name: str, commands: dict[str, str], is_full: bool) -> bool:
@@ -43,6 +50,8 @@ async def play(node: Node, name: str, commands: dict[str, str], is_full: bool) -
 def is_chosen(name: str, options: argparse.Namespace) -> bool:
     if options.no_namespaces and name in NEED_NAMESPACES:
         return False
+    if options.short and name in ALONE and name not in TOGETHER:
+        return False
     subject = SCENARIOS[name].__module__.removeprefix("scenarios.")
     path = f"{subject}/{name}"
     if any(part in path for part in options.skip):
@@ -50,11 +59,15 @@ def is_chosen(name: str, options: argparse.Namespace) -> bool:
     return not options.only or any(part in path for part in options.only)
 
 
-def groups_for(name: str, clients: dict[str, str]) -> list[dict[str, str]]:
+def groups_for(name: str, clients: dict[str, str], is_short: bool) -> list[dict[str, str]]:
     """The scenario runs once with each of these groups of clients."""
     if name in TOGETHER:
         return [clients]
-    return [{language: command} for language, command in clients.items()]
+    each_alone = [{language: command} for language, command in clients.items()]
+    if is_short and name not in ESSENTIAL:
+        turn = list(SCENARIOS).index(name)
+        return [each_alone[turn % len(each_alone)]]
+    return each_alone
 
 
 def allow_many_sockets() -> None:
@@ -73,7 +86,7 @@ async def main(options: argparse.Namespace, home: Path) -> list[bool]:
             return await play(node, name, commands, options.full)
 
     names = [name for name in SCENARIOS if is_chosen(name, options)]
-    plays = [(name, group) for name in names for group in groups_for(name, clients)]
+    plays = [(name, group) for name in names for group in groups_for(name, clients, options.short)]
     try:
         await node.ready()
         # Compiles the policy while the machine is idle.
@@ -88,9 +101,12 @@ async def main(options: argparse.Namespace, home: Path) -> list[bool]:
 
 if __name__ == "__main__":
     scenarios.load()
+    assert set(ESSENTIAL) <= set(SCENARIOS), "an essential scenario has been renamed"
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--binary", default="leasehold", help="the server")
-    parser.add_argument("--full", action="store_true", help="run the long form of each scenario")
+    form = parser.add_mutually_exclusive_group()
+    form.add_argument("--short", action="store_true", help="the clients take turns; no heavy load")
+    form.add_argument("--full", action="store_true", help="run the long form of each scenario")
     parser.add_argument("--only", action="append", help="a part of SUBJECT/SCENARIO")
     parser.add_argument("--no-namespaces", action="store_true", help="skip what needs `unshare`")
     parser.add_argument("--skip", action="append", default=[], help="such a part, to leave out")

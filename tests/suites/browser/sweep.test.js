@@ -122,8 +122,18 @@ async function assertLinks(page) {
   }
 }
 
-/** The rules that depend on colours and sizes. The short form checks the others only once. */
-const VISUAL_RULES = ["color-contrast", "target-size", "scrollable-region-focusable"];
+/** Between them they have tiles, charts, tables and a timeline. The long form takes all views. */
+const BUSIEST_VIEWS = ["overview", "locks", "lock", "performance", "cluster"];
+
+/** Axe is slow, so the short form has only one look of a page. @type {[number, "dark" | "light"][]} */
+const LOOKS = FULL
+  ? [
+      [360, "dark"],
+      [360, "light"],
+      [1440, "dark"],
+      [1440, "light"],
+    ]
+  : [[1440, "light"]];
 
 test("every page", async (t) => {
   const page = await open(t, "about:blank");
@@ -147,19 +157,17 @@ test("every page", async (t) => {
       );
       assert.deepEqual(scrolling, [], "tables that scroll sideways on a phone");
 
+      // These are other states of the same pages.
+      if (!FULL && name in states) return;
       await page.goto(url);
       // Axe and the walk by keyboard need a page that stands still.
       await page.evaluate(() => document.getElementById("live")?.click());
-      for (const width of [360, 1440]) {
+      for (const [width, colorScheme] of LOOKS) {
         await assertFits(page, width);
-        for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
-          // The short form pairs dark with narrow, and light with wide.
-          if (!FULL && (colorScheme === "dark") !== (width === 360)) continue;
-          await page.emulateMedia({ colorScheme });
-          await assertAccessible(page, FULL || width === 1440 ? [] : VISUAL_RULES);
-        }
+        await page.emulateMedia({ colorScheme });
+        await assertAccessible(page);
       }
-      await assertKeyboard(page);
+      if (FULL || BUSIEST_VIEWS.includes(name)) await assertKeyboard(page);
     });
   }
 });
@@ -172,9 +180,6 @@ test("on a phone, a time in the history takes two lines and stays in its cell", 
   const tops = await cell.locator("time").evaluate((time) => [...time.getClientRects()].map(({ top }) => top));
   assert.equal(new Set(tops).size, 2);
 });
-
-/** Between them they have tiles, charts, tables and a timeline. The long form takes all views. */
-const BUSIEST_VIEWS = ["overview", "locks", "lock", "performance", "cluster"];
 
 describe("no layout shift", { concurrency: 5 }, () => {
   for (const { name } of routes.filter(({ kind }) => kind === "View")) {

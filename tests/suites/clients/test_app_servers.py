@@ -12,7 +12,7 @@ import unittest
 from pathlib import Path
 
 from local_node import local_node
-from rig import CLEAN, TOP, get, run, until
+from rig import CLEAN, TOP, full_tier_only, get, run, until
 
 BINARY = os.environ["BINARY"]
 TOOLS = Path(os.environ.get("PYTHON_TOOLS", TOP / "target/tools/lint")) / "bin"
@@ -21,6 +21,7 @@ WORKERS = 4
 TURNS = 10
 
 
+@full_tier_only
 class AppServers(unittest.TestCase):
     def setUp(self) -> None:
         self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))

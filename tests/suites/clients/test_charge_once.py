@@ -19,7 +19,7 @@ from typing import Any
 
 from local_node import local_node
 from local_postgres import local_postgres
-from rig import PATIENCE_S, TOP, run, start, until
+from rig import PATIENCE_S, TOP, full_tier_only, run, start, until
 
 BINARY = os.environ["BINARY"]
 PYTHON = Path(os.environ.get("PYTHON_TOOLS", TOP / "target/tools/lint")) / "bin/python"
@@ -70,6 +70,7 @@ class Worker:
             assert self.news["code"] in (0, TRY_AGAIN), self.news["output"]
 
 
+@full_tier_only
 class ChargeOnce(unittest.TestCase):
     numbers = itertools.count()
 
@@ -172,7 +173,6 @@ class ChargeOnce(unittest.TestCase):
 
         self.side_by_side(play, list(itertools.product(self.steps(), (SIGSTOP, SIGKILL))))
 
-    @unittest.skipUnless(os.environ.get("LEASEHOLD_FULL"), "it takes minutes")
     def test_faults_of_two_workers_charge_once(self) -> None:
         def play(step: str, fault: Signals, next_step: str, next_fault: Signals) -> None:
             """A frozen first worker goes on while the second is down, and before the third."""
@@ -236,6 +236,8 @@ class ChargeOnce(unittest.TestCase):
             self.let_a_day_pass()
         self.assertEqual(len(self.charges(payment)), 2)
 
+
+class Page(unittest.TestCase):
     def test_the_page_shows_the_code_of_the_example(self) -> None:
         (shown,) = re.findall(r"(?s)```python\n(.*?)```", (TOP / "docs/charge-once.md").read_text())
         self.assertIn(shown, (EXAMPLE / "charge.py").read_text())

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from local_postgres import local_postgres
-from rig import PATIENCE_S, TOP, get, run, start, until
+from rig import PATIENCE_S, TOP, full_tier_only, get, run, start, until
 
 BINARY, BUILT = os.environ["BINARY"], Path(os.environ["BUILT"])
 CLIENTS = TOP / "plugins/clients"
@@ -88,6 +88,7 @@ def serve(*words):
     unittest.addModuleCleanup(lambda: (process.kill(), process.wait()))
 
 
+@full_tier_only
 class Workers(unittest.TestCase):
     def stop_past_the_ttl(self, command, url, port, write, refusal):
         """Returns what the second worker prints. Then both payments are repeated."""
@@ -202,6 +203,7 @@ class Packages(unittest.TestCase):
         self.assertFalse((HOME / "gitconfig").exists(), "it has changed the global git settings")
 
 
+@full_tier_only
 class Runner(unittest.TestCase):
     def test_each_wrong_driver_fails_the_scenario_for_its_mistake(self):
         def play(mistake, scenario):

@@ -11,7 +11,7 @@ import unittest
 from pathlib import Path
 from typing import Any
 
-from rig import TOP, run, start, stop
+from rig import TOP, full_tier_only, run, start, stop
 
 BINARY = os.environ["BINARY"]
 PAGE = (TOP / "docs/capacity.md").read_text()
@@ -80,6 +80,7 @@ class Cluster:
         return self.read(f"acquire {resource} --client-id w --ttl 1h --wait 2m", secret)
 
 
+@full_tier_only
 class MoveDomain(unittest.TestCase):
     def setUp(self) -> None:
         self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))

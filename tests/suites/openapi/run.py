@@ -3,9 +3,9 @@
     tests/suites/openapi/run [--binary PATH] [--cases N] [--seed 1] [--only client|schemathesis]
 
 First a generated Python client drives the service. Then schemathesis sends valid and invalid
-requests to every operation and checks each response: all boundary cases, and --cases random ones
-(25, or 1000 if LEASEHOLD_FULL is set). Generating cases is CPU-bound Python, so the operations are
-split between one process per core, each with its own server.
+requests to every operation and checks each response: --cases random ones, and if LEASEHOLD_FULL is
+set also all boundary cases. Generating cases is CPU-bound Python, so the operations are split
+between one process per core, each with its own server.
 """
 
 import argparse
@@ -24,6 +24,10 @@ import service
 
 HERE = Path(__file__).parent
 TOOLS = Path(sys.executable).parent
+IS_FULL = "LEASEHOLD_FULL" in os.environ
+# The short form reaches every operation. The boundary cases alone are some thousands.
+CASES = 1000 if IS_FULL else 5
+PHASES = "coverage,fuzzing" if IS_FULL else "fuzzing"
 
 
 def tool(name, *arguments, **options):
@@ -110,6 +114,8 @@ def fuzz(options, ids):
             str(options.seed),
             "--max-examples",
             str(options.cases),
+            "--phases",
+            PHASES,
             "--workers",
             "1",
             "--no-color",
@@ -145,7 +151,7 @@ def schemathesis(options):
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--binary", required=True)
-    parser.add_argument("--cases", type=int, default=1000 if "LEASEHOLD_FULL" in os.environ else 25)
+    parser.add_argument("--cases", type=int, default=CASES)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--only", choices=["client", "schemathesis"])
     options = parser.parse_args()

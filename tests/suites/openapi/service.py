@@ -43,7 +43,7 @@ def running(binary, admin=None):
         if admin:
             Path(home, "admin").write_text(admin)
             arguments += ["--auth", "required", "--admin-credential-file", f"{home}/admin"]
-        # `serve` refuses unknown variables, such as LEASEHOLD_FULL.
+        # `serve` warns of unknown variables, such as LEASEHOLD_FULL.
         env = {k: v for k, v in os.environ.items() if not k.startswith("LEASEHOLD_")}
         with (
             log.open("w") as errors,

@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import time
+import unittest
 import urllib.error
 import urllib.request
 from collections.abc import Callable
@@ -15,6 +16,9 @@ Found = TypeVar("Found")
 TOP = Path(__file__).resolve().parents[3]
 PATIENCE_S = 120
 CLEAN = {"PATH": os.environ["PATH"], "HOME": os.environ.get("HOME", "/")}
+
+# Marks a test, or a class of them.
+full_tier_only = unittest.skipUnless(os.environ.get("LEASEHOLD_FULL"), "the full tier runs it")
 
 
 def run(*words: object, code: int = 0, env: dict[str, str] | None = None, **options: Any) -> str:

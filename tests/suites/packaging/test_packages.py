@@ -13,7 +13,18 @@ import tomllib
 import unittest
 from pathlib import Path
 
-from rig import PATIENCE_S, TOP, contained, first_use, run, start, stop, unpack_image, until
+from rig import (
+    PATIENCE_S,
+    TOP,
+    contained,
+    first_use,
+    full_tier_only,
+    run,
+    start,
+    stop,
+    unpack_image,
+    until,
+)
 
 PACKAGES = Path(os.environ["PACKAGES"])
 NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
@@ -128,6 +139,7 @@ class Files(Case):
         os.kill(int(run("pgrep", "-P", node.pid)), 15)
         self.assertEqual(node.wait(PATIENCE_S), 0)
 
+    @full_tier_only
     def test_lintian_finds_no_error_and_no_warning(self):
         run("lintian", "--allow-root", "--fail-on", "error,warning", package("*.deb"))
 
@@ -238,7 +250,7 @@ class Debian(Case):
         stop(node)
 
 
-@unittest.skipUnless(os.environ.get("LEASEHOLD_FULL"), "needs the optimised builds")
+@full_tier_only
 class Full(Case):
     def test_cargo_installs_from_a_git_url(self):
         leasehold = [*NOBODY, PACKAGES.parent / "cargo/bin/leasehold"]

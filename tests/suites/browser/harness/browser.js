@@ -65,10 +65,10 @@ export async function newTab(browser, { js = true, dark = false, width = 1440, a
 }
 
 /** Runs axe with WCAG 2.2 AA and its best practices. It needs JavaScript. @param {Page} page */
-export async function assertAccessible(page, only = /** @type {string[]} */ ([])) {
+export async function assertAccessible(page) {
   if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
-  const rules = only.length ? { runOnly: only } : { rules: { "target-size": { enabled: true } } };
-  const options = JSON.stringify({ ...rules, resultTypes: ["violations"], preload: false });
+  const rules = { "target-size": { enabled: true } };
+  const options = JSON.stringify({ rules, resultTypes: ["violations"], preload: false });
   /** @type {axe.Result[]} */
   const violations = await page.evaluate(`axe.run(${options}).then((all) => all.violations)`);
   const found = violations.map(

@@ -11,6 +11,8 @@ import { ROOT, freePort, startProcess, temporaryDirectory, until } from "./proce
 
 export const BINARY = process.env.LEASEHOLD_BIN ?? join(ROOT, "target/debug/leasehold");
 export const FULL = Boolean(process.env.LEASEHOLD_FULL);
+// A node would warn that these are no settings.
+for (const name of ["BIN", "NEXT_BIN", "FULL"]) delete process.env[`LEASEHOLD_${name}`];
 
 /** The file of a policy that `plugins/build` has made. @param {string} name */
 export const guest = (name) => join(ROOT, "target/policies", `${name}.wasm`);
