@@ -22,6 +22,8 @@ jobs:
       - run: rustup component add clippy rustfmt
       - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
         with:
+          # The jobs of the full tier start from this cache too.
+          shared-key: tests
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: .ci/run
       # The cache would keep the directories of the tools without their files.

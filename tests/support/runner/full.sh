@@ -1,15 +1,17 @@
 # The full tier.
 
-# Split a part that takes more than 45 minutes from a cold clone.
-FULL_PARTS=(long-tests long-node long-cluster long-fencing long-kills
+# Split a part that takes more than 45 minutes from a cold clone. .github/workflows/full.yml runs these.
+SCHEDULED_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     faults-killed faults-frozen faults-leader faults-network faults-other
     upgrade proof proof-controls chaos
-    long-openapi long-browser long-clients kubernetes systemd postgres stores
-    bite portable rustdoc advisories packages
-    comparisons distance benchmarks client-speed semaphores overload endurance)
+    long-openapi long-browser long-clients long-monitoring kubernetes systemd postgres stores
+    bite portable rustdoc advisories packages)
+# These assert speeds, so they need a quiet machine.
+MEASURING_PARTS=(comparisons distance benchmarks client-speed semaphores overload endurance)
+FULL_PARTS=("${SCHEDULED_PARTS[@]}" "${MEASURING_PARTS[@]}")
 
-# Release 0.3.0.
-LAST_RELEASE=f674709
+# Release 0.4.0.
+LAST_RELEASE=80573dd8
 
 # Unlike the CI tier, the long forms draw new seeds.
 long_tests() {
@@ -51,7 +53,7 @@ chaos() {
 }
 
 conformance_on_released_node() {
-    conformance --binary "$LEASEHOLD_RELEASED_BIN" --skip semaphores/ --skip pool/
+    conformance --binary "$LEASEHOLD_RELEASED_BIN"
 }
 
 # No client may be slower than in the last release. The threshold leaves a tenth for noise.
@@ -79,7 +81,6 @@ binary=(--leasehold-bin target/dist/leasehold)
 
 # A threshold is the figure of docs/benchmarks.md less the noise, so that a failure means a regression.
 comparisons() {
-    suite etcd-lints "Rust linters" cargo clippy -p leasehold-load --features etcd --all-targets --locked -q -- -D warnings
     benchmark compare "${binary[@]}" --only renewals,floor,cycles,hot,batch,three \
         --require etcd@1=1.1 --require redis@1=0.55 --at-most floor=2.8 \
         --require etcd@64=3.4 --require zookeeper@64=0.8 --require redis@64=0.5 \
@@ -156,11 +157,13 @@ run_long_tests() {
 run_full_part() {
     case "$1" in
         long-openapi) LEASEHOLD_FULL=1 suite "$1" Python tests/suites/openapi/run --seed "${LEASEHOLD_SEED:-$RANDOM}" ;;
-        long-browser) LEASEHOLD_FULL=1 browser_suite ;;
+        long-browser) LEASEHOLD_FULL=1 browser_suite "$1" ;;
         long-clients)
-            LEASEHOLD_FULL=1 client_suites
+            LEASEHOLD_FULL=1 client_suites long- --full
+            suite node-consumers "$CLIENT_NEEDS" tests/suites/clients/run consumers
             suite released-node "$CLIENT_NEEDS" with_last_release conformance_on_released_node
             ;;
+        long-monitoring) alert_drills long-alert-drills ;;
         client-speed) suite "$1" "Node.js, Go, Java" client_speed ;;
         semaphores) suite "$1" "$(needs_of "$1")" semaphores ;;
         stores) suite "$1" "$(needs_of "$1")" tests/suites/stores/run ;;

@@ -125,6 +125,7 @@ install_tool() {
                     -r tests/support/runner/requirements.txt
             ;;
         nextest) conda_tool "$1" nextest cargo-nextest ;;
+        actionlint) conda_tool "$1" actionlint actionlint ;;
         Node.js) conda_tool "$1" node node npm npx ;;
         Go) conda_tool "$1" go go gofmt golangci-lint ;;
         "Rust for Wasm") conda_tool "$1" rust-wasm ;;

@@ -15,79 +15,130 @@ conformance() {
     tests/suites/clients/run conformance "$@"
 }
 
+# Takes the start of the suites' names, and the option for the form of the scenarios.
 client_suites() {
-    suite client-builds "$CLIENT_NEEDS" tests/suites/clients/run build
-    suite client-units "$CLIENT_NEEDS" tests/suites/clients/run units
-    suite conformance "$CLIENT_NEEDS" conformance
-    suite client-packages "$CLIENT_NEEDS, PostgreSQL, jq, sqlite3, CAP_SYS_ADMIN, user namespaces" tests/suites/clients/run packages
+    suite "$1spring" "$CLIENT_NEEDS" tests/suites/clients/run spring
+    suite "$1conformance" "$CLIENT_NEEDS" conformance "$2"
+    suite "$1client-packages" "$CLIENT_NEEDS, PostgreSQL, jq, sqlite3, CAP_SYS_ADMIN, user namespaces" \
+        tests/suites/clients/run packages
 }
 
+# Takes a script of tests/package.json.
 browser_suite() {
-    CHROMIUM=$(find_chromium) suite browser "$BROWSER_NEEDS, example policies" npm --prefix tests run -s browser
+    CHROMIUM=$(find_chromium) suite "$1" "$BROWSER_NEEDS, example policies" npm --prefix tests run -s "$1"
 }
 
+# Takes a script of tests/package.json.
+alert_drills() {
+    suite "$1" "$MONITORING_NEEDS, example policies, CAP_SYS_ADMIN" \
+        tests/support/runner/isolated npm --prefix tests run -s "$1"
+}
+
+mypy() {
+    "$python_tools/bin/mypy" --strict --cache-dir target/mypy "$@"
+}
+
+# One call of mypy takes no two modules of the same name.
 python_lints() {
-    "$python_tools/bin/ruff" check -q &&
-        "$python_tools/bin/ruff" format --check -q &&
-        "$python_tools/bin/mypy" --strict --cache-dir target/mypy server/packaging tests/support/runner/conda_install.py \
-            plugins/clients/conformance plugins/clients/python/{leasehold_client,examples,*.py} \
-            tests/data/clients-0.3.0/main.py tests/benchmarks/semaphores tests/suites/systemd &&
-        "$python_tools/bin/mypy" --strict --cache-dir target/mypy tests/suites/kubernetes tests/suites/packaging/rig.py \
-            tests/suites/clients/test_tutorial.py &&
-        # Only the full tier installs the drivers of the stores.
-        "$python_tools/bin/mypy" --strict --cache-dir target/mypy --ignore-missing-imports tests/suites/stores
+    local release
+    "$python_tools/bin/ruff" check -q || return
+    "$python_tools/bin/ruff" format --check -q || return
+    mypy server/packaging tests/support/runner/conda_install.py tests/suites/systemd \
+        plugins/clients/conformance plugins/clients/python/{leasehold_client,examples,*.py} \
+        tests/benchmarks/clients.py tests/benchmarks/semaphores || return
+    for release in tests/data/clients-*; do
+        mypy plugins/clients/python/leasehold_client "$release"/*.py || return
+    done
+    mypy tests/suites/{bite,kubernetes} tests/suites/packaging/rig.py tests/suites/clients/test_tutorial.py || return
+    # Only the full tier installs the drivers of the stores.
+    mypy --ignore-missing-imports tests/suites/stores
 }
 
 shell_lints() {
     "$python_tools/bin/shellcheck" --external-sources --check-sourced \
-        .ci/run tests/run tests/*/*/run tests/support/runner/{apt-install,as-root,isolated,launch} tests/suites/fencing/*/versions \
+        .ci/run tests/run tests/*/*/run tests/support/runner/{apt-install,as-root,isolated,launch} \
+        tests/suites/fencing/*/versions tests/suites/*/rustc-wrapper tests/suites/portable/zig-cc \
         plugins/build plugins/examples/*/build plugins/fences/examples/*.sh \
-        tests/suites/portable/{rustc-wrapper,zig-cc} server/packaging/build server/packaging/debian/p*
+        server/packaging/build server/packaging/debian/p*
 }
 
-lints() {
-    suite format "Rust linters" cargo fmt --all --check
-    suite shellcheck "Python tools" shell_lints
-    suite python-lints "Python tools" python_lints
-    suite runner Python python3 -B -m unittest discover -s tests/support/runner
-    suite bite-list Python tests/suites/bite/run.py --check
-    suite js-lints "npm packages" npm --prefix tests run -s lint
-    suite clippy "Rust linters" cargo clippy --all-targets --locked -q -- -D warnings
-    # Without advisories: a new one must not turn an unchanged commit red.
-    suite deny "Python tools" "$python_tools/bin/cargo-deny" --all-features check bans licenses sources
-    suite policy-lints "Rust linters, Rust for Wasm, Node.js" plugins/build --lint
+workflow_lints() {
+    actionlint -shellcheck "$python_tools/bin/shellcheck" .github/workflows/*
 }
 
-# These have TTLs and elections to keep, and leave the CPUs idle while they wait.
+# These need no node, so they run during its build.
+suites_without_a_node() {
+    if runs clients || runs long-clients; then
+        suite client-builds "$CLIENT_NEEDS" tests/suites/clients/run build
+    fi
+    if runs clients; then
+        suite client-units "$CLIENT_NEEDS" tests/suites/clients/run units
+    fi
+    if runs monitoring; then
+        suite alert-rules "$MONITORING_NEEDS" npm --prefix tests run -s alert-rules
+    fi
+    # Not with the other lints: at their priority, Maven's downloads could time out.
+    if runs lints; then
+        suite benchmark-java "Python, Java" tests/benchmarks/semaphores/run --check
+    fi
+}
+
+# These have TTLs and elections to keep, so they run one at a time, and only idle work beside them.
 suites_with_deadlines() {
     if runs tests; then
         suite tests "" rust_tests "all()"
     fi
     if runs clients; then
-        client_suites
+        client_suites "" --short
     fi
     if runs browser; then
-        browser_suite
+        browser_suite browser
     fi
     if runs monitoring; then
-        suite alert-rules "$MONITORING_NEEDS" npm --prefix tests run -s alert-rules
-        suite alert-drills "$MONITORING_NEEDS, example policies, CAP_SYS_ADMIN" \
-            tests/support/runner/isolated npm --prefix tests run -s alert-drills
+        alert_drills alert-drills
     fi
     if runs openapi; then
-        suite openapi Python tests/suites/openapi/run --binary "$PWD/target/debug/leasehold"
+        suite openapi Python tests/suites/openapi/run --binary "$LEASEHOLD_BIN"
     fi
     if runs packaging; then
         suite packaging "$PACKAGING_NEEDS, CAP_SYS_ADMIN" tests/suites/packaging/run
     fi
 }
 
-suites_without_deadlines() {
+# These do not wait for cargo's lock, so they can use the core that the end of the build leaves.
+# Those that download come last, when they get more of the CPUs.
+lints_of_sources() {
+    runs lints || return 0
+    lower_priority
+    suite format "Rust linters" cargo fmt --all --check
+    suite shellcheck "Python tools" shell_lints
+    suite workflows "Python tools, actionlint" workflow_lints
+    suite python-lints "Python tools" python_lints
+    suite js-lints "npm packages" npm --prefix tests run -s lint
+    suite runner Python python3 -B -m unittest discover -s tests/support/runner
+    suite policy-lints "Rust linters, Rust for Wasm, Node.js" plugins/build --lint
+    # Without advisories: a new one must not turn an unchanged commit red.
+    suite deny "Python tools" "$python_tools/bin/cargo-deny" --all-features check bans licenses sources
+}
+
+# All three have the same features, so that the dependencies are checked once.
+check_rust() {
+    local features=
+    if can_run "the lints of the load generator's etcd client" protoc; then
+        features=leasehold-load/etcd
+    fi
+    suite clippy "Rust linters" cargo clippy --all-targets --features "$features" --locked -q -- -D warnings
+    suite portable-types "" tests/suites/portable/run types --features "$features"
+    suite bite-types Python tests/suites/bite/run.py --check --features "$features"
+}
+
+# These hold cargo's lock, so they start when nothing else needs it.
+checks_by_cargo() {
     lower_priority
     if runs tests; then
         suite doc-tests "" cargo test --doc --locked -q
     fi
     if runs lints; then
-        lints
+        check_rust
     fi
 }

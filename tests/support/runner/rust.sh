@@ -5,18 +5,38 @@ RUST_TEST_NEEDS="nextest, curl, openssl, pgrep, e2fsprogs, btrfs-progs, strace, 
 RUST_TEST_NEEDS+=", PostgreSQL, PgBouncer, Redis, Prometheus"
 POLICY_NEEDS="Rust for Wasm, clang, Node.js"
 
-# Writes a line "TEST REASON" for each ignored test. Only a run prints the reasons, so this runs
-# exactly the tests that are ignored.
-list_opt_in_tests() {
-    local names
-    mapfile -t names < <(cargo test --locked --tests -q -- --list --ignored | sed -n 's/: test$//p')
-    [ ${#names[@]} != 0 ] || return
-    cargo test --locked --tests -- --exact "${names[@]}" 2>/dev/null |
-        sed -n 's/^test \([^ ]*\) .*\.\.\. ignored,\? \?/\1 /p' >"$OPT_IN_TESTS"
+# Takes a test binary, and prints a line "TEST REASON" for each of its ignored tests. Only a run
+# prints the reasons, so this runs exactly the tests that are ignored.
+print_opt_in_tests() {
+    local listing names
+    listing=$("$1" --list --ignored) || return
+    mapfile -t names < <(sed -n 's/: test$//p' <<<"$listing")
+    if [ ${#names[@]} != 0 ]; then
+        "$1" --exact "${names[@]}" | sed -n 's/^test \([^ ]*\) .*\.\.\. ignored,\? \?/\1 /p'
+    fi
 }
 
+# Reads the messages of cargo.
+test_binaries_among() {
+    sed -n '/"profile":{[^}]*"test":true/s/.*"executable":"\([^"]*\)".*/\1/p'
+}
+
+# One call, because cargo picks the features by the targets: a second would compile crates again.
 build_tests() {
-    cargo test --locked --no-run -q && list_opt_in_tests
+    local binary
+    cargo build --locked -q --bins --tests --examples --message-format json-render-diagnostics \
+        >"$scratch/built.json" || return
+    while read -r binary; do
+        print_opt_in_tests "$binary" </dev/null || return
+    done < <(test_binaries_among <"$scratch/built.json") >"$OPT_IN_TESTS"
+    # If none was found, the tests that need root would run without it.
+    [ -s "$OPT_IN_TESTS" ]
+}
+
+# Without these, the process of each test would ask cargo for the programs.
+name_programs() {
+    export LEASEHOLD_BIN=$PWD/target/debug/leasehold
+    export LEASEHOLD_NEXT_BIN=$PWD/target/debug/leasehold-next
 }
 
 build_policies() {

@@ -11,7 +11,7 @@ is_among() {
 
 # record NAME OUTCOME SECONDS
 record() {
-    printf '%-17s %-7s %3d min %02d s\n' "$1" "$2" $(($3 / 60)) $(($3 % 60)) >>"$scratch/summary"
+    printf '%-20s %-7s %3d min %02d s\n' "$1" "$2" $(($3 / 60)) $(($3 % 60)) >>"$scratch/summary"
 }
 
 # can_run WHAT NEEDS: whether all needs of a list are met. If not, WHAT is listed as skipped.
@@ -42,13 +42,17 @@ lower_priority() {
     chrt --idle --pid 0 "$BASHPID" || renice -n 19 -p "$BASHPID"
 }
 
-# Runs two functions at once. The output of the second follows that of the first.
-together() {
-    "$2" >"$scratch/$2.log" 2>&1 &
-    local beside=$!
-    "$1"
-    wait "$beside" || record "$2" FAILED 0
-    cat "$scratch/$2.log"
+declare -A jobs_beside=()
+
+# Starts a function in the background, and keeps its output until `finish_beside`.
+start_beside() {
+    "$1" >"$scratch/$1.log" 2>&1 &
+    jobs_beside[$1]=$!
+}
+
+finish_beside() {
+    wait "${jobs_beside[$1]}" || record "$1" FAILED 0
+    cat "$scratch/$1.log"
 }
 
 print_skipped() {

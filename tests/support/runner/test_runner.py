@@ -1,5 +1,8 @@
 """The functions of tests/run, on a machine that each test makes up."""
 
+import json
+import re
+import shlex
 import signal
 import subprocess
 import unittest
@@ -8,7 +11,7 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parents[3]
 PRELUDE = """
 set -euo pipefail
-for part in scratch suites needs install rust; do source tests/support/runner/$part.sh; done
+for part in scratch suites needs install rust full; do source tests/support/runner/$part.sh; done
 make_scratch
 # The clean-up must not touch the files of the run that these tests are part of.
 cd "$scratch"
@@ -50,7 +53,8 @@ class Runner(unittest.TestCase):
 
     def test_a_failure_in_the_background_fails_the_run(self):
         for failure in ['suite lint "" false', "false"]:
-            self.output(f"beside() {{ {failure}; }}; together true beside; report true", code=1)
+            script = f"job() {{ {failure}; }}; start_beside job; finish_beside job; report true"
+            self.output(script, code=1)
 
     def test_only_tests_with_an_unmet_need_are_left_out(self):
         output = self.output("""
@@ -60,6 +64,21 @@ class Runner(unittest.TestCase):
             print_skipped
         """)
         self.assertEqual(output, "b\nc\n=== skipped\nFor lack of Redis (gone):\n  b\n")
+
+    def test_only_test_binaries_are_taken_from_the_messages_of_cargo(self):
+        def message(path, is_test):
+            built = {"target": {"test": True}, "profile": {"test": is_test}, "executable": path}
+            return json.dumps(built, separators=(",", ":"))
+
+        messages = [message(None, False), message("/program", False), message("/a test", True)]
+        script = f"printf '%s\\n' {shlex.join(messages)} | test_binaries_among"
+        self.assertEqual(self.output(script), "/a test\n")
+
+    def test_the_workflow_has_a_job_for_each_part_that_needs_no_quiet_machine(self):
+        parts = self.output('echo "${SCHEDULED_PARTS[@]}"').split()
+        workflow = (TOP / ".github/workflows/full.yml").read_text()
+        self.assertIn("bite", parts)
+        self.assertEqual(re.findall(r"(?m)^ +- ([a-z-]+)$", workflow), parts)
 
     def test_a_test_cannot_be_ignored_without_a_known_need(self):
         for reason in ["", "flaky", "needs Rediss", "needs nginx and Redis"]:

@@ -1,0 +1,62 @@
+# The parts of the full tier that need no quiet machine. They take too long for each change, and a
+# new advisory must not turn an unchanged commit red.
+name: Full tier
+on:
+  schedule:
+    - cron: "17 5 * * MON"
+  workflow_dispatch:
+permissions: { contents: read }
+
+jobs:
+  part:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # A test of the runner compares this list with its own.
+        part:
+          - long-tests
+          - long-node
+          - long-cluster
+          - long-fencing
+          - long-kills
+          - faults-killed
+          - faults-frozen
+          - faults-leader
+          - faults-network
+          - faults-other
+          - upgrade
+          - proof
+          - proof-controls
+          - chaos
+          - long-openapi
+          - long-browser
+          - long-clients
+          - long-monitoring
+          - kubernetes
+          - systemd
+          - postgres
+          - stores
+          - bite
+          - portable
+          - rustdoc
+          - advisories
+          - packages
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm
+      # The tests make network namespaces and mount file systems.
+      options: --privileged --init
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        # Some parts build the last release from the history.
+        with: { fetch-depth: 0, persist-credentials: false }
+      # The checkout belongs to the runner's user, and the container runs as root.
+      - run: git config --system safe.directory '*'
+      - run: rustup component add clippy rustfmt
+      - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
+        with: { shared-key: tests, save-if: false }
+      - run: .ci/run --tier full "$PART"
+        env:
+          PART: ${{ matrix.part }}
