@@ -240,10 +240,16 @@ impl Guard {
     /// Stops renewing and hands the grant over to the caller, who renews and releases it with
     /// [`Client::renew`] and [`Client::release`]. Every [`Belief`] in this guard ends.
     #[must_use]
-    pub fn into_grant(mut self) -> Grant<'static> {
+    pub fn into_grant(self) -> Grant<'static> {
+        WithSlot::<Grant<'_>>::from(self.into_api_grant()).inner
+    }
+
+    /// Like [`Guard::into_grant`], as the current type.
+    #[must_use]
+    pub fn into_api_grant(mut self) -> api::Grant<'static> {
         self.detach();
         self.settled = true;
-        self.grant().clone()
+        self.grant.clone()
     }
 
     /// Marks it as lost and stops renewing.

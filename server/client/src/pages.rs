@@ -1,21 +1,21 @@
 //! Lists, page by page.
 
 use crate::answer::Answer;
+use crate::api::{self, Page};
 use crate::client::Client;
 use crate::error::Error;
-use crate::wire::Page;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde::de::DeserializeOwned;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// A list that is fetched lazily.
-pub struct Pages<T> {
+/// A list that is fetched lazily. Those of [`crate::api::Calls`] fail with [`api::Error`].
+pub struct Pages<T, E = Error> {
     client: Client,
     path: &'static str,
     query: Vec<(&'static str, String)>,
     cursor: Cursor,
-    items: PhantomData<fn() -> T>,
+    items: PhantomData<fn() -> Result<T, E>>,
 }
 
 #[derive(Debug, Clone)]
@@ -25,7 +25,7 @@ enum Cursor {
     End,
 }
 
-impl<T> fmt::Debug for Pages<T> {
+impl<T, E> fmt::Debug for Pages<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pages")
             .field("path", &self.path)
@@ -35,7 +35,7 @@ impl<T> fmt::Debug for Pages<T> {
     }
 }
 
-impl<T: DeserializeOwned> Pages<T> {
+impl<T: DeserializeOwned, E: From<api::Error>> Pages<T, E> {
     pub(crate) fn new(
         client: &Client,
         path: &'static str,
@@ -52,7 +52,7 @@ impl<T: DeserializeOwned> Pages<T> {
     }
 
     /// The next page; `None` after the last. After an error, the next call retries the same page.
-    pub async fn next_page(&mut self) -> Result<Option<Answer<Page<'static, T>>>, Error> {
+    pub async fn next_page(&mut self) -> Result<Option<Answer<Page<'static, T>>>, E> {
         let cursor = match &self.cursor {
             Cursor::Start => None,
             Cursor::At(cursor) => Some(("cursor", cursor.as_str())),
@@ -60,7 +60,7 @@ impl<T: DeserializeOwned> Pages<T> {
         };
         let query = self.query.iter().map(|(name, value)| (*name, value.as_str())).chain(cursor);
         let page: Answer<Page<'static, T>> =
-            self.client.get(self.path, &query.collect::<Vec<_>>()).await?;
+            self.client.api().get(self.path, &query.collect::<Vec<_>>()).await?;
         self.cursor = match &page.next_cursor {
             Some(cursor) => Cursor::At(cursor.clone().into_owned()),
             None => Cursor::End,
@@ -69,17 +69,17 @@ impl<T: DeserializeOwned> Pages<T> {
     }
 
     /// All items, page after page as they are wanted.
-    pub fn items(self) -> impl Stream<Item = Result<T, Error>> {
+    pub fn items(self) -> impl Stream<Item = Result<T, E>> {
         stream::try_unfold(self, |mut pages| async move {
             let page = pages.next_page().await?;
-            Ok::<_, Error>(page.map(|page| (page.value.items, pages)))
+            Ok::<_, E>(page.map(|page| (page.value.items, pages)))
         })
         .map_ok(|items| stream::iter(items).map(Ok))
         .try_flatten()
     }
 
     /// Every item at once. For lists that are known to be short.
-    pub async fn all(self) -> Result<Vec<T>, Error> {
+    pub async fn all(self) -> Result<Vec<T>, E> {
         self.items().try_collect().await
     }
 }

@@ -4,22 +4,20 @@ use std::path::Path;
 
 use crate::files::{all, text};
 
-/// The crates that may name the old forms: the one that has them, the Rust client, and programs
-/// that use the client's released calls.
-const RELEASED: &[&str] = &["server/wire", "server/client", "plugins/fences/proxy", "tests"];
+/// The crate that has the old forms, the Rust client, and the tests of its released calls.
+const RELEASED: &[&str] = &["server/wire", "server/client", "tests"];
+
+/// The crates that call the Rust client.
+const CALLERS: &[&str] = &["server/cli", "server/src", "plugins/fences/proxy"];
 
 /// These turn the error of a released call into the current one, and do nothing else with it.
 const CONVERTERS: &[&str] = &["server/cli/src/failure.rs", "server/src/backup/download.rs"];
 
-/// The released calls that take or return an old form, as far as their names tell.
-const CALLS: &[&str] = &[
-    "grant_with_slot",
-    "request_credential",
-    "set_binding_rule",
-    "set_domain_settings",
-    "create_domain",
-    "_with_coverage",
-];
+/// The methods that take or return an old form, unless `.api()` comes before them.
+const CALLS: &str = "backtest backtest_with_coverage batch binding binding_with_coverage bindings \
+    cluster create_credential create_domain domain domains grant grant_with_slot grants into_grant \
+    lease_status leases lock locks request_credential roll_back_binding set_binding \
+    set_binding_rule set_domain set_domain_settings test_policy why why_request";
 
 /// The ways in which a source text reaches the old forms.
 fn old_forms(source: &str) -> Vec<String> {
@@ -42,9 +40,19 @@ fn old_forms(source: &str) -> Vec<String> {
             }
         }
     }
-    let called = CALLS.iter().filter(|call| source.contains(&format!("{call}(")));
-    found.extend(called.map(|call| (*call).to_owned()));
     found
+}
+
+/// The calls of a source text that take or return an old form.
+fn old_calls(source: &str) -> Vec<String> {
+    let source: String = source.split_whitespace().collect();
+    // These are a mutex, and the proxy's directory.
+    let source = source.replace(".lock()", "").replace("home.cluster()", "");
+    let is_called = |name: &&str| {
+        let all = source.matches(&format!(".{name}(")).count();
+        all > source.matches(&format!(".api().{name}(")).count()
+    };
+    CALLS.split(' ').filter(is_called).map(|name| format!(".{name}() without .api()")).collect()
 }
 
 #[test]
@@ -56,7 +64,12 @@ fn only_the_released_calls_of_the_client_use_the_old_forms() {
             continue;
         }
         let converts = CONVERTERS.iter().any(|file| path == Path::new(file));
-        for way in old_forms(&text(&path)) {
+        let source = text(&path);
+        let mut ways = old_forms(&source);
+        if CALLERS.iter().any(|folder| path.starts_with(folder)) {
+            ways.extend(old_calls(&source));
+        }
+        for way in ways {
             if !(converts && way == "leasehold_client::Error") {
                 found.push(format!("{}: {way}", path.display()));
             }
@@ -82,10 +95,11 @@ fn each_way_to_an_old_form_is_found() {
         "use leasehold_client::wire::Lock;",
         "use leasehold_client::{Client, wire::Lock};",
         "use leasehold_client::{\n    Client,\n    Error,\n};",
-        "request.grant_with_slot().await",
     ] {
         assert_eq!(old_forms(source).len(), 1, "{source}");
     }
     let current = "use leasehold_wire::api::Lock; use leasehold_client::{Client, api::Error};";
     assert_eq!(old_forms(current), [""; 0]);
+    assert_eq!(old_calls("client\n    .lock(name)"), [".lock() without .api()"]);
+    assert_eq!(old_calls("client\n    .api()\n    .lock(name); mutex.lock()"), [""; 0]);
 }

@@ -40,13 +40,16 @@ impl Lock<'_> {
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let resource = cx.required("resource")?;
     let get = |path| cx.get(path).query("resource", resource);
-    let (lock, timeline, stale_holders, refusals, bindings) = join!(
+    let (mut lock, timeline, stale_holders, refusals, bindings) = join!(
         get("/v1/lock").send::<api::Lock<'_>>(),
         get("/v1/grants").query("limit", TIMELINE_ROWS).send(),
         stale::of_lock(cx, resource, TIMELINE_ROWS),
         shedding::recent(cx, None),
         policies::covering(cx, resource),
     );
+    if let Ok(lock) = &mut lock {
+        name_principals(&mut lock.holders, &lock.holder_principals);
+    }
     let client = match (&lock, cx.value("client_id")) {
         (Err(failure), _) if failure.status == 400 => return Err(failure.clone()),
         (Ok(lock), "") => lock.queue.first().map_or("", |waiter| &waiter.client_id),
@@ -83,6 +86,13 @@ async fn waits_of<'a>(cx: &Context<'_>, client: &str) -> Vec<api::LockSummary<'a
             && it.holders.iter().all(|holder| holder.client_id != client)
     });
     locks
+}
+
+/// A leader of release 0.4.0 has the principals of holders only in a list beside them.
+pub(super) fn name_principals(holders: &mut [api::Holder<'_>], listed: &[String]) {
+    for (holder, principal) in holders.iter_mut().zip(listed) {
+        holder.principal.get_or_insert_with(|| principal.clone().into());
+    }
 }
 
 /// The wait of a new request, and a typical hold.

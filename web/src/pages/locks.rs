@@ -17,7 +17,11 @@ struct Locks<'a> {
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    let locks = cx.get("/v1/locks").pass(FILTERS).pass(&["sort"]).list().await;
+    let call = cx.get("/v1/locks").pass(FILTERS).pass(&["sort"]);
+    let mut locks = call.list::<api::LockSummary<'_>>().await;
+    for lock in locks.iter_mut().flat_map(|list| &mut list.items) {
+        super::lock::name_principals(&mut lock.holders, &lock.holder_principals);
+    }
     let order = if cx.has_any(&["client_id"]) { "Unsorted" } else { "Name" };
     cx.page(Locks { cx, locks, order, filtered: cx.has_any(FILTERS) })
 }

@@ -217,7 +217,7 @@ fn judge(fencing: &Fencing, highest: Option<u64>) -> Result<(), Problem> {
 mod tests {
     use super::*;
     use futures_util::future::join_all;
-    use leasehold_client::wire::FenceChecked;
+    use leasehold_client::api::FenceChecked;
     use leasehold_client_fake::{Fake, Reply};
 
     #[test]

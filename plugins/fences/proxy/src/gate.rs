@@ -97,7 +97,7 @@ mod tests {
     async fn it_closes_when_the_validity_ends_regardless_of_scheduling() {
         let service = Fake::start(|asked| match asked.path() {
             "/v1/acquire-lock" => Reply::grant(asked, 7, 1000),
-            _ => Reply::code(503, leasehold_client::wire::Code::NoLeader),
+            _ => Reply::code(503, leasehold_client::api::Code::NoLeader),
         });
         let service = service.await.expect("a port");
         let client = Client::new(service.url()).expect("a client");

@@ -28,7 +28,7 @@ pub enum StartError {
     #[error(
         "the proxy could not acquire the lock that makes it the only proxy of its upstream: {0}"
     )]
-    Service(Box<leasehold_client::Error>),
+    Service(Box<leasehold_client::api::Error>),
     /// The data directory.
     #[error("{0}")]
     Home(io::Error),

@@ -22,7 +22,7 @@ use crate::home::Home;
 use crate::settings::TIME_MAX;
 use crate::upstream_lock::{SETTLE_MS, TTL_MS, UpstreamLock};
 use leasehold_client::GrantsFilter;
-use leasehold_client::wire::{GrantRecord, Time};
+use leasehold_client::api::{GrantRecord, Time};
 use std::time::Duration;
 
 /// How many grants of the lock are read.
@@ -218,7 +218,7 @@ async fn identify(
 async fn read_grants(lock: &UpstreamLock, at: Option<Time>) -> Option<Vec<GrantRecord<'static>>> {
     let resource = Some(lock.resource.clone());
     let filter = GrantsFilter { resource, at, limit: Some(HISTORY), ..GrantsFilter::default() };
-    let page = lock.client.grants(filter).next_page().await.inspect_err(|error| {
+    let page = lock.client.api().grants(filter).next_page().await.inspect_err(|error| {
         tracing::warn!(
             %error,
             "the history of the proxy's own lock cannot be read from the lock service: an unclean \

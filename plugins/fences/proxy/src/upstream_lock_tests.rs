@@ -1,7 +1,7 @@
 //! Acquiring the upstream's lock, and the takeover rule, against a fake service.
 
 use super::*;
-use leasehold_client::wire::{EndedHow, GrantRecord, GrantState, Metadata, Mode, Time};
+use leasehold_client::api::{EndedHow, GrantRecord, GrantState, Metadata, Mode, Time};
 use leasehold_client_fake::{Fake, Reply};
 use serde_json::json;
 use tempfile::TempDir;
@@ -34,36 +34,17 @@ fn ended(
     [ttl, settle]: [&'static str; 2],
 ) -> GrantRecord<'static> {
     let pairs = [("ttl_ms".into(), ttl.into()), ("settle_ms".into(), settle.into())];
-    GrantRecord {
-        state: GrantState::Ended,
-        how: Some(EndedHow::Released),
-        ended_at: Some(Time(NOW_MS - ago_ms)),
-        metadata: Some(Metadata(pairs.into_iter().collect())),
-        ..live(token, by)
-    }
+    let mut grant = live(token, by);
+    grant.state = GrantState::Ended;
+    grant.how = Some(EndedHow::Released);
+    grant.ended_at = Some(Time(NOW_MS - ago_ms));
+    grant.metadata = Some(Metadata(pairs.into_iter().collect()));
+    grant
 }
 
 fn live(token: u64, by: &str) -> GrantRecord<'static> {
-    GrantRecord {
-        renewed_at: None,
-        address: None,
-        ended_by: None,
-        lease_metadata: None,
-        resource: "fence-proxy/http://a:80".into(),
-        token,
-        client_id: by.to_owned().into(),
-        principal: "".into(),
-        mode: Mode::Exclusive,
-        state: GrantState::Live,
-        asked_at: Time(NOW_MS),
-        granted_at: Time(NOW_MS),
-        ended_at: None,
-        how: None,
-        expires_in_ms: None,
-        valid: None,
-        policies: Vec::new(),
-        metadata: None,
-    }
+    let resource = "fence-proxy/http://a:80";
+    GrantRecord::new(resource, token, by.to_owned(), "", Mode::Exclusive, Time(NOW_MS))
 }
 
 /// The cluster `one`, which has issued grant 100 after `earlier` (newest first).

@@ -16,8 +16,8 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
     let client = &service.client;
     match action {
         Action::Status => {
-            let report = service.get::<Cluster<'static>>("/v1/cluster", &[]).await?;
-            service.show(&report, render_report)
+            let cluster = service.get::<Cluster<'static>>("/v1/cluster", &[]).await?;
+            service.show(&cluster, render_all)
         }
         Action::Init { wait } => members::init(Wait::new(*wait), service).await,
         Action::ConfirmMove { wait } => members::confirm_move(Wait::new(*wait), service).await,
@@ -78,14 +78,14 @@ fn render_change(changed: &NodeChanged) -> String {
     }
 }
 
-fn render_report(report: &Cluster<'_>) -> String {
-    let mut paragraphs = vec![render(report)];
-    for member in &report.network {
+fn render_all(cluster: &Cluster<'_>) -> String {
+    let mut paragraphs = vec![render(cluster)];
+    for member in &cluster.network {
         let named = |warning: &String| format!("Node {}: {}", member.id, escape(warning));
         paragraphs.extend(member.warnings.iter().map(named));
     }
-    paragraphs.push(details(report).to_string());
-    paragraphs.extend(report.access.as_ref().map(render_access));
+    paragraphs.push(details(cluster).to_string());
+    paragraphs.extend(cluster.access.as_ref().map(render_access));
     paragraphs.join("\n\n")
 }
 
@@ -119,8 +119,8 @@ fn render(cluster: &Cluster<'_>) -> String {
     format!("Cluster {id}: {leads}, {}.\n\n{table}", majority(cluster))
 }
 
-fn details(report: &Cluster<'_>) -> Table {
-    Table::of(report.nodes.iter().filter(|node| node.role != NodeRole::Unreachable))
+fn details(cluster: &Cluster<'_>) -> Table {
+    Table::of(cluster.nodes.iter().filter(|node| node.role != NodeRole::Unreachable))
         .column("NODE", |node| node.id)
         .optional("LOG", |node| node.log_index)
         .optional("COMMITTED", |node| node.committed_index)
@@ -134,7 +134,7 @@ fn details(report: &Cluster<'_>) -> Table {
         .optional("COMMAND VERSION", |node| node.commands_version)
         .optional("COMMIT", |node| node.commit.as_deref())
         .optional("ROUND TRIP", |node| {
-            report.round_trip_ms(node.id).map(|ms| format!("{ms:.1} ms"))
+            cluster.round_trip_ms(node.id).map(|ms| format!("{ms:.1} ms"))
         })
         .table()
 }

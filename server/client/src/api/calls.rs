@@ -48,7 +48,7 @@ impl Calls<'_> {
 
     /// The locks that are held or waited for, by name.
     #[must_use]
-    pub fn locks(self, filter: LocksFilter) -> Pages<LockSummary<'static>> {
+    pub fn locks(self, filter: LocksFilter) -> Pages<LockSummary<'static>, Error> {
         Pages::new(self.client, "/v1/locks", filter.query())
     }
 
@@ -68,13 +68,13 @@ impl Calls<'_> {
 
     /// The history: every grant that is live or remembered, newest first.
     #[must_use]
-    pub fn grants(self, filter: GrantsFilter) -> Pages<GrantRecord<'static>> {
+    pub fn grants(self, filter: GrantsFilter) -> Pages<GrantRecord<'static>, Error> {
         Pages::new(self.client, "/v1/grants", filter.query())
     }
 
     /// The leases that are open.
     #[must_use]
-    pub fn leases(self, filter: LeasesFilter) -> Pages<Lease<'static>> {
+    pub fn leases(self, filter: LeasesFilter) -> Pages<Lease<'static>, Error> {
         Pages::new(self.client, "/v1/leases", filter.query())
     }
 
@@ -98,7 +98,7 @@ impl Calls<'_> {
 
     /// The domains that have settings.
     #[must_use]
-    pub fn domains(self) -> Pages<Domain<'static>> {
+    pub fn domains(self) -> Pages<Domain<'static>, Error> {
         Pages::new(self.client, "/v1/domains", Vec::new())
     }
 
@@ -140,7 +140,7 @@ impl Calls<'_> {
 
     /// All bindings.
     #[must_use]
-    pub fn bindings(self) -> Pages<Binding> {
+    pub fn bindings(self) -> Pages<Binding, Error> {
         Pages::new(self.client, "/v1/bindings", Vec::new())
     }
 

@@ -1,6 +1,6 @@
 //! Maps failed cluster changes to problems. `detail` is the node's text; `reason` is for programs.
 
-use super::{outcome_unknown, retry, soon, with_field};
+use super::{outcome_unknown, soon};
 use crate::failure::Fault;
 use leasehold_node::{MembershipError, TransferError};
 use leasehold_wire::api::{Code, Problem};
@@ -29,27 +29,28 @@ pub(crate) fn membership(error: &MembershipError) -> Problem<'static> {
             problem
         }
         E::NoSuchNode { .. } => {
-            with_field("id", Problem::new(404, Code::NotFound, error.to_string()))
+            Problem::new(404, Code::NotFound, error.to_string()).with_field("id")
         }
-        E::Removed { .. } => with_field("id", Problem::new(404, Code::NotFound, error.to_string()))
+        E::Removed { .. } => Problem::new(404, Code::NotFound, error.to_string())
+            .with_field("id")
             .with_reason("id_retired"),
-        E::InProgress { .. } => retry(CHANGED_MS, conflict("in_progress")),
-        E::Behind { .. } => retry(CHANGED_MS, conflict("behind")),
-        E::NotHeardOf { .. } => retry(CHANGED_MS, conflict("not_heard_of")),
+        E::InProgress { .. } => conflict("in_progress").with_retry_after_ms(CHANGED_MS),
+        E::Behind { .. } => conflict("behind").with_retry_after_ms(CHANGED_MS),
+        E::NotHeardOf { .. } => conflict("not_heard_of").with_retry_after_ms(CHANGED_MS),
         E::Alone => conflict("no_peer_address"),
-        E::Unreachable { .. } => with_field("peer_addr", conflict("unreachable")),
-        E::OtherNode { .. } => with_field("id", conflict("other_node")),
+        E::Unreachable { .. } => conflict("unreachable").with_field("peer_addr"),
+        E::OtherNode { .. } => conflict("other_node").with_field("id"),
         E::Unwelcome { .. } => conflict("unwelcome"),
         E::NotEmpty { .. } => conflict("not_empty"),
-        E::IdRetired { .. } => with_field("id", conflict("id_retired")),
-        E::IdTaken { .. } => with_field("id", conflict("id_taken")),
+        E::IdRetired { .. } => conflict("id_retired").with_field("id"),
+        E::IdTaken { .. } => conflict("id_taken").with_field("id"),
         E::Founded { .. } => conflict("founded"),
         E::NoFounder { .. } => conflict("no_founder"),
         E::NoMove { .. } => conflict("no_move"),
         E::OriginalAnswers { .. } => conflict("original_answers"),
-        E::Advertises { .. } => with_field("peer_addr", conflict("advertises")),
+        E::Advertises { .. } => conflict("advertises").with_field("peer_addr"),
         E::TooMany { .. } => conflict("too_many"),
-        E::LastVoter { .. } => with_field("id", conflict("last_voter")),
+        E::LastVoter { .. } => conflict("last_voter").with_field("id"),
         E::QuorumAtRisk { .. } => conflict("quorum_at_risk"),
         E::Refused { .. } => conflict("refused"),
     }
@@ -67,21 +68,21 @@ pub(crate) fn transfer(error: &TransferError) -> Problem<'static> {
     match error {
         E::NotLeader { .. } => soon(Code::NoLeader, "the leader changed; nothing was done"),
         E::Stopping => soon(Code::ShuttingDown, "the node is stopping"),
-        E::Unknown { .. } => with_field("to", Problem::new(404, Code::NotFound, error.to_string())),
-        E::Learner { .. } => with_field("to", conflict("learner")),
-        E::Silent { .. } => with_field("to", conflict("unreachable")),
-        E::Behind { .. } => retry(CHANGED_MS, with_field("to", conflict("behind"))),
+        E::Unknown { .. } => Problem::new(404, Code::NotFound, error.to_string()).with_field("to"),
+        E::Learner { .. } => conflict("learner").with_field("to"),
+        E::Silent { .. } => conflict("unreachable").with_field("to"),
+        E::Behind { .. } => conflict("behind").with_field("to").with_retry_after_ms(CHANGED_MS),
         E::NoCandidate => conflict("nobody"),
-        E::UnderWay => retry(CHANGED_MS, conflict("in_progress")),
-        E::NotDone { .. } => retry(CHANGED_MS, conflict("not_done")),
-        E::Another { .. } => with_field("to", conflict("another_leads")),
+        E::UnderWay => conflict("in_progress").with_retry_after_ms(CHANGED_MS),
+        E::NotDone { .. } => conflict("not_done").with_retry_after_ms(CHANGED_MS),
+        E::Another { .. } => conflict("another_leads").with_field("to"),
     }
 }
 
 /// The target of a transfer can run fewer policies than the leader.
 pub(crate) fn unfit(id: u64, why: &str) -> Problem<'static> {
     let detail = format!("node {id} cannot run every policy that the leader runs: {why}");
-    with_field("to", conflict("policy", &detail))
+    conflict("policy", &detail).with_field("to")
 }
 
 fn conflict(reason: &'static str, error: &dyn ToString) -> Problem<'static> {

@@ -65,12 +65,12 @@ impl Fault {
 
     pub(crate) fn not_ready(waits_for: &str) -> Self {
         let detail = format!("the node is not ready to serve: it waits for {waits_for}");
-        super::retry(super::SOON_MS, Problem::new(503, Code::NotReady, detail)).into()
+        Problem::new(503, Code::NotReady, detail).with_retry_after_ms(super::SOON_MS).into()
     }
 
     /// A refusal at a bound of this node.
     pub(crate) fn at_bound(code: Code, reason: &'static str, max: usize, detail: String) -> Self {
-        let problem = super::retry(super::SOON_MS, Problem::new(503, code, detail));
+        let problem = Problem::new(503, code, detail).with_retry_after_ms(super::SOON_MS);
         problem.with_reason(reason).with_max(max as u64).into()
     }
 

@@ -72,41 +72,35 @@ fn unspread(failure: Failure) -> Problem<'static> {
             Code::NotReady,
             "the node is not ready to grant locks yet: its token floor is not in force",
         ),
-        Failure::AboveLevel { needs, level } => retry(
-            LATER_MS,
-            Problem::new(
-                503,
-                Code::NotReady,
-                format!(
-                    "this request needs command version {needs} (the format of Raft log entries), \
+        Failure::AboveLevel { needs, level } => Problem::new(
+            503,
+            Code::NotReady,
+            format!(
+                "this request needs command version {needs} (the format of Raft log entries), \
                      but the cluster is at {level} until all of its members are upgraded and run \
                      without --command-version-max"
-                ),
             ),
-        ),
+        )
+        .with_retry_after_ms(LATER_MS),
         Failure::Overloaded => soon(Code::Overloaded, "the node is overloaded"),
         Failure::OutcomeUnknown { request_id } => outcome_unknown(request_id.as_ref()),
-        Failure::StorageFull => retry(
-            LATER_MS,
-            Problem::new(
-                503,
-                Code::StorageFull,
-                "the disk is full, except for the space reserved for releasing locks",
-            ),
-        ),
+        Failure::StorageFull => Problem::new(
+            503,
+            Code::StorageFull,
+            "the disk is full, except for the space reserved for releasing locks",
+        )
+        .with_retry_after_ms(LATER_MS),
         Failure::ShuttingDown => soon(Code::ShuttingDown, "the node is stopping"),
         Failure::DeadlinePassed => {
             out_of_time("the request timed out while it waited for the Raft log; nothing was done")
         }
-        Failure::AnswerTooLarge => with_field(
-            "limit",
-            Problem::new(
-                400,
-                Code::InvalidRequest,
-                "the response is too large to forward between nodes: ask with a smaller `limit`, \
+        Failure::AnswerTooLarge => Problem::new(
+            400,
+            Code::InvalidRequest,
+            "the response is too large to forward between nodes: ask with a smaller `limit`, \
                  or ask the leader itself",
-            ),
-        ),
+        )
+        .with_field("limit"),
         Failure::Internal(cause) => {
             // One operation of a batch; a whole request is logged with its trace id instead.
             tracing::error!(cause, "operation failed");
@@ -125,12 +119,12 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         Refusal::LeaseIsExplicit => {
             let detail = "`ttl_ms` cannot be changed for this grant: the grant is attached to a \
                 lease that was opened separately, and that lease's TTL is fixed";
-            with_field("ttl_ms", Problem::new(409, Code::Conflict, detail))
+            Problem::new(409, Code::Conflict, detail).with_field("ttl_ms")
         }
         Refusal::LeaseIsSingle => {
             let detail =
                 "the lease was opened for a single grant, so no other grant can be attached to it";
-            with_field("lease_id", Problem::new(409, Code::Conflict, detail))
+            Problem::new(409, Code::Conflict, detail).with_field("lease_id")
         }
         Refusal::LeaseEnded { how, ended_at_ms } => {
             let mut problem = Problem::new(410, Code::LeaseEnded, "the lease has ended");
@@ -140,11 +134,11 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         }
         Refusal::LeaseUnknown => {
             let detail = "no such lease: it never existed, or ended too long ago to be on record";
-            with_field("lease_id", Problem::new(404, Code::NotFound, detail))
+            Problem::new(404, Code::NotFound, detail).with_field("lease_id")
         }
         Refusal::NotOwner => {
             let detail = "the lease belongs to another client";
-            with_field("lease_id", Problem::new(403, Code::Forbidden, detail))
+            Problem::new(403, Code::Forbidden, detail).with_field("lease_id")
         }
         Refusal::NotLive => Problem::new(410, Code::GrantEnded, "the grant has ended"),
         Refusal::NotHolder => {
@@ -167,7 +161,7 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         }
         Refusal::RequestReused => {
             let detail = "this request id was already used for a different request";
-            with_field("request_id", Problem::new(422, Code::RequestIdReused, detail))
+            Problem::new(422, Code::RequestIdReused, detail).with_field("request_id")
         }
         Refusal::VersionDiffers { current } => {
             let current = current.map_or_else(|| "none".to_owned(), |now| now.0.to_string());
@@ -185,7 +179,7 @@ fn refused(refusal: Refusal) -> Problem<'static> {
             let detail = "the service was restored from a backup, or may have lost the end of its \
                 Raft log; grants are paused until all earlier leases must have expired, unless an \
                 operator runs `leasehold cluster lift-hold`";
-            retry(hold_ms.max(50), Problem::new(503, Code::NotReady, detail))
+            Problem::new(503, Code::NotReady, detail).with_retry_after_ms(hold_ms.max(50))
         }
         // The term changed before the command was applied, so it had no effect.
         Refusal::Void => no_leader("the leader changed; nothing was done"),
@@ -193,7 +187,7 @@ fn refused(refusal: Refusal) -> Problem<'static> {
 }
 
 fn no_leader(detail: &'static str) -> Problem<'static> {
-    retry(ELECTION_MS, Problem::new(503, Code::NoLeader, detail))
+    Problem::new(503, Code::NoLeader, detail).with_retry_after_ms(ELECTION_MS)
 }
 
 fn blocked(blockers: &Blockers) -> Problem<'static> {
@@ -247,7 +241,7 @@ fn not_holding(named: &Holding, grant: Option<&Grant>) -> Problem<'static> {
     let detail = format!(
         "the field `holding` says that the client holds {resource} with token {token}, but {why}"
     );
-    with_field("holding", Problem::new(409, Code::Conflict, detail))
+    Problem::new(409, Code::Conflict, detail).with_field("holding")
 }
 
 fn wait_timeout(timeout: &WaitTimeout) -> Problem<'static> {
@@ -306,7 +300,10 @@ fn client_full(max: u64) -> Problem<'static> {
         "the client has reached client_grants_max ({max}), the limit on grants per client: \
          release some of its locks"
     );
-    retry(ROOM_MS, Problem::new(429, Code::Shed, detail)).with_reason("client").with_max(max)
+    Problem::new(429, Code::Shed, detail)
+        .with_retry_after_ms(ROOM_MS)
+        .with_reason("client")
+        .with_max(max)
 }
 
 fn team_full(OverQuota { principal, bound, reserve }: &OverQuota) -> Problem<'static> {
@@ -314,7 +311,10 @@ fn team_full(OverQuota { principal, bound, reserve }: &OverQuota) -> Problem<'st
         "the team of `{principal}` (all callers with the same scope) has used its quota of \
          {bound}; the share reserved for each team is {reserve}"
     );
-    retry(ROOM_MS, Problem::new(429, Code::Shed, detail)).with_reason("capacity").with_max(*reserve)
+    Problem::new(429, Code::Shed, detail)
+        .with_retry_after_ms(ROOM_MS)
+        .with_reason("capacity")
+        .with_max(*reserve)
 }
 
 fn deadlock(cycle: &[CycleStep]) -> Problem<'static> {
@@ -327,7 +327,7 @@ fn deadlock(cycle: &[CycleStep]) -> Problem<'static> {
 fn ttl_out_of_range(min_ms: u64, max_ms: u64) -> Problem<'static> {
     let detail = format!("`ttl_ms` must be from {min_ms} to {max_ms}");
     let mut problem =
-        with_field("ttl_ms", Problem::new(400, Code::InvalidRequest, detail)).with_max(max_ms);
+        Problem::new(400, Code::InvalidRequest, detail).with_field("ttl_ms").with_max(max_ms);
     problem.allowed = Some(format!("{min_ms} to {max_ms}").into());
     problem.min = Some(min_ms);
     problem
@@ -336,7 +336,7 @@ fn ttl_out_of_range(min_ms: u64, max_ms: u64) -> Problem<'static> {
 fn ttl_above_cap(cap_ms: u64) -> Problem<'static> {
     let detail = format!("the policies allow a TTL of at most {cap_ms} ms for this grant");
     let mut problem =
-        with_field("ttl_ms", Problem::new(403, Code::PolicyDenied, detail)).with_max(cap_ms);
+        Problem::new(403, Code::PolicyDenied, detail).with_field("ttl_ms").with_max(cap_ms);
     problem.reason_code = Some("ttl_above_cap".into());
     problem
 }
@@ -393,15 +393,7 @@ pub(crate) fn leader_silent() -> Problem<'static> {
 }
 
 fn soon(code: Code, detail: &'static str) -> Problem<'static> {
-    retry(SOON_MS, Problem::new(503, code, detail))
-}
-
-fn retry(after_ms: u64, problem: Problem<'static>) -> Problem<'static> {
-    problem.with_retry_after_ms(after_ms)
-}
-
-fn with_field(field: &'static str, problem: Problem<'static>) -> Problem<'static> {
-    problem.with_field(field)
+    Problem::new(503, code, detail).with_retry_after_ms(SOON_MS)
 }
 
 #[cfg(test)]

@@ -18,7 +18,6 @@ pub(super) fn at_gate(refusal: &Refusal) -> Problem<'static> {
         Budget::Share(domain) => {
             let detail = "the domain is throttled, because it exceeds its share of the \
                  overloaded Raft log; nothing was done";
-
             let mut problem = at_limit(429, Code::Shed, "domain", detail);
             problem.domain = Some(domain.to_string().into());
             problem

@@ -118,6 +118,9 @@ pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     let said = binding.activity.as_ref().map(|did| did.verdicts).unwrap_or_default();
     let mut rule = api::SetBinding::from(binding.current.clone());
     rule.mode = Some(mode);
+    // They stay as they are, and a leader of an earlier release knows neither.
+    rule.except = None;
+    rule.count_by = None;
     match cx.attempt(change(cx, cx.put(binding_path(name)).json(rule))).await {
         Some(_) => cx.done(link("binding").with("name", name), Notice::Bound),
         None => cx.page(Mode { cx, binding, mode, verb, said }),
