@@ -1,12 +1,11 @@
 //! Acquires a lock, with an optional wait of any length.
 
 use crate::answer::Answer;
-use crate::api::{self, Code, Holding, Metadata, Mode};
 use crate::backoff;
 use crate::call::{Call, Done};
 use crate::client::{Client, SPAN_MAX};
 use crate::encode::ms;
-use crate::error::Error;
+use crate::error::{Error, current};
 use crate::failure::Failure;
 use crate::guard::Guard;
 use crate::lease::{self, Lease};
@@ -17,6 +16,7 @@ use crate::shutdown::Pending;
 use crate::validity::Lost;
 use crate::verbs::new_request_id;
 use crate::wire::{Grant, WithSlot};
+use leasehold_wire::api::{self, Code, Holding, Metadata, Mode};
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -229,7 +229,7 @@ impl Acquire {
         Ok(self.request_guard().await?)
     }
 
-    pub(crate) async fn request_guard(self) -> Result<Guard, api::Error> {
+    pub(crate) async fn request_guard(self) -> Result<Guard, current::Error> {
         let client = self.client.clone();
         // Bridges the moment between the end of the request and the start of the guard.
         let _pending = client.inner.shutdown.pending();
@@ -278,7 +278,7 @@ impl Acquire {
         Ok(self.request_grant().await?.map(WithSlot::from))
     }
 
-    pub(crate) async fn request_grant(mut self) -> Result<Granted, api::Error> {
+    pub(crate) async fn request_grant(mut self) -> Result<Granted, current::Error> {
         if let Some(permits) = self.permits {
             semaphore::check(permits, self.wanted_mode())?;
         }
@@ -286,7 +286,7 @@ impl Acquire {
         let mut outcome = tokio::select! {
             biased;
             _ = self.client.inner.shutdown.begun() => {
-                Err(api::Error::Unavailable { detail: "the client is closed".to_owned(), problem: None })
+                Err(current::Error::Unavailable { detail: "the client is closed".to_owned(), problem: None })
             }
             outcome = self.ask_until_granted() => outcome,
         };
@@ -300,7 +300,7 @@ impl Acquire {
         outcome
     }
 
-    async fn ask_until_granted(&self) -> Result<Granted, api::Error> {
+    async fn ask_until_granted(&self) -> Result<Granted, current::Error> {
         let request_id = match &self.request_id {
             Some(id) => id.clone(),
             None => new_request_id()?,
@@ -329,9 +329,9 @@ impl Acquire {
                 // The validity ended in transit; a repeat confirms the grant.
                 Ok(_) => late = true,
                 // If a policy has shortened the wait, it is over.
-                Err(api::Error::WaitTimeout(problem)) if !last && problem.policy.is_none() => {}
+                Err(current::Error::WaitTimeout(problem)) if !last && problem.policy.is_none() => {}
                 // A refusal without `retry_after_ms` is permanent.
-                Err(full @ api::Error::Shed(_))
+                Err(full @ current::Error::Shed(_))
                     if !left.is_zero() && !self.shed_early && full.retry_after().is_some() =>
                 {
                     let left = wait_ends.saturating_duration_since(Instant::now());
@@ -342,7 +342,7 @@ impl Acquire {
                     .await;
                     continue;
                 }
-                Err(api::Error::Unavailable { .. }) if late => break,
+                Err(current::Error::Unavailable { .. }) if late => break,
                 Err(error) => {
                     // These refusals come before the service looks for an earlier attempt's grant.
                     let is_early = matches!(error.code(), Some(Code::Shed | Code::Unauthenticated));
@@ -357,7 +357,7 @@ impl Acquire {
                 early = SPREAD.min(early + 1);
             }
         }
-        Err(api::Error::OutcomeUnknown {
+        Err(current::Error::OutcomeUnknown {
             detail: "the lock was granted, but the response arrived after the grant's validity \
                      had run out"
                 .to_owned(),
@@ -374,7 +374,7 @@ impl Acquire {
         left: Duration,
         last: bool,
         deadline: Instant,
-    ) -> Result<Granted, api::Error> {
+    ) -> Result<Granted, current::Error> {
         let wait = if self.wait.is_zero() { self.wait } else { left.clamp(PART_MIN, PART_MAX) };
         let mut call = self.call(request_id, wait, !last || self.keep_place)?;
         call.sent = Arc::clone(sent);
@@ -394,7 +394,12 @@ impl Acquire {
         if is_own { Ok(grant) } else { Err(Failure::of_other_request()) }
     }
 
-    fn call(&self, request_id: &str, wait: Duration, keep_place: bool) -> Result<Call, api::Error> {
+    fn call(
+        &self,
+        request_id: &str,
+        wait: Duration,
+        keep_place: bool,
+    ) -> Result<Call, current::Error> {
         let (ttl_ms, lease_id) = match &self.basis {
             Basis::Ttl(ttl) => (Some(ms(*ttl)), None),
             Basis::Lease(lease) => (None, Some(lease.id.to_string().into())),
@@ -419,10 +424,10 @@ impl Acquire {
     }
 
     /// Whether this error may have left a ticket or a grant behind.
-    fn leaves_something(&self, error: &api::Error) -> bool {
+    fn leaves_something(&self, error: &current::Error) -> bool {
         match error {
-            api::Error::OutcomeUnknown { .. } => self.request_id.is_none(),
-            api::Error::Unavailable { .. } | api::Error::Transport { .. } => true,
+            current::Error::OutcomeUnknown { .. } => self.request_id.is_none(),
+            current::Error::Unavailable { .. } | current::Error::Transport { .. } => true,
             // A fault of the service may have come after the grant.
             other => matches!(other.code(), Some(Code::RequestTimeout | Code::Internal)),
         }

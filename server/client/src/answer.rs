@@ -1,8 +1,8 @@
 //! A response with its metadata.
 
-use crate::api;
 use crate::clock::BootInstant;
 use crate::wire::{DrainingGrant, EndedGrant, Grant, LeaseOpened, Renewed, WithSlot};
+use leasehold_wire::api;
 use serde::Deserialize;
 use std::ops::Deref;
 use std::time::Duration;

@@ -1,11 +1,10 @@
 //! One call: attempts within a budget, on one server after the other.
 
 use crate::answer::Answer;
-use crate::api;
 use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::encode::{ms, with_query};
-use crate::error::Error;
+use crate::error::{Error, current};
 use crate::failure::Failure;
 pub(crate) use crate::retry::Repeat;
 use crate::retry::{Attempt, Retries};
@@ -194,7 +193,15 @@ impl Done {
 impl Client {
     /// Makes a call within the client's budget.
     pub(crate) async fn run<T: DeserializeOwned>(&self, call: Call) -> Result<Answer<T>, Error> {
-        Ok(self.api().run(call).await?)
+        Ok(self.run_current(call).await?)
+    }
+
+    /// Like [`Client::run`], with the current error.
+    pub(crate) async fn run_current<T: DeserializeOwned>(
+        &self,
+        call: Call,
+    ) -> Result<Answer<T>, current::Error> {
+        self.run_until(&call, Instant::now() + self.budget, &Done::read).await
     }
 
     /// Repeats a call until it is done, refused, or `deadline` is near.
@@ -203,7 +210,7 @@ impl Client {
         call: &Call,
         deadline: Instant,
         read: Reader<'_, T>,
-    ) -> Result<T, api::Error> {
+    ) -> Result<T, current::Error> {
         let mut retries = Retries::new(self, call.repeat, call.request_id.as_deref(), deadline);
         loop {
             let begun = Instant::now();
@@ -216,10 +223,10 @@ impl Client {
             };
             let waited = call.wait_ends.map(|_| begun.elapsed());
             let pause = match retries.after(&Attempt { choice, patience, waited }, failure) {
-                Err(api::Error::Unavailable { detail, .. })
+                Err(current::Error::Unavailable { detail, .. })
                     if call.is_standby && retries.is_hopeless() =>
                 {
-                    return Err(api::Error::Transport { detail });
+                    return Err(current::Error::Transport { detail });
                 }
                 pause => pause?,
             };

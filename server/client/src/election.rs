@@ -1,7 +1,6 @@
 //! Leader election among the instances of an application: whoever holds the lock leads.
 
 use crate::acquire::{Acquire, SHED_PAUSE_MAX};
-use crate::api::{Code, Lock, Mode};
 use crate::backoff;
 use crate::call::{Call, Done, Repeat};
 use crate::client::{Client, SPAN_MAX};
@@ -11,6 +10,7 @@ use crate::failure::Failure;
 use crate::guard::Guard;
 use crate::nesting;
 use hyper::Method;
+use leasehold_wire::api::{Code, Lock, Mode};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

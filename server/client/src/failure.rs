@@ -1,9 +1,10 @@
 //! Classifies a failed attempt for the retry logic.
 
-use crate::api::{Code, Error, Problem};
+use crate::error::current::Error;
 use crate::servers::Fault;
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, RETRY_AFTER};
+use leasehold_wire::api::{Code, Problem};
 use std::time::Duration;
 
 #[derive(Debug)]

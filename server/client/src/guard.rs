@@ -1,6 +1,5 @@
 //! One lock that is held.
 
-use crate::api;
 use crate::belief::Belief;
 use crate::client::Client;
 use crate::clock::BootInstant;
@@ -13,6 +12,7 @@ use crate::semaphore::Granted;
 use crate::shutdown::Pending;
 use crate::validity::{Lost, State, Validity};
 use crate::wire::{Grant, Mode, Released, WithSlot};
+use leasehold_wire::api;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;

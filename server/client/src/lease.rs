@@ -1,6 +1,5 @@
 //! A lease that can hold many grants.
 
-use crate::api::{Code, Grant, HexId, OpenLease};
 use crate::belief::Belief;
 use crate::client::Client;
 use crate::clock::BootInstant;
@@ -8,6 +7,7 @@ use crate::encode::ms;
 use crate::error::Error;
 use crate::renewal::{Extension, Renewal, Renewer};
 use crate::validity::{Lost, State, Validity};
+use leasehold_wire::api::{Code, Grant, HexId, OpenLease};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! The lock table of [`crate::testing::Fake`]. It answers in place of the network.
 
-use crate::api::{self, Acquire, Code, HexId, Mode, OpenLease, Problem, Renew, Time};
 use crate::belief::Belief;
 use crate::validity::Lost;
 use hyper::Uri;
+use leasehold_wire::api::{self, Acquire, Code, HexId, Mode, OpenLease, Problem, Renew, Time};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};

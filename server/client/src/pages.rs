@@ -1,15 +1,16 @@
 //! Lists, page by page.
 
 use crate::answer::Answer;
-use crate::api::{self, Page};
+use crate::call::Call;
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::{Error, current};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use leasehold_wire::api::Page;
 use serde::de::DeserializeOwned;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// A list that is fetched lazily. Those of [`crate::api::Calls`] fail with [`api::Error`].
+/// A list that is fetched lazily. Those of [`crate::api::Calls`] fail with [`crate::api::Error`].
 pub struct Pages<T, E = Error> {
     client: Client,
     path: &'static str,
@@ -35,7 +36,7 @@ impl<T, E> fmt::Debug for Pages<T, E> {
     }
 }
 
-impl<T: DeserializeOwned, E: From<api::Error>> Pages<T, E> {
+impl<T: DeserializeOwned, E: From<current::Error>> Pages<T, E> {
     pub(crate) fn new(
         client: &Client,
         path: &'static str,
@@ -60,7 +61,7 @@ impl<T: DeserializeOwned, E: From<api::Error>> Pages<T, E> {
         };
         let query = self.query.iter().map(|(name, value)| (*name, value.as_str())).chain(cursor);
         let page: Answer<Page<'static, T>> =
-            self.client.api().get(self.path, &query.collect::<Vec<_>>()).await?;
+            self.client.run_current(Call::get(self.path, &query.collect::<Vec<_>>())).await?;
         self.cursor = match &page.next_cursor {
             Some(cursor) => Cursor::At(cursor.clone().into_owned()),
             None => Cursor::End,

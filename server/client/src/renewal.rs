@@ -4,16 +4,17 @@
 //! Stop when the service reports the grant as ended or draining.
 
 use crate::answer::Answer;
-use crate::api::{Code, Error, Grant, LeaseOpened};
 use crate::belief::Belief;
 use crate::call::{Call, Done};
 use crate::client::Client;
 use crate::clock::BootInstant;
+use crate::error::current::Error;
 use crate::failure::Failure;
 use crate::servers::Fault;
 use crate::validity::Lost;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use leasehold_wire::api::{Code, Grant, LeaseOpened};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -283,7 +284,7 @@ fn longest_pause(failure: &Failure, ttl: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Problem;
+    use leasehold_wire::api::Problem;
 
     fn refusal(status: u16, code: Code, retry_after_ms: Option<u64>) -> Failure {
         let mut problem = Problem::new(status, code, "why");

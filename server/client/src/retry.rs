@@ -1,8 +1,8 @@
 //! Decides after each failed attempt whether a call goes on, and after what pause.
 
-use crate::api::Error;
 use crate::backoff;
 use crate::client::Client;
+use crate::error::current::Error;
 use crate::failure::Failure;
 use crate::servers::Choice;
 use std::collections::BTreeSet;

@@ -1,10 +1,10 @@
 //! What a request for a permit adds to an acquire.
 
 use crate::answer::Answer;
-use crate::api::{self, Grant, Mode, PERMITS_MAX};
 use crate::call::Done;
-use crate::error::Error;
+use crate::error::{Error, current};
 use crate::failure::Failure;
+use leasehold_wire::api::{Grant, Mode, PERMITS_MAX};
 
 pub(crate) type Granted = Answer<Grant<'static>>;
 
@@ -31,8 +31,8 @@ pub(crate) fn read(done: Done, permits: u16) -> Result<Granted, Failure> {
 
 /// The value has passed [`check`], so a service that refuses it does not know the field.
 /// A node that is upgraded itself says so already.
-pub(crate) fn explain(error: &mut api::Error) {
-    if let api::Error::Invalid(problem) = error
+pub(crate) fn explain(error: &mut current::Error) {
+    if let current::Error::Invalid(problem) = error
         && problem.field.as_deref() == Some("permits")
         && !problem.detail.contains("upgraded")
     {

@@ -3,7 +3,6 @@
 //! Most callers want [`Client::acquire`] and [`Client::open_lease`], which also renew.
 
 use crate::answer::Answer;
-use crate::api;
 use crate::call::{Call, Repeat};
 use crate::client::Client;
 use crate::encode::{ms, with_query};
@@ -13,6 +12,7 @@ use crate::wire::{
     OpenLease, Operation, Release, Released, Renew, Renewed, WaitCancelled,
 };
 use hyper::Method;
+use leasehold_wire::api;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use super::{
     SetBinding, SetDomain, TestPolicy, Why,
 };
 use crate::answer::Answer;
-use crate::call::{Call, Done};
+use crate::call::Call;
 use crate::client::Client;
 use crate::filters::{GrantsFilter, LeasesFilter, LocksFilter};
 use crate::pages::Pages;
@@ -14,7 +14,6 @@ use crate::{operator, policies, verbs};
 use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::Instant;
 
 /// The calls of a [`Client`] with the current types. Each is repeated and fails like the method of
 /// [`Client`] that has its name.
@@ -93,7 +92,9 @@ impl Calls<'_> {
         self,
         request: &CreateCredential,
     ) -> Result<Answer<CredentialCreated>, Error> {
-        self.run(Call::change(Method::POST, "/v1/credentials", []).json(request)?).await
+        self.client
+            .run_current(Call::change(Method::POST, "/v1/credentials", []).json(request)?)
+            .await
     }
 
     /// The domains that have settings.
@@ -115,7 +116,9 @@ impl Calls<'_> {
         version: Option<&str>,
         reason: Option<&str>,
     ) -> Result<Answer<Domain<'static>>, Error> {
-        self.run(operator::change(Method::PUT, domain, version, reason)?.json(settings)?).await
+        self.client
+            .run_current(operator::change(Method::PUT, domain, version, reason)?.json(settings)?)
+            .await
     }
 
     /// Puts one request to a version of a policy. Changes nothing.
@@ -125,7 +128,7 @@ impl Calls<'_> {
         version: u64,
         test: &TestPolicy,
     ) -> Result<Answer<PolicyTested>, Error> {
-        self.run(policies::test(name, version, test)?).await
+        self.client.run_current(policies::test(name, version, test)?).await
     }
 
     /// Runs a version of a policy over the requests that the leader has recorded. Changes nothing.
@@ -135,7 +138,7 @@ impl Calls<'_> {
         version: u64,
         request: &Backtest,
     ) -> Result<Answer<Backtested>, Error> {
-        self.run(policies::backtest(name, version, request)?).await
+        self.client.run_current(policies::backtest(name, version, request)?).await
     }
 
     /// All bindings.
@@ -157,7 +160,7 @@ impl Calls<'_> {
         current: Option<u64>,
         reason: Option<&str>,
     ) -> Result<Answer<Binding>, Error> {
-        self.run(policies::set_binding(name, binding, current, reason)?).await
+        self.client.run_current(policies::set_binding(name, binding, current, reason)?).await
     }
 
     /// Makes a new revision that equals revision `to`, by default the one before `current`.
@@ -168,7 +171,7 @@ impl Calls<'_> {
         current: u64,
         reason: Option<&str>,
     ) -> Result<Answer<Binding>, Error> {
-        self.run(policies::roll_back(name, to, current, reason)?).await
+        self.client.run_current(policies::roll_back(name, to, current, reason)?).await
     }
 
     /// Any read that this version has no method for. `path` is encoded already, the values of the
@@ -178,7 +181,7 @@ impl Calls<'_> {
         path: &str,
         query: &[(&str, &str)],
     ) -> Result<Answer<T>, Error> {
-        self.run(Call::get(path, query)).await
+        self.client.run_current(Call::get(path, query)).await
     }
 
     /// Sends any POST, with retries. The request must be idempotent.
@@ -187,10 +190,6 @@ impl Calls<'_> {
         path: &str,
         body: &B,
     ) -> Result<Answer<T>, Error> {
-        self.run(Call::post(path, body)?).await
-    }
-
-    pub(crate) async fn run<T: DeserializeOwned>(self, call: Call) -> Result<Answer<T>, Error> {
-        self.client.run_until(&call, Instant::now() + self.client.budget, &Done::read).await
+        self.client.run_current(Call::post(path, body)?).await
     }
 }

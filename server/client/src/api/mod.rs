@@ -30,9 +30,8 @@
 
 mod acquiring;
 mod calls;
-pub(crate) mod error;
 
+pub use crate::error::current::Error;
 pub use acquiring::Acquiring;
 pub use calls::Calls;
-pub use error::Error;
 pub use leasehold_wire::api::*;

@@ -26,10 +26,9 @@ pub(crate) use recorder::Recorder;
 pub(crate) use refusal::{Cause, Subject};
 pub(crate) use ring::Ring;
 
-use crate::judge::Verdict;
 use crate::metrics::Operations;
 use leasehold_node::{Granted, LogStage, Node, Topic};
-use leasehold_wire::api::{ChangeKind, Code, Gate, Performance, Refusals, Stage, Time};
+use leasehold_wire::api::{ChangeKind, Code, Gate, Performance, Problem, Refusals, Stage, Time};
 use merge::Merged;
 use report::{Question, decode};
 use std::collections::VecDeque;
@@ -156,7 +155,7 @@ impl Telemetry {
     pub(crate) fn operated<T>(
         &self,
         subject: &Subject,
-        result: &Verdict<T>,
+        result: &Result<T, Box<Problem<'static>>>,
         measure: fn(&T) -> Measure,
         took: Duration,
     ) {

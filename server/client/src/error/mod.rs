@@ -1,6 +1,11 @@
-//! The errors of a call, grouped by how a caller reacts.
+//! The error of the released calls: [`crate::api::Error`] with the old form of the problem.
 
-use leasehold_wire::api::{Code, Problem};
+pub(crate) mod current;
+
+use current::preface;
+use leasehold_wire::api;
+use leasehold_wire::{Code, Problem};
+use std::fmt;
 use std::time::Duration;
 
 /// Why a call failed. [`Error::problem`] has the service's full response.
@@ -58,14 +63,6 @@ pub enum Error {
     },
 }
 
-/// A policy's problem explains itself, and may end a call at once.
-pub(crate) fn preface(code: Option<Code>) -> &'static str {
-    match code {
-        Some(Code::PolicyUnavailable) => "",
-        _ => "no server could serve the call in time: ",
-    }
-}
-
 impl Error {
     /// The service's response, if there was one.
     #[must_use]
@@ -101,45 +98,66 @@ impl Error {
     pub fn retry_after(&self) -> Option<Duration> {
         self.problem()?.retry_after_ms.map(Duration::from_millis)
     }
+
+    pub(crate) fn invalid(field: &'static str, detail: impl fmt::Display) -> Self {
+        let mut problem = Problem::new(400, Code::InvalidRequest, detail.to_string());
+        problem.field = Some(field.into());
+        Self::Invalid(Box::new(problem))
+    }
+
+    pub(crate) fn transport(detail: impl fmt::Display) -> Self {
+        Self::Transport { detail: detail.to_string() }
+    }
 }
 
 impl From<Problem<'static>> for Error {
     fn from(problem: Problem<'static>) -> Self {
-        let problem = Box::new(problem);
-        match problem.code {
-            Code::Held => Self::Held(problem),
-            Code::WaitTimeout => Self::WaitTimeout(problem),
-            Code::WouldDeadlock => Self::WouldDeadlock(problem),
-            Code::PolicyDenied | Code::Forbidden | Code::Unauthenticated => Self::Denied(problem),
-            Code::GrantEnded | Code::LeaseEnded | Code::NotHolder => Self::Ended(problem),
-            Code::Shed => Self::Shed(problem),
-            Code::Overloaded
-            | Code::NoLeader
-            | Code::NotReady
-            | Code::PolicyUnavailable
-            | Code::StorageFull
-            | Code::ShuttingDown => {
-                Self::Unavailable { detail: problem.detail.to_string(), problem: Some(problem) }
+        current::Error::from(api::Problem::from(problem)).into()
+    }
+}
+
+impl From<current::Error> for Error {
+    fn from(error: current::Error) -> Self {
+        let convert = |problem: Box<api::Problem<'static>>| Box::new((*problem).into());
+        match error {
+            current::Error::Held(problem) => Self::Held(convert(problem)),
+            current::Error::WaitTimeout(problem) => Self::WaitTimeout(convert(problem)),
+            current::Error::WouldDeadlock(problem) => Self::WouldDeadlock(convert(problem)),
+            current::Error::Denied(problem) => Self::Denied(convert(problem)),
+            current::Error::Ended(problem) => Self::Ended(convert(problem)),
+            current::Error::Shed(problem) => Self::Shed(convert(problem)),
+            current::Error::Invalid(problem) => Self::Invalid(convert(problem)),
+            current::Error::Problem(problem) => Self::Problem(convert(problem)),
+            current::Error::Unavailable { detail, problem } => {
+                Self::Unavailable { detail, problem: problem.map(convert) }
             }
-            Code::OutcomeUnknown => Self::OutcomeUnknown {
-                detail: problem.detail.to_string(),
-                request_id: problem.request_id.as_deref().map(str::to_owned),
-                problem: Some(problem),
-            },
-            Code::InvalidRequest
-            | Code::TooLarge
-            | Code::HeadersTooLarge
-            | Code::UnsupportedMediaType
-            | Code::MethodNotAllowed
-            | Code::NotAcceptable
-            | Code::InvalidPolicy
-            | Code::RequestIdReused => Self::Invalid(problem),
-            Code::NotFound
-            | Code::RequestTimeout
-            | Code::Conflict
-            | Code::PreconditionFailed
-            | Code::PreconditionRequired
-            | Code::Internal => Self::Problem(problem),
+            current::Error::OutcomeUnknown { detail, problem, request_id } => {
+                Self::OutcomeUnknown { detail, problem: problem.map(convert), request_id }
+            }
+            current::Error::Transport { detail } => Self::Transport { detail },
+        }
+    }
+}
+
+impl From<Error> for current::Error {
+    fn from(error: Error) -> Self {
+        let convert = |problem: Box<Problem<'static>>| Box::new((*problem).into());
+        match error {
+            Error::Held(problem) => Self::Held(convert(problem)),
+            Error::WaitTimeout(problem) => Self::WaitTimeout(convert(problem)),
+            Error::WouldDeadlock(problem) => Self::WouldDeadlock(convert(problem)),
+            Error::Denied(problem) => Self::Denied(convert(problem)),
+            Error::Ended(problem) => Self::Ended(convert(problem)),
+            Error::Shed(problem) => Self::Shed(convert(problem)),
+            Error::Invalid(problem) => Self::Invalid(convert(problem)),
+            Error::Problem(problem) => Self::Problem(convert(problem)),
+            Error::Unavailable { detail, problem } => {
+                Self::Unavailable { detail, problem: problem.map(convert) }
+            }
+            Error::OutcomeUnknown { detail, problem, request_id } => {
+                Self::OutcomeUnknown { detail, problem: problem.map(convert), request_id }
+            }
+            Error::Transport { detail } => Self::Transport { detail },
         }
     }
 }
@@ -149,21 +167,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_keeps_its_problem() {
+    fn both_forms_of_an_error_say_the_same() {
         for code in Code::ALL {
-            let problem = Problem::new(400, *code, "detail");
-            let error = Error::from(problem.clone());
-            assert_eq!(error.code(), Some(*code));
-            assert_eq!(error.problem(), Some(&problem));
-            assert!(error.to_string().ends_with("detail"), "{error}");
+            let problem = api::Problem::new(400, *code, "detail").with_retry_after_ms(250);
+            let current = current::Error::from(problem);
+            let released = Error::from(current.clone());
+            assert_eq!(released.code(), Some(*code));
+            assert_eq!(released.retry_after(), Some(Duration::from_millis(250)));
+            assert_eq!(released.to_string(), current.to_string());
+            assert_eq!(current::Error::from(released), current);
         }
-    }
-
-    #[test]
-    fn a_refusal_says_when_to_come_again() {
-        let mut problem = Problem::new(429, Code::Shed, "full");
-        problem.retry_after_ms = Some(250);
-        assert_eq!(Error::from(problem).retry_after(), Some(Duration::from_millis(250)));
-        assert_eq!(Error::Transport { detail: "garbage".to_owned() }.retry_after(), None);
     }
 }
