@@ -10,6 +10,7 @@ pub(crate) mod held;
 pub(crate) mod inline;
 pub(crate) mod record_clock;
 
+use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use record_clock::RecordClock;
 use std::cell::RefCell;
@@ -41,9 +42,14 @@ pub(crate) async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
 
+/// Tokio compiles its task machinery again for each type of future, so all tasks get this one.
+fn erased(task: impl Future<Output = ()> + Send + 'static) -> BoxFuture<'static, ()> {
+    Box::pin(task)
+}
+
 /// Spawns a detached task.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
-    tokio::spawn(task);
+    tokio::spawn(erased(task));
 }
 
 /// A task that ends when this is dropped.
@@ -52,7 +58,7 @@ pub(crate) struct Task(tokio::task::AbortHandle);
 
 impl Task {
     pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self(tokio::spawn(task).abort_handle())
+        Self(tokio::spawn(erased(task)).abort_handle())
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -77,7 +83,7 @@ impl Spawner {
     }
 
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.0.spawn(task);
+        self.0.spawn(erased(task));
     }
 }
 
@@ -85,6 +91,7 @@ impl Spawner {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     tokio::task::spawn_blocking(work).await.ok()
 }
 
