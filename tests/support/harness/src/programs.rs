@@ -5,7 +5,7 @@
 
 use std::env;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
 use serde_json::Value;
@@ -56,13 +56,14 @@ fn build(name: &str) -> String {
             cargo.env_remove(&variable);
         }
     }
-    let output = cargo.current_dir(repository()).output().expect("cargo runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "cargo could not build {name}:\n{said}");
+    // Its progress is shown, or a long build would look like a test that hangs.
+    cargo.current_dir(repository()).stderr(Stdio::inherit());
+    let output = cargo.output().expect("cargo runs");
+    assert!(output.status.success(), "cargo could not build {name}");
 
     let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
     let mut messages = messages.map(|message| message.expect("cargo prints JSON"));
     let built = messages.find(|it| it["target"]["name"] == name && it["executable"].is_string());
-    let built = built.unwrap_or_else(|| panic!("cargo has built no program {name}:\n{said}"));
+    let built = built.unwrap_or_else(|| panic!("cargo has built no program {name}"));
     built["executable"].as_str().expect("a path").to_owned()
 }
