@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::files::{root, text};
+use crate::files::{all, root, text};
 
 /// The dependencies that ship, by the folder of the package that names them.
 type Arrows = BTreeMap<String, BTreeSet<String>>;
@@ -154,4 +154,27 @@ fn the_suites_link_no_part_of_a_node() {
             assert!(!is_of_node, "{} must not name {name}", package["name"]);
         }
     }
+}
+
+/// Looking for examples takes a second or two for each crate in each `cargo test`.
+#[test]
+fn exactly_the_libraries_with_examples_have_doc_tests() {
+    let files = all();
+    for package in packages() {
+        let targets = package["targets"].as_array().expect("a list");
+        let Some(library) = targets.iter().find(|it| it["kind"][0] == "lib") else { continue };
+        let first = Path::new(library["src_path"].as_str().expect("a path"));
+        let folder = first.parent().expect("it is in a folder");
+        let mut sources = files.iter().filter(|path| root().join(path).starts_with(folder));
+        let has_examples = sources.any(|path| has_example(&text(path)));
+        assert_eq!(library["doctest"], has_examples, "`doctest` of {}", package["name"]);
+    }
+}
+
+/// Whether a doc comment has a block of Rust.
+fn has_example(source: &str) -> bool {
+    let lines = source.lines().map(str::trim_start);
+    let docs = lines.filter_map(|line| line.strip_prefix("/// ").or(line.strip_prefix("//! ")));
+    let mut openings = docs.filter_map(|line| line.strip_prefix("```")).step_by(2);
+    openings.any(|language| ["", "rust", "no_run"].contains(&language))
 }
