@@ -80,6 +80,12 @@ class Files(Case):
         self.assertIn(f"\nversion: {version}\nappVersion: {version}\n", chart)
         self.assertIn(f"leasehold:{version}\n", (TOP / "server/packaging/compose.yaml").read_text())
 
+    def test_the_chart_renders_with_its_defaults_and_with_every_value(self):
+        chart = package("*.tgz")
+        for flags in [[], ["-f", TOP / "tests/suites/kubernetes/full.yaml"]]:
+            run("helm", "lint", "--strict", chart, *flags)
+            self.assertIn("kind: StatefulSet", run("helm", "template", "locks", chart, *flags))
+
     def test_the_image_has_the_fully_qualified_name_that_the_compose_file_uses(self):
         index = json.loads(run("tar", "-xOf", package("*.oci.tar"), "index.json"))
         name = index["manifests"][0]["annotations"]["io.containerd.image.name"]

@@ -125,6 +125,7 @@ install_tool() {
                     -r tests/support/runner/requirements.txt
             ;;
         nextest) conda_tool "$1" nextest cargo-nextest ;;
+        Helm) conda_tool "$1" helm helm ;;
         actionlint) conda_tool "$1" actionlint actionlint ;;
         Node.js) conda_tool "$1" node node npm npx ;;
         Go) conda_tool "$1" go go gofmt golangci-lint ;;

@@ -37,6 +37,7 @@ declare -A PACKAGES=(
 # Programs from conda-forge, which go into target/tools. Every machine gets the same versions.
 declare -A CONDA_PACKAGES=(
     [nextest]="cargo-nextest=0.9.132"
+    [Helm]="--no-deps kubernetes-helm=4"
     [actionlint]="--no-deps actionlint=1.7"
     [Node.js]="nodejs=20"
     [Go]="go-nocgo=1.26 golangci-lint=2.12"
@@ -48,7 +49,7 @@ declare -A CONDA_PACKAGES=(
 )
 
 # All that is installed without root, each after what it is installed with.
-TOOLS=("Rust linters" "Python tools" nextest actionlint Node.js "npm packages" Go "Rust for Wasm" MySQL MongoDB MinIO)
+TOOLS=("Rust linters" "Python tools" nextest actionlint Helm Node.js "npm packages" Go "Rust for Wasm" MySQL MongoDB MinIO)
 
 # What nobody can install, and why it may be missing.
 declare -A PRIVILEGES=(
@@ -118,7 +119,7 @@ probe() {
         nspawn) on_path systemd-nspawn debootstrap ;;
         ZooKeeper) [ -f /usr/share/java/zookeeper.jar ] ;;
         "Rust linters") cargo fmt --version && cargo clippy --version ;;
-        "Python tools" | nextest | actionlint | Node.js | Go | MySQL | MongoDB | MinIO) is_installed "$1" ;;
+        "Python tools" | nextest | actionlint | Helm | Node.js | Go | MySQL | MongoDB | MinIO) is_installed "$1" ;;
         "npm packages") is_installed "$1" && [ -d tests/node_modules ] ;;
         "Rust for Wasm")
             [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] || is_installed "$1"
