@@ -48,7 +48,7 @@ fn a_waiter_gets_the_slot_that_is_freed_and_readers_see_it() {
     assert_eq!(why["waiter"]["permits"], 2);
     assert_eq!(client.get("/v1/lock?resource=pool").ok()["queue"][0]["permits"], 2);
     let page = client.get("/ui/lock?resource=pool").to_string();
-    assert!(page.contains("<td>1 of 2</td>"), "{page}");
+    assert!(page.contains("<td>Limit of 2</td>"), "{page}");
 
     client.let_go("pool", 1);
     assert_eq!(waiter.finish().ok()["slot"], 0);

@@ -87,7 +87,7 @@ pub(crate) fn waiters(waiters: &[Waiter<'_>]) -> Table {
         .column("#", |one| one.position)
         .column("WAITER", |one| holder::label(&one.client_id, one.principal.as_deref()))
         .column("MODE", |one| match one.permits {
-            Some(permits) => format!("1 of {permits} permits"),
+            Some(permits) => format!("permit (limit {permits})"),
             None => holder::mode(one.mode).to_owned(),
         })
         .column("PRIORITY", |one| one.priority)

@@ -151,7 +151,8 @@ pub struct Holder<'a> {
     /// The last renewal; absent if the present leader has received none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed_at: Option<Time>,
-    /// The client's authenticated identity. Absent if that is anonymous.
+    /// The client's authenticated identity. Absent if that is anonymous, and from a leader of
+    /// release 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Cow<'a, str>>,
 }
@@ -203,7 +204,8 @@ pub struct Waiter<'a> {
     /// What the client attached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
-    /// The client's authenticated identity. Absent if that is anonymous.
+    /// The client's authenticated identity. Absent if that is anonymous, and from a leader of
+    /// release 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Cow<'a, str>>,
     /// The `permits` of its request, if it waits for a semaphore.
