@@ -111,11 +111,8 @@ impl Server {
 
     /// Transfers leadership before a shutdown, if possible to a voter that can run the policies.
     pub async fn hand_over(&self) {
-        if let Ok(to @ Some(_)) = self.app.policies.successor(None).await {
-            // If that fails, any voter is better than an election.
-            let _ = self.app.node.transfer(to).await;
-        }
-        self.app.node.hand_over().await;
+        let preferred = self.app.policies.successor(None).await.ok().flatten();
+        self.app.node.hand_over(preferred).await;
     }
 
     /// Fails readiness and refuses new acquires. This is the first step of [`Server::stop`].

@@ -191,8 +191,9 @@ impl Node {
             }
             Ok(_) if draining => Ok(Resolution::Failed(Failure::ShuttingDown)),
             Ok(_) => Ok(Resolution::Failed(Failure::WaitTimeout(Box::new(timeout)))),
-            // The ticket is still in the queue.
-            Err(Failure::NoLeader | Failure::Gate(_)) => Err(Failure::UNKNOWN),
+            // In both cases the ticket is still in the queue.
+            Err(Failure::NoLeader) => Err(self.hub().failure_at_end()),
+            Err(Failure::Gate(_)) => Err(Failure::UNKNOWN),
             Err(failure) => Err(failure),
         }
     }

@@ -218,17 +218,22 @@ impl Node {
         Transfer { replica: &self.inner.replica, batcher: self.batcher() }
     }
 
-    /// Transfers leadership before a shutdown, within the time of one election. Waiters get
+    /// Transfers leadership before a shutdown, if possible to the `preferred` voter. Waiters get
     /// [`Failure::ShuttingDown`] and keep their tickets with the next leader.
     #[inline(never)]
-    pub fn hand_over(&self) -> BoxFuture<'_, ()> {
+    pub fn hand_over(&self, preferred: Option<u64>) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let replica = &self.inner.replica;
             if replica.leading.borrow().is_none() || replica.raft.voter_ids().count() < 2 {
                 return;
             }
             self.hub().leave();
-            match self.transfer(None).await {
+            let mut transferred = self.transfer(preferred).await;
+            if preferred.is_some() && transferred.is_err() && replica.is_leading() {
+                // Any voter is better than an election.
+                transferred = self.transfer(None).await;
+            }
+            match transferred {
                 Ok(to) => tracing::info!(to, "leadership was handed over"),
                 Err(why) => tracing::warn!(%why, "leadership was not handed over"),
             }

@@ -184,12 +184,16 @@ impl Hub {
     /// Ends the term and fails its open requests.
     pub(crate) fn end(&self) {
         let lost = self.memory().forget();
-        let failure = match self.leaving.load(Ordering::Acquire) {
+        for reply in lost {
+            reply.fail(self.failure_at_end());
+        }
+    }
+
+    /// What an open request is told when the term ends.
+    pub(crate) fn failure_at_end(&self) -> Failure {
+        match self.leaving.load(Ordering::Acquire) {
             true => Failure::ShuttingDown,
             false => Failure::UNKNOWN,
-        };
-        for reply in lost {
-            reply.fail(failure.clone());
         }
     }
 
