@@ -93,10 +93,11 @@ fn a_restart_after_a_failed_sync_leaves_files_that_survive_a_reboot() {
 #[test]
 #[ignore = "needs CAP_SYS_ADMIN, Btrfs"]
 fn the_reserve_holds_on_btrfs_also_after_a_plain_copy() {
-    let disk = Disk::btrfs(300 * MIB);
-    let node = Server::builder(leasehold_bin()).flag("--reserve-bytes", 8 * MIB);
-    let mut server = node.inside(disk.path()).start();
     for is_copy in [false, true] {
+        // Btrfs frees the space of an earlier flood only some time after its end.
+        let disk = Disk::btrfs(300 * MIB);
+        let node = Server::builder(leasehold_bin()).flag("--reserve-bytes", 8 * MIB);
+        let mut server = node.inside(disk.path()).start();
         if is_copy {
             server.kill9();
             Files::read(server.data_dir()).put(server.data_dir());
