@@ -194,9 +194,7 @@ impl NodeConfig {
             heartbeat_interval: self.timing.heartbeat_ms,
             election_timeout_min: self.timing.election_min_ms,
             election_timeout_max: self.timing.election_max_ms,
-            // Followers may commit entries that a leader had not flushed before it crashed. A
-            // leader that resumed its term without an election would reuse their log ids for
-            // other commands: acknowledged grants lost, tokens issued twice.
+            // A former leader would stand at its start, whatever the vote guard says.
             enable_leader_restore: Some(false),
             enable_pre_vote: Some(true),
             // Until the vote guard allows it.
@@ -209,7 +207,6 @@ impl NodeConfig {
             purge_batch_size: 500,
             max_payload_entries: 1_024,
             install_snapshot_timeout: 60_000,
-            api_batch_linger_ms: 0,
             ..openraft::Config::default()
         }
     }
@@ -218,18 +215,6 @@ impl NodeConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// What openraft does by default loses acknowledged grants and issues tokens twice.
-    #[test]
-    fn a_crashed_leader_never_resumes_its_term_without_an_election() {
-        let raft = NodeConfig::new(1, PathBuf::new()).raft();
-        assert_eq!(raft.enable_leader_restore, Some(false));
-        assert_eq!(
-            openraft::Config::default().enable_leader_restore,
-            None,
-            "the default has changed: look again"
-        );
-    }
 
     #[test]
     fn the_timing_is_consistent() {

@@ -1,7 +1,7 @@
 //! The quorum round that confirms leadership for every renewal and linearizable read.
 //!
 //! A round serves only requests that arrived before its first message. It uses ReadIndex, never the
-//! vote lease: openraft forgets that lease on restart, and a leadership transfer breaks it.
+//! vote lease: that rests on clocks, and a leadership transfer or an early election breaks it.
 
 use crate::answer::Failure;
 use crate::coalesce::{Round, Rounds};

@@ -178,10 +178,8 @@ impl VoteGuard {
         }
         // Only the first answer: a later one may be that of a candidate that asks for this vote.
         let first = answers().filter(|(id, _)| self.heard.lock().insert(*id));
-        if let Some(term) = first.map(|(_, status)| status.term).max()
-            && term > self.raft.server_metrics().borrow_watched().vote.leader_id.term
-        {
-            let _ = self.raft.vote(forced_vote(term, NOBODY)).await;
+        if let Some(term) = first.map(|(_, status)| status.term).max() {
+            force_vote(&self.raft, term, NOBODY).await;
         }
         let waits = voters.is_empty() && runtime::now() < self.alone_until;
         self.take(if waits { Stance::Abstains } else { stance(self.log_end(), &others) });
@@ -257,12 +255,19 @@ impl VoteGuard {
     }
 }
 
-/// A request that Raft grants in any later term, whatever its log and its leader's lease.
-pub(crate) fn forced_vote(term: u64, voted_for: u64) -> VoteRequest {
-    VoteRequest {
-        vote: Vote { leader_id: LeaderId { term, voted_for }, committed: false },
-        last_log_id: Some(LogId::new(CommittedLeader::new(term), u64::MAX)),
-        leadership_transfer: true,
+/// Makes Raft vote in `term`, whatever its log and its leader's lease. Does nothing if Raft has
+/// reached that term, or has stopped.
+pub(crate) async fn force_vote(raft: &crate::Raft, term: u64, voted_for: u64) {
+    // Raft refuses if its vote has changed meanwhile.
+    while let Ok(own) = raft.with_raft_state(|state| *state.vote_ref()).await
+        && own.leader_id.term < term
+    {
+        let request = VoteRequest {
+            vote: Vote { leader_id: LeaderId { term, voted_for }, committed: false },
+            last_log_id: Some(LogId::new(CommittedLeader::new(term), u64::MAX)),
+            leadership_transfer_from: Some(own),
+        };
+        let _ = raft.vote(request).await;
     }
 }
 

@@ -9,7 +9,7 @@
 
 use crate::cluster::confirm::Confirmer;
 use crate::cluster::replica::Replica;
-use crate::cluster::vote_guard::forced_vote;
+use crate::cluster::vote_guard::force_vote;
 use crate::config::Timing;
 use crate::leader::batcher::Batcher;
 use crate::leader::hub::Hub;
@@ -245,22 +245,14 @@ impl Silence {
 /// Leaves a term for good by voting for another member in the next one. The vote counts only if
 /// that member is a candidate in that term with a long enough log.
 ///
-/// openraft has no call for this. Its leader stays until it sees a higher vote, and after a failed
-/// transfer it refuses every entry.
+/// openraft has no call for this. Its leader stays until it sees a higher vote, or wins a pre-vote
+/// after a failed transfer.
 pub(crate) async fn step_down(replica: &Replica, of: CommittedLeader) {
     let raft = &replica.raft;
     let Some(other) = raft.voter_ids().find(|voter| *voter != replica.id) else { return };
-    let term = of.term.saturating_add(1);
-    let ask = forced_vote(term, other);
-    let voted = runtime::timeout_at(runtime::now() + STEP_DOWN_WITHIN, raft.vote(ask)).await;
-    match voted {
-        Some(Ok(response)) => {
-            tracing::debug!(term, granted = response.vote_granted, "stepped down")
-        }
-        Some(Err(error)) => tracing::warn!(%error, "raft has stopped"),
-        None => {
-            tracing::warn!("the leader is stepping down, but is delayed by a pending disk write")
-        }
+    let voting = force_vote(raft, of.term.saturating_add(1), other);
+    if runtime::timeout_at(runtime::now() + STEP_DOWN_WITHIN, voting).await.is_none() {
+        tracing::warn!("the leader is stepping down, but is delayed by a pending disk write");
     }
 }
 

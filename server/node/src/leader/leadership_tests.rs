@@ -125,7 +125,7 @@ async fn leadership_goes_to_the_chosen_node() {
     cluster.shutdown().await;
 }
 
-/// openraft itself would go on refusing every entry.
+/// Without a quorum for its pre-vote, openraft itself would go on refusing every entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_heir_does_not_take_over_steps_down() {
     let mut cluster = Cluster::of(2).await;
@@ -154,7 +154,7 @@ async fn a_waiter_at_a_leaving_leader_keeps_its_ticket() {
     let waiting = waiter(node, "r/1");
     until(|| waiters(node) == 1).await;
     until(|| node.transferrer().choose_target(None).is_ok()).await;
-    node.hand_over().await;
+    node.hand_over(None).await;
     let result = waiting.await.expect("it ends");
     assert!(matches!(result, Err(Failure::ShuttingDown)), "{result:?}");
     let next = cluster.leader().await;

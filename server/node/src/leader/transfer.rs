@@ -129,8 +129,10 @@ impl Transfer<'_> {
             .map_err(|_| TransferError::Stopping)?;
         tracing::info!(to = target, "handing leadership over");
         match runtime::timeout_at(began + election, self.await_successor(leader)).await {
-            Some(result) => result,
-            None => {
+            Some(Ok(successor)) if successor != self.replica.id => Ok(successor),
+            Some(Err(error)) => Err(error),
+            // After a failed transfer, Raft stands for election by itself.
+            Some(Ok(_)) | None => {
                 step_down(self.replica, leader).await;
                 Err(TransferError::NotDone { id: target, within_ms: runtime::ms(election) })
             }

@@ -335,7 +335,7 @@ async fn start_raft(
     let raft = crate::Raft::new(
         opened.node,
         Arc::new(raft_config),
-        Peers::new(identity.clone(), contact.clone()),
+        Peers::new(identity.clone(), contact.clone(), config.timing),
         opened.log.clone(),
         opened.machine.clone(),
     )

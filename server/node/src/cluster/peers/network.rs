@@ -5,19 +5,19 @@ use super::client::PeerClient;
 use super::connection::{Connection, PeerError};
 use super::snapshot;
 use crate::cluster::staleness::Contact;
-use crate::codec::{self, AppendTiming, Reply};
+use crate::codec::{self, AppendResponse, AppendTiming, Reply};
+use crate::config::Timing;
 use crate::runtime;
-use crate::storage::log::LogStore;
 use crate::storage::state::{Snapshot, SnapshotData};
 use crate::types::{
-    AppendRequest, AppendResponse, LogId, Member, TransferRequest, TransferResponse, TypeConfig,
+    AppendRequest, AppendResult, LogId, Member, TransferRequest, TransferResponse, TypeConfig,
     Vote, VoteRequest, VoteResponse,
 };
 use futures_util::{Stream, StreamExt as _, stream};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{SnapshotResponse, StreamAppendResult};
+use openraft::raft::{AppendError, SnapshotResponse};
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 
 /// Appends in flight to one follower.
 const WINDOW: usize = 64;
-/// A follower responds after its sync, which a slow disk delays. openraft's own time-out, the
-/// heartbeat interval, would treat every stall as a broken connection.
+/// A follower responds to entries after its sync, which a slow disk delays. The time-out that
+/// openraft suggests, the heartbeat interval, would treat every stall as a broken connection.
 const APPENDED_WITHIN: Duration = Duration::from_secs(10);
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 /// The pause before dialling an unreachable peer again.
@@ -40,11 +40,12 @@ type RpcError = RPCError<TypeConfig>;
 pub(crate) struct Peers {
     us: Arc<Identity>,
     contact: Arc<Contact>,
+    timing: Timing,
 }
 
 impl Peers {
-    pub(crate) fn new(us: Arc<Identity>, contact: Arc<Contact>) -> Self {
-        Self { us, contact }
+    pub(crate) fn new(us: Arc<Identity>, contact: Arc<Contact>, timing: Timing) -> Self {
+        Self { us, contact, timing }
     }
 }
 
@@ -53,7 +54,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Peer {
         let client = PeerClient::new(self.us.clone(), target, node);
-        Peer { client, contact: self.contact.clone(), log: self.us.log.clone(), not_before: None }
+        Peer { client, peers: self.clone(), not_before: None }
     }
 }
 
@@ -61,9 +62,8 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
 #[derive(Debug)]
 pub(crate) struct Peer {
     client: PeerClient,
-    contact: Arc<Contact>,
-    log: LogStore,
-    /// The back-off after a failed connect. openraft backs off only within an open stream.
+    peers: Peers,
+    /// The back-off after a failed connect. openraft has none for the heartbeats of its reads.
     not_before: Option<Instant>,
 }
 
@@ -73,18 +73,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn append_entries(
         &mut self,
         rpc: AppendRequest,
-        _option: RPCOption,
-    ) -> Result<AppendResponse, RpcError> {
-        // openraft replicates through `stream_append`, so this path needs no dating.
-        let (message, count) = codec::encode_append(&rpc, AppendTiming::default());
-        let upto = (count < rpc.entries.len()).then(|| last_of(&rpc, count));
-        match self.client.call(message, APPENDED_WITHIN).await.map_err(rpc_error)? {
-            Reply::Append(response) if response.is_success() => {
-                Ok(upto.map_or(response, AppendResponse::PartialSuccess))
-            }
-            Reply::Append(response) => Ok(response),
-            other => Err(unexpected(&other)),
-        }
+        option: RPCOption,
+    ) -> Result<AppendResult, RpcError> {
+        let mut responses = self.stream_append(stream::iter([rpc]), option).await?;
+        let ended = || RPCError::Network(NetworkError::from_string("the peer sent no response"));
+        responses.next().await.ok_or_else(ended)?
     }
 
     /// Pipelines up to [`WINDOW`] appends. Responses come in request order.
@@ -92,10 +85,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendRequest> + openraft::OptionalSend + Unpin + 'static,
     {
@@ -110,8 +100,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                     return Err(rpc_error(cause));
                 }
             };
-            let contact = self.contact.clone();
-            let pipeline = Pipeline::new(connection, contact, self.log.clone(), input);
+            let pipeline = Pipeline::new(connection, self.peers.clone(), input);
             let state = Some((pipeline, &mut self.client));
             let response = stream::unfold(state, |state| async move {
                 let (mut pipeline, client) = state?;
@@ -203,8 +192,7 @@ struct SentAppend {
 /// The appends in flight on one connection.
 struct Pipeline<S> {
     connection: Connection,
-    contact: Arc<Contact>,
-    log: LogStore,
+    peers: Peers,
     input: S,
     /// The input has had nothing, and will wake this task for a new entry.
     is_input_waiting: bool,
@@ -217,12 +205,11 @@ struct Pipeline<S> {
 }
 
 impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
-    fn new(connection: Connection, contact: Arc<Contact>, log: LogStore, input: S) -> Self {
+    fn new(connection: Connection, peers: Peers, input: S) -> Self {
         let (sent, silent_since) = (VecDeque::new(), runtime::now());
         Self {
             connection,
-            contact,
-            log,
+            peers,
             input,
             is_input_waiting: false,
             more: true,
@@ -232,7 +219,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
         }
     }
 
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, PeerError>> {
+    async fn next(&mut self) -> Option<Result<AppendResult, PeerError>> {
         loop {
             let may_ask = self.sent.len() < WINDOW;
             if let Some((rest, timing)) = self.rest.take_if(|_| may_ask) {
@@ -244,11 +231,12 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
             if self.sent.is_empty() && !self.more {
                 return None;
             }
+            let patience = self.patience();
             // While the newest entry is unanswered, the input can only have a commit update. That
-            // would cost the entry a second round trip (`is_covered_by_next`), so it has to wait.
+            // waits, because the next entry will probably carry it.
             let unanswered = self.sent.back().filter(|it| it.last > it.prev).and_then(|it| it.last);
             let next_append = poll_fn(|cx| {
-                let is_newest = |entry: LogId| self.log.last_index() == Some(entry.index);
+                let is_newest = |entry: LogId| self.peers.us.log.last_index() == Some(entry.index);
                 if self.is_input_waiting && unanswered.is_some_and(is_newest) {
                     return Poll::Pending;
                 }
@@ -260,16 +248,16 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
                 biased;
                 ask = next_append, if may_ask && self.more => match ask {
                     Some(ask) => {
-                        let timing = self.connection.date(self.contact.quorum_age());
+                        let timing = self.connection.date(self.peers.contact.quorum_age());
                         self.rest = Some((ask, timing));
                     }
                     None => self.more = false,
                 },
-                response = receive(&mut self.connection, self.silent_since), if !self.sent.is_empty() => {
+                response = receive(&mut self.connection, self.silent_since, patience), if !self.sent.is_empty() => {
                     self.silent_since = runtime::now();
                     let sent = self.sent.pop_front()?;
                     match response.map(|response| interpret(response, &sent)) {
-                        Ok(Some(Ok(_))) if !sent.completes || self.is_covered_by_next(&sent) => {}
+                        Ok(Some(Ok(_))) if !sent.completes => {}
                         Ok(Some(result)) => return Some(Ok(result)),
                         Ok(None) => return Some(Err(self.connection.other_answer())),
                         Err(cause) => return Some(Err(cause)),
@@ -279,11 +267,13 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
         }
     }
 
-    /// Whether the next append ends at the same entry, as a mere commit update does. openraft would
-    /// credit this response to both, and could confirm a read with a response older than the read.
-    /// So this response is skipped; the next one covers it.
-    fn is_covered_by_next(&self, answered: &SentAppend) -> bool {
-        self.sent.front().is_some_and(|next| next.last == answered.last)
+    /// How long the next response may take. A heartbeat needs no disk, and openraft sends no other
+    /// until it has ended: its connection must be given up before the follower stands for election.
+    fn patience(&self) -> Duration {
+        match self.sent.front() {
+            Some(oldest) if oldest.last > oldest.prev => APPENDED_WITHIN,
+            _ => Duration::from_millis(self.peers.timing.election_min_ms),
+        }
     }
 
     /// Sends as many entries as fit into a frame, and keeps the rest.
@@ -307,23 +297,30 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
     }
 }
 
-async fn receive(connection: &mut Connection, silent_since: Instant) -> Result<Reply, PeerError> {
+async fn receive(
+    connection: &mut Connection,
+    silent_since: Instant,
+    patience: Duration,
+) -> Result<Reply, PeerError> {
     let abandoned = connection.abandoned.clone();
     tokio::select! {
         biased;
         response = connection.receive() => response,
         () = abandoned.wait() => Err(connection.broken(std::io::ErrorKind::ConnectionAborted.into())),
-        () = runtime::sleep_until(silent_since + APPENDED_WITHIN) => Err(connection.silent(APPENDED_WITHIN)),
+        () = runtime::sleep_until(silent_since + patience) => Err(connection.silent(patience)),
     }
 }
 
-fn interpret(response: Reply, sent: &SentAppend) -> Option<StreamAppendResult<TypeConfig>> {
+/// `None` for a faulty peer, such as one that reports entries which were never sent.
+fn interpret(response: Reply, sent: &SentAppend) -> Option<AppendResult> {
+    let Reply::Append(response) = response else { return None };
     match response {
-        // Only a faulty peer reports a conflict without a previous entry, or entries never sent.
-        Reply::Append(AppendResponse::Conflict) if sent.prev.is_none() => None,
-        Reply::Append(AppendResponse::PartialSuccess(upto)) if upto > sent.last => None,
-        Reply::Append(response) => Some(response.into_stream_result(sent.prev, sent.last)),
-        _ => None,
+        AppendResponse::Success => Some(Ok(sent.last)),
+        AppendResponse::PartialSuccess(upto) => (upto <= sent.last).then_some(Ok(upto)),
+        AppendResponse::Conflict => {
+            Some(Err(AppendError::Conflict { log_id: sent.prev?, hint: None }))
+        }
+        AppendResponse::HigherVote(vote) => Some(Err(AppendError::HigherVote(vote))),
     }
 }
 
@@ -364,8 +361,8 @@ mod tests {
     use super::*;
     use crate::cluster::peers::tests::lone_node;
     use crate::cluster::peers::{Frames, framed};
-    use crate::codec::{MembershipView, PeerRequest, Welcome, samples};
-    use crate::types::{Entry, Payload};
+    use crate::codec::{MembershipView, Welcome, samples};
+    use crate::node::Node;
     use bytes::Bytes;
     use futures_util::SinkExt as _;
 
@@ -381,60 +378,31 @@ mod tests {
         frames
     }
 
-    fn append(prev: u64, entries: u64) -> AppendRequest {
-        let entry = |index| Entry { log_id: samples::log_id(9, index), payload: Payload::Blank };
-        AppendRequest {
-            vote: samples::vote(),
-            prev_log_id: Some(samples::log_id(9, prev)),
-            entries: (prev + 1..=prev + entries).map(entry).collect(),
-            leader_commit: Some(samples::log_id(9, prev)),
-        }
+    async fn peer_of(node: &Node, member: &Member) -> Peer {
+        let replica = &node.inner.replica;
+        let mut peers = Peers::new(replica.identity.clone(), replica.contact.clone(), Timing::LAN);
+        peers.new_client(2, member).await
     }
 
-    /// The indexes that openraft sees when the peer responds only after all appends have arrived.
-    async fn reported(appends: Vec<AppendRequest>) -> Vec<u64> {
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn an_unanswered_heartbeat_is_given_up_before_an_election_can_begin() {
         let (_dir, node) = lone_node().await;
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let peer = listener.local_addr().expect("bound").to_string();
         let incarnation = samples::hello().caller.incarnation;
-        let there = Member { peer, incarnation, ..Member::default() };
-        let count = appends.len();
-        let answering = tokio::spawn(async move {
-            let mut frames = greet(listener).await;
-            let mut sent = Vec::new();
-            while sent.len() < count {
-                let frame = frames.next().await.expect("it asks").expect("a frame");
-                sent.push(codec::decode_peer_request(&frame, 3).expect("it makes sense"));
-            }
-            for ask in sent {
-                let PeerRequest::Append(ask, _) = ask else { panic!("an append") };
-                let last = ask.entries.last().map(|entry| entry.log_id).or(ask.prev_log_id);
-                let response = Reply::Append(AppendResponse::PartialSuccess(last));
-                frames.send(Bytes::from(codec::encode_reply(&response))).await.expect("it listens");
-            }
-            frames
-        });
-        let mut peer =
-            Peers::new(node.inner.replica.identity.clone(), node.inner.replica.contact.clone())
-                .new_client(2, &there)
-                .await;
-        let option = RPCOption::new(Duration::from_secs(60));
-        let response =
-            peer.stream_append(stream::iter(appends), option).await.expect("it is there");
-        let response: Vec<_> = response.collect().await;
-        answering.await.expect("it answers");
-        node.shutdown().await;
-        let index = |response: Result<StreamAppendResult<TypeConfig>, RpcError>| {
-            response.expect("answered").expect("taken").expect("an entry").index
+        let silent = tokio::spawn(greet(listener));
+        let mut peer = peer_of(&node, &Member { peer, incarnation, ..Member::default() }).await;
+        let heartbeat = AppendRequest {
+            vote: samples::vote(),
+            prev_log_id: Some(samples::log_id(9, 5)),
+            entries: Vec::new(),
+            leader_commit: None,
         };
-        response.into_iter().map(index).collect()
-    }
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn an_answer_is_not_taken_for_one_to_what_was_said_later_of_the_same_entry() {
-        let appends = vec![append(5, 1), append(6, 0), append(6, 2), append(8, 0), append(8, 0)];
-        assert_eq!(reported(appends).await, [6, 8]);
-        assert_eq!(reported(vec![append(5, 1), append(6, 1)]).await, [6, 7]);
+        let option = RPCOption::new(Duration::from_secs(3_600));
+        let error = peer.append_entries(heartbeat, option).await.expect_err("nobody answers");
+        assert!(error.to_string().contains("within 500 ms"), "{error}");
+        drop(silent);
+        node.shutdown().await;
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -442,10 +410,7 @@ mod tests {
         let (_dir, node) = lone_node().await;
         let peer = crate::cluster::peers::tests::free_address();
         let away = Member { peer, ..Member::default() };
-        let mut peer =
-            Peers::new(node.inner.replica.identity.clone(), node.inner.replica.contact.clone())
-                .new_client(2, &away)
-                .await;
+        let mut peer = peer_of(&node, &away).await;
         let begun = runtime::now();
         for _ in 0..4 {
             let option = RPCOption::new(Duration::from_millis(1));

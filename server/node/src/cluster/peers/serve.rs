@@ -5,17 +5,19 @@ use super::identity::{Caller, Trust};
 use super::listener::Host;
 use super::snapshot::Arriving;
 use super::{Frames, HANDSHAKE_WITHIN};
-use crate::codec::{self, AppendTiming, DecodeError, PeerRequest, Reply, SnapshotRequest};
+use crate::codec::{
+    self, AppendResponse, AppendTiming, DecodeError, PeerRequest, Reply, SnapshotRequest,
+};
 use crate::runtime;
 use crate::storage::history::History;
 use crate::storage::state::{Snapshot, StateMachine};
-use crate::types::{AppendRequest, AppendResponse, LogId, TypeConfig, Vote};
+use crate::types::{AppendRequest, AppendResult, LogId, TypeConfig, Vote, VoteRequest};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _, stream};
+use futures_util::{SinkExt as _, StreamExt as _, stream};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Fatal;
-use openraft::raft::{StreamAppendError, StreamAppendResult};
+use openraft::raft::AppendError;
 use std::cmp::Ordering;
 use std::io;
 use std::sync::Arc;
@@ -29,7 +31,7 @@ const WINDOW: usize = 64;
 /// A disk that is silent for longer has failed, and the leader must not count on its node.
 const SYNC_MAX: Duration = Duration::from_secs(10);
 
-type Appended = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>;
+type Appended = Result<AppendResult, Fatal<TypeConfig>>;
 
 struct Serving {
     host: Host,
@@ -48,7 +50,6 @@ struct Appends {
     /// An append that found the queue full. Reading pauses, but responses still go out, since only
     /// they free the queue.
     waiting: Option<AppendRequest>,
-    unanswered: usize,
 }
 
 /// Serves until the peer disconnects or violates the protocol.
@@ -114,11 +115,10 @@ impl Appends {
         let (asks, taken) = mpsc::channel(WINDOW);
         let taken =
             stream::unfold(taken, |mut taken| async move { Some((taken.recv().await?, taken)) });
-        Self { asks, results: raft.stream_append(taken).boxed(), waiting: None, unanswered: 0 }
+        Self { asks, results: raft.stream_append(taken).boxed(), waiting: None }
     }
 
     fn ask(&mut self, ask: AppendRequest) {
-        self.unanswered += 1;
         // A closed channel means that Raft has stopped, which the result stream reports.
         if let Err(TrySendError::Full(ask)) = self.asks.try_send(ask) {
             self.waiting = Some(ask);
@@ -129,10 +129,7 @@ impl Appends {
         loop {
             tokio::select! {
                 biased;
-                response = self.results.next() => {
-                    self.unanswered = self.unanswered.saturating_sub(1);
-                    return response;
-                }
+                response = self.results.next() => return response,
                 room = self.asks.reserve(), if self.waiting.is_some() => {
                     if let (Ok(room), Some(ask)) = (room, self.waiting.take()) {
                         room.send(ask);
@@ -156,6 +153,10 @@ impl Serving {
         }
         if self.lacks_space_for(ask) {
             return Some("the receiving node's disk is full");
+        }
+        // Raft answers heartbeats without the disk, and so would go on for ever.
+        if matches!(ask, PeerRequest::Append(..)) && self.host.reporter.log.busy_for() >= SYNC_MAX {
+            return Some("the receiving node's disk does not respond");
         }
         match (self.host.us.trusts(&self.caller), ask) {
             // A removed node learns of its removal from the status, and may not know its cluster
@@ -189,14 +190,19 @@ impl Serving {
                 if let Err(why) = self.host.check_committed(&ask.vote, ids) {
                     return Some(Reply::Unable(why.to_owned()));
                 }
-                self.append(ask, timing)
+                self.append(ask, timing);
+                None
             }
-            PeerRequest::Vote(ask) | PeerRequest::PreVote(ask)
+            PeerRequest::Vote(ask) | PeerRequest::TransferVote(ask) | PeerRequest::PreVote(ask)
                 if let Some(refusal) = self.host.guard.refuse(&ask) =>
             {
                 Some(Reply::Vote(refusal))
             }
-            PeerRequest::Vote(ask) => Some(respond(self.host.raft.vote(ask).await, Reply::Vote)),
+            PeerRequest::Vote(ask) => Some(self.host.vote(ask).await),
+            PeerRequest::TransferVote(ask) => {
+                let leadership_transfer_from = self.host.leader_before(&ask.vote);
+                Some(self.host.vote(VoteRequest { leadership_transfer_from, ..ask }).await)
+            }
             PeerRequest::PreVote(ask) if let Some(grant) = (self.host.early_pre_vote)(&ask) => {
                 Some(Reply::Vote(grant))
             }
@@ -240,19 +246,10 @@ impl Serving {
     }
 
     /// Opens a new stream after a rejection. The peer knows that its earlier appends are void.
-    fn append(&mut self, ask: AppendRequest, timing: AppendTiming) -> Option<Reply> {
+    fn append(&mut self, ask: AppendRequest, timing: AppendTiming) {
         let current_as_of = self.clock.current_as_of(timing);
         self.host.note_leader(&ask, current_as_of, &self.open);
-        let is_next = self.appends.as_ref().is_none_or(|appends| appends.unanswered == 0);
-        if is_next && self.host.can_answer_at_once(&ask) {
-            let upto = ask.prev_log_id;
-            // Raft gets it too, for its election timer and the commit index. The first poll sends it.
-            let sent = tokio::task::coop::unconstrained(self.host.raft.append_entries(ask));
-            let is_running = !matches!(sent.now_or_never(), Some(Err(_)));
-            return self.finish_append(is_running.then_some(Ok(Ok(upto))));
-        }
         self.appends.get_or_insert_with(|| Appends::begin(&self.host.raft)).ask(ask);
-        None
     }
 
     fn finish_append(&mut self, response: Option<Appended>) -> Option<Reply> {
@@ -260,11 +257,11 @@ impl Serving {
         self.clock.record_response(runtime::now());
         match response {
             Some(Ok(Ok(upto))) => Some(Reply::Append(AppendResponse::PartialSuccess(upto))),
-            Some(Ok(Err(StreamAppendError::Conflict(_)))) => {
+            Some(Ok(Err(AppendError::Conflict { .. }))) => {
                 self.appends = None;
                 Some(Reply::Append(AppendResponse::Conflict))
             }
-            Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => {
+            Some(Ok(Err(AppendError::HigherVote(vote)))) => {
                 self.appends = None;
                 Some(Reply::Append(AppendResponse::HigherVote(vote)))
             }
@@ -321,7 +318,7 @@ fn is_plausible(ask: &PeerRequest) -> bool {
             let mut ids = ids.chain(ask.entries.iter().map(|entry| Some(entry.log_id)));
             vote(&ask.vote) && ids.all(id) && follows
         }
-        PeerRequest::Vote(ask) | PeerRequest::PreVote(ask) => {
+        PeerRequest::Vote(ask) | PeerRequest::TransferVote(ask) | PeerRequest::PreVote(ask) => {
             vote(&ask.vote) && id(ask.last_log_id)
         }
         PeerRequest::Transfer(ask) => vote(ask.from_leader()) && id(ask.last_log_id().copied()),
@@ -349,16 +346,15 @@ impl Host {
         }
     }
 
-    /// Whether this is a heartbeat that the disk has agreed to already. openraft would answer it
-    /// only after the running sync, and every renewal would wait for that.
-    ///
-    /// It is safe because a vote counts for nobody before it is synced: while the file has this
-    /// leader's vote, this node has elected no other.
-    fn can_answer_at_once(&self, ask: &AppendRequest) -> bool {
-        let log = &self.reporter.log;
-        ask.entries.is_empty()
-            && ask.prev_log_id.is_some_and(|entry| log.has_synced(&ask.vote, entry))
-            && log.busy_for() < SYNC_MAX
+    async fn vote(&self, ask: VoteRequest) -> Reply {
+        respond(self.raft.vote(ask).await, Reply::Vote)
+    }
+
+    /// This node's vote, if it is of the term before the candidate's. Raft wants the vote of the
+    /// leader that has called an election. The message omits it, because a term has one leader.
+    fn leader_before(&self, candidate: &Vote) -> Option<Vote> {
+        let own = self.raft.server_metrics().borrow_watched().vote;
+        (own.leader_id.term + 1 == candidate.leader_id.term).then_some(own)
     }
 
     async fn session(self, frames: Frames) -> io::Result<()> {

@@ -24,7 +24,7 @@ pub(crate) use hello::{
     encode_hello, encode_welcome,
 };
 pub(crate) use raft::{AppendTiming, encode_append, encode_transfer, encode_vote_request};
-pub(crate) use reply::{Reply, decode_reply, encode_reply};
+pub(crate) use reply::{AppendResponse, Reply, decode_reply, encode_reply};
 pub(crate) use snapshot::{SnapshotRequest, encode_chunk, encode_parcel, encode_snapshot};
 
 use super::DecodeError;
@@ -34,7 +34,7 @@ use crate::types::{AppendRequest, TransferRequest, VoteRequest};
 use frame::{
     APPEND, CHUNK, DIGESTS, PARCEL, PRE_VOTE, READ_INDEX, REPORT, SESSION, SNAPSHOT, TRANSFER, VOTE,
 };
-use raft::{append_in, transfer_in, vote_request_in};
+use raft::{SentVote, append_in, transfer_in, vote_request_in};
 use snapshot::{parcel_in, snapshot_in};
 
 /// A request from a peer.
@@ -42,6 +42,8 @@ use snapshot::{parcel_in, snapshot_in};
 pub(crate) enum PeerRequest {
     Append(AppendRequest, AppendTiming),
     Vote(VoteRequest),
+    /// Asks for a vote in spite of the lease of the previous term's leader.
+    TransferVote(VoteRequest),
     PreVote(VoteRequest),
     Transfer(TransferRequest),
     /// Starts a snapshot transfer. History parcels follow, then chunks, one per message.
@@ -84,7 +86,10 @@ pub(crate) fn decode_peer_request(bytes: &[u8], knows: u16) -> Result<PeerReques
             let (ask, timing) = append_in(rest, knows)?;
             PeerRequest::Append(ask, timing)
         }
-        VOTE => PeerRequest::Vote(vote_request_in(read_all(rest)?)),
+        VOTE => match read_all::<SentVote>(rest)? {
+            sent if sent.transfer => PeerRequest::TransferVote(vote_request_in(sent)),
+            sent => PeerRequest::Vote(vote_request_in(sent)),
+        },
         PRE_VOTE => PeerRequest::PreVote(vote_request_in(read_all(rest)?)),
         TRANSFER => PeerRequest::Transfer(transfer_in(read_all(rest)?)),
         SNAPSHOT => PeerRequest::Snapshot(snapshot_in(rest, knows)?),

@@ -33,7 +33,8 @@ pub(super) struct SentAppend {
 pub(super) struct SentVote {
     vote: StoredVote,
     last: Option<StoredLogId>,
-    transfer: bool,
+    /// The leader of the term before has called this election, or a quorum has lost that leader.
+    pub(super) transfer: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -72,7 +73,7 @@ pub(crate) fn encode_vote_request(ask: &VoteRequest, pre: bool) -> Vec<u8> {
     let sent = SentVote {
         vote: vote_out(&ask.vote),
         last: ask.last_log_id.map(log_id_out),
-        transfer: ask.leadership_transfer,
+        transfer: ask.leadership_transfer_from.is_some(),
     };
     message(if pre { PRE_VOTE } else { VOTE }, &sent, &[])
 }
@@ -106,9 +107,7 @@ pub(super) fn append_in(
 }
 
 pub(super) fn vote_request_in(sent: SentVote) -> VoteRequest {
-    let mut ask = VoteRequest::new(vote_in(sent.vote), sent.last.map(log_id_in));
-    ask.leadership_transfer = sent.transfer;
-    ask
+    VoteRequest::new(vote_in(sent.vote), sent.last.map(log_id_in))
 }
 
 pub(super) fn transfer_in(sent: SentTransfer) -> TransferRequest {

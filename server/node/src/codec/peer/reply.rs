@@ -4,7 +4,7 @@ use super::frame::{REPLY, message, open_kind, read_all};
 use crate::codec::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use crate::codec::status::{Report, status_in, status_out};
 use crate::codec::{DecodeError, KnownDigests, Reach};
-use crate::types::{AppendResponse, LogId, TransferRefusal, TransferResponse, Vote, VoteResponse};
+use crate::types::{LogId, TransferRefusal, TransferResponse, Vote, VoteResponse};
 use serde::{Deserialize, Serialize};
 
 /// The reply to an [`PeerRequest`](super::Ask).
@@ -26,6 +26,18 @@ pub(crate) enum Reply {
     Report(Option<Vec<u8>>),
     /// The peer is stopping or has not started.
     Unable(String),
+}
+
+/// A follower's answer to an append.
+#[derive(Debug)]
+pub(crate) enum AppendResponse {
+    /// It has all entries of the append.
+    Success,
+    /// It has the entries up to this one.
+    PartialSuccess(Option<LogId>),
+    /// It lacks the entry before the first.
+    Conflict,
+    HigherVote(Vote),
 }
 
 #[derive(Serialize, Deserialize)]

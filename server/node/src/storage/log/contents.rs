@@ -19,8 +19,6 @@ pub(crate) struct Contents {
     pub(crate) node: Option<u64>,
     pub(crate) vote: Option<Vote>,
     pub(super) was_member: bool,
-    /// The writer has applied a frame, and not yet noted it in the watermark.
-    pub(super) is_ahead_of_watermark: bool,
     pub(super) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
     /// Consecutive entries.

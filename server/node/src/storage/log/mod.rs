@@ -38,7 +38,7 @@ use crate::metrics::{LogStage, Metrics};
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::wal::{Stream, Wal};
 use crate::storage::watermark::Watermark;
-use crate::types::{LogId, Vote};
+use crate::types::LogId;
 use contents::Contents;
 use parking_lot::Mutex;
 use queue::{Op, Queue};
@@ -184,14 +184,6 @@ impl LogStore {
     /// Whether this entry is in the file, or its index is purged.
     pub(crate) fn holds(&self, id: LogId) -> bool {
         self.core.view.contents.lock().holds(id)
-    }
-
-    /// Whether the file has this vote, and so no later one, and this entry may be acknowledged (L5).
-    pub(crate) fn has_synced(&self, vote: &Vote, entry: LogId) -> bool {
-        let contents = self.core.view.contents.lock();
-        !contents.is_ahead_of_watermark
-            && contents.vote.as_ref() == Some(vote)
-            && contents.holds(entry)
     }
 
     /// Persists beside the vote that this node has been a member. Only the first call writes.

@@ -80,14 +80,12 @@ impl Writer {
         })?;
         // Before the tail may drop the entries (L4).
         let mut contents = self.view.contents.lock();
-        contents.is_ahead_of_watermark = true;
         contents.apply(at, frame.body())?;
         let (last, vote) = (contents.last(), contents.vote);
         drop(contents);
         if let Some(watermark) = &self.setup.watermark {
             watermark.advance(last, vote)?;
         }
-        self.view.contents.lock().is_ahead_of_watermark = false;
         *self.view.writing_since.lock() = None;
         self.view.tail.lock().mark_durable(&batch.written);
         self.setup.observer.synced(&batch.summary(started, write));

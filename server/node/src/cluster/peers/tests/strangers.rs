@@ -18,7 +18,7 @@ fn usurping(by: u64) -> VoteRequest {
     VoteRequest {
         vote: Vote { leader_id: LeaderId { term: 1_000, voted_for: by }, committed: false },
         last_log_id: Some(LogId::new(CommittedLeader::new(999), 1_000_000)),
-        leadership_transfer: true,
+        leadership_transfer_from: Some(crate::codec::samples::vote()),
     }
 }
 
@@ -102,7 +102,7 @@ async fn numbers_that_no_log_has_are_refused() {
     let vote = |term, index| VoteRequest {
         vote: Vote { leader_id: LeaderId { term, voted_for: 2 }, committed: false },
         last_log_id: Some(LogId::new(CommittedLeader::new(9), index)),
-        leadership_transfer: true,
+        leadership_transfer_from: Some(crate::codec::samples::vote()),
     };
     let us = cluster.nodes[&leader].inner.replica.identity.clone();
     let to = *cluster.nodes.keys().find(|id| **id != leader).expect("three nodes");
