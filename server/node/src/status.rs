@@ -67,6 +67,9 @@ pub struct NetworkStatus {
     pub stalled_ms: u64,
     /// Its disk is busy, so the network need not be the reason why its log stands still.
     pub is_syncing: bool,
+    /// Its leader, if the heartbeats of that one arrive but no connection to it can be opened.
+    #[serde(skip)]
+    pub uncallable_leader: Option<u64>,
 }
 
 impl NetworkStatus {

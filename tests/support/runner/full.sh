@@ -187,7 +187,7 @@ run_full_part() {
             suite dist "" build_for_benchmarks
             "$1"
             ;;
-        chaos) suite "$1" "nextest, CAP_SYS_ADMIN, TUN" run_long_tests "$1" ;;
+        chaos) suite "$1" "nextest, CAP_SYS_ADMIN, TUN, nftables" run_long_tests "$1" ;;
         proof | proof-controls | faults-leader | faults-network)
             suite "$1" "nextest, CAP_SYS_ADMIN" run_long_tests "$1"
             ;;

@@ -11,6 +11,7 @@ declare -A PACKAGES=(
     [openssl]=openssl
     [pgrep]=procps
     [iproute2]=iproute2
+    [nftables]=nftables
     [mount]=mount
     [e2fsprogs]=e2fsprogs
     [btrfs-progs]=btrfs-progs
@@ -103,6 +104,7 @@ probe() {
         Python) python3 -c 'import ensurepip, tomllib' ;;
         curl | jq | sqlite3 | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | etcd | protoc) on_path "${1,,}" ;;
         iproute2) on_path ip ;;
+        nftables) on_path nft ;;
         e2fsprogs) on_path mke2fs ;;
         btrfs-progs) on_path mkfs.btrfs ;;
         strace) strace true ;;

@@ -5,8 +5,14 @@ use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{Concern, Severity};
 use prometheus::IntGaugeVec;
 
-const CRITICAL: &[&str] =
-    &["no_leader", "commit_stalled", "duplicate_node", "storage_full", "policy_unreadable"];
+const CRITICAL: &[&str] = &[
+    "no_leader",
+    "commit_stalled",
+    "leader_unreachable",
+    "duplicate_node",
+    "storage_full",
+    "policy_unreadable",
+];
 const WARNING: &[&str] = &[
     "storage_low",
     "history_truncated",

@@ -5,7 +5,12 @@ use leasehold_wire::api::{Concern, Severity};
 
 /// What is wrong with the network, as one member measures it.
 pub(crate) fn concerns(network: &NetworkStatus) -> Vec<Concern<'static>> {
-    let all = [commit_stalled(network), dns_failing(network), round_trip_long(network)];
+    let all = [
+        commit_stalled(network),
+        leader_unreachable(network),
+        dns_failing(network),
+        round_trip_long(network),
+    ];
     all.into_iter().flatten().map(|it| it.see("leasehold cluster status")).collect()
 }
 
@@ -25,6 +30,15 @@ fn commit_stalled(network: &NetworkStatus) -> Option<Concern<'static>> {
         );
         Concern::new(Severity::Critical, "commit_stalled", message, stalled_ms, max)
     })
+}
+
+fn leader_unreachable(network: &NetworkStatus) -> Option<Concern<'static>> {
+    let leader = network.uncallable_leader?;
+    let message = format!(
+        "This node gets the heartbeats of the leader, node {leader}, but cannot connect to it, and \
+         so cannot forward requests. Check the firewall between this node and the leader's peer port."
+    );
+    Some(Concern::new(Severity::Critical, "leader_unreachable", message, leader, 0))
 }
 
 fn dns_failing(network: &NetworkStatus) -> Option<Concern<'static>> {

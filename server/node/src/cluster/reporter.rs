@@ -2,9 +2,10 @@
 
 use crate::cluster::membership_state::MembershipState;
 use crate::cluster::network_state::SharedNetworkState;
+use crate::cluster::peers::Identity;
 use crate::cluster::staleness::Contact;
 use crate::cluster::vote_guard::VoteGuard;
-use crate::codec::{Health, Report};
+use crate::codec::{Health, Notes, Report};
 use crate::config::NodeConfig;
 use crate::metrics::Metrics;
 use crate::runtime;
@@ -18,9 +19,12 @@ use std::time::{Duration, Instant};
 
 /// A disk that takes longer for one commit is of no use to a quorum.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
+/// Longer than a leader that has just been elected, or has moved, needs to become reachable.
+const UNCALLABLE_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub(crate) struct Reporter {
+    pub(crate) identity: Arc<Identity>,
     pub(crate) raft: crate::Raft,
     pub(crate) shared: Arc<Shared>,
     pub(crate) reserve: Reserve,
@@ -44,7 +48,17 @@ impl Reporter {
             dns_fault: state.dns_fault,
             stalled_ms: state.stalled_ms,
             is_syncing: !self.log.busy_for().is_zero(),
+            uncallable_leader: self.uncallable_leader(),
         }
+    }
+
+    /// The leader, if its heartbeats arrive but this node cannot connect to it.
+    pub(crate) fn uncallable_leader(&self) -> Option<u64> {
+        let leader = self.raft.server_metrics().borrow_watched().current_leader?;
+        let within = self.config.timing.election_begins();
+        let is_heard = self.contact.hears(runtime::now(), leader, within);
+        let is_uncallable = self.identity.pools.uncallable_for(leader)? >= UNCALLABLE_AFTER;
+        (is_heard && is_uncallable).then_some(leader)
     }
 
     pub(crate) fn report(&self) -> Report {
@@ -83,7 +97,8 @@ impl Reporter {
             led_term: self.guard.led_term(),
             log: self.guard.log_end(),
         };
-        Report { status, members: members.unwrap_or_default(), health: Some(health) }
+        let members = members.unwrap_or_default();
+        Report { status, members, health: Some(health), notes: Some(Notes {}) }
     }
 }
 

@@ -92,7 +92,7 @@ impl Surveyed {
 }
 
 /// One round: all members but this node.
-type Round = BTreeMap<u64, Surveyed>;
+pub(crate) type Round = BTreeMap<u64, Surveyed>;
 
 /// A client for each other member.
 pub(super) type Lines<T = PeerClient> = BTreeMap<u64, (Member, T)>;
@@ -102,6 +102,8 @@ pub(crate) struct Survey {
     replica: Arc<Replica>,
     connections: Mutex<Connections>,
     unfit: parking_lot::Mutex<Vec<(u64, &'static str)>>,
+    /// For those who cannot wait for a round.
+    latest: parking_lot::Mutex<Arc<Round>>,
 }
 
 #[derive(Default)]
@@ -112,7 +114,17 @@ struct Connections {
 
 impl Survey {
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
-        Self { replica, connections: Mutex::default(), unfit: Default::default() }
+        Self {
+            replica,
+            connections: Mutex::default(),
+            unfit: Default::default(),
+            latest: Default::default(),
+        }
+    }
+
+    /// The result of the last round, which is a few seconds old at most.
+    pub(crate) fn latest(&self) -> Arc<Round> {
+        Arc::clone(&self.latest.lock())
     }
 
     /// The other voters that were unfit for a quorum in the last round, and why.
@@ -143,6 +155,7 @@ impl Survey {
         let (voters, has_leader) = (round.iter().filter(|it| it.1.voter), self.has_leader(&round));
         *self.unfit.lock() =
             voters.filter_map(|(id, one)| Some((*id, one.report()?.unfit(has_leader)?))).collect();
+        *self.latest.lock() = Arc::clone(&round);
         connections.last = Some((began, Arc::clone(&round)));
         round
     }

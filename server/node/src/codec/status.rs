@@ -29,6 +29,19 @@ pub(crate) struct Report {
     pub(crate) members: Members,
     /// `None` from a release that does not report it.
     pub(crate) health: Option<Health>,
+    /// `None` from a release before 0.5.0.
+    pub(crate) notes: Option<Notes>,
+}
+
+/// What a node passes on to the other members. The order of fields is the format.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Notes {}
+
+/// The part of a report that release 0.5.0 has added.
+#[derive(Serialize, Deserialize)]
+struct SentNotes {
+    uncallable_leader: Option<u64>,
+    notes: Notes,
 }
 
 /// What decides whether a node can help to form a quorum. The order of fields is the format.
@@ -74,7 +87,7 @@ impl Report {
     }
 }
 
-/// `status.timing`, `health` and `status.network` follow this. Older releases do not send them.
+/// `status.timing`, `health`, `status.network` and [`SentNotes`] follow this. Older releases do not send them.
 #[derive(Serialize, Deserialize)]
 struct SentReport {
     status: NodeStatus,
@@ -91,15 +104,14 @@ pub(super) fn status_out(report: &Report) -> Vec<u8> {
     };
     let mut out = Vec::new();
     write_bare(&sent, &mut out);
-    if let Some(timing) = &report.status.timing {
-        write_bare(timing, &mut out);
-        if let Some(health) = report.health {
-            write_bare(&(health, log_end_out(health.log)), &mut out);
-            if let Some(network) = &sent.status.network {
-                write_bare(network, &mut out);
-            }
-        }
-    }
+    let Some(timing) = &report.status.timing else { return out };
+    write_bare(timing, &mut out);
+    let Some(health) = report.health else { return out };
+    write_bare(&(health, log_end_out(health.log)), &mut out);
+    let Some(network) = &sent.status.network else { return out };
+    write_bare(network, &mut out);
+    let Some(notes) = report.notes.clone() else { return out };
+    write_bare(&SentNotes { uncallable_leader: network.uncallable_leader, notes }, &mut out);
     out
 }
 
@@ -117,10 +129,16 @@ pub(super) fn status_in(bytes: &[u8]) -> Result<Report, DecodeError> {
     if !reader.rest.is_empty() {
         sent.status.network = Some(reader.read()?);
     }
+    let mut notes = None;
+    if !reader.rest.is_empty() {
+        let added: SentNotes = reader.read()?;
+        sent.status.network.get_or_insert_default().uncallable_leader = added.uncallable_leader;
+        notes = Some(added.notes);
+    }
     let incarnations = sent.members.into_iter().map(|(id, bits)| (id, u128::from_be_bytes(bits)));
     let members =
         Members { at: sent.members_at.map(log_id_in), incarnations: incarnations.collect() };
-    Ok(Report { status: truncate_texts(sent.status), members, health })
+    Ok(Report { status: truncate_texts(sent.status), members, health, notes })
 }
 
 pub(crate) fn encode_status_request(ask: &StatusRequest) -> Vec<u8> {
@@ -145,10 +163,12 @@ mod tests {
     fn what_a_later_version_says_beyond_this_one_is_passed_over() {
         let mut report = Report { health: Some(samples::health()), ..samples::report() };
         report.status.network = Some(Default::default());
+        report.notes = Some(Notes::default());
         let known = status_out(&report);
         let bytes = [&known[..], b"of a later version"].concat();
         assert_eq!(status_in(&bytes).expect("the known part is whole"), report);
         let earlier = [
+            |it: &mut Report| it.notes = None,
             |it: &mut Report| it.status.network = None,
             |it: &mut Report| it.health = None,
             |it: &mut Report| it.status.timing = None,

@@ -1,11 +1,12 @@
-//! Ends the term of a leader whose heartbeats arrive and whose entries do not.
+//! Ends the term of a leader whose heartbeats arrive, but which cannot do its work.
 //!
-//! That happens when its large packets are dropped. It steps down only if the other voters form a
-//! quorum that waits idly for entries: where all disks are slow, no other leader would do better.
+//! Its large packets may be dropped, or a firewall may refuse connections to it. It steps down only
+//! if the other voters form a quorum that would do better: where all disks are slow, or all
+//! firewalls closed, no other leader would.
 
 use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;
-use crate::cluster::status::Survey;
+use crate::cluster::status::{Round, Survey};
 use crate::codec::{self, Report};
 use crate::leader::leadership::step_down;
 use crate::leader::successor::Successors;
@@ -21,6 +22,14 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// For this many elections the former leader does not stand. Its log is the longest, and would win.
 const ELECTIONS_SAT_OUT: u32 = 3;
+
+/// Voters that could take over, each with the index of its last entry.
+type Candidates = BTreeMap<u64, u64>;
+
+const ENTRIES_LOST: &str = "heartbeats reach the other voters but log entries do not, so this leader \
+    is stepping down. Check the MTU of this node's network";
+const UNCALLABLE: &str = "heartbeats reach the other voters but they cannot connect to this leader, \
+    so it is stepping down. Check the firewall in front of this node's peer port";
 
 pub(crate) struct StallWatch {
     pub(crate) replica: Arc<Replica>,
@@ -45,12 +54,18 @@ impl StallWatch {
             awaited_before = awaited;
             self.replica.network.lock().stalled_ms = stalled_ms;
 
-            let able = match awaited.filter(|_| stalled_ms >= NetworkStatus::STALLED_MS) {
-                Some(index) => self.idle_quorum(index).await,
-                None => BTreeMap::new(),
-            };
+            let mut able = self.quorum_that_cannot_call().await;
+            let mut why = UNCALLABLE;
+            let is_stalled = stalled_ms >= NetworkStatus::STALLED_MS;
+            if let Some(index) = awaited
+                && is_stalled
+                && able.is_empty()
+            {
+                able = self.idle_quorum(index).await;
+                why = ENTRIES_LOST;
+            }
             if let Some(successor) = successors.choose(&able, runtime::now()) {
-                self.resign(successor).await;
+                self.resign(successor, why).await;
             }
         }
     }
@@ -62,27 +77,43 @@ impl StallWatch {
         (self.replica.raft.is_leader() && next <= last).then_some(next)
     }
 
-    /// The other voters that wait for the entry at `index`, each with its last one. It is empty
-    /// unless they are a quorum.
-    async fn idle_quorum(&self, index: u64) -> BTreeMap<u64, u64> {
-        let round = self.survey.round().await;
-        let voters = round.iter().filter(|(_, one)| one.voter);
-        let mut idle: BTreeMap<u64, u64> = voters
-            .filter_map(|(id, one)| Some((*id, last_if_idle(one.report()?)?)))
-            .filter(|(_, last)| *last < index)
-            .collect();
-        if idle.len() <= self.replica.raft.voter_ids().count() / 2 {
-            idle.clear();
-        }
-        idle
+    /// The other voters that wait for the entry at `index`.
+    async fn idle_quorum(&self, index: u64) -> Candidates {
+        let waits = |report: &Report| is_idle(report) && report.status.log_index < Some(index);
+        self.quorum_of(&*self.survey.round().await, waits)
     }
 
-    async fn resign(&self, successor: u64) {
+    /// The other voters that cannot connect to this leader, but reach a quorum.
+    async fn quorum_that_cannot_call(&self) -> Candidates {
+        let cannot_call = |report: &Report| {
+            let Some(network) = &report.status.network else { return false };
+            network.uncallable_leader == Some(self.replica.id) && network.round_trip_us.is_some()
+        };
+        // A round of its own is worth its cost only once the regular one shows the fault.
+        let is_suspected = !self.quorum_of(&self.survey.latest(), cannot_call).is_empty();
+        if !is_suspected || !self.replica.raft.is_leader() {
+            return Candidates::new();
+        }
+        self.quorum_of(&*self.survey.round().await, cannot_call)
+    }
+
+    /// The other voters whose report `qualifies`. It is empty unless they are a quorum.
+    fn quorum_of(&self, round: &Round, qualifies: impl Fn(&Report) -> bool) -> Candidates {
+        let voters = round.iter().filter(|(_, one)| one.voter);
+        let reports = voters.filter_map(|(id, one)| Some((*id, one.report()?)));
+        let mut found: Candidates = reports
+            .filter(|(_, report)| qualifies(report))
+            .filter_map(|(id, report)| Some((id, report.status.log_index?)))
+            .collect();
+        if found.len() <= self.replica.raft.voter_ids().count() / 2 {
+            found.clear();
+        }
+        found
+    }
+
+    async fn resign(&self, successor: u64, why: &str) {
         let Ok(leader) = self.replica.raft.as_leader() else { return };
-        tracing::warn!(
-            "heartbeats reach the other voters but log entries do not, so this leader is stepping \
-             down. Check the MTU of this node's network"
-        );
+        tracing::warn!("{why}");
         self.metrics.step_downs.inc();
         let vote = self.replica.raft.server_metrics().borrow_watched().vote;
         self.replica.guard.sit_out(true);
@@ -113,7 +144,7 @@ impl StallWatch {
     }
 }
 
-fn last_if_idle(report: &Report) -> Option<u64> {
-    let is_idle = !report.status.network.as_ref()?.is_syncing && report.unfit(true).is_none();
-    report.status.log_index.filter(|_| is_idle)
+fn is_idle(report: &Report) -> bool {
+    let is_disk_idle = report.status.network.as_ref().is_some_and(|it| !it.is_syncing);
+    is_disk_idle && report.unfit(true).is_none()
 }

@@ -133,6 +133,12 @@ impl Node {
             return Some("shutdown: this node is stopping".to_owned());
         }
         self.inner.replica.note_leader();
+        if let Some(leader) = self.inner.cluster.reporter.uncallable_leader() {
+            return Some(format!(
+                "a connection to the leader: the heartbeats of node {leader} arrive, but this node \
+                 cannot connect to its peer port, and so cannot forward requests"
+            ));
+        }
         let since = self.inner.replica.last_leader.lock().map(|(at, _)| runtime::since(at));
         self.inner.replica.membership.waits_for().or_else(|| match since {
             Some(since) if since < READY_WITHOUT_LEADER => self.missing_vote(),

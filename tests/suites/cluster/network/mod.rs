@@ -1,6 +1,7 @@
 //! Clusters whose members are far apart, have names, or have bad links.
 
 mod distance;
+mod firewall;
 mod holders;
 mod links;
 mod names;

@@ -9,6 +9,7 @@ mod clock;
 mod cluster;
 mod disk;
 mod files;
+pub mod firewall;
 pub mod haproxy;
 pub mod harms;
 mod history;

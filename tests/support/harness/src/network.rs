@@ -1,8 +1,9 @@
 //! A private network: one namespace per node, with a veth pair to every other node and to the test.
 //!
 //! A link can be cut in either direction. Its frames then go to an unused MAC address, so nodes
-//! notice the cut only through timeouts.
+//! notice the cut only through timeouts. A firewall rule instead blocks the connections of one direction.
 
+use crate::firewall::{Block, Port};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -26,9 +27,14 @@ pub struct Network {
     number: u32,
     size: u64,
     cut: Mutex<BTreeSet<(u64, u64)>>,
+    /// The nodes that have firewall rules.
+    walled: Mutex<BTreeSet<u64>>,
 }
 
 impl Network {
+    /// Stands for the test process in [`Self::block`].
+    pub const CLIENTS: u64 = TEST;
+
     /// Links the nodes `1..=size`.
     #[track_caller]
     pub fn between(size: u64) -> Self {
@@ -40,7 +46,7 @@ impl Network {
         let (process, nth) = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
         let name = format!("lh{process}t{}", nth % 100);
         let number = process.wrapping_add(nth << 10);
-        let network = Self { name, number, size, cut: Mutex::default() };
+        let network = Self { name, number, size, cut: Mutex::default(), walled: Mutex::default() };
         let named = |id| run(&["netns", "add", &network.namespace(id)], "");
         let made = network.ids().try_for_each(named).and_then(|()| network.wire());
         made.unwrap_or_else(|stderr| panic!("the network cannot be set up: {stderr}"));
@@ -96,9 +102,30 @@ impl Network {
         }
     }
 
-    /// Undoes all cuts.
+    /// Adds a rule to the firewall of `to` for the calls of `from`, which may be [`Self::CLIENTS`].
+    #[track_caller]
+    pub fn block(&self, from: u64, to: u64, block: Block) {
+        let port = match block.port {
+            Port::Http => PORTS.0,
+            Port::Peer => PORTS.1,
+        };
+        self.nft(to, &block.script(self.address(from), port));
+        self.walled.lock().expect("no test thread panicked").insert(to);
+    }
+
+    #[track_caller]
+    fn nft(&self, id: u64, script: &str) {
+        let result = run(&["netns", "exec", &self.namespace(id), "nft", "-f", "-"], script);
+        result.unwrap_or_else(|stderr| panic!("the firewall of node {id}: {stderr}"));
+    }
+
+    /// Undoes all cuts and firewall rules.
     #[track_caller]
     pub fn heal(&self) {
+        let walled = std::mem::take(&mut *self.walled.lock().expect("no test thread panicked"));
+        for id in walled {
+            self.nft(id, "flush ruleset\n");
+        }
         let cut: Vec<_> = self.cuts().iter().copied().collect();
         for (from, to) in cut {
             self.mend(from, to);

@@ -168,14 +168,15 @@ impl Monitor {
 
     async fn dial(&self) -> Result<Connection, PeerError> {
         let mut client = PeerClient::new(Arc::clone(&self.us), self.id, &self.member);
-        Ok(client.connect().await?.0)
+        let connected = client.connect().await;
+        Ok(connected.inspect_err(|_| self.pool.note_failed_dial())?.0)
     }
 
     async fn keep_filling(&self) {
         loop {
             // No election waits for a learner, and many learners would use up the listener's slots.
             let are_voters = self.us.is_voter(self.id) && self.us.is_voter(self.us.id());
-            while are_voters && self.pool.needs_more() {
+            while (are_voters && self.pool.needs_more()) || self.pool.needs_trial() {
                 let Ok(connection) = self.dial().await else { break };
                 self.pool.put(connection);
             }

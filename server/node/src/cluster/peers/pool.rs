@@ -50,6 +50,16 @@ impl Pools {
         self.of(id)?.state.lock().lost_at
     }
 
+    /// For how long every dial of a member has failed, if no idle connection makes up for that.
+    pub(crate) fn uncallable_for(&self, id: u64) -> Option<Duration> {
+        let pool = self.of(id)?;
+        let state = pool.state.lock();
+        if !state.idle.is_empty() {
+            return None;
+        }
+        state.dials_fail_since.map(runtime::since)
+    }
+
     /// What is wrong with the name of some member.
     pub(crate) fn dns_fault(&self) -> Option<String> {
         let members = self.members.lock();
@@ -84,6 +94,8 @@ struct State {
     idle: VecDeque<Connection>,
     reach: Reach,
     lost_at: Option<Instant>,
+    /// A firewall may refuse new connections while the old ones go on working.
+    dials_fail_since: Option<Instant>,
     host: Option<String>,
     /// The address that worked last, and what it resolved to.
     reached_at: Option<(String, SocketAddr)>,
@@ -132,6 +144,16 @@ impl Pool {
         state.reach == Reach::Connected && state.idle.len() < IDLE_MAX
     }
 
+    /// Whether only a dial can show that a member which answers also accepts connections again.
+    pub(super) fn needs_trial(&self) -> bool {
+        let state = self.state.lock();
+        state.reach == Reach::Connected && state.dials_fail_since.is_some()
+    }
+
+    pub(super) fn note_failed_dial(&self) {
+        self.state.lock().dials_fail_since.get_or_insert_with(runtime::now);
+    }
+
     /// Is set when the connections that exist now are given up.
     pub(super) fn abandoned(&self) -> Latch {
         self.state.lock().abandoned.clone()
@@ -161,6 +183,7 @@ impl Pool {
         let mut state = self.state.lock();
         state.reach = Reach::Connected;
         state.lost_at = None;
+        state.dials_fail_since = None;
         state.reached_at = Some((address.to_owned(), socket));
     }
 

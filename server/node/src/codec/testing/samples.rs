@@ -462,6 +462,7 @@ pub(crate) fn report() -> codec::Report {
     let incarnations = (1..=4).map(|id| (id, u128::from(id) << 100)).collect();
     codec::Report {
         health: None,
+        notes: None,
         status,
         members: crate::status::Members { at: Some(log_id(9, 302)), incarnations },
     }

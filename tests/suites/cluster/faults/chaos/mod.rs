@@ -24,7 +24,7 @@ use site::Site;
 use storm::{Fault, Storm};
 
 #[test]
-#[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN"]
+#[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
 fn everything_goes_wrong() {
     let site = Site::new();
     let released = std::env::var("LEASEHOLD_RELEASED_BIN").ok();

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use leasehold_harness::firewall::{Block, Connections, Port, Verdict};
 use leasehold_harness::{
-    AddressBook, Files, Flood, Roaming, Value, ask, enforced, harms, json, padded_guest,
+    AddressBook, Files, Flood, Network, Roaming, Value, ask, enforced, harms, json, padded_guest,
 };
 
 use super::Chaos;
@@ -33,6 +34,8 @@ pub(super) enum Fault {
     SmallMtu,
     /// A firewall in front of the node forgets all open connections.
     Forgotten,
+    /// A firewall blocks connections to one port of the node, or from the node to the others.
+    Firewall,
     DeadDns,
     ClockStep,
     SlowDisk,
@@ -53,7 +56,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 23] = [
+    pub(super) const ALL: [Self; 24] = [
         Self::Kill,
         Self::KillAll,
         Self::Freeze,
@@ -63,6 +66,7 @@ impl Fault {
         Self::PacketLoss,
         Self::SmallMtu,
         Self::Forgotten,
+        Self::Firewall,
         Self::DeadDns,
         Self::ClockStep,
         Self::SlowDisk,
@@ -157,6 +161,7 @@ impl Storm {
             Fault::PacketLoss => machine.uplink.lose([1, 3][chaos.below(2)]),
             Fault::SmallMtu => machine.uplink.drop_above(1_000),
             Fault::Forgotten => machine.uplink.forget_connections(),
+            Fault::Firewall => raise_firewall(chaos, place),
             Fault::DeadDns => site.stop_dns(),
             Fault::ClockStep => machine.clock.step([-3_600, -5, 5, 3_600][chaos.below(4)]),
             Fault::SlowDisk => machine.sync_takes([20, 200, 2_000][chaos.below(3)]),
@@ -218,6 +223,21 @@ impl Storm {
                 chaos.start(id);
             }
         }
+    }
+}
+
+fn raise_firewall(chaos: &mut Chaos<'_, '_>, place: u64) {
+    let network = &chaos.site.network;
+    let block = Block {
+        port: Port::Peer,
+        verdict: [Verdict::Refuse, Verdict::Drop][chaos.below(2)],
+        connections: [Connections::New, Connections::All][chaos.below(2)],
+    };
+    let others = network.ids().filter(|other| *other != place);
+    match chaos.below(4) {
+        0 => others.for_each(|to| network.block(place, to, block)),
+        1 => network.block(Network::CLIENTS, place, Block { port: Port::Http, ..block }),
+        _ => others.for_each(|from| network.block(from, place, block)),
     }
 }
 
