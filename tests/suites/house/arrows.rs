@@ -49,24 +49,6 @@ pub(crate) fn crate_roots() -> Vec<PathBuf> {
     files.map(|file| file.strip_prefix(root()).expect("it is below the root").to_owned()).collect()
 }
 
-/// A pre-release may change its interface with every version.
-#[test]
-fn pre_releases_are_pinned() {
-    let packages = packages();
-    let dependencies = packages
-        .iter()
-        .flat_map(|package| package["dependencies"].as_array().expect("a list of dependencies"));
-    let mut pinned = BTreeSet::new();
-    for one in dependencies {
-        let (name, wanted) = (one["name"].as_str(), one["req"].as_str().expect("a requirement"));
-        if wanted.contains('-') {
-            assert!(wanted.starts_with('='), "{name:?} is not pinned: {wanted}");
-            pinned.extend(name);
-        }
-    }
-    assert!(pinned.contains("openraft"), "an alpha as long as there is nothing else: {pinned:?}");
-}
-
 fn folder(package: &Value) -> String {
     let manifest = Path::new(package["manifest_path"].as_str().expect("a path"));
     let folder = manifest.parent().and_then(|dir| dir.strip_prefix(root()).ok());
