@@ -58,6 +58,20 @@ impl Pods {
         originals
     }
 
+    /// Stops all nodes, and gives all but the first a new address.
+    fn move_all_but_the_first(&mut self) {
+        let status = self.nodes[0].client().get("/v1/cluster").ok();
+        let nodes = status["nodes"].as_array().expect("a list");
+        let first = nodes.iter().find(|it| it["id"] == status["this_node"]).expect("a member");
+        let mut peers = vec![first["peer_addr"].as_str().expect("an address").to_owned()];
+        peers.extend(free_ports(self.nodes.len() as u64 - 1).iter().map(ToString::to_string));
+        self.nodes.iter_mut().for_each(Server::kill9);
+        for (node, peer) in self.nodes.iter_mut().zip(&peers) {
+            node.set_flag("--join", peers.join(","));
+            node.set_flag("--peer-listen", peer);
+        }
+    }
+
     fn run(&self, at: usize, line: &str) -> Output {
         client_of(leasehold_bin(), &self.nodes[at]).args(line.split(' ')).output().expect("it runs")
     }
@@ -222,6 +236,32 @@ fn one_command_moves_all_nodes_with_their_locks() {
             (answer.json()["reason"] == "no_move").then_some(())
         });
     }
+    let audit = pods.nodes[3].client().list("audit", 100, "");
+    assert_eq!(audit.iter().filter(|it| it["action"] == "confirm_move").count(), 1, "{audit:?}");
+}
+
+/// Four of five, so that no quorum forms unless moved nodes meet.
+#[test]
+fn moved_nodes_find_each_other_through_the_one_that_stays() {
+    let mut pods = Pods::founded(5);
+    let held = pods.token(0, "held");
+    pods.move_all_but_the_first();
+    pods.nodes.iter_mut().for_each(Server::begin_restart);
+    pods.nodes.iter_mut().for_each(Server::ready);
+    pods.nodes[0].kill9();
+    assert!(pods.token(1, "next") > held);
+}
+
+#[test]
+fn a_member_that_has_not_moved_is_not_called_an_original() {
+    let mut pods = Pods::founded(5);
+    pods.move_all_but_the_first();
+    // Two of five have no quorum, so the new address is not stored.
+    pods.nodes[..2].iter_mut().for_each(Server::begin_restart);
+    pods.until_it_waits_for(1, "a quorum of the 5 voters");
+    let answer = pods.nodes[1].client().post("/v1/cluster/confirm-move", &json!({}));
+    assert_eq!(answer.json()["reason"], "no_move", "{answer}");
+    assert!(answer.json()["detail"].to_string().contains("find each other through it"), "{answer}");
 }
 
 #[test]

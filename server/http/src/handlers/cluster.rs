@@ -31,10 +31,11 @@ pub(crate) async fn found(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&api::ClusterFounded { voters }).no_store())
 }
 
-/// `POST /v1/cluster/confirm-move`. There is no leader yet to write an audit record.
+/// `POST /v1/cluster/confirm-move`
 pub(crate) async fn confirm_move(app: &App, request: &Request<'_>) -> Answered {
     request.body_or_default::<api::Empty>()?;
-    let ConfirmedMove { moved, missing, unverified, .. } = app.node.confirm_move().await?;
+    let operator = request.caller.operator(from_wire::reason_or_none(None)?);
+    let ConfirmedMove { moved, missing, unverified, .. } = app.node.confirm_move(&operator).await?;
     tracing::warn!(
         ?moved,
         ?unverified,

@@ -48,7 +48,7 @@ pub(super) fn rows() -> Vec<Row> {
             "Confirm a move of all nodes",
             "For nodes with `--node-id auto` that all have new addresses, which their `--join` \
                  lists. Refused while an original node is reachable at an old address. It cannot \
-                 see one that is stopped or in another network.",
+                 see one that is stopped or in another network. The action is audited.",
         )
         .may_take::<api::Empty>()
         .gives::<api::MoveConfirmed>()

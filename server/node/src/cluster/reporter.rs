@@ -97,8 +97,12 @@ impl Reporter {
             led_term: self.guard.led_term(),
             log: self.guard.log_end(),
         };
+        let notes = Notes {
+            reached: self.identity.pools.reached(),
+            move_confirmed_by: self.identity.unrecorded_move(),
+        };
         let members = members.unwrap_or_default();
-        Report { status, members, health: Some(health), notes: Some(Notes {}) }
+        Report { status, members, health: Some(health), notes: Some(notes) }
     }
 }
 

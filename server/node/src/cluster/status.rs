@@ -152,6 +152,10 @@ impl Survey {
             let clocks = reports.map(|report| report.status.wall_clock_ms).collect();
             runtime::record_clock().compare(clocks);
         }
+        let notes = round.values().filter_map(|one| one.report()?.notes.as_ref());
+        for reached in notes.flat_map(|notes| &notes.reached) {
+            self.replica.identity.note_hearsay(reached);
+        }
         let (voters, has_leader) = (round.iter().filter(|it| it.1.voter), self.has_leader(&round));
         *self.unfit.lock() =
             voters.filter_map(|(id, one)| Some((*id, one.report()?.unfit(has_leader)?))).collect();

@@ -55,7 +55,9 @@ pub(crate) use session::{
     SessionMessage, decode_session_message, encode_answer, encode_beat, encode_hang_up,
     encode_request,
 };
-pub(crate) use status::{Health, Notes, Report, StatusRequest, encode_status_request};
+pub(crate) use status::{
+    Health, MoveAuthor, Notes, Reached, Report, StatusRequest, encode_status_request,
+};
 #[cfg(test)]
 pub(crate) use testing::samples;
 pub(crate) use watermark::{MARKS_BYTES, Marks, decode_marks, encode_marks};

@@ -35,7 +35,29 @@ pub(crate) struct Report {
 
 /// What a node passes on to the other members. The order of fields is the format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Notes {}
+pub(crate) struct Notes {
+    /// Where this node reaches other members now.
+    pub(crate) reached: Vec<Reached>,
+    /// Who has confirmed this node's move, until the cluster has stored its address.
+    pub(crate) move_confirmed_by: Option<MoveAuthor>,
+}
+
+/// A member at an address that works. The order of fields is the format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reached {
+    pub(crate) id: u64,
+    #[serde(with = "leasehold_core::stored::be_bytes")]
+    pub(crate) incarnation: u128,
+    pub(crate) peer: String,
+}
+
+/// The admin who has confirmed a move. The order of fields is the format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MoveAuthor {
+    pub(crate) principal: String,
+    /// The address that the request came from.
+    pub(crate) source: String,
+}
 
 /// The part of a report that release 0.5.0 has added.
 #[derive(Serialize, Deserialize)]

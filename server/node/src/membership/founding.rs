@@ -301,7 +301,8 @@ impl Founding<'_> {
         loop {
             runtime::sleep(REPORT_EVERY).await;
             let mut missing = self.missing().await;
-            if relocation.is_pending() && self.replica.leader().is_none() {
+            let is_alone = self.survey.latest().values().all(|one| one.reply.is_err());
+            if relocation.is_pending() && is_alone && self.replica.leader().is_none() {
                 missing = format!("{missing}. {}", relocation::ADVICE);
             }
             self.replica.membership.wait_for(&missing);

@@ -125,8 +125,10 @@ pub enum MembershipError {
     /// The moved directories may be copies.
     #[error(
         "the move is refused: an original node may still run at {address} ({sign}), and two \
-         clusters would grant the same locks. Stop that node for good. To make a second cluster, \
-         use `leasehold backup` and `leasehold restore`"
+         clusters would grant the same locks. If that member has not moved, no confirmation is \
+         needed: the others find each other through it. If the nodes at the new addresses run on \
+         copies, stop those; to make a second cluster, use `leasehold backup` and `leasehold \
+         restore`"
     )]
     OriginalAnswers {
         /// Where it is.

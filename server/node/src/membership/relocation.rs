@@ -5,11 +5,14 @@
 //! - **M1** Until an admin confirms the move, no node calls a member at an address of `--join`.
 //! - **M2** A node takes the new addresses only if it finds no original at any stored address.
 //! - **M3** The confirmed node calls the others, and each then checks M2 from where it is.
-//! - **M4** The confirmation is not stored, so no later copy has it. The leader stores the addresses.
+//! - **M4** The confirmation is not stored, so no later copy has it. The leader audits it, and
+//!   stores the addresses.
+//!
+//! While one member stays where it was, none of this is needed: the others meet through that one.
 
 use crate::cluster::peers::{Occupant, PeerClient, PeerError};
 use crate::cluster::replica::Replica;
-use crate::codec::Unwelcome;
+use crate::codec::{MoveAuthor, Unwelcome};
 use crate::config::NodeConfig;
 use crate::membership::MembershipError;
 use crate::runtime;
@@ -72,7 +75,10 @@ impl Relocation<'_> {
     }
 
     /// Takes up the move on an admin's command.
-    pub(crate) async fn confirm(&self) -> Result<ConfirmedMove, MembershipError> {
+    pub(crate) async fn confirm(
+        &self,
+        author: MoveAuthor,
+    ) -> Result<ConfirmedMove, MembershipError> {
         if !self.config.has_auto_id() {
             return Err(no_move(
                 "nodes without `--node-id auto` change their addresses with `--peers`",
@@ -85,6 +91,7 @@ impl Relocation<'_> {
         }
         let members = self.replica.members();
         let (arrived, unverified) = self.check(&members).await?;
+        self.replica.identity.note_move_author(author);
         self.take(&arrived, &members);
         let ids = members.nodes().map(|(id, _)| *id);
         let (moved, missing) = ids.partition(|id| arrived.contains_key(id));
@@ -160,8 +167,10 @@ impl Relocation<'_> {
 }
 
 /// Every address must answer. An empty node may stand in for a member that has lost its data.
-fn arrivals(new: Vec<Probed>, members: &StoredMembership) -> Result<Arrived, MembershipError> {
+fn arrivals(mut new: Vec<Probed>, members: &StoredMembership) -> Result<Arrived, MembershipError> {
     let mut arrived = Arrived::new();
+    // An address that answers may show that there is nothing to wait for.
+    new.sort_by_key(|probed| probed.answers.iter().all(Result::is_err));
     for Probed { address, answers } in new {
         if let Some(Err(cause)) = answers.first()
             && answers.iter().all(Result::is_err)
@@ -174,8 +183,15 @@ fn arrivals(new: Vec<Probed>, members: &StoredMembership) -> Result<Arrived, Mem
                 continue;
             }
             let is_twin = arrived.get(&occupant.id).is_some_and(|it| !it.is_same(&occupant));
-            if is_twin || stored.peer == occupant.info.peer {
+            if is_twin {
                 return Err(original(&address, format!("node {} answers there", occupant.id)));
+            }
+            if stored.peer == occupant.info.peer {
+                return Err(no_move(&format!(
+                    "node {} is still at {}, and the moved nodes find each other through it. If \
+                     they do not become ready, check that they can connect to that address",
+                    occupant.id, stored.peer
+                )));
             }
             arrived.insert(occupant.id, occupant);
         }

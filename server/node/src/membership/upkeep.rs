@@ -9,14 +9,17 @@ use super::moved::moved;
 use crate::cluster::membership_state::Removed;
 use crate::cluster::replica::Replica;
 use crate::cluster::status::Surveyed;
-use crate::codec::Report;
+use crate::codec::{MoveAuthor, Report};
 use crate::config::Timing;
+use crate::leader::propose::Class;
 use crate::leader::successor::Successors;
 use crate::leader::transfer::Transfer;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::status::{Members, RaftState};
 use crate::storage::reserve::Reserve;
+use leasehold_core::command::{Action, Administer};
+use leasehold_core::{Command, Principal};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::Precondition;
@@ -51,6 +54,8 @@ pub(crate) struct Upkeep {
     successors: Successors,
     /// Members whose differing timing was already logged.
     other_timing: BTreeMap<u64, Timing>,
+    /// Members whose confirmed move this node has audited, and whose addresses are not stored yet.
+    audited_moves: BTreeSet<u64>,
 }
 
 impl Upkeep {
@@ -67,6 +72,7 @@ impl Upkeep {
             near: BTreeSet::new(),
             successors: Successors::default(),
             other_timing: BTreeMap::new(),
+            audited_moves: BTreeSet::new(),
         }
     }
 
@@ -120,6 +126,7 @@ impl Upkeep {
         self.log_stranger(&round);
         self.count(&round);
         if self.replica.is_leading() {
+            self.audit_moves(&round).await;
             self.update_addresses().await;
         }
         self.hand_over_if_full(&round).await;
@@ -220,6 +227,35 @@ impl Upkeep {
             tracing::warn!("{removed}");
         }
         self.replica.membership.remove(removed);
+    }
+
+    /// A move is confirmed while there is no leader, so its record has to wait for one.
+    async fn audit_moves(&mut self, round: &BTreeMap<u64, Surveyed>) {
+        let author_at = |one: &Surveyed| one.report()?.notes.as_ref()?.move_confirmed_by.clone();
+        let mut authors: BTreeMap<u64, MoveAuthor> =
+            round.iter().filter_map(|(id, one)| Some((*id, author_at(one)?))).collect();
+        authors.extend(self.replica.identity.unrecorded_move().map(|it| (self.replica.id, it)));
+        self.audited_moves.retain(|id| authors.contains_key(id));
+        for (id, author) in authors {
+            if self.audited_moves.contains(&id) {
+                continue;
+            }
+            let Ok(by) = Principal::parse(&author.principal) else { continue };
+            let target = format!("the cluster, at node {id}").into();
+            let order = Administer {
+                by,
+                source: author.source.into(),
+                reason: "all nodes have moved to new addresses".into(),
+                action: Action::ChangeCatalog { action: "confirm_move".into(), target },
+            };
+            let command = Command::Administer(Box::new(order));
+            let give_up_at = runtime::now() + CHANGED_WITHIN;
+            let committing =
+                self.reconfigurer.batcher.commit(Class::End, command, Some(give_up_at));
+            if committing.await.is_ok() {
+                self.audited_moves.insert(id);
+            }
+        }
     }
 
     /// Commits the new addresses of members that moved.

@@ -3,6 +3,7 @@
 use crate::answer::Failure;
 use crate::cluster::membership_state::Removed;
 use crate::cluster::status::ClusterView;
+use crate::codec::MoveAuthor;
 use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer, Priority};
 use crate::leader::propose::Class;
 use crate::leader::transfer::{Transfer, TransferError};
@@ -11,6 +12,7 @@ use crate::membership::relocation::{ADVICE, ConfirmedMove, Relocation};
 use crate::node::Node;
 use crate::status::NetworkStatus;
 use crate::types::Outdated;
+use crate::verbs::administer::Operator;
 use futures_util::future::BoxFuture;
 use leasehold_core::{ClusterId, Command};
 use openraft::async_runtime::WatchReceiver as _;
@@ -178,11 +180,19 @@ impl Node {
     }
 
     /// Confirms that all members have moved to the `join` addresses, unless an original answers.
+    /// The first leader writes the audit record.
     #[inline(never)]
-    pub fn confirm_move(&self) -> BoxFuture<'_, Result<ConfirmedMove, MembershipError>> {
+    pub fn confirm_move(
+        &self,
+        operator: &Operator,
+    ) -> BoxFuture<'_, Result<ConfirmedMove, MembershipError>> {
         let config = &self.inner.cluster.reporter.config;
         let relocation = Relocation { replica: &self.inner.replica, config };
-        Box::pin(async move { relocation.confirm().await })
+        let author = MoveAuthor {
+            principal: operator.by.as_str().to_owned(),
+            source: operator.source.to_string(),
+        };
+        Box::pin(async move { relocation.confirm(author).await })
     }
 
     /// Adds a learner, which must be reachable, empty and have this id. A member stays as it is.

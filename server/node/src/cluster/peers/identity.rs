@@ -7,7 +7,9 @@ mod addresses;
 
 use super::PROTOCOLS;
 use super::pool::Pools;
-use crate::codec::{Hello, MembershipView, NodeInfo, StatusRequest, Unwelcome};
+use crate::codec::{
+    Hello, MembershipView, MoveAuthor, NodeInfo, Reached, StatusRequest, Unwelcome,
+};
 use crate::config::NodeConfig;
 use crate::runtime;
 use crate::storage::fatal::{Fatal, StorageFault};
@@ -43,6 +45,10 @@ pub(crate) struct Identity {
     pub(crate) log: LogStore,
     /// The addresses that members have announced, by id.
     announced: Mutex<BTreeMap<u64, Member>>,
+    /// Where other members say that they reach a member, by its id.
+    hearsay: Mutex<BTreeMap<u64, Reached>>,
+    /// The admin who has confirmed a move at this node.
+    move_author: Mutex<Option<MoveAuthor>>,
     /// The process that speaks for each member.
     processes: Mutex<BTreeMap<u64, u64>>,
     /// The addresses that the members had before the whole cluster was moved or copied.
@@ -119,6 +125,8 @@ impl Identity {
             moved_from: OnceLock::new(),
             barred: Once::new(),
             announced: Mutex::default(),
+            hearsay: Mutex::default(),
+            move_author: Mutex::default(),
             processes: Mutex::default(),
             left_behind: OnceLock::new(),
             twin: Mutex::default(),

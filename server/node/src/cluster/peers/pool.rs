@@ -4,6 +4,7 @@
 //! fills the pools and checks them.
 
 use super::connection::Connection;
+use crate::codec::Reached;
 use crate::runtime::{self, Latch};
 use leasehold_util::dns::Resolver;
 use parking_lot::Mutex;
@@ -58,6 +59,18 @@ impl Pools {
             return None;
         }
         state.dials_fail_since.map(runtime::since)
+    }
+
+    /// The members that answer, each with the address that works.
+    pub(crate) fn reached(&self) -> Vec<Reached> {
+        let members = self.members.lock();
+        let reached = members.iter().filter_map(|(id, pool)| {
+            let state = pool.state.lock();
+            let (peer, _) = state.reached_at.clone()?;
+            let member = Reached { id: *id, incarnation: pool.incarnation, peer };
+            (state.reach == Reach::Connected).then_some(member)
+        });
+        reached.collect()
     }
 
     /// What is wrong with the name of some member.

@@ -1,7 +1,7 @@
 //! Where the other members are, and which process speaks for each. `copies` has the rules.
 
 use super::{Caller, Identity, Trust, member_of};
-use crate::codec::{Hello, NodeInfo};
+use crate::codec::{Hello, MoveAuthor, NodeInfo, Reached};
 use crate::runtime;
 use crate::types::{LogId, Member, StoredMembership};
 use openraft::async_runtime::WatchReceiver as _;
@@ -27,6 +27,26 @@ impl Identity {
 
     pub(crate) fn has_taken_move(&self) -> bool {
         self.moved_to.get().is_some()
+    }
+
+    pub(crate) fn note_move_author(&self, author: MoveAuthor) {
+        *self.move_author.lock() = Some(author);
+    }
+
+    /// Who has confirmed this node's move, until the cluster has stored the new address.
+    pub(crate) fn unrecorded_move(&self) -> Option<MoveAuthor> {
+        let author = self.move_author.lock().clone()?;
+        (self.known(self.id)?.peer != self.info().peer).then_some(author)
+    }
+
+    /// Two members that have both moved cannot call each other, but a third may reach both.
+    pub(crate) fn note_hearsay(&self, reached: &Reached) {
+        let is_plausible = reached.peer.len() <= ADDRESS_CHARS_MAX;
+        if is_plausible && self.is_other_member(reached.id, reached.incarnation) {
+            let mut hearsay = self.hearsay.lock();
+            hearsay.retain(|id, known| self.is_other_member(*id, known.incarnation));
+            hearsay.insert(reached.id, reached.clone());
+        }
     }
 
     /// Compares `--peers` with the membership that this node starts with.
@@ -152,6 +172,7 @@ impl Identity {
     /// 1. The announced one. Committing it may need the vote of the node that moved.
     /// 2. The one in the newest membership, else `entered`, unless it was left behind.
     /// 3. The configured one, for when most members moved at once.
+    /// 4. The one at which another member reaches it, unless it was left behind.
     pub(in crate::cluster::peers) fn addresses(
         &self,
         peer: u64,
@@ -160,14 +181,16 @@ impl Identity {
     ) -> Vec<String> {
         let announced = self.announced.lock().get(&peer).cloned();
         let announced = announced.filter(|member| member.incarnation == incarnation);
-        let mut addresses: Vec<String> = Vec::with_capacity(3);
+        let mut addresses: Vec<String> = Vec::new();
         // The caller may have its address from an older membership.
         let stored = self.known(peer).filter(|member| member.incarnation == incarnation);
         let entered = stored.map_or_else(|| entered.to_owned(), |member| member.peer);
         let old = self.left_behind.get().and_then(|old| old.get(&peer));
         let entered = Some(entered).filter(|address| Some(address) != old);
-        let all =
-            [announced.map(|member| member.peer), entered, self.configured().get(&peer).cloned()];
+        let hearsay = self.hearsay.lock().get(&peer).map(|reached| reached.peer.clone());
+        let hearsay = hearsay.filter(|address| Some(address) != old);
+        let configured = self.configured().get(&peer).cloned();
+        let all = [announced.map(|member| member.peer), entered, configured, hearsay];
         for address in all.into_iter().flatten() {
             if !address.is_empty() && !addresses.contains(&address) {
                 addresses.push(address);
