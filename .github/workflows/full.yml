@@ -26,6 +26,7 @@ jobs:
           - faults-network
           - faults-other
           - upgrade
+          - old-copies
           - proof
           - proof-controls
           - chaos

@@ -26,7 +26,7 @@ pub const JUMP: u64 = 1 << 40;
 pub const FLOOR_MAX: u64 = Token::LIMIT - 1 - JUMP;
 /// The extra jump per millisecond of age, above any real rate. Two restores of one state thus never
 /// repeat a number, provided that the clock advances.
-const JUMP_A_MS: u64 = 1_000;
+pub const JUMP_A_MS: u64 = 1_000;
 /// Caps the extra jump at nine years, so that a wrong clock cannot exhaust the tokens.
 const JUMP_BY_AGE_MAX: u64 = 1 << 48;
 /// The least by which an automatic floor exceeds an earlier one. It is smaller than [`JUMP`] since
@@ -142,6 +142,14 @@ impl LockTable {
             return Err(RestoreError::ClockBehind { by_ms: self.state.head.at_ms - now_ms });
         }
         Ok(self.state.head.last_token.saturating_add(self.jump(now_ms)))
+    }
+
+    /// A floor above every token that a later state can have reached by now, also by such a floor.
+    /// It is the last token if the wall clock is behind the state.
+    #[must_use]
+    pub fn token_floor_by_age(&self, now_ms: u64) -> u64 {
+        let head = &self.state.head;
+        head.last_token.saturating_add(jump_by_age(head.at_ms, now_ms)).min(FLOOR_MAX)
     }
 
     fn jump(&self, now_ms: u64) -> u64 {

@@ -2,6 +2,7 @@
 
 use crate::keys::ClusterKeys;
 use crate::token_floor::TokenFloor;
+use crate::token_jump::TokenJump;
 use leasehold_core::{Command, Limits};
 use leasehold_gate::Settings as QueueSettings;
 use leasehold_util::reload::Reloaded;
@@ -60,6 +61,8 @@ pub struct NodeConfig {
     pub token_floor: TokenFloor,
     /// Why that floor may be too low for a new cluster.
     pub floor_doubt: Option<String>,
+    /// The setting of a new cluster. An existing cluster keeps its own.
+    pub token_jump: TokenJump,
     /// Grants and waiting requests that one client may have while this node leads, and as many
     /// leases. `None` is half of what the service may have, and at least 100.
     pub client_grants_max: Option<u64>,
@@ -184,6 +187,7 @@ impl NodeConfig {
             digest_every: 16_384,
             token_floor: TokenFloor::default(),
             floor_doubt: None,
+            token_jump: TokenJump::On,
             client_grants_max: None,
         }
     }

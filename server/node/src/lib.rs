@@ -38,6 +38,7 @@ mod status;
 mod storage;
 mod team;
 mod token_floor;
+mod token_jump;
 mod types;
 mod verbs;
 
@@ -64,6 +65,7 @@ pub use storage::fatal::StorageFault;
 pub use storage::open::{DATA_FORMAT, OpenError};
 pub use team::Team;
 pub use token_floor::TokenFloor;
+pub use token_jump::TokenJump;
 pub use types::Outdated;
 pub use verbs::acquire::{Stop, Warden};
 pub use verbs::administer::{AuditEntry, ForceReleased, Operator};

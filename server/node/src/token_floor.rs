@@ -2,7 +2,7 @@
 
 use crate::answer::Failure;
 use crate::runtime;
-use leasehold_core::restore::{FLOOR_MAX, JUMP};
+use leasehold_core::restore::{FLOOR_MAX, JUMP, JUMP_A_MS};
 use leasehold_core::{Command, LockTable, Token};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
@@ -15,6 +15,8 @@ const EPOCH_MS: u64 = 1_767_225_600_000;
 const RISE_PER_MS: u64 = 100;
 /// Reached after 89 years: a wrong clock must not use up the tokens.
 const RISE_MAX: u64 = 1 << 48;
+/// The same for the rise that keeps pace with token jumps. It is reached after 142 years.
+const JUMPS_MAX: u64 = 1 << 52;
 
 /// Above which token a leader grants. Once a cluster has passed its floor, the floor changes
 /// nothing, so the setting can stay.
@@ -45,7 +47,9 @@ impl TokenFloor {
     pub fn above(seen: u64) -> Self {
         let elapsed_ms = runtime::system_clock_ms().saturating_sub(EPOCH_MS);
         let rise = JUMP + elapsed_ms.saturating_mul(RISE_PER_MS).min(RISE_MAX);
-        Self { least: seen.max(1), raise_to: seen.saturating_add(rise).min(FLOOR_MAX) }
+        let above_jumps = JUMP + elapsed_ms.saturating_mul(JUMP_A_MS).min(JUMPS_MAX);
+        let floor = seen.saturating_add(rise).max(above_jumps);
+        Self { least: seen.max(1), raise_to: floor.min(FLOOR_MAX) }
     }
 
     /// The same floor; the node reports when storage has `seen` more than was issued.

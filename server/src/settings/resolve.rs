@@ -6,7 +6,7 @@ use super::keys::{self, Kind, Number};
 use crate::otlp::{self, Collector};
 use ipnet::IpNet;
 use leasehold_core::restore::FLOOR_MAX;
-use leasehold_node::{NodeConfig, PeerConfig, Timing};
+use leasehold_node::{NodeConfig, PeerConfig, Timing, TokenJump};
 use leasehold_policy_host::Redaction;
 use leasehold_process::settings::Origin;
 use std::collections::BTreeMap;
@@ -109,6 +109,7 @@ impl Reader<'_> {
             self.wrong("advertise_peer", "this setting needs peer_listen or peers");
         }
         node.timing = self.either("raft_profile", ("lan", Timing::LAN), ("wan", Timing::WAN));
+        node.token_jump = self.either("token_jump", ("on", TokenJump::On), ("off", TokenJump::Off));
         self.check_ttl_min(node);
         if self.optional("client_grants_max").is_some() {
             self.number("client_grants_max", 1, node.client_grants_max.insert(0));

@@ -87,7 +87,7 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
             ("operator", Closed, none, no)
         }
         "retention" => ("operator", Closed, none, no),
-        "set-retention" => ("admin", Closed, none, json!({"odd": 1})),
+        "set-retention" | "set-token-jump" => ("admin", Closed, none, json!({"odd": 1})),
         "confirm-move" => ("admin", Closed, none, json!({"odd": 1})),
         "transfer-leadership" => ("operator", Closed, none, json!({"to": 99})),
         "found-cluster" | "reopen-cluster" | "end-sessions" | "add-node" | "promote-node"

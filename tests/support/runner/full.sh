@@ -3,7 +3,7 @@
 # Split a part that takes more than 45 minutes from a cold clone. .github/workflows/full.yml runs these.
 SCHEDULED_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     faults-killed faults-frozen faults-leader faults-network faults-other
-    upgrade proof proof-controls chaos
+    upgrade old-copies proof proof-controls chaos
     long-openapi long-browser long-clients long-monitoring kubernetes systemd postgres stores
     bite portable rustdoc advisories packages)
 # These assert speeds, so they need a quiet machine.
@@ -138,7 +138,7 @@ run_long_tests() {
         # Every binary that has no part of its own, so that a new one is not left out.
         long-tests) long_tests "not binary(/^(e2e|faults|cluster|fencing)$/)" ;;
         long-node) long_tests "binary(e2e) | binary(faults)" ;;
-        long-cluster) long_tests "binary(cluster) - test(proof::)" ;;
+        long-cluster) long_tests "binary(cluster) - test(/^(proof|rollback|rivals)::/)" ;;
         long-fencing) long_tests "binary(fencing)" ;;
         long-kills) long_kills ;;
         faults-killed) long_faults "test(::killed::)" ;;
@@ -147,6 +147,7 @@ run_long_tests() {
         faults-network) long_faults "test(::partitions::) - test(::the_leader)" ;;
         faults-other) long_faults "not test(/::(killed|frozen|members|partitions|chaos)::/)" ;;
         upgrade) with_last_release experiment "test(upgrade::)" ;;
+        old-copies) long_tests "binary(cluster) & test(/^(rollback|rivals)::/)" ;;
         proof) experiment "test(proof::with_the_fence)" ;;
         proof-controls) experiment "test(proof::) - test(with_the_fence)" ;;
         chaos) chaos ;;

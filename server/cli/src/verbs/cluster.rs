@@ -1,6 +1,6 @@
 //! `leasehold cluster`: status, membership changes and leadership transfer.
 
-use super::cluster_args::Action;
+use super::cluster_args::{Action, Switch};
 use super::members::{self, Wait, change, is_behind};
 use crate::duration::human;
 use crate::failure::Failure;
@@ -9,7 +9,7 @@ use crate::service::Service;
 use crate::table::Table;
 use leasehold_wire::api::{
     AddNode, Cluster, ClusterAccess, ClusterNode, LiftHold, NodeChanged, NodeRole, NodeStanding,
-    TransferLeadership,
+    SetTokenJump, TokenJump, TransferLeadership,
 };
 
 pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failure> {
@@ -42,6 +42,22 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
         Action::Transfer { node, reason } => transfer(*node, reason.text(), service).await,
         Action::Reopen { reason } => reopen(reason, service).await,
         Action::LiftHold { reason } => lift_hold(reason, service).await,
+        Action::TokenJump { setting, reason } => {
+            let mut request = SetTokenJump::new(*setting == Switch::On);
+            request.reason = reason.text().map(Into::into);
+            let reply = service.post::<TokenJump>("/v1/cluster/token-jump", &request).await?;
+            service.show(&reply, |jump| describe_token_jump(jump.enabled))
+        }
+    }
+}
+
+fn describe_token_jump(is_on: bool) -> &'static str {
+    match is_on {
+        true => "The token jump is on: fencing tokens leap ahead after a cold start.",
+        false => {
+            "The token jump is off: nodes that return from old copies of their data issue fencing \
+             tokens again."
+        }
     }
 }
 
@@ -85,6 +101,7 @@ fn render_all(cluster: &Cluster<'_>) -> String {
         paragraphs.extend(member.warnings.iter().map(named));
     }
     paragraphs.push(details(cluster).to_string());
+    paragraphs.extend(cluster.token_jump.map(|is_on| describe_token_jump(is_on).to_owned()));
     paragraphs.extend(cluster.access.as_ref().map(render_access));
     paragraphs.join("\n\n")
 }

@@ -37,8 +37,8 @@ is reachable at its old address.
 It cannot detect original nodes that are stopped, behind a firewall or renamed. If those ever run,
 two clusters grant the same locks. To create a second cluster, use backup and restore instead.
 
-Volume snapshots or copies taken before the nodes stopped would issue fencing tokens twice. For
-those, use `leasehold recover` instead.";
+Volume snapshots or copies taken before the nodes stopped would grant held locks again. For those,
+use `leasehold recover` instead.";
 
 const REPLACE: &str = "\
 Removes the voter, then promotes the learner. Without arguments, it replaces every unreachable voter
@@ -53,6 +53,14 @@ within an hour, or the rule applies again.";
 const LIFT_HOLD: &str = "\
 A client may still hold a lock that the cluster has no record of. End the grant pause only if all
 holders have stopped, or if fencing protects everything that they write.";
+
+const TOKEN_JUMP: &str = "\
+A node cannot tell that its data is an old copy, such as a disk snapshot. With the jump on, the first
+leader after a cold start raises the fencing tokens by 1,000 for each millisecond since the last
+change, so that none is issued again. A failover or a rolling restart causes no jump.
+
+After 36 minutes without a change, one jump exceeds 32 bits. Before you switch it on, check that all
+storage keeps tokens in 64 bits. `leasehold cluster status` shows the setting.";
 
 /// Bootstrap a cluster, show its status or change its members
 #[derive(Debug, clap::Subcommand)]
@@ -127,6 +135,20 @@ pub(crate) enum Action {
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
+    /// Switch the jump of fencing tokens after a cold start on or off
+    #[command(after_help = TOKEN_JUMP)]
+    TokenJump {
+        /// Whether tokens jump
+        setting: Switch,
+        #[command(flatten)]
+        reason: args::Reason,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Switch {
+    On,
+    Off,
 }
 
 /// Replace a failed voter with a learner

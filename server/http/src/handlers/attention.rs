@@ -237,7 +237,8 @@ fn stamps_ahead(seen: &Seen<'_>) -> Option<Concern<'static>> {
             "The newest time stamp in the cluster's records is {} ahead of this node's clock: \
              this clock is behind, or a leader's was ahead. Time stamps never go back, so new \
              records carry that time until the leader's clock reaches it, and `grants --at` \
-             misses them. Locks and tokens are not affected.",
+             misses them. Locks are not affected, but until then tokens do not jump after a cold \
+             start.",
             roughly(seen.stamps_ahead_ms)
         );
         Concern::new(Severity::Warning, "stamps_ahead", message, seen.stamps_ahead_ms, 0)

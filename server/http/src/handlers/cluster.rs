@@ -10,8 +10,8 @@ use crate::request::Request;
 use crate::{from_wire, to_wire};
 use leasehold_core::command::ClusterChange;
 use leasehold_core::command::Stage::{Begun, Done, Refused};
-use leasehold_node::{ConfirmedMove, Operator};
-use leasehold_wire::api::{self, Code, NodeStanding};
+use leasehold_node::{ConfirmedMove, Operator, TokenJump};
+use leasehold_wire::api::{self, Code, NodeStanding, Problem};
 use std::future::Future;
 
 /// `GET /v1/cluster`. Asks every member for its status, and works without a leader.
@@ -20,6 +20,7 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let (view, access) = tokio::join!(app.node.cluster_view(), super::closed::describe(app));
     let mut report = to_wire::cluster::cluster(&view);
     report.access = Some(access);
+    report.token_jump = Some(app.node.token_jump() == TokenJump::On);
     Ok(Answer::json(&report).no_store())
 }
 
@@ -98,6 +99,24 @@ pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
         transferring,
     );
     Ok(Answer::json(&api::LeadershipTransferred { leader: change.await? }).no_store())
+}
+
+/// `POST /v1/cluster/token-jump`
+pub(crate) async fn set_token_jump(app: &App, request: &Request<'_>) -> Answered {
+    let shape: api::SetTokenJump<'_> = api::parse(&request.body)?;
+    let operator = request.caller.operator(from_wire::reason_or_none(shape.reason.as_deref())?);
+    let wanted = if shape.enabled { TokenJump::On } else { TokenJump::Off };
+    if wanted == TokenJump::On {
+        let old = app.node.members_without_token_jump().await;
+        if !old.is_empty() {
+            let detail =
+                format!("upgrade the nodes {old:?} first: as leaders, they would not jump");
+            return Err(Problem::new(409, Code::Conflict, detail).into());
+        }
+    }
+    let _turn = app.policies.turn().await?;
+    let changed = app.node.set_token_jump(request.call, operator, wanted).await?;
+    Ok(Answer::json(&api::TokenJump::new(shape.enabled)).at(changed.revision).no_store())
 }
 
 /// Runs a change between its two audit records.

@@ -132,5 +132,22 @@ pub(super) fn rows() -> Vec<Row> {
         .takes::<api::LiftHold<'_>>()
         .gives::<api::HoldLifted>()
         .to(lift_hold::post),
+        Route::new(
+            "POST /v1/cluster/token-jump",
+            "set-token-jump",
+            Permission::Administer,
+            Class::Release,
+        )
+        .mark(Mark::NotWhileDraining)
+        .about(
+            "Switch the token jump on or off",
+            "With the jump on, the first leader after a cold start raises the tokens by 1,000 for \
+             each millisecond since the last change. So nodes that return from an old copy of \
+             their data issue no token again. The action is audited.",
+        )
+        .takes::<api::SetTokenJump<'_>>()
+        .gives::<api::TokenJump>()
+        .fails([(409, Code::Conflict)])
+        .to(cluster::set_token_jump),
     ]
 }

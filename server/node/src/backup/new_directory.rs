@@ -11,9 +11,10 @@ use crate::storage::history::{self, Effects, History, HistorySetup};
 use crate::storage::log::{self, Image};
 use crate::storage::open::{OpenError, agreement, directory, io_error};
 use crate::storage::state::{self, slots};
+use crate::token_jump::TokenJump;
 use crate::types::{CommittedLeader, LogId, Member, Membership, SnapshotMeta, StoredMembership};
 use leasehold_core::restore::{FLOOR_MAX, RestoreError, UsedFloor};
-use leasehold_core::{ClusterId, LockTable, Restore};
+use leasehold_core::{LockTable, Restore};
 use redb::Database;
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
@@ -174,7 +175,7 @@ impl FloorChoice {
                 (table.auto_token_floor(now_ms)?.saturating_add(unrecorded).max(above_used), used)
             }
         };
-        let cluster = ClusterId(runtime::random());
+        let cluster = TokenJump::of(table).new_cluster_id();
         let restore = Restore { cluster, token_floor, now_ms, hold_ms };
         table.clone().restore(&restore)?;
 

@@ -45,6 +45,29 @@ impl FollowerReads {
     }
 }
 
+/// Makes a follower a [witness](crate::cluster::witness) whenever it is none. It never returns.
+pub(crate) async fn stay_witness(replica: &Replica) {
+    /// A starting node is not ready meanwhile.
+    const ASK_AGAIN: Duration = Duration::from_millis(20);
+    /// A log is seldom cut off, and a failover rarely follows another at once.
+    const LOOK_AGAIN: Duration = Duration::from_millis(200);
+
+    loop {
+        // Its connection is not kept, since it is so seldom needed.
+        let mut reads = None;
+        while !replica.witnesses.is_witness() {
+            let reads = reads.get_or_insert_with(|| FollowerReads::start(replica.identity.clone()));
+            let as_of = replica.witnesses.log_version();
+            match reads.catch_up(replica).await {
+                Ok(()) => replica.witnesses.become_witness(as_of),
+                Err(_) => runtime::sleep(ASK_AGAIN).await,
+            }
+        }
+        drop(reads);
+        runtime::sleep(LOOK_AGAIN).await;
+    }
+}
+
 struct AskLeader {
     us: Arc<Identity>,
     line: Option<(Leader, PeerClient)>,

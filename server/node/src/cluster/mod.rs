@@ -14,3 +14,4 @@ pub(crate) mod staleness;
 pub(crate) mod start_error;
 pub(crate) mod status;
 pub(crate) mod vote_guard;
+pub(crate) mod witness;

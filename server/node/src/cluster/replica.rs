@@ -6,6 +6,7 @@ use crate::cluster::network_state::SharedNetworkState;
 use crate::cluster::peers::Identity;
 use crate::cluster::staleness::Contact;
 use crate::cluster::vote_guard::VoteGuard;
+use crate::cluster::witness::Witnesses;
 use crate::config::Timing;
 use crate::runtime::{self, Latch};
 use crate::status::Members;
@@ -27,6 +28,7 @@ pub(crate) struct Replica {
     pub(crate) identity: Arc<Identity>,
     pub(crate) contact: Arc<Contact>,
     pub(crate) guard: Arc<VoteGuard>,
+    pub(crate) witnesses: Arc<Witnesses>,
     pub(crate) network: SharedNetworkState,
     pub(crate) timing: Timing,
     pub(crate) membership: MembershipState,

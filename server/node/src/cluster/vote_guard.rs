@@ -33,7 +33,7 @@ use std::time::Instant;
 use tokio::sync::watch;
 
 /// No node has this id.
-const NOBODY: u64 = u64::MAX;
+pub(crate) const NOBODY: u64 = u64::MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stance {

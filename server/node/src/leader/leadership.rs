@@ -12,15 +12,14 @@ use crate::cluster::replica::Replica;
 use crate::cluster::vote_guard::force_vote;
 use crate::config::Timing;
 use crate::leader::batcher::Batcher;
+use crate::leader::debts;
 use crate::leader::hub::Hub;
-use crate::leader::takeover::Takeover;
+use crate::leader::takeover::{Seed, Takeover};
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::history::History;
 use crate::token_floor::TokenFloor;
-use crate::types::{Batch, CommittedLeader};
-use leasehold_core::command::{Action, Administer};
-use leasehold_core::{Command, Limits, Principal};
+use crate::types::CommittedLeader;
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,8 +38,7 @@ pub(crate) struct Leadership {
     pub(crate) leading: watch::Sender<Option<CommittedLeader>>,
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) history: History,
-    /// The limits of a cluster that is founded here.
-    pub(crate) seed: Limits,
+    pub(crate) seed: Seed,
     pub(crate) token_floor: TokenFloor,
 }
 
@@ -135,9 +133,11 @@ impl Leadership {
         if self.confirmer.confirm().await.is_err() || !self.begin_history().await {
             return false;
         }
-        if !self.pay_hold().await || self.leader() != Some(leader) {
+        let log_version = self.replica.witnesses.log_version();
+        if !debts::pay(&self.replica, leader).await || self.leader() != Some(leader) {
             return false;
         }
+        self.replica.witnesses.become_witness(log_version);
         // The table is held, so that no entry of this term is applied before its deadlines start.
         let table = self.replica.shared.table.read();
         self.hub.begin(leader.term, won_at, &table);
@@ -159,34 +159,6 @@ impl Leadership {
         };
         runtime::spawn(takeover.run());
         true
-    }
-
-    /// Commits the hold that this node owes, if any. It precedes all other commands: even a release
-    /// could issue a token to a waiter. Every voter has agreed to it, and so knows its version.
-    async fn pay_hold(&self) -> bool {
-        let owed = self.replica.guard.log_end().owed;
-        let is_pending = || owed.is_pending(&self.replica.shared.table.read());
-        if is_pending() {
-            let order = Administer {
-                by: Principal::service(),
-                source: format!("node {}", self.replica.id).into(),
-                reason: format!(
-                    "the end of the log may be lost; tokens go on above {}",
-                    owed.floor
-                )
-                .into(),
-                action: Action::Hold { floor: owed.floor, ttl_ms: owed.ttl_ms },
-            };
-            let commands = vec![
-                Command::RaiseLevel { to: Command::FOURTH },
-                Command::Administer(order.into()),
-            ];
-            let batch = Batch { proposer: 0, seq: 0, at_ms: runtime::wall_clock_ms(), commands };
-            let written = self.replica.raft.client_write(Arc::new(batch));
-            let _ =
-                runtime::timeout_at(runtime::now() + self.replica.timing.election(), written).await;
-        }
-        !is_pending()
     }
 
     /// Marks a restored history as complete from now on, when its hold starts. This must precede

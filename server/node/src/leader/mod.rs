@@ -2,6 +2,7 @@
 
 pub(crate) mod batcher;
 pub(crate) mod command_level;
+pub(crate) mod debts;
 pub(crate) mod groups;
 pub(crate) mod hub;
 pub(crate) mod leadership;

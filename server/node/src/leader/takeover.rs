@@ -7,15 +7,23 @@ use crate::leader::propose::Class;
 use crate::runtime;
 use crate::storage::history::History;
 use crate::token_floor::TokenFloor;
+use crate::token_jump::TokenJump;
 use crate::types::CommittedLeader;
 use leasehold_core::command::{Action, Administer, ClusterChange, Stage};
-use leasehold_core::{ClusterId, Command, Limits, LockTable};
+use leasehold_core::{Command, Limits, LockTable};
 use std::sync::Arc;
 use std::time::Duration;
 
 const OFFER_AGAIN: Duration = Duration::from_millis(50);
 /// How far back the audit is read for the last change of the cluster.
 const AUDIT_READ: usize = 16;
+
+/// The settings of a cluster that is founded here.
+#[derive(Clone)]
+pub(crate) struct Seed {
+    pub(crate) limits: Limits,
+    pub(crate) token_jump: TokenJump,
+}
 
 pub(crate) struct Takeover {
     pub(crate) replica: Arc<Replica>,
@@ -24,8 +32,7 @@ pub(crate) struct Takeover {
     pub(crate) history: History,
     /// The last change that earlier leaders made.
     pub(crate) revision: u64,
-    /// The limits of a cluster that is founded here.
-    pub(crate) seed: Limits,
+    pub(crate) seed: Seed,
     pub(crate) token_floor: TokenFloor,
 }
 
@@ -43,8 +50,8 @@ impl Takeover {
         if is_new {
             self.raise_token_floor().await;
             let found = Command::Found {
-                cluster: ClusterId(runtime::random()),
-                limits: Box::new(self.seed.clone()),
+                cluster: self.seed.token_jump.new_cluster_id(),
+                limits: Box::new(self.seed.limits.clone()),
             };
             self.offer_while(|table| table.cluster().is_none().then(|| found.clone())).await;
         }

@@ -272,14 +272,19 @@ impl Founding<'_> {
         }
         let relocation = Relocation { replica: self.replica, config };
         tokio::select! {
-            recovered = raft.wait_for_recovery(None) => {
-                recovered.map_err(|cause| StartError::Recovery { cause: cause.to_string() })?;
-            }
+            completed = self.until_complete() => completed?,
             () = self.report_progress(&relocation) => {}
             () = relocation.follow() => {}
         }
+        Ok(())
+    }
+
+    async fn until_complete(&self) -> Result<(), StartError> {
+        let recovered = self.replica.raft.wait_for_recovery(None).await;
+        recovered.map_err(|cause| StartError::Recovery { cause: cause.to_string() })?;
         // The first leader writes the entry that founds the cluster.
-        while self.replica.shared.table.read().cluster().is_none() || self.prepares_alone() {
+        let is_founded = || self.replica.shared.table.read().cluster().is_some();
+        while !is_founded() || !self.replica.witnesses.is_witness() || self.prepares_alone() {
             runtime::sleep(LOOK_AGAIN).await;
         }
         Ok(())
@@ -313,7 +318,10 @@ impl Founding<'_> {
         let metrics = self.replica.raft.metrics().borrow_watched().clone();
         let committed = metrics.cluster_committed.map(|id| id.index);
         if committed.is_some() && committed >= metrics.last_log_index {
-            return "the log to be applied".to_owned();
+            return match metrics.last_applied.map(|id| id.index) >= committed {
+                true => "the leader to confirm its log".to_owned(),
+                false => "the log to be applied".to_owned(),
+            };
         }
         let round = self.survey.round().await;
         if let Some(leader) = OwnMembership::of(self.replica).stranger_to(&round) {

@@ -33,8 +33,8 @@ const FOLLOW_EVERY: Duration = Duration::from_millis(500);
 pub(crate) const ADVICE: &str = "This node has a new address. If all nodes have moved and the old \
     ones are stopped for good, run `leasehold cluster confirm-move` once. Never do that on a copy \
     of a cluster: the command cannot detect original nodes that are stopped or in another \
-    network. Data from a volume snapshot needs `leasehold recover` instead, or tokens are issued \
-    twice";
+    network. Data from a volume snapshot needs `leasehold recover` instead, or held locks are \
+    granted again";
 
 /// A move that an admin has confirmed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use super::{ClusterParts, Inner, LeaderParts, Node};
 use crate::cluster::confirm::Confirmer;
 use crate::cluster::digests::DigestCheck;
 use crate::cluster::failover::Failover;
-use crate::cluster::follower_reads::FollowerReads;
+use crate::cluster::follower_reads::{FollowerReads, stay_witness};
 use crate::cluster::membership_state::MembershipState;
 use crate::cluster::peers::{Forwarder, Host, Identity, PeerListener, Peers, monitor_members};
 use crate::cluster::replica::Replica;
@@ -13,6 +13,7 @@ use crate::cluster::staleness::Contact;
 use crate::cluster::start_error::StartError;
 use crate::cluster::status::Survey;
 use crate::cluster::vote_guard::VoteGuard;
+use crate::cluster::witness::Witnesses;
 use crate::config::NodeConfig;
 use crate::forwarded::Answers;
 use crate::leader::batcher::Batcher;
@@ -22,6 +23,7 @@ use crate::leader::lease_timer::LeaseTimer;
 use crate::leader::quota::Quota;
 use crate::leader::refusals::Refusals;
 use crate::leader::stall::StallWatch;
+use crate::leader::takeover::Seed;
 use crate::membership::founding::Founding;
 use crate::membership::{Reconfigurer, Upkeep};
 use crate::metrics::Metrics;
@@ -215,6 +217,8 @@ impl Node {
                 shared: replica.shared.clone(),
                 contact: replica.contact.clone(),
                 guard: replica.guard.clone(),
+                witnesses: replica.witnesses.clone(),
+                leading: replica.leading.clone(),
                 metrics: metrics.clone(),
                 early_pre_vote: Arc::new(move |ask| failover.grant(ask)),
                 answers: cluster.answers.clone(),
@@ -229,10 +233,12 @@ impl Node {
             Upkeep::new(cluster.reconfigurer.clone(), leader.reserve.clone(), metrics.clone());
         let disk = leader.reserve.clone().run(self.inner.history.clone());
         let marks = watermark.keep(replica.shared.clone(), fatal.clone());
+        let replica = replica.clone();
         self.spawn_vital("upkeep", async move {
             // They keep the files open, so a shutdown does not wait for their rounds to end.
             tokio::select! {
                 () = upkeep.run() => {}
+                () = stay_witness(&replica) => {}
                 () = disk => {}
                 () = marks => {}
                 _ = stop.wait_for(|stop| *stop) => {}
@@ -279,7 +285,7 @@ impl Node {
             metrics: metrics.clone(),
             history: history.clone(),
             leading,
-            seed: config.limits.clone(),
+            seed: Seed { limits: config.limits.clone(), token_jump: config.token_jump },
             token_floor: config.token_floor,
         };
         let timer = LeaseTimer {
@@ -330,12 +336,19 @@ async fn start_raft(
     let raft_config =
         config.raft().validate().map_err(|cause| StartError::Settings(cause.to_string()))?;
     let contact = Arc::new(Contact::new());
+    let witnesses = Arc::new(Witnesses::new(opened.node, opened.log.clone(), contact.clone()));
+    let peers = Peers {
+        us: identity.clone(),
+        contact: contact.clone(),
+        witnesses: witnesses.clone(),
+        timing: config.timing,
+    };
     let replayed = replay(opened.log.clone(), opened.machine.clone()).await;
     replayed.map_err(|cause| StartError::damaged(cause, config))?;
     let raft = crate::Raft::new(
         opened.node,
         Arc::new(raft_config),
-        Peers::new(identity.clone(), contact.clone(), config.timing),
+        peers,
         opened.log.clone(),
         opened.machine.clone(),
     )
@@ -349,6 +362,7 @@ async fn start_raft(
     let guard = VoteGuard::new(raft.clone(), opened, fatal.clone(), runtime::now() + alone_for);
     Ok(Arc::new(Replica {
         guard: Arc::new(guard),
+        witnesses,
         id: opened.node,
         raft,
         shared: opened.shared.clone(),

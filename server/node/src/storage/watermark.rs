@@ -1,8 +1,9 @@
 //! A small file that says how far the log has come, so that a start can tell if the log went back.
 //!
 //! It is written after each sync of the log and before the acknowledgement, but synced only once a
-//! second and with each vote: a second sync would double the time of a commit. So it is exact while
-//! the machine keeps running. After a power cut its vote is, and the rest is a lower bound.
+//! second, with each vote and with each raised token floor: a second sync would double the time of a
+//! commit. So it is exact while the machine keeps running. After a power cut its vote is, and the
+//! rest is a lower bound.
 //!
 //! The file has two copies. Each commit overwrites the first. The second changes only while the
 //! first is durable, so a power cut never takes both.
@@ -46,6 +47,9 @@ pub(crate) struct Watermark {
     /// A copy for readers, whom a disk that hangs must not block.
     end: Mutex<LogEnd>,
     unsynced: AtomicBool,
+    /// The next commit raises the token floor. Without it in the marks, the floor of a later grant
+    /// pause could lie below the tokens, and the pause would count as over.
+    raises_floor: AtomicBool,
     /// The open files of the node with their device and inode, the log first.
     files: Vec<(PathBuf, (u64, u64))>,
 }
@@ -111,7 +115,15 @@ impl Watermark {
         let files =
             paths.map(|path| inode(&path).map(|it| (path, it))).collect::<Result<_, _>>()?;
         let (end, marks) = (Mutex::new(marks.end), Mutex::new(marks));
-        Ok(Self { dir, file, marks, end, unsynced: AtomicBool::new(false), files })
+        Ok(Self {
+            dir,
+            file,
+            marks,
+            end,
+            unsynced: AtomicBool::new(false),
+            raises_floor: AtomicBool::new(false),
+            files,
+        })
     }
 
     pub(crate) fn end(&self) -> LogEnd {
@@ -132,6 +144,9 @@ impl Watermark {
     pub(super) fn count(&self, entries: &[Entry]) {
         let mut marks = self.marks.lock();
         entries.iter().for_each(|entry| marks.count(entry));
+        if entries.iter().any(raises_floor) {
+            self.raises_floor.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Records a synced commit. Fails if a restart would not find that commit.
@@ -139,10 +154,12 @@ impl Watermark {
         self.check_paths(&self.files[..1])?;
         let mut marks = self.marks.lock();
         marks.end.last = last;
-        if std::mem::replace(&mut marks.vote, vote) == vote {
-            self.file.write_all_at(&codec::encode_marks(&marks), COPIES[0])?;
-        } else {
+        let has_voted = std::mem::replace(&mut marks.vote, vote) != vote;
+        let has_raised_floor = self.raises_floor.swap(false, Ordering::Relaxed);
+        if has_voted || has_raised_floor {
             write_copies(&self.file, &marks)?;
+        } else {
+            self.file.write_all_at(&codec::encode_marks(&marks), COPIES[0])?;
         }
         *self.end.lock() = marks.end;
         self.unsynced.store(true, Ordering::Release);
@@ -205,6 +222,11 @@ impl LastWill for Watermark {
             let _ = self.file.write_all_at(&codec::encode_marks(&marks), COPIES[0]);
         }
     }
+}
+
+fn raises_floor(entry: &Entry) -> bool {
+    let Payload::Normal(batch) = &entry.payload else { return false };
+    batch.commands.iter().any(|command| matches!(command, Command::RaiseTokenFloor { .. }))
 }
 
 fn write_both(dir: &Path, marks: &Marks) -> io::Result<File> {

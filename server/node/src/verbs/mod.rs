@@ -18,5 +18,6 @@ pub(crate) mod retention;
 pub(crate) mod search;
 pub(crate) mod stats;
 mod teams;
+mod token_jump;
 pub(crate) mod watch;
 pub(crate) mod why;

@@ -27,6 +27,9 @@ pub struct Cluster<'a> {
     /// The authentication settings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<crate::api::closed::ClusterAccess>,
+    /// Whether tokens jump after a cold start. Absent from releases before 0.5.0, where they do not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_jump: Option<bool>,
 }
 
 impl<'a> Cluster<'a> {
@@ -41,6 +44,7 @@ impl<'a> Cluster<'a> {
             nodes,
             network: Vec::new(),
             access: None,
+            token_jump: None,
         }
     }
 
@@ -361,4 +365,46 @@ impl<'a> Shape<'a> for LiftHold<'a> {
 pub struct HoldLifted {
     /// False if grants were not paused.
     pub lifted: bool,
+}
+
+/// `POST /v1/cluster/token-jump`: whether tokens jump after a cold start.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SetTokenJump<'a> {
+    /// With `true`, tokens soon need more than 32 bits.
+    pub enabled: bool,
+    /// The reason, for the audit log: 1 to 512 bytes.
+    #[serde(default, borrow, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::reason")]
+    pub reason: Option<Cow<'a, str>>,
+}
+
+impl SetTokenJump<'_> {
+    /// A request without a reason.
+    #[must_use]
+    pub fn new(enabled: bool) -> Self {
+        Self { enabled, reason: None }
+    }
+}
+
+impl<'a> Shape<'a> for SetTokenJump<'a> {
+    const FIELDS: &'static [Field] =
+        &[Field::required("enabled", Kind::Flag), Field::optional("reason", Kind::Text)];
+}
+
+/// The token jump after a change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct TokenJump {
+    /// Whether tokens jump after a cold start.
+    pub enabled: bool,
+}
+
+impl TokenJump {
+    /// Takes its one field.
+    #[must_use]
+    pub fn new(enabled: bool) -> Self {
+        Self { enabled }
+    }
 }

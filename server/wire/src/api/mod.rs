@@ -86,7 +86,7 @@ pub use closed::{ClusterAccess, MemberAccess, Reopen};
 pub use cluster::{
     AddNode, BackupSaved, ChangeNode, Cluster, ClusterFounded, ClusterNode, Empty, HoldLifted,
     LeadershipTransferred, LiftHold, MemberNetwork, MoveConfirmed, NodeChanged, NodeRole,
-    NodeStanding, TransferLeadership,
+    NodeStanding, SetTokenJump, TokenJump, TransferLeadership,
 };
 pub use code::Code;
 pub use domain::{Domain, DomainReset, SetDomain};

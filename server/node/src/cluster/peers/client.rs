@@ -125,6 +125,11 @@ impl PeerClient {
         }
     }
 
+    /// The process that has answered the last call.
+    pub(super) fn process(&self) -> Option<u64> {
+        self.connection.as_ref().map(|connection| connection.process)
+    }
+
     /// Gives the connection to the member's pool.
     pub(crate) fn release(&mut self) {
         if let Some((pool, connection)) = self.pool().zip(self.connection.take()) {
@@ -366,7 +371,10 @@ impl PeerClient {
             }
             Welcome::Protocol { version, info, membership_view } => {
                 match self.judge(version, &info, &membership_view) {
-                    Ok(()) => Ok((connection, info, membership_view)),
+                    Ok(()) => {
+                        connection.process = info.process();
+                        Ok((connection, info, membership_view))
+                    }
                     Err(why) => Err(connection.unwelcome(why)),
                 }
             }

@@ -10,7 +10,7 @@ use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
 use rustix::io::Errno;
 use std::io;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A peer that reads nothing for this long counts as gone, even if TCP keeps retrying.
 const SENT_WITHIN: Duration = Duration::from_secs(10);
@@ -47,6 +47,8 @@ pub(crate) enum PeerError {
          node still runs at {original}"
     )]
     Copy { address: String, original: SocketAddr },
+    #[error("the process at {address} is new, and no quorum has confirmed this leader since")]
+    NotAdmitted { address: String },
     #[error("{address} sent a reply that does not match the request")]
     OtherAnswer { address: String },
 }
@@ -95,6 +97,9 @@ impl PeerError {
 pub(super) struct Connection {
     pub(super) frames: Frames,
     pub(super) address: String,
+    /// The process at the other end, once it has answered the greeting.
+    pub(super) process: u64,
+    pub(super) opened: Instant,
     appends: LeaderSide,
     /// Set when the connections of its age were found to be dead.
     pub(super) abandoned: Latch,
@@ -102,7 +107,14 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(frames: Frames, address: String) -> Self {
-        Self { frames, address, appends: LeaderSide::default(), abandoned: Latch::default() }
+        Self {
+            frames,
+            address,
+            process: 0,
+            opened: runtime::now(),
+            appends: LeaderSide::default(),
+            abandoned: Latch::default(),
+        }
     }
 
     /// For an idle connection, on which nothing can arrive but its end.

@@ -17,6 +17,7 @@ use crate::storage::log::LogStore;
 use crate::storage::open::Opened;
 use crate::storage::open::directory::Barrier;
 use crate::storage::state::Shared;
+use crate::token_jump::TokenJump;
 use crate::types::{LogId, Member, Outdated, TypeConfig};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::metrics::RaftServerMetrics;
@@ -50,7 +51,7 @@ pub(crate) struct Identity {
     /// The admin who has confirmed a move at this node.
     move_author: Mutex<Option<MoveAuthor>>,
     /// The process that speaks for each member.
-    processes: Mutex<BTreeMap<u64, u64>>,
+    processes: Mutex<BTreeMap<u64, Process>>,
     /// The addresses that the members had before the whole cluster was moved or copied.
     left_behind: OnceLock<BTreeMap<u64, String>>,
     /// See [`Hello::moved_from`].
@@ -64,6 +65,12 @@ pub(crate) struct Identity {
     raft: OnceLock<RaftMetrics>,
     /// Set once this node is found to be too old for its cluster.
     outdated: watch::Sender<Option<Outdated>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Process {
+    id: u64,
+    first_seen: Instant,
 }
 
 /// The caller named in a handshake.
@@ -257,6 +264,17 @@ impl Identity {
         self.raft.get().is_some_and(votes)
     }
 
+    /// Whether a quorum can do without this node. If not, no leader is elected without its knowledge.
+    pub(super) fn is_dispensable(&self) -> bool {
+        let voters =
+            |raft: &RaftMetrics| raft.borrow_watched().membership_config.voter_ids().count();
+        self.raft.get().is_some_and(|raft| voters(raft) > 2)
+    }
+
+    pub(super) fn token_jump(&self) -> TokenJump {
+        TokenJump::of(&self.shared.table.read())
+    }
+
     /// Looks a node up in the newest membership.
     fn known(&self, id: u64) -> Option<Member> {
         match self.raft.get() {
@@ -275,7 +293,7 @@ impl Identity {
     /// Source: Ongaro's dissertation (2014), section 4.1.
     pub(super) fn trusts(&self, caller: &Caller) -> Trust {
         if let Some(known) = self.member_incarnation(caller.id) {
-            let process = self.processes.lock().get(&caller.id).copied();
+            let process = self.processes.lock().get(&caller.id).map(|it| it.id);
             let same = known == caller.incarnation && process.is_none_or(|it| it == caller.process);
             return if same { Trust::Everything } else { Trust::Nothing };
         }

@@ -8,12 +8,13 @@ use crate::cluster::confirm::Confirmer;
 use crate::cluster::reporter::{Reporter, Sources};
 use crate::cluster::staleness::Contact;
 use crate::cluster::vote_guard::VoteGuard;
+use crate::cluster::witness::Witnesses;
 use crate::codec::{self, Unwelcome, Welcome};
 use crate::forwarded::Answers;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::state::Shared;
-use crate::types::{VoteRequest, VoteResponse};
+use crate::types::{CommittedLeader, VoteRequest, VoteResponse};
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
 use std::io;
@@ -52,6 +53,9 @@ pub(crate) struct Host {
     pub(crate) shared: Arc<Shared>,
     pub(crate) contact: Arc<Contact>,
     pub(crate) guard: Arc<VoteGuard>,
+    pub(crate) witnesses: Arc<Witnesses>,
+    /// The term in which this node serves as the leader.
+    pub(crate) leading: watch::Receiver<Option<CommittedLeader>>,
     pub(crate) early_pre_vote: EarlyPreVote,
     pub(crate) metrics: Metrics,
     pub(crate) answers: Answers,
@@ -180,7 +184,7 @@ async fn connection(
     };
     frames.send(Bytes::from(codec::encode_welcome(&welcome))).await?;
     match judged {
-        Ok(_) if !hello.probe => serve(frames, host, Caller::from(&hello)).await,
+        Ok(protocol) if !hello.probe => serve(frames, host, Caller::from(&hello), protocol).await,
         _ => Ok(()),
     }
 }

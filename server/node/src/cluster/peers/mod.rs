@@ -51,7 +51,9 @@ use std::time::Duration;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 /// The oldest and newest protocol version of this binary.
-const PROTOCOLS: (u16, u16) = (1, 1);
+const PROTOCOLS: (u16, u16) = (1, WITNESS_PROTOCOL);
+/// From this version on, a witness says in its vote that it is one.
+const WITNESS_PROTOCOL: u16 = 2;
 /// An entry of 256 KiB plus overhead.
 const FRAME_BYTES_MAX: usize = 320 << 10;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);

@@ -5,10 +5,12 @@ use super::client::PeerClient;
 use super::connection::{Connection, PeerError};
 use super::snapshot;
 use crate::cluster::staleness::Contact;
+use crate::cluster::witness::{Answer, Witnesses};
 use crate::codec::{self, AppendResponse, AppendTiming, Reply};
 use crate::config::Timing;
 use crate::runtime;
 use crate::storage::state::{Snapshot, SnapshotData};
+use crate::token_jump::TokenJump;
 use crate::types::{
     AppendRequest, AppendResult, LogId, Member, TransferRequest, TransferResponse, TypeConfig,
     Vote, VoteRequest, VoteResponse,
@@ -32,21 +34,18 @@ const APPENDED_WITHIN: Duration = Duration::from_secs(10);
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 /// The pause before dialling an unreachable peer again.
 const CONNECT_AGAIN: Duration = Duration::from_millis(200);
+/// A new process is admitted with the next heartbeat that a quorum acknowledges.
+const ADMIT_AGAIN: Duration = Duration::from_millis(10);
 
 type RpcError = RPCError<TypeConfig>;
 
 /// Creates a [`Peer`] for each of openraft's tasks.
 #[derive(Debug, Clone)]
 pub(crate) struct Peers {
-    us: Arc<Identity>,
-    contact: Arc<Contact>,
-    timing: Timing,
-}
-
-impl Peers {
-    pub(crate) fn new(us: Arc<Identity>, contact: Arc<Contact>, timing: Timing) -> Self {
-        Self { us, contact, timing }
-    }
+    pub(crate) us: Arc<Identity>,
+    pub(crate) contact: Arc<Contact>,
+    pub(crate) witnesses: Arc<Witnesses>,
+    pub(crate) timing: Timing,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Peers {
@@ -54,13 +53,14 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Peer {
         let client = PeerClient::new(self.us.clone(), target, node);
-        Peer { client, peers: self.clone(), not_before: None }
+        Peer { id: target, client, peers: self.clone(), not_before: None }
     }
 }
 
 /// Each has its own connection, so a snapshot never delays a heartbeat.
 #[derive(Debug)]
 pub(crate) struct Peer {
+    id: u64,
     client: PeerClient,
     peers: Peers,
     /// The back-off after a failed connect. openraft has none for the heartbeats of its reads.
@@ -93,7 +93,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             if let Some(at) = self.not_before.take() {
                 runtime::sleep_until(at).await;
             }
-            let connection = match self.client.take(CONNECTED_WITHIN).await {
+            let connection = match self.admitted_connection().await {
                 Ok(connection) => connection,
                 Err(cause) => {
                     self.not_before = Some(runtime::now() + CONNECT_AGAIN);
@@ -124,7 +124,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        self.ask_vote(&rpc, false, option).await
+        let term = rpc.vote.leader_id.term;
+        let witnesses = Arc::clone(&self.peers.witnesses);
+        witnesses.note_asked(term, self.id);
+        let answer = self.ask_vote(codec::encode_vote_request(&rpc, false), option).await;
+        witnesses.note_answer(term, self.id, answer.as_ref().ok());
+        Ok(answer?.response)
     }
 
     async fn pre_vote(
@@ -132,7 +137,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        self.ask_vote(&rpc, true, option).await
+        Ok(self.ask_vote(codec::encode_vote_request(&rpc, true), option).await?.response)
     }
 
     async fn full_snapshot(
@@ -142,7 +147,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let sending = snapshot::send(&mut self.client, vote, snapshot);
+        let sending = async {
+            let connection = self.admitted_connection().await.map_err(snapshot::SendError::Peer)?;
+            self.client.put_back(connection);
+            snapshot::send(&mut self.client, vote, snapshot).await
+        };
         tokio::select! {
             sent = sending => sent
                 .map(SnapshotResponse::new)
@@ -165,20 +174,39 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 }
 
 impl Peer {
-    async fn ask_vote(
-        &mut self,
-        rpc: &VoteRequest,
-        pre: bool,
-        option: RPCOption,
-    ) -> Result<VoteResponse, RpcError> {
-        let message = codec::encode_vote_request(rpc, pre);
+    async fn ask_vote(&mut self, message: Vec<u8>, option: RPCOption) -> Result<Answer, RpcError> {
         // Use the longer time-out: the voter syncs before it responds.
         let reply = self.client.call(message, option.hard_ttl()).await;
+        let process = self.client.process().unwrap_or_default();
         self.client.release();
         match reply.map_err(rpc_error)? {
-            Reply::Vote(response) => Ok(response),
+            Reply::Vote(response) => Ok(Answer { response, process, is_witness: false }),
+            Reply::WitnessVote(response) => Ok(Answer { response, process, is_witness: true }),
             other => Err(unexpected(&other)),
         }
+    }
+
+    /// A connection to a process that may count towards this leader's quorum. See
+    /// [W4](crate::cluster::witness).
+    async fn admitted_connection(&mut self) -> Result<Connection, PeerError> {
+        let connection = self.client.take(CONNECTED_WITHIN).await?;
+        let Peers { us, witnesses, timing, .. } = &self.peers;
+        let since = us.first_seen(self.id, connection.process).unwrap_or(connection.opened);
+        let is_admitted = || {
+            witnesses.admits(self.id, connection.process, since)
+                || !us.is_dispensable()
+                || us.token_jump() == TokenJump::Off
+        };
+        let give_up_at = runtime::now() + timing.awake();
+        while !is_admitted() {
+            if runtime::now() >= give_up_at {
+                let address = connection.address.clone();
+                self.client.put_back(connection);
+                return Err(PeerError::NotAdmitted { address });
+            }
+            runtime::sleep(ADMIT_AGAIN).await;
+        }
+        Ok(connection)
     }
 }
 
@@ -338,6 +366,7 @@ fn rpc_error(cause: PeerError) -> RpcError {
         PeerError::Connect { .. }
         | PeerError::Silent { .. }
         | PeerError::Unwelcome { .. }
+        | PeerError::NotAdmitted { .. }
         | PeerError::Unable { .. } => RPCError::Unreachable(Unreachable::new(&cause)),
         cause => RPCError::Network(NetworkError::new(&cause)),
     }
@@ -380,7 +409,12 @@ mod tests {
 
     async fn peer_of(node: &Node, member: &Member) -> Peer {
         let replica = &node.inner.replica;
-        let mut peers = Peers::new(replica.identity.clone(), replica.contact.clone(), Timing::LAN);
+        let mut peers = Peers {
+            us: replica.identity.clone(),
+            contact: replica.contact.clone(),
+            witnesses: replica.witnesses.clone(),
+            timing: Timing::LAN,
+        };
         peers.new_client(2, member).await
     }
 

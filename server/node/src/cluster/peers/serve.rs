@@ -4,7 +4,7 @@ use super::append_age::FollowerSide;
 use super::identity::{Caller, Trust};
 use super::listener::Host;
 use super::snapshot::Arriving;
-use super::{Frames, HANDSHAKE_WITHIN};
+use super::{Frames, HANDSHAKE_WITHIN, WITNESS_PROTOCOL};
 use crate::codec::{
     self, AppendResponse, AppendTiming, DecodeError, PeerRequest, Reply, SnapshotRequest,
 };
@@ -31,11 +31,15 @@ const WINDOW: usize = 64;
 /// A disk that is silent for longer has failed, and the leader must not count on its node.
 const SYNC_MAX: Duration = Duration::from_secs(10);
 
+/// How long a read waits for a new leader to serve. That takes one commit at most.
+const SERVES_WITHIN: Duration = Duration::from_millis(500);
+
 type Appended = Result<AppendResult, Fatal<TypeConfig>>;
 
 struct Serving {
     host: Host,
     caller: Caller,
+    protocol: u16,
     appends: Option<Appends>,
     clock: FollowerSide,
     snapshot: Option<Arriving>,
@@ -53,9 +57,14 @@ struct Appends {
 }
 
 /// Serves until the peer disconnects or violates the protocol.
-pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io::Result<()> {
+pub(super) async fn serve(
+    mut frames: Frames,
+    host: Host,
+    caller: Caller,
+    protocol: u16,
+) -> io::Result<()> {
     let (appends, clock, snapshot, open) = Default::default();
-    let mut serving = Serving { host, caller, appends, clock, snapshot, open };
+    let mut serving = Serving { host, caller, protocol, appends, clock, snapshot, open };
     loop {
         let response = tokio::select! {
             biased;
@@ -198,10 +207,11 @@ impl Serving {
             {
                 Some(Reply::Vote(refusal))
             }
-            PeerRequest::Vote(ask) => Some(self.host.vote(ask).await),
+            PeerRequest::Vote(ask) => Some(self.host.vote(ask, self.protocol).await),
             PeerRequest::TransferVote(ask) => {
                 let leadership_transfer_from = self.host.leader_before(&ask.vote);
-                Some(self.host.vote(VoteRequest { leadership_transfer_from, ..ask }).await)
+                let ask = VoteRequest { leadership_transfer_from, ..ask };
+                Some(self.host.vote(ask, self.protocol).await)
             }
             PeerRequest::PreVote(ask) if let Some(grant) = (self.host.early_pre_vote)(&ask) => {
                 Some(Reply::Vote(grant))
@@ -346,8 +356,15 @@ impl Host {
         }
     }
 
-    async fn vote(&self, ask: VoteRequest) -> Reply {
-        respond(self.raft.vote(ask).await, Reply::Vote)
+    async fn vote(&self, ask: VoteRequest, protocol: u16) -> Reply {
+        // Both before and after, so that it holds for the log that the response names.
+        let was_witness = self.witnesses.is_witness();
+        let voted = self.raft.vote(ask).await;
+        let is_witness = was_witness && self.witnesses.is_witness();
+        match is_witness && protocol >= WITNESS_PROTOCOL {
+            true => respond(voted, Reply::WitnessVote),
+            false => respond(voted, Reply::Vote),
+        }
     }
 
     /// This node's vote, if it is of the term before the candidate's. Raft wants the vote of the
@@ -367,9 +384,18 @@ impl Host {
         }
     }
 
-    /// An index that covers every write acknowledged before this request.
+    /// An index that covers every write acknowledged before this request, and what the leader has
+    /// had to commit before it could serve.
     async fn read_index(&self) -> Result<u64, &'static str> {
-        self.confirmer.confirm().await.map_err(|_| "this node is not the leader")?;
+        const NOT_LEADING: &str = "this node is not the leader";
+
+        let term = self.confirmer.confirm().await.map_err(|_| NOT_LEADING)?;
+        let mut leading = self.leading.clone();
+        let serves =
+            async { leading.wait_for(|it| it.is_some_and(|it| it.term == term)).await.is_ok() };
+        if runtime::timeout_at(runtime::now() + SERVES_WITHIN, serves).await != Some(true) {
+            return Err(NOT_LEADING);
+        }
         Ok(self.shared.applied().map_or(0, |id| id.index))
     }
 
@@ -436,9 +462,10 @@ impl Host {
         self.us.stop_barred(format!(
             "log entry {} is committed on node {}, but the log of its leader, node {}, conflicts \
              with it: other members have lost acknowledged writes, or were restored from copies. \
-             Tokens may be issued twice: restart the other members with `--token-floor auto \
-             --fence-url URL` or `--token-floor N` above {}. Then run `leasehold cluster remove \
-             {1}`, and join an empty node under a new id",
+             Run `leasehold cluster remove {1}`, and join an empty node under a new id. Unless \
+             `leasehold cluster status` shows the token jump as on, tokens may be issued twice: \
+             restart the other members with `--token-floor auto --fence-url URL` or \
+             `--token-floor N` above {}",
             ours.index,
             self.us.id(),
             leader.leader_id.voted_for,

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Reply {
     Append(AppendResponse),
     Vote(VoteResponse),
+    /// The vote of a [witness](crate::cluster::witness).
+    WitnessVote(VoteResponse),
     Transfer(TransferResponse),
     /// The receiver's vote after it installed the snapshot.
     Snapshot(Vote),
@@ -46,11 +48,7 @@ enum SentReply {
     AppendedTo(Option<StoredLogId>),
     Conflict,
     HigherVote(StoredVote),
-    Vote {
-        vote: StoredVote,
-        granted: bool,
-        last: Option<StoredLogId>,
-    },
+    Vote(SentVoteResponse),
     Transferred,
     VoteChanged {
         expected: StoredVote,
@@ -69,6 +67,26 @@ enum SentReply {
     Status(Vec<u8>),
     Digests(KnownDigests),
     Report(Option<Vec<u8>>),
+    WitnessVote(SentVoteResponse),
+}
+
+#[derive(Serialize, Deserialize)]
+struct SentVoteResponse {
+    vote: StoredVote,
+    granted: bool,
+    last: Option<StoredLogId>,
+}
+
+fn vote_response_out(response: &VoteResponse) -> SentVoteResponse {
+    SentVoteResponse {
+        vote: vote_out(&response.vote),
+        granted: response.vote_granted,
+        last: response.last_log_id.map(log_id_out),
+    }
+}
+
+fn vote_response_in(sent: SentVoteResponse) -> VoteResponse {
+    VoteResponse::new(vote_in(sent.vote), sent.last.map(log_id_in), sent.granted)
 }
 
 pub(crate) fn encode_reply(reply: &Reply) -> Vec<u8> {
@@ -87,11 +105,8 @@ fn reply_out(reply: &Reply) -> SentReply {
         }
         Reply::Append(AppendResponse::Conflict) => SentReply::Conflict,
         Reply::Append(AppendResponse::HigherVote(vote)) => SentReply::HigherVote(vote_out(vote)),
-        Reply::Vote(reply) => SentReply::Vote {
-            vote: vote_out(&reply.vote),
-            granted: reply.vote_granted,
-            last: reply.last_log_id.map(log_id_out),
-        },
+        Reply::Vote(response) => SentReply::Vote(vote_response_out(response)),
+        Reply::WitnessVote(response) => SentReply::WitnessVote(vote_response_out(response)),
         Reply::Transfer(Ok(())) => SentReply::Transferred,
         Reply::Transfer(Err(TransferRefusal::VoteChanged { expected, actual })) => {
             SentReply::VoteChanged { expected: vote_out(expected), actual: vote_out(actual) }
@@ -120,9 +135,8 @@ fn reply_in(sent: SentReply) -> Result<Reply, DecodeError> {
         SentReply::AppendedTo(to) => Reply::Append(AppendResponse::PartialSuccess(id(to))),
         SentReply::Conflict => Reply::Append(AppendResponse::Conflict),
         SentReply::HigherVote(vote) => Reply::Append(AppendResponse::HigherVote(vote_in(vote))),
-        SentReply::Vote { vote, granted, last } => {
-            Reply::Vote(VoteResponse::new(vote_in(vote), id(last), granted))
-        }
+        SentReply::Vote(sent) => Reply::Vote(vote_response_in(sent)),
+        SentReply::WitnessVote(sent) => Reply::WitnessVote(vote_response_in(sent)),
         SentReply::Transferred => Reply::Transfer(Ok(())),
         SentReply::VoteChanged { expected, actual } => {
             let (expected, actual) = (vote_in(expected), vote_in(actual));

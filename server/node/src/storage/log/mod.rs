@@ -186,6 +186,11 @@ impl LogStore {
         self.core.view.contents.lock().holds(id)
     }
 
+    /// Rises whenever the log may have lost an entry to a leader that lacks it.
+    pub(crate) fn rewrites(&self) -> u64 {
+        self.core.view.tail.lock().rewrites
+    }
+
     /// Persists beside the vote that this node has been a member. Only the first call writes.
     pub(crate) fn note_member(&self) {
         if !self.core.view.was_member.swap(true, Ordering::Relaxed)

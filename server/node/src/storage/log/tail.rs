@@ -8,6 +8,8 @@ use std::collections::VecDeque;
 use std::io;
 
 pub(super) struct Tail {
+    /// How often a leader has cut off the end of the log, or has replaced it with a snapshot.
+    pub(super) rewrites: u64,
     /// Consecutive entries through `last`.
     slots: VecDeque<Slot>,
     /// Bytes of the durable ones among them.
@@ -36,7 +38,7 @@ pub(super) enum Plan {
 impl Tail {
     pub(super) fn new(found: &Contents, bytes_max: usize) -> Self {
         let (origin, last, purged) = (found.first_index(), found.last(), found.purged);
-        Self { slots: VecDeque::new(), bytes: 0, bytes_max, origin, last, purged }
+        Self { slots: VecDeque::new(), bytes: 0, bytes_max, origin, last, purged, rewrites: 0 }
     }
 
     pub(super) fn last(&self) -> Option<LogId> {
@@ -88,6 +90,7 @@ impl Tail {
             self.forget(slot);
         }
         self.last = keep.max(self.purged);
+        self.rewrites += 1;
     }
 
     pub(super) fn purge(&mut self, upto: LogId) {
@@ -95,8 +98,11 @@ impl Tail {
             let slot = self.slots.pop_front();
             self.forget(slot);
         }
-        self.purged = self.purged.max(Some(upto));
         // A snapshot can reach beyond the end of the log.
+        if self.last.is_some() && self.last < Some(upto) {
+            self.rewrites += 1;
+        }
+        self.purged = self.purged.max(Some(upto));
         if self.next_index() <= upto.index + 1 {
             self.last = self.purged;
         }

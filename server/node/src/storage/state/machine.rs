@@ -15,6 +15,7 @@ use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Entries applied per lock of the table. This bounds how long readers wait.
@@ -99,6 +100,7 @@ impl StateMachine {
         // Before the sink: a request that it wakes may look up the ended grant or the catalog at once.
         self.history.record(&applied.events, id.index);
         self.shared.publish_catalog(table);
+        self.shared.stamped_term.store(term, Ordering::Relaxed);
         self.sink.applied(id.index, term, batch, applied, table, began);
     }
 }

@@ -34,6 +34,7 @@ use digests::Digests;
 use leasehold_core::{Applied, Catalog, LockTable};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 use tokio::sync::watch;
 
@@ -65,6 +66,8 @@ pub(crate) struct Shared {
     pub(crate) digests: Arc<Digests>,
     /// The catalog of `table`. Changed only under its write lock.
     pub(crate) catalog: watch::Sender<Catalog>,
+    /// The term of the last batch that this process has applied, or 0.
+    pub(crate) stamped_term: AtomicU64,
 }
 
 /// The last applied entry and membership.
@@ -78,7 +81,13 @@ impl Shared {
     pub(crate) fn new(table: LockTable, position: Position) -> Self {
         let digests = Arc::default();
         let catalog = watch::Sender::new(table.catalog().clone());
-        Self { table: held::Lock::new(table), position: Mutex::new(position), digests, catalog }
+        Self {
+            table: held::Lock::new(table),
+            position: Mutex::new(position),
+            digests,
+            catalog,
+            stamped_term: AtomicU64::new(0),
+        }
     }
 
     fn publish_catalog(&self, table: &LockTable) {

@@ -1,13 +1,13 @@
 //! Where the other members are, and which process speaks for each. `copies` has the rules.
 
-use super::{Caller, Identity, Trust, member_of};
+use super::{Caller, Identity, Process, Trust, member_of};
 use crate::codec::{Hello, MoveAuthor, NodeInfo, Reached};
 use crate::runtime;
 use crate::types::{LogId, Member, StoredMembership};
 use openraft::async_runtime::WatchReceiver as _;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long a second process under a member's identity is reported.
 const TWIN_REMEMBERED: Duration = Duration::from_secs(900);
@@ -91,9 +91,11 @@ impl Identity {
         if self.is_other_member(id, info.incarnation) {
             let mut processes = self.processes.lock();
             processes.retain(|id, _| self.known(*id).is_some());
-            let before = processes.insert(id, info.process());
+            let is_replaced = processes.get(&id).is_some_and(|known| known.id != info.process());
+            if is_replaced || !processes.contains_key(&id) {
+                processes.insert(id, Process { id: info.process(), first_seen: runtime::now() });
+            }
             drop(processes);
-            let is_replaced = before.is_some_and(|before| before != info.process());
             if let Some(pool) = self.pools.of(id).filter(|_| is_replaced) {
                 pool.abandon_connections();
             }
@@ -134,7 +136,13 @@ impl Identity {
 
     /// Whether this is not the process that speaks for the member.
     pub(in crate::cluster::peers) fn is_new_process(&self, id: u64, info: &NodeInfo) -> bool {
-        self.processes.lock().get(&id) != Some(&info.process())
+        self.first_seen(id, info.process()).is_none()
+    }
+
+    /// When this node first met the process, if that speaks for the member.
+    pub(in crate::cluster::peers) fn first_seen(&self, id: u64, process: u64) -> Option<Instant> {
+        let known = *self.processes.lock().get(&id)?;
+        (known.id == process).then_some(known.first_seen)
     }
 
     /// The member as which a process calls that does not speak for it yet.

@@ -1,0 +1,185 @@
+//! Tells a failover from a cold start, after which the nodes may run on old copies of their data.
+//!
+//! A process cannot know what its directory once held, but it forgets nothing while it runs. So:
+//!
+//! - **W1** A process is a *witness* from when it has all that a serving leader had committed, until
+//!   a leader cuts off or replaces its log. A node is not ready before it is one.
+//! - **W2** A voter tells a candidate whether it is a witness. It vouches for the candidate if it has
+//!   entered that term, and the candidate's log holds all of its own.
+//! - **W3** An election is a cold start if those who do not vouch for the winner are a quorum. They
+//!   could have committed entries that nobody remembers.
+//! - **W4** A leader sends nothing to a process that is newer than its election, until a quorum of
+//!   the others has acknowledged it. Otherwise a deposed leader that was frozen would go on with
+//!   followers who have forgotten its successor, and no election would decide W3.
+
+use crate::cluster::staleness::Contact;
+use crate::runtime;
+use crate::storage::log::LogStore;
+use crate::types::{LeaderId, LogId, Membership, VoteResponse};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+#[derive(Debug)]
+pub(crate) struct Witnesses {
+    id: u64,
+    log: LogStore,
+    contact: Arc<Contact>,
+    /// [`LogStore::rewrites`] when this process last became a witness.
+    witness_as_of: Mutex<Option<u64>>,
+    campaign: watch::Sender<Campaign>,
+}
+
+/// The last election in which this node has asked for votes.
+#[derive(Debug, Default)]
+struct Campaign {
+    term: u64,
+    began: Option<Instant>,
+    /// The voters that have been asked, and whose call has not ended.
+    awaited: BTreeSet<u64>,
+    /// The voters that have entered the term.
+    ballots: BTreeMap<u64, Ballot>,
+}
+
+/// What a voter has answered.
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub(crate) response: VoteResponse,
+    pub(crate) process: u64,
+    pub(crate) is_witness: bool,
+}
+
+#[derive(Debug)]
+struct Ballot {
+    process: u64,
+    is_witness: bool,
+    last: Option<LogId>,
+}
+
+/// Taken before a process learns what is committed, because its log may change meanwhile.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LogVersion(u64);
+
+impl Witnesses {
+    pub(crate) fn new(id: u64, log: LogStore, contact: Arc<Contact>) -> Self {
+        Self { id, log, contact, witness_as_of: Mutex::default(), campaign: Default::default() }
+    }
+
+    pub(crate) fn is_witness(&self) -> bool {
+        *self.witness_as_of.lock() == Some(self.log.rewrites())
+    }
+
+    pub(crate) fn log_version(&self) -> LogVersion {
+        LogVersion(self.log.rewrites())
+    }
+
+    /// W1.
+    pub(crate) fn become_witness(&self, as_of: LogVersion) {
+        *self.witness_as_of.lock() = Some(as_of.0);
+    }
+
+    /// Call it before the request is sent.
+    pub(crate) fn note_asked(&self, term: u64, voter: u64) {
+        self.campaign.send_modify(|campaign| {
+            if term > campaign.term {
+                *campaign = Campaign { term, began: Some(runtime::now()), ..Campaign::default() };
+            }
+            if term == campaign.term {
+                campaign.awaited.insert(voter);
+            }
+        });
+    }
+
+    /// Call it before Raft counts the vote. `None` is a call that has failed.
+    pub(crate) fn note_answer(&self, term: u64, voter: u64, answer: Option<&Answer>) {
+        let ours = LeaderId { term, voted_for: self.id };
+        self.campaign.send_modify(|campaign| {
+            if term != campaign.term {
+                return;
+            }
+            campaign.awaited.remove(&voter);
+            // A voter refuses if the first append has overtaken the request, but it follows.
+            if let Some(answer) = answer.filter(|it| it.response.vote.leader_id == ours) {
+                let Answer { process, is_witness, .. } = *answer;
+                let last = answer.response.last_log_id;
+                campaign.ballots.insert(voter, Ballot { process, is_witness, last });
+            }
+        });
+    }
+
+    /// W3, for the winner of `term`. Raft stops counting at the first quorum, so this waits for the
+    /// other answers while they could change the result.
+    pub(crate) async fn is_cold_start(
+        &self,
+        term: u64,
+        members: &Membership,
+        within: Duration,
+    ) -> bool {
+        let is_cold = |campaign: &Campaign| is_cold(members, &self.vouchers(campaign, term));
+        let mut campaign = self.campaign.subscribe();
+        let decided = async {
+            let _ = campaign.wait_for(|it| it.awaited.is_empty() || !is_cold(it)).await;
+        };
+        runtime::timeout_at(runtime::now() + within, decided).await;
+        is_cold(&self.campaign.borrow())
+    }
+
+    /// W2.
+    fn vouchers(&self, campaign: &Campaign, term: u64) -> BTreeSet<u64> {
+        let holds = |last: LogId| last.leader_id.term == term || self.log.holds(last);
+        let mut vouchers = BTreeSet::new();
+        if self.is_witness() {
+            vouchers.insert(self.id);
+        }
+        for (voter, ballot) in &campaign.ballots {
+            if campaign.term == term && ballot.is_witness && ballot.last.is_none_or(holds) {
+                vouchers.insert(*voter);
+            }
+        }
+        vouchers
+    }
+
+    /// W4, for a process that has been running at least `since` then.
+    pub(crate) fn admits(&self, voter: u64, process: u64, since: Instant) -> bool {
+        let campaign = self.campaign.borrow();
+        let has_voted = campaign.ballots.get(&voter).is_some_and(|it| it.process == process);
+        let is_older_than_election = campaign.began.is_some_and(|began| since <= began);
+        let is_outlived = self.contact.last_quorum_acked().is_some_and(|acked| since <= acked);
+        has_voted || is_older_than_election || is_outlived
+    }
+}
+
+/// During a change of members, the old and the new voters are each a way to commit.
+fn is_cold(members: &Membership, vouchers: &BTreeSet<u64>) -> bool {
+    let sets = members.get_joint_config();
+    sets.iter().any(|voters| voters.difference(vouchers).count() > voters.len() / 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Member;
+
+    fn cold(sets: &[&[u64]], vouchers: &[u64]) -> bool {
+        let sets: Vec<BTreeSet<u64>> = sets.iter().map(|it| it.iter().copied().collect()).collect();
+        let nodes: BTreeMap<_, _> =
+            sets.iter().flatten().map(|id| (*id, Member::default())).collect();
+        let members = Membership::new(sets, nodes).expect("each voter has a node");
+        is_cold(&members, &vouchers.iter().copied().collect())
+    }
+
+    #[test]
+    fn a_start_is_cold_unless_every_quorum_has_a_voter_that_vouches() {
+        assert!(cold(&[&[1]], &[]));
+        assert!(!cold(&[&[1]], &[1]));
+        assert!(!cold(&[&[1, 2]], &[2]));
+        assert!(cold(&[&[1, 2, 3]], &[1]));
+        assert!(cold(&[&[1, 2, 3]], &[1, 4]), "a learner is in no quorum");
+        assert!(!cold(&[&[1, 2, 3]], &[1, 3]));
+        assert!(cold(&[&[1, 2, 3, 4, 5]], &[1, 2]));
+        assert!(!cold(&[&[1, 2, 3, 4, 5]], &[1, 2, 5]));
+        assert!(cold(&[&[1, 2, 3], &[3, 4, 5]], &[1, 2, 3]));
+    }
+}

@@ -1,0 +1,172 @@
+//! Nodes return from old copies of their data, and the token jump keeps their tokens new.
+
+mod sweep;
+
+use leasehold_harness::WallClock;
+use leasehold_harness::process::{client_of, text};
+use leasehold_harness::{Builder, Cluster, Files, Roaming, Server, ask, json, leasehold_bin, with};
+
+use crate::naming::Naming;
+use crate::{PATIENCE, nodes};
+use sweep::{Between, Case, Place, Third};
+
+const YEAR_SECONDS: i64 = 365 * 24 * 3_600;
+
+/// Two nodes are rolled back, and start before the third.
+const MAJORITY: Case = Case {
+    naming: Naming::Peers,
+    place: Place::Same,
+    between: Between::Nothing,
+    rolled_back: 2,
+    third: Third::TakesPart,
+    order: [0, 1, 2],
+};
+
+#[test]
+fn a_member_that_returns_from_the_forgotten_terms_cannot_lead_the_others_back() {
+    sweep::run(Case { between: Between::ColdStart, ..MAJORITY });
+}
+
+#[test]
+fn a_lagging_voter_that_never_restarted_owes_the_jump_too() {
+    sweep::run(Case { third: Third::FrozenAsFollower, order: [2, 0, 1], ..MAJORITY });
+}
+
+#[test]
+fn a_frozen_leader_does_not_go_on_with_followers_who_forgot_its_successor() {
+    sweep::run(Case { third: Third::FrozenAsLeader, order: [0, 2, 1], ..MAJORITY });
+}
+
+fn grant(cluster: &Cluster, resource: &str) -> u64 {
+    let request = with(ask(resource, "a", 600_000), json!({"request_id": resource}));
+    let granted = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, PATIENCE);
+    granted.expect("it serves").token()
+}
+
+fn never_jumps(size: u64) {
+    let mut cluster = nodes().start(size);
+    let mut tokens = vec![grant(&cluster, "first")];
+    for id in cluster.ids() {
+        assert!(cluster.stop(id, PATIENCE).success());
+        cluster.restart(id);
+        tokens.push(grant(&cluster, &format!("restarted/{id}")));
+    }
+    for round in 0..3 {
+        let leader = cluster.leader();
+        cluster.kill9(leader);
+        // It comes back at once, and takes part in the election without being a witness.
+        cluster.restart(leader);
+        tokens.push(grant(&cluster, &format!("killed/{round}")));
+        cluster.hand_over(None);
+        tokens.push(grant(&cluster, &format!("transferred/{round}")));
+    }
+    assert_eq!(tokens, (1..=tokens.len() as u64).collect::<Vec<_>>());
+}
+
+#[test]
+fn failovers_and_a_rolling_restart_of_three_cause_no_jump() {
+    never_jumps(3);
+}
+
+#[test]
+fn failovers_and_a_rolling_restart_of_five_cause_no_jump() {
+    never_jumps(5);
+}
+
+fn standalone() -> Builder {
+    Server::builder(leasehold_bin()).flag("--reserve-bytes", 0)
+}
+
+/// Returns the token that the node forgets, and the first one after that.
+fn roll_back(server: &mut Server, resource: &str) -> (u64, u64) {
+    server.kill9();
+    let copy = Files::read(server.data_dir());
+    server.restart();
+    let forgotten = server.client().acquire(&ask(resource, "old", 600_000)).token();
+    server.kill9();
+    copy.put(server.data_dir());
+    server.restart();
+    (forgotten, server.client().acquire(&ask(resource, "new", 600_000)).token())
+}
+
+#[track_caller]
+fn run(server: &Server, line: &str) -> String {
+    let output =
+        client_of(leasehold_bin(), server).args(line.split(' ')).output().expect("it runs");
+    assert!(output.status.success(), "{line}: {}", text(&output.stderr));
+    text(&output.stdout)
+}
+
+#[test]
+fn the_holder_that_a_standalone_node_has_forgotten_is_stale() {
+    let mut server = standalone().start();
+    assert_eq!(server.client().acquire(&ask("first", "a", 600_000)).token(), 1);
+    let (forgotten, next) = roll_back(&mut server, "r");
+    assert!(next > forgotten, "{next} after {forgotten}");
+    let mut client = server.client();
+    assert_eq!(client.renew("r", forgotten).status, 410);
+    assert_eq!(client.holders("first"), [1], "a jump ends no grant");
+}
+
+#[test]
+fn an_operator_switches_the_jump_on_and_off() {
+    let mut server = standalone().flag("--token-jump", "off").start();
+    assert!(run(&server, "cluster status").contains("The token jump is off"));
+    assert_eq!(roll_back(&mut server, "off"), (1, 1));
+
+    for _ in 0..2 {
+        assert!(run(&server, "cluster token-jump on --reason drill").contains("is on"));
+    }
+    let (forgotten, next) = roll_back(&mut server, "on");
+    assert!(next > forgotten, "{next} after {forgotten}");
+    assert!(run(&server, "cluster status").contains("The token jump is on"));
+
+    run(&server, "cluster token-jump off");
+    assert_eq!(roll_back(&mut server, "off-again"), (next + 1, next + 1));
+    let audit = server.client().list("audit", 100, "");
+    assert_eq!(audit.iter().filter(|it| it["action"] == "set_token_jump").count(), 2, "{audit:?}");
+}
+
+#[test]
+fn a_restore_keeps_the_setting() {
+    for (setting, is_on) in [("on", true), ("off", false)] {
+        let home = tempfile::tempdir().expect("a directory");
+        let file = home.path().join("backup").display().to_string();
+        let mut server = standalone().flag("--token-jump", setting).start();
+        run(&server, &format!("backup {file}"));
+        let dir = home.path().join("data");
+        run(
+            &server,
+            &format!("restore {file} --data-dir {} --token-floor 9 --no-wait", dir.display()),
+        );
+        server.kill9();
+        Files::read(&dir).put(server.data_dir());
+        server.set_flag("--token-jump", if is_on { "off" } else { "on" });
+        server.restart();
+        assert_eq!(server.client().get("/v1/cluster").ok()["token_jump"], is_on);
+    }
+}
+
+#[test]
+#[ignore = "needs libfaketime"]
+fn a_clock_that_is_behind_changes_nothing_and_one_far_ahead_leaves_tokens() {
+    let clock = WallClock::default();
+    let builder = clock
+        .environment()
+        .into_iter()
+        .fold(standalone(), |it, (name, value)| it.env(name, &value));
+    let mut server = builder.start();
+    let mut next_after_restart = |ahead_seconds: i64, resource: &str| {
+        server.kill9();
+        clock.step(ahead_seconds);
+        server.restart();
+        server.client().acquire(&ask(resource, "a", 600_000)).token()
+    };
+    assert_eq!(next_after_restart(-3_600, "behind"), 1);
+
+    let ahead = next_after_restart(200 * YEAR_SECONDS, "ahead");
+    assert_eq!(ahead, 2 + (1 << 48), "one jump covers nine years at most");
+    let still_ahead = next_after_restart(200 * YEAR_SECONDS, "still-ahead");
+    assert!(still_ahead < ahead + (1 << 32), "the same error counts once: {still_ahead}");
+    assert_eq!(next_after_restart(0, "corrected"), still_ahead + 1);
+}
