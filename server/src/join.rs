@@ -2,12 +2,16 @@
 //! key it does so through a member's peer port, where that key is its credential.
 //!
 //! A lost response does not matter. The node has joined once the leader has sent it the log.
+//!
+//! A node that has data only asks which cluster is there.
 
 use crate::settings::Settings;
 use leasehold_client::Client;
 use leasehold_client::api::Error;
-use leasehold_node::Node;
-use leasehold_wire::api::{AddNode, NodeChanged, Problem};
+use leasehold_core::ClusterId;
+use leasehold_node::{Node, NodeAtUrl};
+use leasehold_wire::api::{AddNode, Cluster, Health, NodeChanged, Problem};
+use std::pin::Pin;
 use std::time::Duration;
 
 /// The first and the longest pause between attempts. Each pause doubles.
@@ -80,4 +84,36 @@ async fn ask_once(settings: &Settings, add: &AddNode<'_>) -> Result<(), Error> {
     }
     Client::builder().servers(urls).budget(REQUEST_BUDGET).build()?.add_node(add).await?;
     Ok(())
+}
+
+/// Asks the node at a URL which cluster it belongs to.
+pub(crate) fn ask_for_cluster(
+    url: String,
+) -> Pin<Box<dyn Future<Output = Option<NodeAtUrl>> + Send>> {
+    Box::pin(async move {
+        // The node asks again and again, and limits the time itself.
+        let client = Client::builder().servers([url]).build().ok()?.failing_fast(Duration::ZERO);
+        match client.api().get::<Cluster<'static>>("/v1/cluster", &[]).await {
+            Ok(status) => node_in(&status.value),
+            // A node that requires credentials tells its cluster only to a probe.
+            Err(_) => {
+                let health = client.api().get::<Health>("/readyz", &[]).await.ok()?;
+                let cluster = parse_id(health.value.cluster_id.as_deref()?)?;
+                Some(NodeAtUrl { cluster, peer: None, serves: true })
+            }
+        }
+    })
+}
+
+fn node_in(status: &Cluster<'_>) -> Option<NodeAtUrl> {
+    let node = status.nodes.iter().find(|node| node.id == status.this_node)?;
+    Some(NodeAtUrl {
+        cluster: parse_id(status.cluster_id.as_deref()?)?,
+        peer: Some(node.peer_addr.to_string()).filter(|address| !address.is_empty()),
+        serves: node.waits_for.is_none(),
+    })
+}
+
+fn parse_id(digits: &str) -> Option<ClusterId> {
+    u128::from_str_radix(digits, 16).ok().map(ClusterId)
 }

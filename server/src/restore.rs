@@ -280,10 +280,14 @@ fn render(report: &Restored) -> String {
          new tokens start above {token_floor}; the highest in the data was {last_token}\n\
          {grants} and {leases} have ended, and {waiters}\n\
          {held}\n{}{}\
-         start the node with its usual settings, the node id {node} or auto, and --peer-listen \
-         instead of --peers\n\
-         start any other nodes with empty data directories, and with --join and --peer-listen \
-         instead of --peers; then promote each",
+         \n\
+         This is for one node only: each restore or recovery makes a cluster of its own.\n\
+         Start this node with its usual settings, but with --peer-listen instead of --peers:\n  \
+         leasehold serve --data-dir {dir} --node-id {node} --peer-listen THIS_HOST:7171\n\
+         Start each other node on an empty data directory, and make it a voter:\n  \
+         leasehold serve --node-id ID --peer-listen ITS_HOST:7171 --join http://THIS_HOST:7070\n  \
+         leasehold cluster promote ID --wait 5m\n\
+         Nodes with --node-id auto keep all their settings. With a cluster key, --join takes THIS_HOST:7171.",
         old_files.unwrap_or_default(),
         user.unwrap_or_default()
     )

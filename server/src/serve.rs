@@ -110,6 +110,7 @@ async fn serve(
         found = token_floor::find(&settings) => found,
         _ = &mut stop => return Ok(ExitCode::SUCCESS),
     };
+    settings.node.ask_url = join::ask_for_cluster;
     settings.node.token_floor = floor;
     settings.node.floor_doubt = doubt.as_ref().map(|doubt| doubt.why.clone());
     let _ = systemd::set_status("opening the data directory");
@@ -171,6 +172,10 @@ async fn serve(
                  --auth required, and a --cluster-key-file without the line `none`",
             );
             ExitCode::from(exit::USAGE)
+        }
+        End::NotAMember(error @ StartError::Barred(_)) => {
+            complain(&error.to_string());
+            ExitCode::from(exit::DIVERGED)
         }
         End::NotAMember(error) => failed(&error),
         End::JoinRefused(error) => failed(&error),
@@ -333,19 +338,23 @@ async fn take_part(settings: &Settings, node: &Node, server: &Server, started: f
         refused = join::ask(settings, node) => return End::JoinRefused(refused),
         never = async { supervision::until_ready(node).await; std::future::pending().await } => never,
     };
-    match taken {
-        Ok(()) => {
-            started(node.clone());
-            server.ready().await;
-            if let Some(what) = node.unready().filter(|_| settings.node.has_auto_id()) {
-                tracing::info!("waiting for {what}");
-                supervision::until_ready(node).await;
-            }
-            say(&format!("node {} is ready", node.id()));
-            supervision::report(node, server).await;
-            std::future::pending().await
+    if let Err(error) = taken {
+        return End::NotAMember(error);
+    }
+    started(node.clone());
+    let serving = async {
+        server.ready().await;
+        if let Some(what) = node.unready().filter(|_| settings.node.has_auto_id()) {
+            tracing::info!("waiting for {what}");
+            supervision::until_ready(node).await;
         }
-        Err(error) => End::NotAMember(error),
+        say(&format!("node {} is ready", node.id()));
+        supervision::report(node, server).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        never = serving => never,
+        error = node.gives_way(&settings.node) => End::NotAMember(error),
     }
 }
 

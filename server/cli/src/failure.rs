@@ -25,6 +25,8 @@ pub enum Failure {
     Unclean(String),
     /// A policy that was tried without a server gave no answer.
     Policy(String),
+    /// The given servers are not of one cluster.
+    DifferentClusters(String),
     /// Any other local failure.
     Local(String),
     /// A failure, and escaped lines that show people where their input is wrong.
@@ -46,6 +48,7 @@ impl Failure {
             Self::Held(_) => "held",
             Self::Unclean(_) => "unclean_stop",
             Self::Policy(_) => "policy_failed",
+            Self::DifferentClusters(_) => "different_clusters",
             Self::Local(_) => "local_failure",
             Self::WithExcerpt(failure, _) => failure.code(),
         }
@@ -63,6 +66,7 @@ impl Failure {
             Self::Usage(detail)
             | Self::Held(detail)
             | Self::Unclean(detail)
+            | Self::DifferentClusters(detail)
             | Self::Local(detail) => detail.clone(),
             Self::Output(error) => format!("standard output: {error}"),
             Self::WithExcerpt(failure, excerpt) => format!("{}{excerpt}", failure.detail()),
@@ -101,7 +105,7 @@ impl Failure {
             Self::Output(_) => exit::OUTPUT,
             Self::Held(_) => exit::NOT_GOT,
             Self::Unclean(_) => exit::UNCLEAN,
-            Self::Policy(_) | Self::Local(_) => exit::REFUSED,
+            Self::Policy(_) | Self::DifferentClusters(_) | Self::Local(_) => exit::REFUSED,
             Self::WithExcerpt(failure, _) => failure.exit_code(),
         }
     }

@@ -1,6 +1,7 @@
 //! The settings of a node.
 
 use crate::keys::ClusterKeys;
+use crate::membership::rivals::AskUrl;
 use crate::token_floor::TokenFloor;
 use crate::token_jump::TokenJump;
 use leasehold_core::{Command, Limits};
@@ -33,6 +34,8 @@ pub struct NodeConfig {
     pub peers: Option<PeerConfig>,
     /// Where an empty node asks to be added: peer addresses or base URLs.
     pub join: Vec<String>,
+    /// How to ask the node at such a URL for its cluster.
+    pub ask_url: AskUrl,
     /// The memory for the caches of storage, in bytes.
     pub cache_bytes: usize,
     /// How much is queued and batched.
@@ -173,6 +176,7 @@ impl NodeConfig {
             commit: String::new(),
             peers: None,
             join: Vec::new(),
+            ask_url: |_| Box::pin(async { None }),
             cache_bytes: Self::CACHE_BYTES,
             keys: None,
             queue: QueueSettings::default(),

@@ -56,6 +56,7 @@ pub use leader::groups::group_of;
 pub use leader::transfer::TransferError;
 pub use membership::MembershipError;
 pub use membership::relocation::ConfirmedMove;
+pub use membership::rivals::{AskUrl, NodeAtUrl, Surroundings};
 pub use metrics::{Ending, LogStage, Metrics};
 pub use node::Node;
 pub use runtime::record_clock::{ClockJump, JumpEffect};

@@ -18,6 +18,7 @@ mod network;
 mod policies;
 mod proof;
 mod restore;
+mod rivals;
 mod rollback;
 mod silence;
 mod stale_holders;

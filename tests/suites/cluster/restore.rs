@@ -64,32 +64,6 @@ fn the_one_node_that_is_left_goes_on_without_issuing_a_token_twice() {
 }
 
 #[test]
-fn a_backup_restored_on_every_member_starts_only_one_cluster() {
-    let home = tempfile::tempdir().expect("a directory");
-    let file = home.path().join("backup");
-    let mut cluster = nodes().start(3);
-    let mut backup = client_of(leasehold_bin(), cluster.node(cluster.leader()));
-    assert!(backup.arg("backup").arg(&file).status().expect("the binary is there").success());
-    for id in cluster.ids() {
-        cluster.kill9(id);
-        let dir = cluster.node(id).data_dir();
-        std::fs::remove_dir_all(dir).expect("the data can be removed");
-        let mut restore = clean_command(leasehold_bin());
-        restore.arg("restore").arg(&file).arg("--data-dir").arg(dir);
-        restore.args(["--node-id", &id.to_string(), "--token-floor", "auto", "--no-wait"]);
-        assert!(restore.output().expect("the binary is there").status.success());
-    }
-
-    cluster.restart(2);
-    for id in [1, 3] {
-        let refused = cluster.node_mut(id).try_restart().expect_err("it would be a second cluster");
-        assert_eq!(refused.status.code(), Some(70), "{}", refused.output);
-        assert!(refused.output.contains("would grant the same locks"), "{}", refused.output);
-    }
-    assert!(cluster.client(2).acquire(&ask("r", "a", 600_000)).token() > JUMP);
-}
-
-#[test]
 fn nodes_join_what_was_restored() {
     let home = tempfile::tempdir().expect("a directory");
     let node = |id: u64| Server::builder(leasehold_bin()).flag("--node-id", id);

@@ -6,6 +6,8 @@ use crate::table::Table;
 use leasehold_wire::api::{Attention, Severity};
 
 const AFTER: &str = "\
+With several servers, the command fails if they belong to different clusters.
+
 Example:
   leasehold attention --output json | jq -e '.items == []'";
 
@@ -14,8 +16,10 @@ Example:
 #[command(after_help = AFTER)]
 pub(crate) struct Args {}
 
-pub(crate) async fn run(service: &Service) -> Result<(), Failure> {
-    service.show(&service.get::<Attention<'static>>("/v1/attention", &[]).await?, render)
+pub(crate) async fn run(flags: &clap::ArgMatches, service: &Service) -> Result<(), Failure> {
+    let attention = service.get::<Attention<'static>>("/v1/attention", &[]).await?;
+    super::same_cluster::check(flags, service).await?;
+    service.show(&attention, render)
 }
 
 fn render(attention: &Attention<'_>) -> String {

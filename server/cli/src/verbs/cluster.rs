@@ -12,11 +12,16 @@ use leasehold_wire::api::{
     SetTokenJump, TokenJump, TransferLeadership,
 };
 
-pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failure> {
+pub(crate) async fn run(
+    action: &Action,
+    flags: &clap::ArgMatches,
+    service: &Service,
+) -> Result<(), Failure> {
     let client = &service.client;
     match action {
         Action::Status => {
             let cluster = service.get::<Cluster<'static>>("/v1/cluster", &[]).await?;
+            super::same_cluster::check(flags, service).await?;
             service.show(&cluster, render_all)
         }
         Action::Init { wait } => members::init(Wait::new(*wait), service).await,

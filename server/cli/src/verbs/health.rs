@@ -11,7 +11,8 @@ use std::time::Duration;
 const AFTER: &str = "\
 No credential is needed. If the node has --ops-listen, pass that address as --server. If no server
 is given, LEASEHOLD_OPS_LISTEN or LEASEHOLD_LISTEN is used when set. With several servers, the check
-passes if any is ready, and prints a warning for each one that is not.
+passes if any is ready, and prints a warning for each one that is not. It fails if they belong to
+different clusters.
 
 A node that loses its quorum still counts as ready for 30 s, so that an election does not take it
 out of service. `leasehold attention` reports a missing leader sooner.
@@ -49,6 +50,7 @@ pub(crate) async fn run(
             }
         }
     }
+    super::same_cluster::check(flags, service).await?;
     service.output.show(&health.value, |_| word)
 }
 

@@ -20,6 +20,7 @@ mod members;
 mod release;
 mod renew;
 mod retention;
+mod same_cluster;
 mod stats;
 mod watch;
 mod whoami;
@@ -77,10 +78,10 @@ impl Verb {
             Self::ForceRelease(given) => force_release::run(given, service).await,
             Self::Domains(given) => domains::run(given, service).await,
             Self::Retention(given) => retention::run(given, service).await,
-            Self::Cluster(given) => cluster::run(given, service).await,
+            Self::Cluster(given) => cluster::run(given, flags, service).await,
             Self::Health(given) => health::run(given, flags, service).await,
             Self::Stats(_) => stats::run(service).await,
-            Self::Attention(_) => attention::run(service).await,
+            Self::Attention(_) => attention::run(flags, service).await,
             Self::Config(_) => config::run(service).await,
             Self::Audit(given) => audit::run(given, service).await,
             Self::Whoami(_) => whoami::run(service).await,

@@ -1,6 +1,6 @@
 //! Derives what needs an operator's attention. Pure functions.
 
-use leasehold_node::{ClockJump, JumpEffect, Usage};
+use leasehold_node::{ClockJump, JumpEffect, Surroundings, Usage};
 use leasehold_wire::api::{About, Concern, Severity};
 
 /// The facts to judge.
@@ -190,6 +190,26 @@ pub(crate) fn learners_waiting(ids: &[u64]) -> Concern<'static> {
          cluster promote ID` for each."
     );
     Concern::new(Severity::Warning, "learners_waiting", message, ids.len() as u64, 0).see(STATUS)
+}
+
+pub(crate) fn surroundings(found: &Surroundings) -> Option<Concern<'static>> {
+    if let Some(address) = &found.other_cluster {
+        let message = format!(
+            "The node at \"{address}\" belongs to another cluster, and one of the two lists the \
+             other's address. If both serve the same clients, they grant the same locks. Compare \
+             `leasehold cluster status` at both."
+        );
+        return Some(Concern::new(Severity::Critical, "other_cluster", message, 1, 0).see(STATUS));
+    }
+    let count = found.listed.len() as u64;
+    (count > 0).then(|| {
+        let message = format!(
+            "This node is a cluster of one, although `--peers` or `--join` lists {}. Let those \
+             nodes join with empty data directories and promote them, or remove their addresses.",
+            found.listed.join(", ")
+        );
+        Concern::new(Severity::Warning, "cluster_of_one", message, count, 0).see(STATUS)
+    })
 }
 
 fn duplicate_node((id, address): &(u64, String)) -> Concern<'static> {

@@ -6,17 +6,16 @@ use crate::failure::Fault;
 use crate::request::Request;
 use actix_web::http::header::HeaderValue;
 use leasehold_wire::api::Health;
-use leasehold_wire::api::health::HealthStatus;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 
 /// Whether the process can serve. It cannot while one of its threads is stuck.
 pub(crate) async fn live(app: &App, _: &Request<'_>) -> Answered {
-    app.watchdog.stuck().map_or_else(|| Ok(healthy()), |name| Err(Fault::stuck(name)))
+    app.watchdog.stuck().map_or_else(|| Ok(healthy(app)), |name| Err(Fault::stuck(name)))
 }
 
 /// Whether a load balancer should send requests here.
 pub(crate) async fn ready_to_serve(app: &App, _: &Request<'_>) -> Answered {
-    app.check_ready().map(|()| healthy())
+    app.check_ready().map(|()| healthy(app))
 }
 
 pub(crate) async fn metrics(app: &App, _: &Request<'_>) -> Answered {
@@ -32,6 +31,7 @@ pub(super) fn render(registry: &Registry) -> Answered {
     written.map(|()| answer.no_store()).map_err(|cause| Fault::internal(cause.to_string()))
 }
 
-fn healthy() -> Answer {
-    Answer::json(&Health { status: HealthStatus::Ok }).no_store()
+fn healthy(app: &App) -> Answer {
+    let cluster_id = app.node.served_cluster().map(|id| id.to_string());
+    Answer::json(&Health::new(cluster_id)).no_store()
 }

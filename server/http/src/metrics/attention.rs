@@ -10,6 +10,7 @@ const CRITICAL: &[&str] = &[
     "commit_stalled",
     "leader_unreachable",
     "duplicate_node",
+    "other_cluster",
     "storage_full",
     "policy_unreadable",
 ];
@@ -22,6 +23,7 @@ const WARNING: &[&str] = &[
     "members_unreachable",
     "members_unfit",
     "learners_waiting",
+    "cluster_of_one",
     "dns_failing",
     "round_trip_long",
     "on_hold",

@@ -11,7 +11,7 @@ use super::salvage::Salvage;
 use crate::runtime;
 use crate::storage::open::directory::{self, Barrier, FORMAT, Format};
 use crate::storage::open::io_error;
-use crate::storage::{history, log, state, watermark};
+use crate::storage::{history, log, restored, state, watermark};
 use crate::types::Payload;
 use leasehold_core::limits::Limits;
 use leasehold_core::{Command, Header, LockTable};
@@ -48,7 +48,7 @@ pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     let making = create_stamped_dir(dir, "recovering")?;
     let made = make(settings, &making, node, salvage);
     let restored = made.inspect_err(|_| drop(fs::remove_dir_all(&making)))?;
-    let kept = swap(dir, &making)?;
+    let kept = swap(dir, &making, restored.token_floor)?;
     drop(hold);
     Ok(Restored { data_dir: dir.clone(), files_before: Some(kept), ..restored })
 }
@@ -121,7 +121,7 @@ fn make(
 }
 
 /// Replaces the old files with the new ones. Returns the directory that holds the old ones.
-fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
+fn swap(dir: &Path, making: &Path, token_floor: u64) -> Result<PathBuf, RestoreFailed> {
     let kept = create_stamped_dir(dir, "before-recovery")?;
     let why = format!(
         "`leasehold recover` was interrupted while it replaced the data files. The original files \
@@ -139,6 +139,7 @@ fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
         rename(&unfinished(making, file), &directory::unfinished(&dir.join(file)))?;
     }
     directory::complete(dir, &[history::FILE, state::FILE, log::FILE])?;
+    restored::write(dir, token_floor)?;
     // It is empty, and harmless if it stays.
     let _ = fs::remove_dir(making);
     barrier.lift()?;

@@ -7,7 +7,7 @@ use super::new_directory::{
 use super::read::{self, BackupError, Piece, Reader};
 use crate::storage::open::directory::{self, Barrier};
 use crate::storage::open::io_error;
-use crate::storage::{history, log, state};
+use crate::storage::{history, log, restored, state};
 use leasehold_core::{LockTable, Restore};
 use std::fs::{self, File};
 use std::io::{BufReader, Read, Seek as _};
@@ -117,6 +117,7 @@ impl<'a> PlannedRestore<'a> {
         let new_directory = NewDirectory { dir, node: *node, term, index, history };
         let restored = new_directory.make(table, &restore)?;
         directory::complete(dir, &[history::FILE, state::FILE, log::FILE])?;
+        restored::write(dir, restored.token_floor)?;
         barrier.lift()?;
         Ok(Restored { warnings, ..restored })
     }
@@ -203,7 +204,7 @@ pub fn refuse_content(dir: &Path) -> Result<(), RestoreFailed> {
 
 /// Undoes a failed restore. `made`: the restore created the directory.
 fn clear(dir: &Path, made: bool) {
-    if directory::clear(dir, &[log::FILE, state::FILE, history::FILE]) && made {
+    if directory::clear(dir, &[log::FILE, state::FILE, history::FILE, restored::FILE]) && made {
         // Fails if another process has added a file.
         let _ = fs::remove_dir(dir);
     }

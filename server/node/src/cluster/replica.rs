@@ -7,9 +7,11 @@ use crate::cluster::peers::Identity;
 use crate::cluster::staleness::Contact;
 use crate::cluster::vote_guard::VoteGuard;
 use crate::cluster::witness::Witnesses;
+use crate::codec::Standing;
 use crate::config::Timing;
 use crate::runtime::{self, Latch};
 use crate::status::Members;
+use crate::storage::restored::RestoreMark;
 use crate::storage::state::Shared;
 use crate::types::{CommittedLeader, Member, StoredMembership};
 use openraft::async_runtime::WatchReceiver as _;
@@ -29,6 +31,7 @@ pub(crate) struct Replica {
     pub(crate) contact: Arc<Contact>,
     pub(crate) guard: Arc<VoteGuard>,
     pub(crate) witnesses: Arc<Witnesses>,
+    pub(crate) restored: Arc<RestoreMark>,
     pub(crate) network: SharedNetworkState,
     pub(crate) timing: Timing,
     pub(crate) membership: MembershipState,
@@ -52,6 +55,24 @@ impl Replica {
 
     pub(crate) fn is_voter(&self, id: u64) -> bool {
         self.raft.voter_ids().any(|voter| voter == id)
+    }
+
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.raft.voter_ids().eq([self.id])
+    }
+
+    /// What this node tells a node of another cluster; `None` while it has no cluster.
+    pub(crate) fn standing(&self) -> Option<Standing> {
+        let is_sole_voter = self.is_sole_voter();
+        let has_quorum = is_sole_voter || self.leader().is_some();
+        let has_started = self.membership.waits_for().is_none();
+        let table = self.shared.table.read();
+        Some(Standing {
+            has_quorum,
+            is_used: !is_sole_voter || !self.restored.is_unused(&table),
+            serves: has_quorum && has_started,
+            cluster: table.cluster()?,
+        })
     }
 
     pub(crate) fn is_leading(&self) -> bool {

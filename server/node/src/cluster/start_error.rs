@@ -79,17 +79,22 @@ pub enum StartError {
         /// Its cluster.
         cluster: String,
     },
-    /// It is a cluster of one, and `--peers` or `--join` leads to another.
+    /// `--peers` or `--join` leads to another cluster.
     #[error(
-        "this node is a cluster of one, but the node at {address}, which `--peers` or `--join` \
-         names, belongs to another cluster. Both clusters would grant the same locks: empty the \
-         data directories of the cluster that you do not need, and let its nodes join the other. \
-         A backup is restored on one node only. If that cluster is unrelated, remove its address"
+        "the node at {address}, which `--peers` or `--join` names, belongs to another cluster than \
+         this node. Both clusters would grant the same locks. `leasehold cluster status` at that \
+         node shows whether it serves. If it does, let this node join it with an empty data \
+         directory; if it is left over from a lost cluster, empty that one instead. A backup is \
+         restored on one node only. If that cluster is unrelated, remove its address"
     )]
     Rival {
         /// Where that node is.
         address: String,
     },
+    /// It has granted nothing since its restore, and has met another cluster. The reason is in the
+    /// file `barred`.
+    #[error("{0}")]
+    Barred(String),
     /// Peers refuse the handshake for a permanent reason.
     #[error(
         "{cause}. This node is empty. If it is to bootstrap a cluster, check `--peers` on each \

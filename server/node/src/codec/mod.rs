@@ -42,7 +42,7 @@ pub(crate) use history::{
 pub(crate) use payloads::{BackupEnd, BackupHead, KnownDigests, Parcel, Reach, Totals};
 pub(crate) use peer::{
     AppendResponse, AppendTiming, Hello, MembershipView, NodeInfo, PeerRequest, Reply,
-    SnapshotRequest, Unwelcome, Welcome, decode_hello, decode_peer_request, decode_reply,
+    SnapshotRequest, Standing, Unwelcome, Welcome, decode_hello, decode_peer_request, decode_reply,
     decode_welcome, encode_append, encode_chunk, encode_digests_request, encode_hello,
     encode_parcel, encode_read_index, encode_reply, encode_report_request, encode_session,
     encode_snapshot, encode_transfer, encode_vote_request, encode_welcome,

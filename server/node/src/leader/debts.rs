@@ -34,13 +34,14 @@ pub(crate) async fn pay(replica: &Replica, leader: CommittedLeader) -> bool {
 
     let at_ms = runtime::wall_clock_ms();
     let mut commands = Vec::new();
-    {
+    let was_unused = {
         let table = replica.shared.table.read();
         commands.extend(grant_pause(replica, &table));
         if owes_jump {
             commands.extend(token_jump(&table, at_ms));
         }
-    }
+        replica.restored.is_unused(&table)
+    };
     if commands.is_empty() {
         return true;
     }
@@ -48,7 +49,13 @@ pub(crate) async fn pay(replica: &Replica, leader: CommittedLeader) -> bool {
     let batch = Batch { proposer: 0, seq: 0, at_ms, commands };
     let writing = replica.raft.client_write(Arc::new(batch));
     let written = runtime::timeout_at(runtime::now() + replica.timing.election(), writing).await;
-    written.is_some_and(|written| written.is_ok())
+    let is_paid = written.is_some_and(|written| written.is_ok());
+    if is_paid && was_unused {
+        let mark = Arc::clone(&replica.restored);
+        let last_token = replica.shared.table.read().last_token().0;
+        runtime::blocking(move || mark.follow_jump(last_token)).await;
+    }
+    is_paid
 }
 
 async fn owes_jump(replica: &Replica, leader: CommittedLeader) -> bool {

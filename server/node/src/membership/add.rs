@@ -103,7 +103,7 @@ fn greeting_error(id: u64, address: &str, cause: &PeerError) -> MembershipError 
         PeerError::Unwelcome { why: Unwelcome::OtherNode(found), .. } => {
             MembershipError::OtherNode { address, id, found: *found }
         }
-        PeerError::Unwelcome { why: Unwelcome::OtherCluster, .. } => {
+        PeerError::Unwelcome { why: Unwelcome::OtherCluster { .. }, .. } => {
             MembershipError::NotEmpty { address, id }
         }
         PeerError::Unwelcome { why, .. } => {

@@ -65,31 +65,7 @@ impl Founding<'_> {
                 Some(peers) => self.found_together(peers).await?,
             }
         }
-        self.recover(config).await?;
-        if self.replica.raft.voter_ids().eq([self.replica.id]) {
-            self.refuse_rival(config).await?;
-        }
-        Ok(())
-    }
-
-    /// A start without peers, a restore or a recovery has made this directory a cluster of one.
-    /// Under the settings of another cluster it would serve that one's clients.
-    ///
-    /// Every node listens before it asks, so of two that start together at least one is refused.
-    async fn refuse_rival(&self, config: &NodeConfig) -> Result<(), StartError> {
-        let answers = if config.has_auto_id() {
-            self.identify_all(config).await
-        } else {
-            let founders = config.peers.iter().flat_map(|peers| &peers.founders);
-            let others = founders.filter(|(id, _)| **id != self.replica.id);
-            join_all(others.map(|(_, address)| self.identify(address))).await
-        };
-        for answer in answers {
-            if let Err(MembershipError::NotEmpty { address, .. }) = answer {
-                return Err(StartError::Rival { address });
-            }
-        }
-        Ok(())
+        self.recover(config).await
     }
 
     async fn identify_all(
@@ -250,7 +226,7 @@ impl Founding<'_> {
                     why:
                         Unwelcome::OtherFounders
                         | Unwelcome::OtherNode(_)
-                        | Unwelcome::OtherCluster
+                        | Unwelcome::OtherCluster { .. }
                         | Unwelcome::Protocol(..),
                     ..
                 },

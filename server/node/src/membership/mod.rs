@@ -14,6 +14,7 @@ mod promote;
 mod refusal;
 pub(crate) mod relocation;
 mod remove;
+pub(crate) mod rivals;
 mod upkeep;
 
 pub(crate) use add::greet;

@@ -223,7 +223,7 @@ fn refuse_originals(old: Vec<Probed>, arrived: &Arrived) -> Result<Vec<String>, 
 fn is_vacated(error: &PeerError) -> bool {
     match error {
         PeerError::Connect { cause, .. } => cause.kind() == ErrorKind::ConnectionRefused,
-        other => matches!(other, PeerError::Unwelcome { why: Unwelcome::OtherCluster, .. }),
+        other => matches!(other, PeerError::Unwelcome { why: Unwelcome::OtherCluster { .. }, .. }),
     }
 }
 

@@ -25,6 +25,7 @@ use crate::leader::hub::Hub;
 use crate::leader::quota::Quota;
 use crate::leader::refusals::Refusals;
 use crate::membership::Reconfigurer;
+use crate::membership::rivals::Surroundings;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::runtime::held::Guard;
@@ -36,7 +37,7 @@ use crate::storage::reserve::Reserve;
 use crate::storage::state::Shared;
 use crate::token_floor::FloorWatch;
 use futures_util::future::BoxFuture;
-use leasehold_core::{LeaseId, Limits, LockTable, Scope, Token};
+use leasehold_core::{ClusterId, LeaseId, Limits, LockTable, Scope, Token};
 use parking_lot::RwLockReadGuard;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -97,6 +98,9 @@ pub(crate) struct ClusterParts {
     pub(crate) reporter: Reporter,
     pub(crate) survey: Arc<Survey>,
     pub(crate) reconfigurer: Arc<Reconfigurer>,
+    pub(crate) surroundings: parking_lot::Mutex<Surroundings>,
+    /// The id of the cluster, from when this node serves.
+    pub(crate) served_id: OnceLock<ClusterId>,
     follower_reads: FollowerReads,
     stop_peers: watch::Sender<bool>,
 }

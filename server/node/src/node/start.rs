@@ -25,6 +25,7 @@ use crate::leader::refusals::Refusals;
 use crate::leader::stall::StallWatch;
 use crate::leader::takeover::Seed;
 use crate::membership::founding::Founding;
+use crate::membership::rivals::Rivals;
 use crate::membership::{Reconfigurer, Upkeep};
 use crate::metrics::Metrics;
 use crate::runtime;
@@ -34,6 +35,7 @@ use crate::storage::log::LogStore;
 use crate::storage::open::{OpenError, Opened, Setup, Sizes, open};
 use crate::storage::replay::replay;
 use crate::storage::reserve::{Reserve, room_to_create};
+use crate::storage::restored::RestoreMark;
 use crate::storage::state::StateMachine;
 use crate::storage::watermark::Watermark;
 use crate::token_floor::FloorWatch;
@@ -142,11 +144,32 @@ impl Node {
         Box::pin(async move {
             let replica = &self.inner.replica;
             self.founding().found_or_recover(config).await?;
+            self.rivals(config).clear().await?;
+            if let Some(id) = self.cluster() {
+                self.inner.cluster.served_id.get_or_init(|| id);
+            }
             replica.note_membership();
             replica.membership.admit();
             self.log_state(config);
             Ok(())
         })
+    }
+
+    /// Returns when this node has given way to another cluster. The process must exit.
+    #[inline(never)]
+    pub fn gives_way<'a>(&'a self, config: &'a NodeConfig) -> BoxFuture<'a, StartError> {
+        Box::pin(async move { self.rivals(config).watch().await })
+    }
+
+    fn rivals<'a>(&'a self, config: &'a NodeConfig) -> Rivals<'a> {
+        let Inner { replica, leader, cluster, .. } = &*self.inner;
+        Rivals {
+            replica,
+            survey: &cluster.survey,
+            batcher: &leader.batcher,
+            config,
+            found: &cluster.surroundings,
+        }
     }
 
     pub(crate) fn founding(&self) -> Founding<'_> {
@@ -209,6 +232,7 @@ impl Node {
         if let Some(listener) = listener {
             let failover = Arc::new(Failover::new(replica.clone()));
             self.watch_network(failover.clone());
+            let for_rivals = replica.clone();
             let host = Host {
                 us: replica.identity.clone(),
                 raft: replica.raft.clone(),
@@ -221,6 +245,7 @@ impl Node {
                 leading: replica.leading.clone(),
                 metrics: metrics.clone(),
                 early_pre_vote: Arc::new(move |ask| failover.grant(ask)),
+                standing: Arc::new(move || for_rivals.standing()),
                 answers: cluster.answers.clone(),
                 reporter: cluster.reporter.clone(),
                 sources: cluster.reports.sources.clone(),
@@ -363,6 +388,7 @@ async fn start_raft(
     Ok(Arc::new(Replica {
         guard: Arc::new(guard),
         witnesses,
+        restored: Arc::new(RestoreMark::read(&config.dir)),
         id: opened.node,
         raft,
         shared: opened.shared.clone(),
@@ -441,6 +467,8 @@ impl ClusterParts {
             }),
             survey,
             follower_reads: FollowerReads::start(replica.identity.clone()),
+            surroundings: Default::default(),
+            served_id: Default::default(),
             stop_peers: watch::Sender::new(false),
         }
     }

@@ -8,6 +8,7 @@ pub(crate) mod open;
 mod overlay;
 pub(crate) mod replay;
 pub(crate) mod reserve;
+pub(crate) mod restored;
 pub(crate) mod state;
 #[cfg(test)]
 pub(crate) mod testing;

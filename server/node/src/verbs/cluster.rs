@@ -9,6 +9,7 @@ use crate::leader::propose::Class;
 use crate::leader::transfer::{Transfer, TransferError};
 use crate::membership::MembershipError;
 use crate::membership::relocation::{ADVICE, ConfirmedMove, Relocation};
+use crate::membership::rivals::Surroundings;
 use crate::node::Node;
 use crate::status::NetworkStatus;
 use crate::types::Outdated;
@@ -27,6 +28,18 @@ impl Node {
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.table().cluster()
+    }
+
+    /// The same once this node serves. It never waits for the table.
+    #[must_use]
+    pub fn served_cluster(&self) -> Option<ClusterId> {
+        self.inner.cluster.served_id.get().copied()
+    }
+
+    /// What this node has found at the addresses that it was given, if it is the only voter.
+    #[must_use]
+    pub fn surroundings(&self) -> Surroundings {
+        self.inner.cluster.surroundings.lock().clone()
     }
 
     /// Whether the node has no data yet, so that a cluster may add it.

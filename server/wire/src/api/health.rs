@@ -4,10 +4,22 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The health check passed. A failed check returns an error instead.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct Health {
     /// Always `ok`.
     pub status: HealthStatus,
+    /// The id of the node's cluster. Absent until the node serves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
+}
+
+impl Health {
+    /// A check that has passed.
+    #[must_use]
+    pub fn new(cluster_id: Option<String>) -> Self {
+        Self { status: HealthStatus::Ok, cluster_id }
+    }
 }
 
 /// The status of a healthy node.

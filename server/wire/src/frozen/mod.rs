@@ -10,6 +10,7 @@ pub mod binding;
 pub mod cluster;
 mod convert;
 pub mod domain;
+pub mod health;
 pub mod history;
 pub mod lease;
 pub mod lock;
@@ -20,7 +21,7 @@ pub mod semaphore;
 pub mod why;
 
 pub use crate::api::{
-    audit, cancel_wait, client, closed, code, event, facts, fence, force_release, gate, health,
+    audit, cancel_wait, client, closed, code, event, facts, fence, force_release, gate,
     health_report, id, metadata, mode, page, parse, pattern, performance, policy, policy_version,
     refusals, release, renew, retention, schema, stale, stats, time,
 };

@@ -391,7 +391,7 @@ impl PeerClient {
             return Err(Unwelcome::Protocol(PROTOCOLS.0, PROTOCOLS.1));
         }
         if !self.us.same_cluster(membership_view.cluster) {
-            return Err(Unwelcome::OtherCluster);
+            return Err(Unwelcome::OtherCluster { standing: None });
         }
         if self.incarnation.is_some_and(|meant| meant != info.incarnation) {
             return Err(Unwelcome::OtherIncarnation(self.peer));

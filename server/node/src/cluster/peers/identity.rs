@@ -58,6 +58,8 @@ pub(crate) struct Identity {
     moved_from: OnceLock<(LogId, u32)>,
     /// When a second process last called as a member, the member, and the address of that process.
     twin: Mutex<Option<(Instant, u64, String)>>,
+    /// When a node of another cluster last called, and its address.
+    foreign_caller: Mutex<Option<(Instant, String)>>,
     dir: PathBuf,
     fatal: Fatal,
     barred: Once,
@@ -137,6 +139,7 @@ impl Identity {
             processes: Mutex::default(),
             left_behind: OnceLock::new(),
             twin: Mutex::default(),
+            foreign_caller: Mutex::default(),
             dir: config.dir.clone(),
             fatal,
             raft: OnceLock::new(),
@@ -200,15 +203,20 @@ impl Identity {
     /// Stops this node, and bars its data directory.
     pub(crate) fn stop_barred(&self, why: String) {
         self.barred.call_once(|| {
-            if let Err(cause) = Barrier::put(&self.dir, &why) {
-                tracing::error!(
-                    %cause,
-                    "could not write the file `barred`, so nothing prevents a restart on this \
-                     data directory: do not start a node on it"
-                );
-            }
+            self.bar(&why);
             self.fatal.report(&StorageFault::barred(why));
         });
+    }
+
+    /// Bars the data directory. The caller stops the node.
+    pub(crate) fn bar(&self, why: &str) {
+        if let Err(cause) = Barrier::put(&self.dir, why) {
+            tracing::error!(
+                %cause,
+                "could not write the file `barred`, so nothing prevents a restart on this data \
+                 directory: do not start a node on it"
+            );
+        }
     }
 
     /// Persists that this node has been a member. Only such a node can have been removed.
@@ -323,7 +331,7 @@ impl Identity {
             return Err(Unwelcome::OtherNode(self.id));
         }
         if !self.same_cluster(hello.cluster) {
-            return Err(Unwelcome::OtherCluster);
+            return Err(Unwelcome::OtherCluster { standing: None });
         }
         if self.is_other_incarnation(hello.from, hello.caller.incarnation) {
             return Err(Unwelcome::OtherIncarnation(hello.from));

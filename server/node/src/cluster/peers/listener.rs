@@ -9,7 +9,7 @@ use crate::cluster::reporter::{Reporter, Sources};
 use crate::cluster::staleness::Contact;
 use crate::cluster::vote_guard::VoteGuard;
 use crate::cluster::witness::Witnesses;
-use crate::codec::{self, Unwelcome, Welcome};
+use crate::codec::{self, Standing, Unwelcome, Welcome};
 use crate::forwarded::Answers;
 use crate::metrics::Metrics;
 use crate::runtime;
@@ -57,6 +57,8 @@ pub(crate) struct Host {
     /// The term in which this node serves as the leader.
     pub(crate) leading: watch::Receiver<Option<CommittedLeader>>,
     pub(crate) early_pre_vote: EarlyPreVote,
+    /// What this node tells a node of another cluster.
+    pub(crate) standing: Arc<dyn Fn() -> Option<Standing> + Send + Sync>,
     pub(crate) metrics: Metrics,
     pub(crate) answers: Answers,
     pub(crate) reporter: Reporter,
@@ -152,6 +154,10 @@ async fn connection(
     }
     let hello = codec::decode_hello(&first).map_err(io::Error::other)?;
     let mut judged = if seat.is_err() { Err(Unwelcome::Full) } else { host.us.judge(&hello) };
+    host.us.note_if_foreign(&hello);
+    if let Err(Unwelcome::OtherCluster { standing }) = &mut judged {
+        *standing = (host.standing)();
+    }
     if judged.is_ok() && !hello.probe {
         match find_twin(&host.us, &hello).await? {
             Some(twin) => judged = Err(twin),
@@ -174,6 +180,13 @@ async fn connection(
                 // Normal: the caller tries every known address of another node.
                 Unwelcome::OtherNode(_) => {
                     tracing::debug!(node = hello.from, "a peer asked for another node id")
+                }
+                // It asks every few seconds, and `attention` reports it.
+                Unwelcome::OtherCluster { .. } if hello.probe => {
+                    tracing::debug!(
+                        node = hello.from,
+                        "a node of another cluster asked who is here"
+                    )
                 }
                 _ => {
                     tracing::warn!(node = hello.from, %why, "a peer was rejected at the handshake")

@@ -3,6 +3,7 @@
 use super::frame::{HELLO, WELCOME, message, open_kind, read_head};
 use crate::codec::{DecodeError, write_tail};
 use crate::types::{CommittedLeader, LogId};
+use leasehold_core::ClusterId;
 use serde::{Deserialize, Serialize};
 
 /// The first message of a connection.
@@ -66,6 +67,18 @@ pub(crate) struct MembershipView {
     pub(crate) member: bool,
 }
 
+/// What decides which of two clusters gives way. The order of fields is the format, and the rank.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Standing {
+    /// It is the only voter, or knows a leader.
+    pub(crate) has_quorum: bool,
+    /// False for a restored or recovered cluster of one that has granted nothing.
+    pub(crate) is_used: bool,
+    pub(crate) serves: bool,
+    /// It breaks a tie.
+    pub(crate) cluster: ClusterId,
+}
+
 /// The reply to a [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Welcome {
@@ -102,7 +115,11 @@ pub(crate) enum Unwelcome {
     OtherFounders,
     /// The nodes belong to different clusters.
     #[error("the peer belongs to another cluster")]
-    OtherCluster,
+    OtherCluster {
+        /// It follows the refusal, and is `None` from releases before 0.5.0.
+        #[serde(skip)]
+        standing: Option<Standing>,
+    },
     /// The peer is at its connection limit.
     #[error("the peer has too many connections")]
     Full,
@@ -138,8 +155,10 @@ pub(crate) fn encode_hello(hello: &Hello) -> Vec<u8> {
 
 pub(crate) fn encode_welcome(welcome: &Welcome) -> Vec<u8> {
     let mut tail = Vec::new();
-    if let Welcome::Protocol { info, .. } = welcome {
-        write_tail(&info.run, &mut tail);
+    match welcome {
+        Welcome::Protocol { info, .. } => write_tail(&info.run, &mut tail),
+        Welcome::Refused(Unwelcome::OtherCluster { standing }) => write_tail(standing, &mut tail),
+        Welcome::Refused(_) => {}
     }
     message(WELCOME, welcome, &tail)
 }
@@ -155,8 +174,12 @@ pub(crate) fn decode_hello(bytes: &[u8]) -> Result<Hello, DecodeError> {
 
 pub(crate) fn decode_welcome(bytes: &[u8]) -> Result<Welcome, DecodeError> {
     let (mut welcome, mut tail) = read_head(open_kind(WELCOME, bytes)?)?;
-    if let Welcome::Protocol { info, .. } = &mut welcome {
-        info.run = tail.read().unwrap_or_default();
+    match &mut welcome {
+        Welcome::Protocol { info, .. } => info.run = tail.read().unwrap_or_default(),
+        Welcome::Refused(Unwelcome::OtherCluster { standing }) => {
+            *standing = tail.read().unwrap_or_default();
+        }
+        Welcome::Refused(_) => {}
     }
     Ok(welcome)
 }

@@ -20,7 +20,7 @@ mod snapshot;
 
 pub(super) use frame::{MESSAGE, STATUS, message, open, read_all, read_head};
 pub(crate) use hello::{
-    Hello, MembershipView, NodeInfo, Unwelcome, Welcome, decode_hello, decode_welcome,
+    Hello, MembershipView, NodeInfo, Standing, Unwelcome, Welcome, decode_hello, decode_welcome,
     encode_hello, encode_welcome,
 };
 pub(crate) use raft::{AppendTiming, encode_append, encode_transfer, encode_vote_request};

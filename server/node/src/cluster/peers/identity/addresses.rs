@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 /// How long a second process under a member's identity is reported.
 const TWIN_REMEMBERED: Duration = Duration::from_secs(900);
+/// A member that is turned away calls again every two seconds.
+const CALLER_REMEMBERED: Duration = Duration::from_secs(30);
 const ADDRESS_CHARS_MAX: usize = 300;
 
 impl Identity {
@@ -161,6 +163,20 @@ impl Identity {
     pub(crate) fn twin(&self) -> Option<(u64, String)> {
         let (at, id, address) = self.twin.lock().clone()?;
         (runtime::since(at) < TWIN_REMEMBERED).then_some((id, address))
+    }
+
+    pub(in crate::cluster::peers) fn note_if_foreign(&self, hello: &Hello) {
+        let address = &hello.caller.peer;
+        let is_plausible = (1..=ADDRESS_CHARS_MAX).contains(&address.len());
+        if is_plausible && !self.same_cluster(hello.cluster) {
+            *self.foreign_caller.lock() = Some((runtime::now(), address.clone()));
+        }
+    }
+
+    /// The address of a node of another cluster that has called lately.
+    pub(crate) fn foreign_caller(&self) -> Option<String> {
+        let (at, address) = self.foreign_caller.lock().clone()?;
+        (runtime::since(at) < CALLER_REMEMBERED).then_some(address)
     }
 
     /// Member `by` has found another process under this node's identity at `address`.

@@ -1,0 +1,88 @@
+//! Checks that all the servers of a command belong to one cluster.
+//!
+//! A command talks to the first server that answers, and so would report one of two clusters as healthy.
+
+use crate::failure::Failure;
+use crate::output::escape;
+use crate::service::Service;
+use clap::ArgMatches;
+use leasehold_wire::api::{Cluster, ClusterNode, Health};
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// A node waits a second for the status of a silent member.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+
+/// What one server says of itself.
+struct Seen {
+    url: String,
+    cluster_id: String,
+    /// `None` if the caller may not read it.
+    status: Option<Cluster<'static>>,
+}
+
+/// A server that does not answer, or has no cluster yet, proves nothing.
+pub(super) async fn check(flags: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let urls = service.client.server_urls();
+    if urls.len() < 2 {
+        return Ok(());
+    }
+    let mut asking = JoinSet::new();
+    for url in urls {
+        let one = Service::at(vec![url.clone()], flags, None, ANSWERED_WITHIN)?;
+        asking.spawn(ask(url.clone(), one));
+    }
+    let mut seen: Vec<Seen> = asking.join_all().await.into_iter().flatten().collect();
+    seen.sort_by(|a, b| a.url.cmp(&b.url));
+    if !seen.iter().any(|a| seen.iter().any(|b| are_apart(a, b))) {
+        return Ok(());
+    }
+    let each: Vec<String> = seen.iter().map(describe).collect();
+    Err(Failure::DifferentClusters(format!(
+        "these servers belong to different clusters, which grant the same locks to different \
+         clients: {}. Give clients the servers of one cluster only. A backup is restored on one \
+         node, and the others join it with empty data directories",
+        each.join(", ")
+    )))
+}
+
+async fn ask(url: String, service: Service) -> Option<Seen> {
+    let client = service.client.with_budget(ANSWERED_WITHIN).failing_fast(Duration::ZERO);
+    if let Ok(status) = client.api().get::<Cluster<'static>>("/v1/cluster", &[]).await {
+        let cluster_id = status.value.cluster_id.as_deref()?.to_owned();
+        return Some(Seen { url, cluster_id, status: Some(status.value) });
+    }
+    let health = client.api().get::<Health>("/livez", &[]).await.ok()?;
+    Some(Seen { url, cluster_id: health.value.cluster_id?, status: None })
+}
+
+/// Copies of all nodes have the id of their cluster, but a leader and addresses of their own.
+fn are_apart(a: &Seen, b: &Seen) -> bool {
+    let are_copies = match (&a.status, &b.status) {
+        (Some(a), Some(b)) => is_led_without(a, b) && is_led_without(b, a),
+        _ => false,
+    };
+    a.cluster_id != b.cluster_id || are_copies
+}
+
+/// Whether `cluster` has a leader, and no member at the address of the node that gave `other`.
+fn is_led_without(cluster: &Cluster<'_>, other: &Cluster<'_>) -> bool {
+    let Some(outsider) = other.nodes.iter().find(|it| it.id == other.this_node) else {
+        return false;
+    };
+    cluster.leader.is_some() && !cluster.nodes.iter().any(|it| address(it) == address(outsider))
+}
+
+/// A standalone node has no peer address.
+fn address<'a>(node: &'a ClusterNode<'_>) -> &'a str {
+    if node.peer_addr.is_empty() { &node.http_addr } else { &node.peer_addr }
+}
+
+fn describe(seen: &Seen) -> String {
+    let id = escape(&seen.cluster_id);
+    let leader = seen.status.as_ref().and_then(|status| {
+        let leader = status.nodes.iter().find(|node| Some(node.id) == status.leader)?;
+        Some(format!(" with its leader at {}", escape(&leader.http_addr)))
+    });
+    format!("{} is in cluster {id}{}", seen.url, leader.unwrap_or_default())
+}

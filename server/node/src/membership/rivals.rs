@@ -1,0 +1,240 @@
+//! Keeps two clusters from serving the same clients.
+//!
+//! A start without peers, a restore or a recovery makes a cluster of one. Under the settings of
+//! another cluster it would grant the locks of that one. A *rival* is a node of another cluster at an
+//! address that this node was given.
+//!
+//! - **R1** A sole voter looks for rivals before it serves, and then for as long as it is one. Any
+//!   other node looks once, if no member of its own cluster serves yet.
+//! - **R2** It gives way at once to a rival of a higher [`Standing`]. One of a lower standing has a
+//!   few seconds to give way first, which it cannot if it knows no address of this node.
+//! - **R3** A restored directory that has granted nothing gives way for good: it is barred. It also
+//!   takes a node of another cluster that calls it for a rival. Any other node only exits.
+//! - **R4** A rival without a quorum stops only a sole voter that is starting. It may be a lost node
+//!   that has come back, which must not end the service that has replaced it.
+//!
+//! Every node listens before it looks, so of two that start together at least one sees the other.
+
+use crate::cluster::peers::{PeerClient, PeerError};
+use crate::cluster::replica::Replica;
+use crate::cluster::start_error::StartError;
+use crate::cluster::status::Survey;
+use crate::codec::{Standing, Unwelcome};
+use crate::config::NodeConfig;
+use crate::leader::batcher::Batcher;
+use crate::runtime;
+use futures_util::future::{BoxFuture, join_all};
+use leasehold_core::ClusterId;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Longer than a lookup and a connection to a node that answers.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
+/// Two clusters that come within reach of each other both serve for this long.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The pause of a starting node, which waits for a rival to give way.
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// The time for two looks of the rival, each of which may wait for a silent address.
+const GIVES_WAY_WITHIN: Duration = Duration::from_secs(10);
+
+/// Asks the node at a URL of `--join` for its cluster. This crate speaks no HTTP.
+pub type AskUrl = fn(String) -> BoxFuture<'static, Option<NodeAtUrl>>;
+
+/// What a node says of itself through its API.
+#[derive(Debug, Clone)]
+pub struct NodeAtUrl {
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its peer address, if it has one and tells it.
+    pub peer: Option<String>,
+    /// Whether it is ready.
+    pub serves: bool,
+}
+
+/// What a sole voter has found at the addresses that it was given.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Surroundings {
+    /// The address of a node of another cluster, to which this node does not give way.
+    pub other_cluster: Option<String>,
+    /// The other addresses of `--peers` or `--join`. None of them has a voter of this cluster.
+    pub listed: Vec<String>,
+}
+
+#[derive(Debug, Clone)]
+struct Rival {
+    address: String,
+    standing: Standing,
+    /// False for a node that this one knows of only by its call.
+    is_listed: bool,
+}
+
+pub(crate) struct Rivals<'a> {
+    pub(crate) replica: &'a Replica,
+    pub(crate) survey: &'a Survey,
+    pub(crate) batcher: &'a Arc<Batcher>,
+    pub(crate) config: &'a NodeConfig,
+    pub(crate) found: &'a Mutex<Surroundings>,
+}
+
+impl Rivals<'_> {
+    /// Returns once no rival is in the way of this node's start.
+    pub(crate) async fn clear(&self) -> Result<(), StartError> {
+        let is_sole_voter = self.replica.is_sole_voter();
+        if !is_sole_voter && self.own_cluster_serves() {
+            return Ok(());
+        }
+        let began = runtime::now();
+        loop {
+            let mut rivals = self.look().await;
+            rivals.retain(|rival| is_sole_voter || rival.standing.has_quorum);
+            let Some(rival) = self.strongest(rivals) else { break };
+            if !rival.standing.has_quorum || self.must_give_way(&rival, began) {
+                return Err(self.give_way(rival).await);
+            }
+            let what = format!("the node of another cluster at {} to stop", rival.address);
+            self.replica.membership.wait_for(&what);
+            runtime::sleep(LOOK_AGAIN).await;
+        }
+        let listed = self.listed();
+        if is_sole_voter && !listed.is_empty() {
+            tracing::warn!(
+                ?listed,
+                "this node is a cluster of one, although `--peers` or `--join` lists others: \
+                 they can join it only with empty data directories"
+            );
+            self.found.lock().listed = listed;
+        }
+        Ok(())
+    }
+
+    /// Returns when this node, which serves, has given way.
+    pub(crate) async fn watch(&self) -> StartError {
+        let mut met_at = None;
+        loop {
+            runtime::sleep(LOOK_EVERY).await;
+            if !self.replica.is_sole_voter() {
+                *self.found.lock() = Surroundings::default();
+                continue;
+            }
+            let mut rivals = self.look().await;
+            let other_cluster = rivals.first().map(|rival| rival.address.clone());
+            *self.found.lock() = Surroundings { other_cluster, listed: self.listed() };
+            rivals.retain(|rival| rival.standing.has_quorum);
+            let Some(rival) = self.strongest(rivals) else {
+                met_at = None;
+                continue;
+            };
+            if self.must_give_way(&rival, *met_at.get_or_insert_with(runtime::now)) {
+                return self.give_way(rival).await;
+            }
+        }
+    }
+
+    fn own_cluster_serves(&self) -> bool {
+        let round = self.survey.latest();
+        round.values().filter_map(|one| one.report()).any(|it| it.status.waits_for.is_none())
+    }
+
+    fn is_unused(&self) -> bool {
+        self.replica.standing().is_some_and(|own| !own.is_used)
+    }
+
+    fn strongest(&self, mut rivals: Vec<Rival>) -> Option<Rival> {
+        // A stale address in another cluster must not stop a service that is in use.
+        rivals.retain(|rival| rival.is_listed || self.is_unused());
+        rivals.into_iter().max_by_key(|rival| rival.standing)
+    }
+
+    /// R2.
+    fn must_give_way(&self, rival: &Rival, met_at: Instant) -> bool {
+        let is_outranked = self.replica.standing() < Some(rival.standing);
+        is_outranked || runtime::since(met_at) >= GIVES_WAY_WITHIN
+    }
+
+    /// R3.
+    async fn give_way(&self, Rival { address, .. }: Rival) -> StartError {
+        // No grant may be on its way while this node decides that it has made none.
+        self.replica.refusing.set();
+        let held = self.batcher.hold();
+        let is_idle = match &held {
+            Some(held) => runtime::timeout_at(runtime::now() + ANSWERED_WITHIN, held.idle()).await,
+            None => None,
+        };
+        if is_idle.is_none() || !self.is_unused() {
+            return StartError::Rival { address };
+        }
+        let why = format!(
+            "this directory was restored or recovered and has granted nothing, and the node at \
+             {address} belongs to another cluster. Both clusters would grant the same locks. A \
+             backup is restored on one node only: empty this directory, and start the node with \
+             `--join`. If that cluster is unrelated or gone for good, see that neither lists the \
+             other's address, and remove the file `barred`"
+        );
+        self.replica.identity.bar(&why);
+        StartError::Barred(why)
+    }
+
+    /// The addresses of `--peers` and `--join`, without this node's own.
+    fn listed(&self) -> Vec<String> {
+        let own = self.replica.identity.member().peer;
+        let founders = self.config.peers.iter().flat_map(|peers| &peers.founders);
+        let others = founders.filter(|(id, _)| **id != self.replica.id).map(|(_, it)| it);
+        let all: BTreeSet<&String> = others.chain(&self.config.join).collect();
+        all.into_iter().filter(|address| **address != own).cloned().collect()
+    }
+
+    async fn look(&self) -> Vec<Rival> {
+        let mut listed = self.listed();
+        if !self.replica.is_sole_voter() {
+            // Its members know it by their peer addresses, and would log a call without credentials.
+            listed.retain(|address| !is_url(address));
+        }
+        let caller = self.replica.identity.foreign_caller();
+        let asked = listed.iter().chain(&caller).map(|address| async {
+            let asking = self.ask(address);
+            let standing = runtime::timeout_at(runtime::now() + ANSWERED_WITHIN, asking).await??;
+            Some(Rival { address: address.clone(), standing, is_listed: listed.contains(address) })
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// The standing of the node at this address, if it is of another cluster.
+    async fn ask(&self, address: &str) -> Option<Standing> {
+        if !is_url(address) {
+            return self.ask_peer(address).await;
+        }
+        let own = self.replica.standing()?;
+        let there = (self.config.ask_url)(address.to_owned()).await?;
+        if there.cluster == own.cluster {
+            return None;
+        }
+        if let Some(peer) = &there.peer
+            && let Some(standing) = self.ask_peer(peer).await
+        {
+            return Some(standing);
+        }
+        Some(Standing { serves: there.serves, cluster: there.cluster, ..UNKNOWN })
+    }
+
+    async fn ask_peer(&self, address: &str) -> Option<Standing> {
+        let answers = PeerClient::occupants(&self.replica.identity, address).await;
+        let standings = answers.into_iter().filter_map(|answer| match answer {
+            Err(PeerError::Unwelcome { why: Unwelcome::OtherCluster { standing }, .. }) => {
+                Some(standing.unwrap_or(UNKNOWN))
+            }
+            _ => None,
+        });
+        standings.max()
+    }
+}
+
+/// A node that does not tell its standing will not give way either.
+const UNKNOWN: Standing =
+    Standing { has_quorum: true, is_used: true, serves: true, cluster: ClusterId(u128::MAX) };
+
+fn is_url(address: &str) -> bool {
+    address.contains("://")
+}

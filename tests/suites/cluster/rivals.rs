@@ -1,0 +1,291 @@
+//! A backup is restored on more nodes than one, or beside its cluster, and one cluster serves at most.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::process::Output;
+
+use leasehold_harness::process::{clean_command, client_of, text};
+use leasehold_harness::{Roaming, Server, ask, free_ports, json, leasehold_bin, with, within};
+
+use crate::naming::{Naming, ORDERS, Site, sample};
+use crate::{PATIENCE, nodes};
+
+const BARRED: i32 = 80;
+const REFUSED: i32 = 70;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Start {
+    Together,
+    /// Each node has settled before the next starts.
+    InOrder([usize; 3]),
+    /// The same, and a client takes a lock from whoever serves.
+    InOrderAndUsed([usize; 3]),
+}
+
+fn back_up(server: &Server, file: &Path) {
+    let output = client_of(leasehold_bin(), server).arg("backup").arg(file).output();
+    assert!(output.expect("it runs").status.success());
+}
+
+/// Returns what the command has printed.
+fn restore(file: &Path, server: &Server, id: u64) -> String {
+    std::fs::remove_dir_all(server.data_dir()).expect("the data can be removed");
+    let mut restore = clean_command(leasehold_bin());
+    restore.arg("restore").arg(file).arg("--data-dir").arg(server.data_dir());
+    restore.args(["--node-id", &id.to_string(), "--token-floor", "auto", "--no-wait"]);
+    let output = restore.output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    text(&output.stdout)
+}
+
+/// A stopped cluster whose first `count` nodes are restored. The others have their old data.
+fn restored_on(count: u64, naming: Naming) -> Site {
+    let home = tempfile::tempdir().expect("a directory");
+    let file = home.path().join("backup");
+    let mut site = Site::start(nodes(), naming);
+    back_up(site.cluster.node(site.cluster.leader()), &file);
+    for id in 1..=3 {
+        site.cluster.kill9(id);
+    }
+    for id in 1..=count {
+        restore(&file, site.cluster.node(id), id);
+    }
+    site
+}
+
+fn grant(server: &Server, resource: &str) -> u64 {
+    let request = with(ask(resource, "a", 600_000), json!({"request_id": resource}));
+    let granted = Roaming::new(vec![server.addr()]).post("/v1/acquire-lock", &request, PATIENCE);
+    granted.expect("it serves").token()
+}
+
+/// The id of the node's cluster, if it is ready.
+fn serves(server: &Server) -> Option<String> {
+    let answer = server.try_client().ok()?.try_call("GET", "/readyz", &[], b"").ok()?;
+    Some(answer.json()["cluster_id"].as_str()?.to_owned())
+}
+
+struct Trial {
+    site: Site,
+    /// The nodes up to this id are restored.
+    restored: u64,
+    exits: BTreeMap<u64, i32>,
+    /// The nodes that a client has had a lock from.
+    used: BTreeSet<u64>,
+}
+
+impl Trial {
+    fn start(&mut self, id: u64) {
+        if let Err(refused) = self.site.cluster.try_begin(id) {
+            self.exits.insert(id, refused.status.code().expect("it exits"));
+        }
+    }
+
+    /// Waits until each node has exited, serves or lacks a quorum, and one cluster serves at most.
+    /// Returns a node of that one.
+    fn settle(&mut self) -> Option<u64> {
+        within(PATIENCE, "one cluster serves at most", || {
+            for id in self.site.cluster.up() {
+                if self.site.cluster.node_mut(id).has_ended() {
+                    let status = self.site.cluster.ended(id, PATIENCE);
+                    self.exits.insert(id, status.code().expect("it exits"));
+                }
+            }
+            let old = self.site.cluster.up().into_iter().filter(|id| *id > self.restored).count();
+            let mut serving = BTreeMap::new();
+            for id in self.site.cluster.up() {
+                let lacks_quorum = id > self.restored && old < 2;
+                if !lacks_quorum {
+                    serving.insert(serves(self.site.cluster.node(id))?, id);
+                }
+            }
+            (serving.len() <= 1).then(|| serving.into_values().next())
+        })
+    }
+}
+
+fn run(naming: Naming, restored: u64, start: Start) {
+    let case = format!("{naming:?}, {restored} restored, {start:?}");
+    eprintln!("{case}");
+    let site = restored_on(restored, naming);
+    let mut trial = Trial { site, restored, exits: BTreeMap::new(), used: BTreeSet::new() };
+    let mut tokens = Vec::new();
+    match start {
+        Start::Together => (1..=3).for_each(|id| trial.start(id)),
+        Start::InOrder(order) | Start::InOrderAndUsed(order) => {
+            for nth in order {
+                trial.start(nth as u64 + 1);
+                let serving = trial.settle();
+                if let Some(id) = serving.filter(|_| start == Start::InOrderAndUsed(order)) {
+                    tokens.push(grant(trial.site.cluster.node(id), &format!("r/{nth}")));
+                    trial.used.insert(id);
+                }
+            }
+        }
+    }
+    let serving = trial.settle();
+    assert!(tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}: {case}");
+    // With two restored, both give way to an old node that was there first.
+    assert!(serving.is_some() || restored == 2, "{:?}: {case}", trial.exits);
+    for (id, code) in &trial.exits {
+        let is_unused_twin = *id <= restored && !trial.used.contains(id);
+        assert_eq!(*code, if is_unused_twin { BARRED } else { REFUSED }, "node {id}: {case}");
+        assert_eq!(trial.site.cluster.node(*id).data_dir().join("barred").exists(), is_unused_twin);
+    }
+}
+
+fn sweep(naming: Naming, salt: usize) {
+    let mut cases = Vec::new();
+    for restored in 1..=3 {
+        cases.push((restored, Start::Together));
+        cases.extend(ORDERS.map(|order| (restored, Start::InOrder(order))));
+        cases.extend(ORDERS.map(|order| (restored, Start::InOrderAndUsed(order))));
+    }
+    for (restored, start) in sample(cases, salt) {
+        run(naming, restored, start);
+    }
+}
+
+#[test]
+fn sweep_with_peers() {
+    sweep(Naming::Peers, 7);
+}
+
+#[test]
+fn sweep_with_join_by_url() {
+    sweep(Naming::JoinByUrl, 5);
+}
+
+#[test]
+fn sweep_with_join_by_peer_address() {
+    sweep(Naming::JoinByPeerAddress, 1);
+}
+
+#[test]
+fn sweep_with_automatic_ids() {
+    sweep(Naming::AutomaticIds, 12);
+}
+
+#[test]
+fn a_refused_twin_does_not_take_over_while_the_first_is_down() {
+    let mut site = restored_on(3, Naming::Peers);
+    let cluster = &mut site.cluster;
+    cluster.restart(2);
+    let held = grant(cluster.node(2), "r");
+    let refused = cluster.node_mut(1).try_restart().expect_err("it would be a second cluster");
+    assert_eq!(refused.status.code(), Some(BARRED), "{}", refused.output);
+    assert!(refused.output.contains("would grant the same locks"), "{}", refused.output);
+
+    cluster.kill9(2);
+    let again = cluster.node_mut(1).try_restart().expect_err("it is barred");
+    assert!(again.output.contains("would grant the same locks"), "{}", again.output);
+    cluster.restart(2);
+    assert_eq!(cluster.client(2).holders("r"), [held]);
+}
+
+#[test]
+fn a_twin_that_started_unseen_gives_way_when_the_used_node_returns() {
+    let mut site = restored_on(3, Naming::Peers);
+    let cluster = &mut site.cluster;
+    cluster.restart(1);
+    let held = grant(cluster.node(1), "r");
+    cluster.kill9(1);
+    // Its tokens jump at each start, which does not make it used.
+    cluster.restart(2);
+    cluster.kill9(2);
+    cluster.restart(2);
+    let concern = cluster.client(2).concern("cluster_of_one").expect("it names the others");
+    assert_eq!(concern["value"], 2, "{concern}");
+
+    cluster.restart(1);
+    assert_eq!(cluster.ended(2, PATIENCE).code(), Some(BARRED));
+    assert_eq!(cluster.client(1).holders("r"), [held]);
+}
+
+#[test]
+fn a_twin_that_has_granted_is_refused_but_never_barred() {
+    let mut site = restored_on(3, Naming::Peers);
+    let cluster = &mut site.cluster;
+    cluster.restart(1);
+    let held = grant(cluster.node(1), "r");
+    cluster.kill9(1);
+    cluster.restart(2);
+    grant(cluster.node(2), "r");
+
+    let refused = cluster.node_mut(1).try_restart().expect_err("the other serves");
+    assert_eq!(refused.status.code(), Some(REFUSED), "{}", refused.output);
+    cluster.kill9(2);
+    cluster.restart(1);
+    assert_eq!(cluster.client(1).holders("r"), [held]);
+}
+
+/// Two restored nodes that were given no address of each other.
+fn two_apart() -> [Server; 2] {
+    let home = tempfile::tempdir().expect("a directory");
+    let file = home.path().join("backup");
+    let mut servers = [1, 2].map(|id| {
+        let node = Server::builder(leasehold_bin()).flag("--node-id", id);
+        node.flag("--peer-listen", free_ports(1)[0]).start()
+    });
+    back_up(&servers[0], &file);
+    for (id, server) in (1..).zip(&mut servers) {
+        server.kill9();
+        let said = restore(&file, server, id);
+        assert!(said.contains("for one node only") && said.contains("cluster promote"), "{said}");
+        server.restart();
+    }
+    servers
+}
+
+#[test]
+fn a_twin_gives_way_to_a_node_that_knows_of_it_alone() {
+    let [mut unused, mut used] = two_apart();
+    grant(&used, "r");
+    used.kill9();
+    used.set_flag("--join", unused.url());
+    used.restart();
+    assert_eq!(unused.finish_stop(PATIENCE).code(), Some(BARRED));
+}
+
+fn run_at(servers: &[&Server], line: &str) -> Output {
+    let urls: Vec<String> = servers.iter().map(|server| server.url()).collect();
+    let mut command = clean_command(leasehold_bin());
+    command.args(line.split(' ')).args(["--server", &urls.join(",")]).output().expect("it runs")
+}
+
+#[track_caller]
+fn assert_commands_tell_apart(a: &Server, b: &Server) {
+    for line in ["health", "attention", "cluster status"] {
+        let output = run_at(&[a, b], line);
+        let said = text(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{line}: {said}");
+        assert!(said.contains("different clusters") && said.contains(&b.url()), "{line}: {said}");
+    }
+}
+
+#[test]
+fn the_commands_fail_if_their_servers_are_of_different_clusters() {
+    let [first, second] = two_apart();
+    assert_commands_tell_apart(&first, &second);
+}
+
+#[test]
+fn the_commands_tell_a_copy_of_a_cluster_from_its_original() {
+    let cluster = nodes().flag("--reserve-bytes", 0).start(3);
+    let mut copy = cluster.copy();
+    copy.restart_all();
+    for line in ["health", "attention", "cluster status"] {
+        let output = run_at(&[cluster.node(1), cluster.node(2), cluster.node(3)], line);
+        assert!(output.status.success(), "{line}: {output:?}");
+    }
+    within(PATIENCE, "the copies have stored their addresses", || {
+        let status = copy.client(2).get("/v1/cluster").ok().to_string();
+        cluster
+            .peers()
+            .split([',', '='])
+            .filter(|it| it.contains(':'))
+            .all(|it| !status.contains(it))
+            .then_some(())
+    });
+    assert_commands_tell_apart(cluster.node(1), copy.node(2));
+}
