@@ -30,6 +30,24 @@ fn assert_remembered(client: &mut Client, body: &Value, token: u64) {
 }
 
 #[test]
+fn a_repeat_learns_that_its_grant_ended_also_while_others_hold_the_lock() {
+    let server = configured().flag("--queue-max", 1).start();
+    let mut client = server.client();
+    let kinds = [json!({}), json!({"mode": "shared"}), json!({"mode": "shared", "permits": 1})];
+    for (nth, kind) in kinds.into_iter().enumerate() {
+        for wait_ms in [0, 60_000] {
+            let more = with(kind.clone(), json!({"wait_ms": wait_ms}));
+            let request = with(named("a", &format!("{nth}-{wait_ms}")), more);
+            let token = cycle(&mut client, &request);
+            let resource = request["resource"].as_str().expect("a name");
+            client.acquire(&ask(resource, "b", 60_000)).token();
+            let _fills_the_queue = server.enqueue(&ask(resource, "c", 60_000), 1);
+            assert_remembered(&mut client, &request, token);
+        }
+    }
+}
+
+#[test]
 fn of_one_client_the_oldest_ended_request_is_forgotten_and_others_keep_theirs() {
     let server = configured().flag("--client-remembered-max", 3).start();
     let mut client = server.client();
@@ -176,7 +194,7 @@ fn retention_changes_on_a_running_node_is_audited_once_and_outlasts_a_crash() {
 }
 
 /// Ends grants with this many MiB of notes, and returns the last token.
-fn end_grants(client: &mut Client, mib: u64) -> u64 {
+pub(crate) fn end_grants(client: &mut Client, mib: u64) -> u64 {
     const NOTE_BYTES: usize = 256;
     // The log keeps a thousand entries, so they must be small.
     const BATCH: usize = 16;

@@ -233,18 +233,20 @@ impl Node {
                 ..gate_request(&table, domain, call)
             };
             // A refusal promises nothing, so it needs no log entry, and contention costs the log
-            // nothing.
-            let wait = wait.filter(|_| !exempt);
-            if let Some(refusal) = wait.and_then(|_| table.sure_refusal(&request)) {
+            // nothing. An earlier operation of a batch may free the lock. A repeat may own it, or must learn
+            // that its grant ended.
+            let in_batch = wait.is_none();
+            let is_new_contender = !in_batch && !table.remembers(&request);
+            if is_new_contender && let Some(refusal) = table.sure_refusal(&request) {
                 drop(table);
                 return Err(self.explain(refusal));
             }
             leader.token_floor.check(&table)?;
-            let wait = wait.filter(|_| !table.remembers(&request));
-            let contender = wait.map(|_| &request);
+            let contender = is_new_contender.then_some(&request);
             let quota =
                 leader.quota.try_count(&table, Demand::Grant(&request), contender, call.team);
             if let (QuotaCheck::Room(counted), Some(wait)) = (&quota, wait)
+                && is_new_contender
                 && wait.shed_early
                 && request.wait
             {
