@@ -79,7 +79,10 @@ impl Sources {
         environment: &Environment,
     ) -> Self {
         let (mut sources, keys) = (Self::default(), keys(command));
-        if let Some(path) = given.get_one::<PathBuf>("config")
+        let config_variable = format!("{prefix}CONFIG");
+        let named =
+            environment.get(&config_variable).filter(|path| !path.is_empty()).map(Path::new);
+        if let Some(path) = given.get_one::<PathBuf>("config").map(PathBuf::as_path).or(named)
             && let Err(error) = sources.read_file(path, &keys)
         {
             sources.mistakes.push(format!("{}: {}", path.display(), error.to_string().trim()));
@@ -89,7 +92,7 @@ impl Sources {
             let (key, origin) = (key.to_ascii_lowercase(), Origin::Environment(variable.clone()));
             if keys.contains_key(&key) {
                 sources.values.insert(key, (vec![value.into()], origin));
-            } else {
+            } else if *variable != config_variable {
                 sources.unknown_variables.push(variable.clone());
             }
         }

@@ -17,7 +17,7 @@ the environment, and the environment overrides the file.
 | --- | --- |
 | flag | `--drain-ms 5000` |
 | environment variable | `LEASEHOLD_DRAIN_MS=5000` |
-| TOML file, given with `--config FILE` | `drain_ms = 5000` |
+| TOML file, given with `--config FILE` or `LEASEHOLD_CONFIG` | `drain_ms = 5000` |
 
 `--check-config` validates the settings, and `--print-config` shows each value and its source.
 A duration (`MS`) is a number of milliseconds, or has a unit, like `30s`. Settings marked

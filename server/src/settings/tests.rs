@@ -34,6 +34,22 @@ fn a_switch_is_set_by_its_flag_its_variable_or_the_printed_file() {
 }
 
 #[test]
+fn a_variable_names_the_file_unless_the_flag_does() {
+    let [by_variable, by_flag] = [1_000, 2_000].map(|ms| {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, format!("drain_ms = {ms}")).expect("it is writable");
+        file
+    });
+    let environment = [("LEASEHOLD_CONFIG", by_variable.path().to_str().expect("text"))];
+    let named = raw(&[], &environment);
+    assert_eq!(named.resolve().expect("no mistakes").drain.as_secs(), 1);
+    assert!(named.unknown_variables().is_empty());
+    let both = raw(&["--config", by_flag.path().to_str().expect("text")], &environment);
+    assert_eq!(both.resolve().expect("no mistakes").drain.as_secs(), 2);
+    raw(&[], &[("LEASEHOLD_CONFIG", "/nowhere/at/all")]).resolve().expect_err("it is missing");
+}
+
+#[test]
 fn exactly_the_limits_are_marked_as_replicated() {
     for key in keys::all() {
         let mut settings = Settings::defaults();

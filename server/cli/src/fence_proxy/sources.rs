@@ -20,8 +20,7 @@ const CLIENT_VARIABLES: [(&str, &str); 4] = [
 ];
 /// Flags that have no variable with our prefix, and what to use. These stay errors: a proxy that
 /// ignored them would ask another service, or run without its rules.
-const MISPLACED: [(&str, &str); 3] =
-    [("server", SERVER), ("credential_file", "--credential-file"), ("config", "--config")];
+const MISPLACED: [(&str, &str); 2] = [("server", SERVER), ("credential_file", "--credential-file")];
 
 /// Returns the settings from all sources, and the unknown variables to warn about.
 pub(super) fn complete(
