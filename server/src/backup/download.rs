@@ -7,11 +7,13 @@ use leasehold_node::backup::{self, BackupError, BackupSummary};
 use leasehold_wire::api::Code;
 use std::fs::File;
 use std::io::{self, BufRead as _, Cursor, Read, Write as _};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// How long to wait for a node that is sending another backup: half of what the timer allows a run.
 const TURN_WITHIN: Duration = Duration::from_secs(1_800);
+/// A destination that pauses for less is hardly the reason why a backup was cut off.
+const STALL_MIN: Duration = Duration::from_secs(1);
 
 /// Why there is no backup.
 pub(super) enum NotSaved {
@@ -45,10 +47,13 @@ pub(super) async fn download(client: &Client, to: &File) -> Result<BackupSummary
     let (sender, chunks) = mpsc::channel(1);
     let tee = Tee { chunks, unread: Cursor::default(), to: to.try_clone()? };
     let checking = tokio::task::spawn_blocking(move || backup::check(tee));
-    while let Some(bytes) = source.next().await? {
+    let mut longest_stall = Duration::ZERO;
+    while let Some(bytes) = source.next().await.map_err(|it| cut_off(it.into(), longest_stall))? {
+        let began = Instant::now();
         if sender.send(bytes.to_vec()).await.is_err() {
             break;
         }
+        longest_stall = longest_stall.max(began.elapsed());
     }
     drop(sender);
     let summary = match checking.await.map_err(io::Error::other)? {
@@ -61,6 +66,21 @@ pub(super) async fn download(client: &Client, to: &File) -> Result<BackupSummary
         to.sync_all()?;
     }
     Ok(summary)
+}
+
+/// The node cannot say why it has hung up on a reader that did not read.
+fn cut_off(error: Error, longest_stall: Duration) -> NotSaved {
+    let error = match error {
+        Error::Transport { detail } if longest_stall >= STALL_MIN => Error::Transport {
+            detail: format!(
+                "{detail}. The destination took no data for {} s, and a node hangs up after its \
+                 --write-timeout-ms: write the backup to a file first, or raise that setting",
+                longest_stall.as_secs()
+            ),
+        },
+        other => other,
+    };
+    NotSaved::Service(Box::new(error))
 }
 
 async fn begin(client: &Client) -> Result<Backup, NotSaved> {

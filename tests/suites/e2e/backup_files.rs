@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use leasehold_harness::process::{clean_command, client_of, finish, text};
-use leasehold_harness::{Disk, Server, ask, leasehold_bin};
+use leasehold_harness::{Client, Disk, Server, ask, eventually, leasehold_bin};
 use tempfile::TempDir;
 
 use crate::{HOUR_MS, configured};
@@ -121,6 +121,23 @@ fn a_broken_pipe_fails_the_backup_and_the_restore() {
     let said = shell.run(1, &format!("$L backup - | head -c -1 | {restore}"));
     assert!(said.contains("cut off"), "{said}");
     assert!(!shell.path("new").exists());
+}
+
+#[test]
+fn a_reader_that_pauses_too_long_is_told_the_setting() {
+    let server = configured().flag("--write-timeout-ms", 1_500).start();
+    // More than the pipe and the sockets can hold.
+    crate::retention::end_grants(&mut server.client(), 12);
+    let mut backup = client_of(leasehold_bin(), &server);
+    backup.args(["backup", "-"]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let running = backup.spawn().expect("it runs");
+    let mut client = server.client();
+    let connections = |client: &mut Client| client.metric("leasehold_http_connections");
+    eventually("the backup has begun", || connections(&mut client) == 2);
+    eventually("the node has hung up", || connections(&mut client) == 1);
+    let output = running.wait_with_output().expect("it ends");
+    assert_eq!(output.status.code(), Some(69));
+    assert!(text(&output.stderr).contains("--write-timeout-ms"), "{}", text(&output.stderr));
 }
 
 #[test]
