@@ -18,6 +18,7 @@ mod network;
 mod policies;
 mod proof;
 mod restore;
+mod retention;
 mod rivals;
 mod rollback;
 mod silence;

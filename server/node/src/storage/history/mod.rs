@@ -263,6 +263,12 @@ impl History {
         });
     }
 
+    /// The entry at `index` raises the limit from `count`. A node that catches up passes the lower
+    /// limit between two writes, and would keep what the others have deleted.
+    pub(crate) fn finish_limit(&self, count: u64, index: u64) {
+        self.core.pending.keep_once(count, index);
+    }
+
     /// Writes only for a flush or a full batch, which keeps the backlog of a full disk small.
     pub(crate) fn put_off_writes(&self, put_off: bool) {
         self.core.pending.set_put_off(put_off);

@@ -64,6 +64,8 @@ struct Unwritten {
     flush: bool,
     closed: bool,
     retention: Retention,
+    /// What a limit that has since risen would have left, with the records that came after it.
+    keep_once: Option<u64>,
     fault: Option<StorageFault>,
 }
 
@@ -129,6 +131,7 @@ impl Pending {
         }
         self.tail.lock().push(&changes, &audits);
         records.iter().for_each(|record| state.current.push(record));
+        state.keep_once = state.keep_once.map(|keep| keep.saturating_add(records.len() as u64));
         state.bytes += records.iter().map(|record| estimate_bytes(record)).sum::<u64>();
         state.changes_len += changes.len();
         state.changes.push(Arc::clone(&changes));
@@ -190,6 +193,15 @@ impl Pending {
         }
     }
 
+    pub(super) fn keep_once(&self, count: u64, index: u64) {
+        let mut state = self.state.lock();
+        // A replayed entry has had its effect.
+        if index > state.applied {
+            state.keep_once = Some(state.keep_once.map_or(count, |earlier| earlier.min(count)));
+            state.since.get_or_insert_with(crate::runtime::now);
+        }
+    }
+
     pub(super) fn set_batch_bytes(&self, bytes: u64) {
         self.state.lock().batch_bytes = Some(bytes);
     }
@@ -244,12 +256,13 @@ impl Pending {
         state.flush = false;
         state.changes_len = 0;
         state.bytes = 0;
+        let keep = state.retention.keep.min(state.keep_once.take().unwrap_or(u64::MAX));
         Job {
             generation,
             changes: std::mem::take(&mut state.changes),
             audits: std::mem::take(&mut state.audits),
             applied: state.applied,
-            retention: state.retention,
+            retention: Retention { keep, ..state.retention },
             last: state.closed,
         }
     }
