@@ -50,6 +50,9 @@ pub struct NodeStatus {
     /// `None` from a release that does not report it.
     #[serde(skip)]
     pub network: Option<NetworkStatus>,
+    /// Its `--command-version-max`; `None` without one, and from a release that does not report it.
+    #[serde(skip)]
+    pub command_version_max: Option<u16>,
 }
 
 /// What a node measures of the network between the members.

@@ -107,6 +107,9 @@ fn a_cluster_below_command_version_5_refuses_permits_until_its_last_member_allow
     let mut cluster = nodes.start(3);
     for id in 1..=3 {
         assert_all_refuse_permits(&cluster);
+        let status = cluster.client(1).get("/v1/cluster").ok();
+        assert_eq!(status["command_version"], VERSION_BEFORE_PERMITS, "{status}");
+        assert_eq!(status["nodes"][2]["command_version_max"], VERSION_BEFORE_PERMITS, "{status}");
         cluster.node_mut(id).set_flag("--command-version-max", VERSION_BEFORE_PERMITS + 1);
         restart_as_leader(&mut cluster, id, leasehold_bin());
     }

@@ -101,14 +101,45 @@ fn render_change(changed: &NodeChanged) -> String {
 
 fn render_all(cluster: &Cluster<'_>) -> String {
     let mut paragraphs = vec![render(cluster)];
+    paragraphs.extend(cluster.grant_pause_ms.map(describe_pause));
     for member in &cluster.network {
         let named = |warning: &String| format!("Node {}: {}", member.id, escape(warning));
         paragraphs.extend(member.warnings.iter().map(named));
     }
     paragraphs.push(details(cluster).to_string());
+    paragraphs.extend(describe_command_version(cluster));
     paragraphs.extend(cluster.token_jump.map(|is_on| describe_token_jump(is_on).to_owned()));
     paragraphs.extend(cluster.access.as_ref().map(render_access));
     paragraphs.join("\n\n")
+}
+
+fn describe_pause(ms: u64) -> String {
+    format!(
+        "Grants are paused for {} at most, after a restore or possible log loss. `leasehold cluster \
+         lift-hold` ends the pause early.",
+        human(ms)
+    )
+}
+
+/// Also names the members that keep it below what another member supports.
+fn describe_command_version(cluster: &Cluster<'_>) -> Option<String> {
+    let in_use = cluster.command_version?;
+    let newest = cluster.nodes.iter().filter_map(|node| node.commands_version).max()?;
+    let mut sentences = vec![format!("Command version {in_use} is in use.")];
+    for node in &cluster.nodes {
+        let id = node.id;
+        let is_pinned = node.command_version_max.is_some_and(|max| max <= in_use);
+        let is_older = node.commands_version.is_some_and(|version| version <= in_use);
+        let may_rise = in_use < newest;
+        if is_pinned {
+            sentences.push(format!("Node {id} pins it with --command-version-max."));
+        } else if may_rise && is_older {
+            sentences.push(format!("Node {id} supports no newer one."));
+        } else if may_rise && node.role == NodeRole::Unreachable {
+            sentences.push(format!("It cannot rise while node {id} is unreachable."));
+        }
+    }
+    Some(sentences.join(" "))
 }
 
 fn render_access(access: &ClusterAccess) -> String {

@@ -51,6 +51,28 @@ fn a_cluster_that_is_well_says_how_much_it_can_lose() {
 }
 
 #[test]
+fn each_member_that_keeps_the_command_version_down_is_named() {
+    let nodes = vec![
+        with(node(1, "leader"), serde_json::json!({"commands_version": 5})),
+        with(
+            node(2, "follower"),
+            serde_json::json!({"commands_version": 5, "command_version_max": 4}),
+        ),
+        with(node(3, "follower"), serde_json::json!({"commands_version": 4})),
+        node(4, "unreachable"),
+    ];
+    let cluster = serde_json::json!({
+        "leader": 1, "term": 7, "this_node": 2, "nodes": nodes, "command_version": 4,
+        "grant_pause_ms": 90_000,
+    });
+    let text = render_all(&serde_json::from_value(cluster).expect("the shape of a cluster"));
+    let expected = "Command version 4 is in use. Node 2 pins it with --command-version-max. Node 3 \
+        supports no newer one. It cannot rise while node 4 is unreachable.";
+    assert!(text.contains(expected), "{text}");
+    assert!(text.contains("Grants are paused for"), "{text}");
+}
+
+#[test]
 fn whatever_is_odd_about_a_node_is_noted() {
     let silent = with(
         node(3, "unreachable"),

@@ -21,6 +21,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let mut report = to_wire::cluster::cluster(&view);
     report.access = Some(access);
     report.token_jump = Some(app.node.token_jump() == TokenJump::On);
+    report.command_version = Some(app.node.command_version());
+    report.grant_pause_ms = Some(app.node.stats_in_memory().hold_ms).filter(|ms| *ms > 0);
     Ok(Answer::json(&report).no_store())
 }
 

@@ -31,6 +31,7 @@ fn node(view: &NodeView) -> api::ClusterNode<'_> {
     shape.version = view.version.as_deref().map(Into::into);
     shape.commit = status.map(|status| &*status.commit).filter(|it| !it.is_empty()).map(Into::into);
     shape.commands_version = status.map(|status| status.commands);
+    shape.command_version_max = status.and_then(|status| status.command_version_max);
     shape.raft_profile = status.and_then(|status| status.timing?.profile()).map(Into::into);
     shape.uptime_ms = status.map(|status| status.uptime_ms);
     shape.disk_free_bytes = status.map(|status| status.disk_free_bytes);

@@ -83,6 +83,7 @@ impl Reporter {
             waits_for: self.membership.waits_for(),
             timing: Some(self.config.timing),
             network: Some(self.network()),
+            command_version_max: self.config.command_version_max,
         };
         let settled = raft.membership_config.log_id() == raft.committed_membership_config.log_id();
         // An uncommitted membership is not reported.

@@ -63,6 +63,7 @@ pub(crate) struct MoveAuthor {
 #[derive(Serialize, Deserialize)]
 struct SentNotes {
     uncallable_leader: Option<u64>,
+    command_version_max: Option<u16>,
     notes: Notes,
 }
 
@@ -133,7 +134,12 @@ pub(super) fn status_out(report: &Report) -> Vec<u8> {
     let Some(network) = &sent.status.network else { return out };
     write_bare(network, &mut out);
     let Some(notes) = report.notes.clone() else { return out };
-    write_bare(&SentNotes { uncallable_leader: network.uncallable_leader, notes }, &mut out);
+    let added = SentNotes {
+        uncallable_leader: network.uncallable_leader,
+        command_version_max: report.status.command_version_max,
+        notes,
+    };
+    write_bare(&added, &mut out);
     out
 }
 
@@ -155,6 +161,7 @@ pub(super) fn status_in(bytes: &[u8]) -> Result<Report, DecodeError> {
     if !reader.rest.is_empty() {
         let added: SentNotes = reader.read()?;
         sent.status.network.get_or_insert_default().uncallable_leader = added.uncallable_leader;
+        sent.status.command_version_max = added.command_version_max;
         notes = Some(added.notes);
     }
     let incarnations = sent.members.into_iter().map(|(id, bits)| (id, u128::from_be_bytes(bits)));

@@ -61,6 +61,12 @@ impl Node {
         })
     }
 
+    /// The command version in use.
+    #[must_use]
+    pub fn command_version(&self) -> u16 {
+        self.table().level()
+    }
+
     /// Fails with [`Failure::AboveLevel`] until all members know the catalog.
     pub fn check_catalog_level(&self) -> Result<(), Failure> {
         self.check_level(Command::THIRD)
@@ -68,7 +74,7 @@ impl Node {
 
     /// Fails with [`Failure::AboveLevel`] until all members know this command version.
     pub fn check_level(&self, needs: u16) -> Result<(), Failure> {
-        let level = self.table().level();
+        let level = self.command_version();
         if level < needs { Err(Failure::AboveLevel { needs, level }) } else { Ok(()) }
     }
 

@@ -30,6 +30,12 @@ pub struct Cluster<'a> {
     /// Whether tokens jump after a cold start. Absent from releases before 0.5.0, where they do not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_jump: Option<bool>,
+    /// The command version in use. It rises to the highest that every member supports and allows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command_version: Option<u16>,
+    /// For how long nothing is granted, at most. Absent unless grants are paused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grant_pause_ms: Option<u64>,
 }
 
 impl<'a> Cluster<'a> {
@@ -45,6 +51,8 @@ impl<'a> Cluster<'a> {
             network: Vec::new(),
             access: None,
             token_jump: None,
+            command_version: None,
+            grant_pause_ms: None,
         }
     }
 
@@ -94,6 +102,9 @@ pub struct ClusterNode<'a> {
     /// The highest command version that it applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands_version: Option<u16>,
+    /// Its `--command-version-max`, above which the cluster does not go.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command_version_max: Option<u16>,
     /// Its Raft timing, `lan` or `wan`, which has to be the same on each node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft_profile: Option<Cow<'a, str>>,
@@ -144,6 +155,7 @@ impl<'a> ClusterNode<'a> {
             version: None,
             commit: None,
             commands_version: None,
+            command_version_max: None,
             raft_profile: None,
             uptime_ms: None,
             disk_free_bytes: None,

@@ -458,6 +458,7 @@ pub(crate) fn report() -> codec::Report {
         waits_for: Some("a leader and its log".to_owned()),
         timing: Some(crate::config::Timing::WAN),
         network: None,
+        command_version_max: None,
     };
     let incarnations = (1..=4).map(|id| (id, u128::from(id) << 100)).collect();
     codec::Report {
