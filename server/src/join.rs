@@ -99,7 +99,13 @@ pub(crate) fn ask_for_cluster(
             Err(_) => {
                 let health = client.api().get::<Health>("/readyz", &[]).await.ok()?;
                 let cluster = parse_id(health.value.cluster_id.as_deref()?)?;
-                Some(NodeAtUrl { cluster, peer: None, serves: true })
+                Some(NodeAtUrl {
+                    cluster,
+                    peer: None,
+                    has_quorum: true,
+                    has_members: false,
+                    serves: true,
+                })
             }
         }
     })
@@ -107,9 +113,12 @@ pub(crate) fn ask_for_cluster(
 
 fn node_in(status: &Cluster<'_>) -> Option<NodeAtUrl> {
     let node = status.nodes.iter().find(|node| node.id == status.this_node)?;
+    let is_sole_voter = status.nodes.iter().all(|other| other.voter == (other.id == node.id));
     Some(NodeAtUrl {
         cluster: parse_id(status.cluster_id.as_deref()?)?,
         peer: Some(node.peer_addr.to_string()).filter(|address| !address.is_empty()),
+        has_quorum: is_sole_voter || status.leader.is_some(),
+        has_members: status.nodes.len() > 1,
         serves: node.waits_for.is_none(),
     })
 }

@@ -1,10 +1,10 @@
 //! The settings of a node.
 
 use crate::keys::ClusterKeys;
-use crate::membership::rivals::AskUrl;
 use crate::token_floor::TokenFloor;
 use crate::token_jump::TokenJump;
-use leasehold_core::{Command, Limits};
+use futures_util::future::BoxFuture;
+use leasehold_core::{ClusterId, Command, Limits};
 use leasehold_gate::Settings as QueueSettings;
 use leasehold_util::reload::Reloaded;
 use serde::{Deserialize, Serialize};
@@ -150,6 +150,24 @@ impl Timing {
             _ => None,
         }
     }
+}
+
+/// Asks the node at a URL of `--join` for its cluster. This crate speaks no HTTP.
+pub type AskUrl = fn(String) -> BoxFuture<'static, Option<NodeAtUrl>>;
+
+/// What a node says of itself through its API.
+#[derive(Debug, Clone)]
+pub struct NodeAtUrl {
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its peer address, if it has one and tells it.
+    pub peer: Option<String>,
+    /// Whether it is the only voter, or knows a leader.
+    pub has_quorum: bool,
+    /// Whether it is known to have other members.
+    pub has_members: bool,
+    /// Whether it is ready.
+    pub serves: bool,
 }
 
 impl NodeConfig {

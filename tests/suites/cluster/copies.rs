@@ -9,8 +9,9 @@ use crate::{PATIENCE, nodes};
 
 const BARRED: Option<i32> = Some(80);
 
+/// Without the jump, the next token shows that no grant was lost or added.
 fn start() -> Cluster {
-    nodes().flag("--reserve-bytes", 0).start(3)
+    nodes().flag("--reserve-bytes", 0).flag("--token-jump", "off").start(3)
 }
 
 /// The peer addresses that a node has stored, in the form of `--peers`.

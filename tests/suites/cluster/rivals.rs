@@ -104,6 +104,7 @@ impl Trial {
     }
 }
 
+#[allow(clippy::print_stderr, reason = "a failure shows its case")]
 fn run(naming: Naming, restored: u64, start: Start) {
     let case = format!("{naming:?}, {restored} restored, {start:?}");
     eprintln!("{case}");
@@ -223,15 +224,14 @@ fn a_twin_that_has_granted_is_refused_but_never_barred() {
 fn two_apart() -> [Server; 2] {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("backup");
-    let mut servers = [1, 2].map(|id| {
-        let node = Server::builder(leasehold_bin()).flag("--node-id", id);
-        node.flag("--peer-listen", free_ports(1)[0]).start()
-    });
+    let mut servers =
+        [1, 2].map(|id| Server::builder(leasehold_bin()).flag("--node-id", id).start());
     back_up(&servers[0], &file);
     for (id, server) in (1..).zip(&mut servers) {
         server.kill9();
         let said = restore(&file, server, id);
         assert!(said.contains("for one node only") && said.contains("cluster promote"), "{said}");
+        server.set_flag("--peer-listen", free_ports(1)[0]);
         server.restart();
     }
     servers
@@ -245,6 +245,23 @@ fn a_twin_gives_way_to_a_node_that_knows_of_it_alone() {
     used.set_flag("--join", unused.url());
     used.restart();
     assert_eq!(unused.finish_stop(PATIENCE).code(), Some(BARRED));
+}
+
+/// Without a peer address, neither can learn whether the other has granted anything.
+#[test]
+fn of_two_unused_twins_that_know_only_each_other_s_url_one_survives() {
+    let mut twins = two_apart();
+    let urls = [twins[1].url(), twins[0].url()];
+    for (twin, url) in twins.iter_mut().zip(urls) {
+        twin.kill9();
+        twin.set_flag("--join", url);
+        twin.set_flag("--advertise-peer", free_ports(1)[0]);
+    }
+    let [first, second] = &mut twins;
+    first.restart();
+    let refused = second.try_restart().expect_err("the first serves");
+    assert_eq!(refused.status.code(), Some(BARRED), "{}", refused.output);
+    grant(first, "r");
 }
 
 fn run_at(servers: &[&Server], line: &str) -> Output {

@@ -8,10 +8,15 @@ use leasehold_harness::{
     slow_sync, within,
 };
 
+use crate::PATIENCE;
 use crate::membership::empty;
-use crate::{PATIENCE, nodes};
 
 const TTL_MS: u64 = 600_000;
+
+/// Without the jump, the next token shows that no grant was lost or added.
+fn nodes() -> leasehold_harness::Nodes {
+    crate::nodes().flag("--token-jump", "off")
+}
 
 fn start() -> Cluster {
     let cluster = nodes().flag("--reserve-bytes", 0).start(3);

@@ -60,7 +60,7 @@ fn wipe(mut server: Server) -> (Server, PathBuf) {
 
 /// Starts a server with three locks and backs it up.
 fn small(home: &Path) -> (Server, PathBuf) {
-    let server = server();
+    let server = configured().flag("--token-jump", "off").start();
     let mut client = server.client();
     for n in 0..3 {
         client.acquire(&ask(&format!("kept/{n}"), "holder", 60_000)).token();

@@ -25,7 +25,7 @@ struct Shell {
 impl Shell {
     fn new() -> Self {
         let with_umask = ["sh", "-c", "umask 022; exec \"$@\"", "sh"].map(str::to_owned);
-        let server = configured().through(with_umask.to_vec()).start();
+        let server = configured().flag("--token-jump", "off").through(with_umask.to_vec()).start();
         server.client().acquire(&ask("kept", "holder", HOUR_MS)).token();
         // Other users can reach this one, whatever TMPDIR is.
         Self { server, home: TempDir::new_in("/tmp").expect("a directory") }

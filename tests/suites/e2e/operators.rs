@@ -168,7 +168,7 @@ fn audit_records_survive_crash_and_stop_and_are_paged() {
 
     assert_eq!(client.list("audit", 4, "").len(), 25);
     for i in 0..25 {
-        force(&mut client, &format!("s{i}"), 1_000, "now").problem(409, "not_holder");
+        force(&mut client, &format!("s{i}"), 1 << 50, "now").problem(409, "not_holder");
     }
     drop(client);
     server.stop_and_restart();

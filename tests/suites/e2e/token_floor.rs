@@ -16,7 +16,7 @@ fn concern(server: &Server) -> Value {
 
 #[test]
 fn a_floor_counts_from_the_first_grant_and_never_lowers_anything() {
-    let mut server = configured().flag("--token-floor", 5_000).start();
+    let mut server = configured().flag("--token-floor", 5_000).flag("--token-jump", "off").start();
     assert_eq!(take(&server, "first"), 5_001);
     for (floor, next) in [(5_000, 5_002), (7, 5_003), (9_000, 9_001)] {
         server.kill9();
@@ -30,7 +30,8 @@ fn a_floor_counts_from_the_first_grant_and_never_lowers_anything() {
 #[test]
 #[ignore = "needs Redis"]
 fn auto_goes_above_the_storage_once_and_a_restart_does_not_need_the_storage() {
-    let (mut redis, mut server) = (Redis::start(), server());
+    let mut redis = Redis::start();
+    let mut server = configured().flag("--token-jump", "off").start();
     let url = redis.url();
     expect_ok(&server, &["fence", "install", "--redis", &url]);
     let mut store = redis::Client::open(&*url).expect("an address");

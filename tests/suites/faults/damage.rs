@@ -144,7 +144,7 @@ fn a_sole_voter_that_cannot_tell_jumps_its_tokens_and_holds_until_that_is_lifted
 
 #[test]
 fn a_hold_ends_by_itself_and_a_kill_costs_none() {
-    let mut server = server();
+    let mut server = Server::builder(leasehold_bin()).flag("--token-jump", "off").start();
     server.client().acquire(&ask("recent", "a", 1_000)).token();
     let (lost, _) = cut_and_damage(&mut server, 1_000);
     let (mut client, mut token) = (server.client(), 0);

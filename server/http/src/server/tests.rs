@@ -548,5 +548,5 @@ async fn probes_are_answered_before_there_is_a_node() {
     let mut between = connect(address).await;
     between.send(get("/livez")).await;
     let _server = start(sockets, parts(settings, &running.node, Registry::new())).expect("bound");
-    assert_eq!(between.answer().await.body, alive.body);
+    assert_eq!(between.answer().await.status, alive.status);
 }

@@ -61,15 +61,21 @@ impl Replica {
         self.raft.voter_ids().eq([self.id])
     }
 
+    /// Whether this node was restored or recovered, is still alone, and has granted nothing.
+    pub(crate) fn is_unused_restore(&self) -> bool {
+        self.members().nodes().count() == 1 && self.restored.is_unused(&self.shared.table.read())
+    }
+
     /// What this node tells a node of another cluster; `None` while it has no cluster.
     pub(crate) fn standing(&self) -> Option<Standing> {
-        let is_sole_voter = self.is_sole_voter();
-        let has_quorum = is_sole_voter || self.leader().is_some();
+        let has_quorum = self.is_sole_voter() || self.leader().is_some();
         let has_started = self.membership.waits_for().is_none();
+        let has_members = self.members().nodes().count() > 1;
         let table = self.shared.table.read();
+        let has_granted = table.last_token().0 > 0 && !self.restored.is_unused(&table);
         Some(Standing {
             has_quorum,
-            is_used: !is_sole_voter || !self.restored.is_unused(&table),
+            is_used: has_members || has_granted,
             serves: has_quorum && has_started,
             cluster: table.cluster()?,
         })

@@ -2,7 +2,6 @@
 
 use crate::cluster::membership_state::MembershipState;
 use crate::cluster::network_state::SharedNetworkState;
-use crate::cluster::peers::Identity;
 use crate::cluster::staleness::Contact;
 use crate::cluster::vote_guard::VoteGuard;
 use crate::codec::{Health, Notes, Report};
@@ -22,9 +21,17 @@ const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// Longer than a leader that has just been elected, or has moved, needs to become reachable.
 const UNCALLABLE_AFTER: Duration = Duration::from_secs(2);
 
+/// What the connections to the other members add to a report.
+pub(crate) trait Connections: Send + Sync {
+    /// For how long every new connection to the member has failed.
+    fn uncallable_for(&self, member: u64) -> Option<Duration>;
+
+    fn notes(&self) -> Notes;
+}
+
 #[derive(Clone)]
 pub(crate) struct Reporter {
-    pub(crate) identity: Arc<Identity>,
+    pub(crate) connections: Arc<dyn Connections>,
     pub(crate) raft: crate::Raft,
     pub(crate) shared: Arc<Shared>,
     pub(crate) reserve: Reserve,
@@ -57,7 +64,7 @@ impl Reporter {
         let leader = self.raft.server_metrics().borrow_watched().current_leader?;
         let within = self.config.timing.election_begins();
         let is_heard = self.contact.hears(runtime::now(), leader, within);
-        let is_uncallable = self.identity.pools.uncallable_for(leader)? >= UNCALLABLE_AFTER;
+        let is_uncallable = self.connections.uncallable_for(leader)? >= UNCALLABLE_AFTER;
         (is_heard && is_uncallable).then_some(leader)
     }
 
@@ -98,10 +105,7 @@ impl Reporter {
             led_term: self.guard.led_term(),
             log: self.guard.log_end(),
         };
-        let notes = Notes {
-            reached: self.identity.pools.reached(),
-            move_confirmed_by: self.identity.unrecorded_move(),
-        };
+        let notes = self.connections.notes();
         let members = members.unwrap_or_default();
         Report { status, members, health: Some(health), notes: Some(notes) }
     }

@@ -8,8 +8,8 @@
 //!   entered that term, and the candidate's log holds all of its own.
 //! - **W3** An election is a cold start if those who do not vouch for the winner are a quorum. They
 //!   could have committed entries that nobody remembers.
-//! - **W4** A leader sends nothing to a process that is newer than its election, until a quorum of
-//!   the others has acknowledged it. Otherwise a deposed leader that was frozen would go on with
+//! - **W4** A leader sends nothing to a voter's process that is newer than its election, until a quorum
+//!   of the others has acknowledged it. Otherwise a deposed leader that was frozen would go on with
 //!   followers who have forgotten its successor, and no election would decide W3.
 
 use crate::cluster::staleness::Contact;

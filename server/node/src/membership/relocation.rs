@@ -156,13 +156,8 @@ impl Relocation<'_> {
     }
 
     async fn probe(&self, address: &str) -> Probed {
-        let asking = PeerClient::occupants(&self.replica.identity, address);
-        let answers = runtime::timeout_at(runtime::now() + PROBED_WITHIN, asking).await;
-        let silent = PeerError::Silent { address: address.to_owned(), within: PROBED_WITHIN };
-        Probed {
-            address: address.to_owned(),
-            answers: answers.unwrap_or_else(|| vec![Err(silent)]),
-        }
+        let answers = PeerClient::occupants(&self.replica.identity, address, PROBED_WITHIN).await;
+        Probed { address: address.to_owned(), answers }
     }
 }
 

@@ -15,15 +15,16 @@
 //!
 //! Every node listens before it looks, so of two that start together at least one sees the other.
 
+use crate::answer::Failure;
 use crate::cluster::peers::{PeerClient, PeerError};
 use crate::cluster::replica::Replica;
 use crate::cluster::start_error::StartError;
 use crate::cluster::status::Survey;
 use crate::codec::{Standing, Unwelcome};
-use crate::config::NodeConfig;
+use crate::config::{NodeAtUrl, NodeConfig};
 use crate::leader::batcher::Batcher;
 use crate::runtime;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 use leasehold_core::ClusterId;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -38,20 +39,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 /// The time for two looks of the rival, each of which may wait for a silent address.
 const GIVES_WAY_WITHIN: Duration = Duration::from_secs(10);
-
-/// Asks the node at a URL of `--join` for its cluster. This crate speaks no HTTP.
-pub type AskUrl = fn(String) -> BoxFuture<'static, Option<NodeAtUrl>>;
-
-/// What a node says of itself through its API.
-#[derive(Debug, Clone)]
-pub struct NodeAtUrl {
-    /// Its cluster.
-    pub cluster: ClusterId,
-    /// Its peer address, if it has one and tells it.
-    pub peer: Option<String>,
-    /// Whether it is ready.
-    pub serves: bool,
-}
 
 /// What a sole voter has found at the addresses that it was given.
 #[derive(Debug, Clone, Default)]
@@ -138,13 +125,9 @@ impl Rivals<'_> {
         round.values().filter_map(|one| one.report()).any(|it| it.status.waits_for.is_none())
     }
 
-    fn is_unused(&self) -> bool {
-        self.replica.standing().is_some_and(|own| !own.is_used)
-    }
-
     fn strongest(&self, mut rivals: Vec<Rival>) -> Option<Rival> {
         // A stale address in another cluster must not stop a service that is in use.
-        rivals.retain(|rival| rival.is_listed || self.is_unused());
+        rivals.retain(|rival| rival.is_listed || self.replica.is_unused_restore());
         rivals.into_iter().max_by_key(|rival| rival.standing)
     }
 
@@ -155,7 +138,7 @@ impl Rivals<'_> {
     }
 
     /// R3.
-    async fn give_way(&self, Rival { address, .. }: Rival) -> StartError {
+    async fn give_way(&self, Rival { address, standing, .. }: Rival) -> StartError {
         // No grant may be on its way while this node decides that it has made none.
         self.replica.refusing.set();
         let held = self.batcher.hold();
@@ -163,15 +146,23 @@ impl Rivals<'_> {
             Some(held) => runtime::timeout_at(runtime::now() + ANSWERED_WITHIN, held.idle()).await,
             None => None,
         };
-        if is_idle.is_none() || !self.is_unused() {
+        if is_idle.is_none() || !self.replica.is_unused_restore() {
             return StartError::Rival { address };
         }
-        let why = format!(
-            "this directory was restored or recovered and has granted nothing, and the node at \
-             {address} belongs to another cluster. Both clusters would grant the same locks. A \
-             backup is restored on one node only: empty this directory, and start the node with \
+        // Nor may one follow while the node shuts down.
+        std::mem::forget(held);
+        self.batcher.fail_queued(&Failure::ShuttingDown);
+        let advice = if standing.has_quorum {
+            "A backup is restored on one node only: empty this directory, and start the node with \
              `--join`. If that cluster is unrelated or gone for good, see that neither lists the \
              other's address, and remove the file `barred`"
+        } else {
+            "That node has no quorum. If this directory replaces its cluster, \
+             stop that node, empty its directory, and remove the file `barred` from this one"
+        };
+        let why = format!(
+            "this directory was restored or recovered and has granted nothing, and the node at \
+             {address} belongs to another cluster. Both clusters would grant the same locks. {advice}"
         );
         self.replica.identity.bar(&why);
         StartError::Barred(why)
@@ -194,8 +185,7 @@ impl Rivals<'_> {
         }
         let caller = self.replica.identity.foreign_caller();
         let asked = listed.iter().chain(&caller).map(|address| async {
-            let asking = self.ask(address);
-            let standing = runtime::timeout_at(runtime::now() + ANSWERED_WITHIN, asking).await??;
+            let standing = self.ask(address).await?;
             Some(Rival { address: address.clone(), standing, is_listed: listed.contains(address) })
         });
         join_all(asked).await.into_iter().flatten().collect()
@@ -203,37 +193,46 @@ impl Rivals<'_> {
 
     /// The standing of the node at this address, if it is of another cluster.
     async fn ask(&self, address: &str) -> Option<Standing> {
-        if !is_url(address) {
-            return self.ask_peer(address).await;
-        }
         let own = self.replica.standing()?;
-        let there = (self.config.ask_url)(address.to_owned()).await?;
+        if !is_url(address) {
+            // An earlier release tells nothing, and will not give way. It may be a lost node.
+            let of_earlier_release = Standing {
+                has_quorum: !own.is_used,
+                is_used: true,
+                serves: true,
+                cluster: ClusterId(u128::MAX),
+            };
+            let told = self.ask_peer(address).await.into_iter();
+            return told.map(|standing| standing.unwrap_or(of_earlier_release)).max();
+        }
+        let asking = (self.config.ask_url)(address.to_owned());
+        let there = runtime::timeout_at(runtime::now() + ANSWERED_WITHIN, asking).await??;
         if there.cluster == own.cluster {
             return None;
         }
         if let Some(peer) = &there.peer
-            && let Some(standing) = self.ask_peer(peer).await
+            && let Some(standing) = self.ask_peer(peer).await.into_iter().flatten().max()
         {
             return Some(standing);
         }
-        Some(Standing { serves: there.serves, cluster: there.cluster, ..UNKNOWN })
+        // If each of two took the other for used, both would give way.
+        let is_used = there.has_members || own.is_used;
+        let NodeAtUrl { has_quorum, serves, cluster, .. } = there;
+        Some(Standing { has_quorum, is_used, serves, cluster })
     }
 
-    async fn ask_peer(&self, address: &str) -> Option<Standing> {
-        let answers = PeerClient::occupants(&self.replica.identity, address).await;
+    /// One item for each node of another cluster at this address: its standing, if it tells it.
+    async fn ask_peer(&self, address: &str) -> Vec<Option<Standing>> {
+        let answers = PeerClient::occupants(&self.replica.identity, address, ANSWERED_WITHIN).await;
         let standings = answers.into_iter().filter_map(|answer| match answer {
             Err(PeerError::Unwelcome { why: Unwelcome::OtherCluster { standing }, .. }) => {
-                Some(standing.unwrap_or(UNKNOWN))
+                Some(standing)
             }
             _ => None,
         });
-        standings.max()
+        standings.collect()
     }
 }
-
-/// A node that does not tell its standing will not give way either.
-const UNKNOWN: Standing =
-    Standing { has_quorum: true, is_used: true, serves: true, cluster: ClusterId(u128::MAX) };
 
 fn is_url(address: &str) -> bool {
     address.contains("://")

@@ -444,7 +444,7 @@ impl ClusterParts {
             first_forwarder: Forwarder::new(replica.identity.clone()),
             reports: Default::default(),
             reporter: Reporter {
-                identity: replica.identity.clone(),
+                connections: replica.identity.clone(),
                 raft: replica.raft.clone(),
                 shared: replica.shared.clone(),
                 reserve: leader.reserve.clone(),

@@ -53,6 +53,7 @@ struct Trial {
     tokens: Vec<u64>,
 }
 
+#[allow(clippy::print_stderr, reason = "a failure shows its case")]
 pub(super) fn run(case: Case) {
     eprintln!("{case:?}");
     let site = Site::start(nodes(), case.naming);

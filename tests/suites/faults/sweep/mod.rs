@@ -47,8 +47,10 @@ struct Scene {
     held: BTreeMap<&'static str, u64>,
 }
 
+/// The token jump would hide a counter that has gone back.
 fn nodes() -> Nodes {
     let nodes = Nodes::of(leasehold_bin()).flag("--reserve-bytes", RESERVE_BYTES);
+    let nodes = nodes.flag("--token-jump", "off");
     nodes.flag("--snapshot-log-bytes", 1 << 20).flag("--digest-every", 64)
 }
 

@@ -142,7 +142,9 @@ fn go_on(service: &Server) -> u64 {
 /// `begin` recreates the service, given a backup and its token counter.
 #[track_caller]
 fn stays_refused(begin: impl FnOnce(&mut Server, &Path, u64)) {
-    let (mut service, nginx) = (service(), Nginx::start());
+    // The jump would make up for a floor that is too low.
+    let mut service = Server::builder(leasehold_bin()).flag("--token-jump", "off").start();
+    let nginx = Nginx::start();
     let home = TempDir::new().expect("a directory");
     let counter = grant(&service, "x");
     release(&service, "x", counter);

@@ -78,19 +78,24 @@ impl PeerClient {
     pub(crate) async fn occupants(
         us: &Arc<Identity>,
         address: &str,
+        within: Duration,
     ) -> Vec<Result<Occupant, PeerError>> {
+        let until = runtime::now() + within;
+        let silent = || Err(PeerError::Silent { address: address.to_owned(), within });
         let client = Self::by_address(Arc::clone(us), NodeConfig::AUTO_ID, address.to_owned());
         let sockets = match host_and_port(address) {
-            Some((host, port)) => client.resolve(host, port).await,
-            None => address.parse::<SocketAddr>().map(|it| vec![it]).map_err(io::Error::other),
+            Some((host, port)) => runtime::timeout_at(until, client.resolve(host, port)).await,
+            None => Some(address.parse().map(|socket| vec![socket]).map_err(io::Error::other)),
         };
         let sockets = match sockets {
-            Ok(sockets) => sockets,
-            Err(cause) => return vec![Err(unreached(address, cause))],
+            Some(Ok(sockets)) => sockets,
+            Some(Err(cause)) => return vec![Err(unreached(address, cause))],
+            None => return vec![silent()],
         };
-        let asked: Vec<_> =
-            sockets.into_iter().map(|socket| client.occupant(address, socket).boxed()).collect();
-        join_all(asked).await
+        // One silent IP address must not hide the answers of the others.
+        let ask = |socket| runtime::timeout_at(until, client.occupant(address, socket)).boxed();
+        let asked: Vec<_> = sockets.into_iter().map(ask).collect();
+        join_all(asked).await.into_iter().map(|answer| answer.unwrap_or_else(silent)).collect()
     }
 
     /// A node tells its id by refusing a greeting for another.

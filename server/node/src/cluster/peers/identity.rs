@@ -7,8 +7,9 @@ mod addresses;
 
 use super::PROTOCOLS;
 use super::pool::Pools;
+use crate::cluster::reporter::Connections;
 use crate::codec::{
-    Hello, MembershipView, MoveAuthor, NodeInfo, Reached, StatusRequest, Unwelcome,
+    Hello, MembershipView, MoveAuthor, NodeInfo, Notes, Reached, StatusRequest, Unwelcome,
 };
 use crate::config::NodeConfig;
 use crate::runtime;
@@ -26,7 +27,7 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Once, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 type RaftMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
@@ -106,6 +107,16 @@ pub(super) enum Trust {
 impl std::fmt::Debug for Identity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Identity").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+impl Connections for Identity {
+    fn uncallable_for(&self, member: u64) -> Option<Duration> {
+        self.pools.uncallable_for(member)
+    }
+
+    fn notes(&self) -> Notes {
+        Notes { reached: self.pools.reached(), move_confirmed_by: self.unrecorded_move() }
     }
 }
 

@@ -194,6 +194,7 @@ impl Peer {
         let since = us.first_seen(self.id, connection.process).unwrap_or(connection.opened);
         let is_admitted = || {
             witnesses.admits(self.id, connection.process, since)
+                || !us.is_voter(self.id)
                 || !us.is_dispensable()
                 || us.token_jump() == TokenJump::Off
         };

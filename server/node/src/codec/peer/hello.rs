@@ -72,7 +72,7 @@ pub(crate) struct MembershipView {
 pub(crate) struct Standing {
     /// It is the only voter, or knows a leader.
     pub(crate) has_quorum: bool,
-    /// False for a restored or recovered cluster of one that has granted nothing.
+    /// False for a node that is alone, and has granted nothing since it was made or restored.
     pub(crate) is_used: bool,
     pub(crate) serves: bool,
     /// It breaks a tie.

@@ -10,7 +10,7 @@ use crate::storage::state::Snapshot;
 use crate::types::{Batch, LogId, Payload, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 use futures_util::stream::TryReadyChunksError;
 use futures_util::{Stream, StreamExt, TryStreamExt};
-use leasehold_core::{Header, Limits, LockTable};
+use leasehold_core::{Header, LockTable};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use std::io;
@@ -91,7 +91,7 @@ impl StateMachine {
 
     fn apply_batch(&self, table: &mut LockTable, id: LogId, batch: &Batch) {
         let (term, began) = (id.leader_id.term, crate::runtime::now());
-        let Limits { history_max, history_ms, .. } = **table.limits();
+        let history_max = table.limits().history_max;
         let applied = table.apply(Header { term, at_ms: batch.at_ms }, &batch.commands);
         // At once: a node that catches up would trim the next entries by the old limit.
         if table.limits().history_max != history_max {
@@ -99,11 +99,6 @@ impl StateMachine {
         }
         if table.limits().history_max > history_max {
             self.history.finish_limit(history_max, id.index);
-        }
-        if table.limits().history_ms < history_ms {
-            // By this node's own clock too, so that one wrong clock wipes no more than its own node.
-            let now_ms = batch.at_ms.min(crate::runtime::wall_clock_ms());
-            self.history.trim_before(now_ms.saturating_sub(table.limits().history_ms));
         }
         // Before the sink: a request that it wakes may look up the ended grant or the catalog at once.
         self.history.record(&applied.events, id.index);

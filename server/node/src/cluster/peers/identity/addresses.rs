@@ -167,7 +167,9 @@ impl Identity {
 
     pub(in crate::cluster::peers) fn note_if_foreign(&self, hello: &Hello) {
         let address = &hello.caller.peer;
-        let is_plausible = (1..=ADDRESS_CHARS_MAX).contains(&address.len());
+        // A URL would be called with this node's credentials.
+        let is_plausible =
+            (1..=ADDRESS_CHARS_MAX).contains(&address.len()) && !address.contains('/');
         if is_plausible && !self.same_cluster(hello.cluster) {
             *self.foreign_caller.lock() = Some((runtime::now(), address.clone()));
         }

@@ -184,11 +184,12 @@ async fn answer(address: &str, first: Vec<u8>) -> Option<Welcome> {
 async fn two_releases_agree_on_the_newest_protocol_of_both_or_say_what_they_speak() {
     let cluster = knowing([1]).await;
     let (node, address) = (&cluster.nodes[&1], &cluster.founders[&1]);
-    for (protocols, agreed) in [((1, 1), true), ((1, 9), true), ((2, 9), false), ((0, 0), false)] {
+    let cases = [((1, 1), Some(1)), ((1, 9), Some(2)), ((3, 9), None), ((0, 0), None)];
+    for (protocols, agreed) in cases {
         let hello = Hello { protocols, ..hello(node) };
         match answer(address, codec::encode_hello(&hello)).await {
-            Some(Welcome::Protocol { version: 1, .. }) if agreed => {}
-            Some(Welcome::Refused(Unwelcome::Protocol(1, 1))) if !agreed => {}
+            Some(Welcome::Protocol { version, .. }) if agreed == Some(version) => {}
+            Some(Welcome::Refused(Unwelcome::Protocol(1, 2))) if agreed.is_none() => {}
             other => panic!("{protocols:?}: {other:?}"),
         }
     }
@@ -221,7 +222,7 @@ async fn a_protocol_that_was_not_offered_is_refused() {
     let mut client = PeerClient::by_address(node.inner.replica.identity.clone(), 7, address);
     let (greeted, ()) = tokio::join!(client.greet(), answering);
     let refused = greeted.expect_err("nobody offered 9");
-    let protocol = matches!(refused, PeerError::Unwelcome { why: Unwelcome::Protocol(1, 1), .. });
+    let protocol = matches!(refused, PeerError::Unwelcome { why: Unwelcome::Protocol(1, 2), .. });
     assert!(protocol, "{refused}");
     cluster.shutdown().await;
 }
