@@ -251,10 +251,11 @@ fn a_twin_gives_way_to_a_node_that_knows_of_it_alone() {
 #[test]
 fn of_two_unused_twins_that_know_only_each_other_s_url_one_survives() {
     let mut twins = two_apart();
-    let urls = [twins[1].url(), twins[0].url()];
-    for (twin, url) in twins.iter_mut().zip(urls) {
+    let addresses = free_ports(2);
+    for (nth, twin) in twins.iter_mut().enumerate() {
         twin.kill9();
-        twin.set_flag("--join", url);
+        twin.set_flag("--listen", addresses[nth]);
+        twin.set_flag("--join", format!("http://{}", addresses[1 - nth]));
         twin.set_flag("--advertise-peer", free_ports(1)[0]);
     }
     let [first, second] = &mut twins;
