@@ -53,6 +53,28 @@ impl Replica {
         self.raft.server_metrics().borrow_watched().membership_config.clone()
     }
 
+    /// Changes with the vote, the role, the leader and the members, and closes when Raft stops.
+    /// Raft's own channel also changes with each append, which would wake a follower's threads.
+    pub(crate) fn role_changes(&self) -> watch::Receiver<()> {
+        let mut metrics = self.raft.server_metrics();
+        let (sender, receiver) = watch::channel(());
+        runtime::inline::spawn(async move {
+            let mut before = None;
+            loop {
+                let mut role = metrics.borrow_watched().clone();
+                role.last_leader_contact = None;
+                if before.as_ref() != Some(&role) {
+                    before = Some(role);
+                    sender.send_replace(());
+                }
+                if metrics.changed().await.is_err() {
+                    return;
+                }
+            }
+        });
+        receiver
+    }
+
     pub(crate) fn is_voter(&self, id: u64) -> bool {
         self.raft.voter_ids().any(|voter| voter == id)
     }

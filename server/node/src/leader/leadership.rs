@@ -20,7 +20,6 @@ use crate::runtime;
 use crate::storage::history::History;
 use crate::token_floor::TokenFloor;
 use crate::types::CommittedLeader;
-use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -55,14 +54,14 @@ struct Won {
 impl Leadership {
     /// Follows Raft until it stops.
     pub(crate) async fn run(self) {
-        let mut metrics = self.replica.raft.server_metrics();
+        let mut role = self.replica.role_changes();
         let (mut won, mut over) = (None, None);
         loop {
             self.poll(&mut won, &mut over).await;
             // Raft signals a change on one channel and names the leader on another, which may lag.
             // So poll as well.
             let changed = tokio::select! {
-                changed = metrics.changed() => changed.is_ok(),
+                changed = role.changed() => changed.is_ok(),
                 () = runtime::sleep(LOOK_AGAIN) => true,
             };
             if !changed {

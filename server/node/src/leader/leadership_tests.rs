@@ -8,6 +8,7 @@ use crate::leader::transfer::TransferError;
 use crate::node::Node;
 use crate::node::tests::acquire;
 use leasehold_core::RequestId;
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::task::JoinHandle;
 
 type Waiter = JoinHandle<Result<Granted, Failure>>;

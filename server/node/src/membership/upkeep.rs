@@ -78,7 +78,7 @@ impl Upkeep {
 
     /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
-        let mut raft = self.replica.raft.server_metrics();
+        let mut role = self.replica.role_changes();
         let mut ask_at = runtime::now();
         while !self.replica.stopped.is_set() {
             self.check_log();
@@ -87,7 +87,7 @@ impl Upkeep {
                 ask_at = runtime::now() + self.survey().await;
             }
             tokio::select! {
-                changed = raft.changed() => if changed.is_err() { return },
+                changed = role.changed() => if changed.is_err() { return },
                 () = runtime::sleep(LOOK_AGAIN) => {}
             }
         }
