@@ -10,10 +10,11 @@
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::ptr;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use tokio::runtime::Handle;
@@ -21,12 +22,14 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::task::coop::has_budget_remaining;
 
-/// Polls at the end of one scope. A commit needs about six; further tasks go to their runtime.
+/// Polls at the end of one scope. A commit needs about seven; further tasks go to their runtime.
 const POLLS_MAX: usize = 32;
 
 thread_local! {
     /// The tasks that this thread has woken, while it is in a scope.
     static WOKEN: RefCell<Option<VecDeque<Arc<Task>>>> = const { RefCell::new(None) };
+    /// The task that this thread polls, until it leaves. It is only compared.
+    static POLLED: Cell<*const Task> = const { Cell::new(ptr::null()) };
 }
 
 struct Task {
@@ -38,10 +41,18 @@ struct Task {
 struct State {
     /// Absent during a poll, and after the end.
     future: Option<BoxFuture<'static, ()>>,
-    /// It was woken during a poll.
-    again: bool,
+    /// Where it goes on, if it was woken during a poll.
+    again: Option<Again>,
     /// Wakes the runtime's task that owns this one. Absent once that has ended.
     owner: Option<Waker>,
+}
+
+/// Of two wake-ups, the greater decides.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Again {
+    /// It has woken itself, as the stages of openraft's state machine worker do with each entry.
+    InScope,
+    OnRuntime,
 }
 
 /// Spawns an inline task on the current runtime.
@@ -75,13 +86,14 @@ pub(crate) fn scope<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Continues on the task's own runtime, as any task does that is woken during its poll.
+/// Continues on the task's own runtime, as a task does that another thread wakes during its poll.
 pub(crate) async fn leave() {
     let mut left = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut left, true) {
             return Poll::Ready(());
         }
+        POLLED.set(ptr::null());
         cx.waker().wake_by_ref();
         Poll::Pending
     })
@@ -119,21 +131,28 @@ impl Task {
     fn poll(self: &Arc<Self>) {
         let mut state = self.state.lock();
         let Some(mut future) = state.future.take() else {
-            state.again = true;
+            state.again = Some(Again::OnRuntime);
             return;
         };
         drop(state);
         // Its timers, sockets and new tasks belong to its own runtime.
         let _entered = self.runtime.enter();
         let waker = Waker::from(Arc::clone(self));
+        POLLED.set(Arc::as_ptr(self));
         let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
+        POLLED.set(ptr::null());
         let mut state = self.state.lock();
-        if polled.is_pending() && state.owner.is_some() {
-            state.future = Some(future);
-            // Without budget, tokio defers the wake-up to this thread's runtime. That may be stopping.
-            if std::mem::take(&mut state.again) || !has_budget_remaining() {
-                wake_owner(state);
-            }
+        if polled.is_ready() || state.owner.is_none() {
+            return;
+        }
+        state.future = Some(future);
+        let again = state.again.take();
+        // Without budget, tokio defers the wake-up to this thread's runtime. That may be stopping.
+        if again == Some(Again::OnRuntime) || !has_budget_remaining() {
+            wake_owner(state);
+        } else if again == Some(Again::InScope) {
+            drop(state);
+            waker.wake();
         }
     }
 }
@@ -142,7 +161,9 @@ impl Wake for Task {
     fn wake(self: Arc<Self>) {
         let mut state = self.state.lock();
         if state.future.is_none() {
-            state.again = true;
+            let is_own = POLLED.get() == Arc::as_ptr(&self);
+            let again = if is_own { Again::InScope } else { Again::OnRuntime };
+            state.again = state.again.max(Some(again));
             return;
         }
         let queue = |woken: &mut VecDeque<Arc<Self>>| {

@@ -68,6 +68,30 @@ fn a_task_has_its_timers_on_any_thread_and_can_leave_it() {
     assert_eq!(runtime.block_on(task).expect("it ends"), (other, thread::current().id()));
 }
 
+async fn wake_self() {
+    poll_fn(|cx| {
+        cx.waker().wake_by_ref();
+        Poll::Ready(())
+    })
+    .await;
+}
+
+#[test]
+fn a_task_that_wakes_itself_stays_on_the_thread_until_it_leaves() {
+    let (runtime, (wake, woken)) = (paused(), oneshot::channel::<()>());
+    let task = start(&runtime, async {
+        let _ = woken.await;
+        let (send, receive) = oneshot::channel();
+        let _ = futures_util::future::join(receive, async { send.send(()) }).await;
+        let before = thread::current().id();
+        wake_self().await;
+        leave().await;
+        (before, thread::current().id())
+    });
+    let other = on_other_thread(|| scope(|| drop(wake)));
+    assert_eq!(runtime.block_on(task).expect("it ends"), (other, thread::current().id()));
+}
+
 #[test]
 fn a_task_outlives_the_runtime_whose_budget_it_used_up() {
     let (runtime, (wake, woken)) = (paused(), oneshot::channel::<()>());
