@@ -35,8 +35,8 @@ fn commit_stalled(network: &NetworkStatus) -> Option<Concern<'static>> {
 fn leader_unreachable(network: &NetworkStatus) -> Option<Concern<'static>> {
     let leader = network.uncallable_leader?;
     let message = format!(
-        "This node gets the heartbeats of the leader, node {leader}, but cannot connect to it, and \
-         so cannot forward requests. Check the firewall between this node and the leader's peer port."
+        "This node gets the heartbeats of the leader, node {leader}, but cannot connect to it, so \
+         requests that it forwards may fail. Check the firewall in front of the leader's peer port."
     );
     Some(Concern::new(Severity::Critical, "leader_unreachable", message, leader, 0))
 }

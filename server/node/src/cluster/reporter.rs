@@ -23,7 +23,7 @@ const UNCALLABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// What the connections to the other members add to a report.
 pub(crate) trait Connections: Send + Sync {
-    /// For how long every new connection to the member has failed.
+    /// For how long this node has been unable to call the member.
     fn uncallable_for(&self, member: u64) -> Option<Duration>;
 
     fn notes(&self) -> Notes;

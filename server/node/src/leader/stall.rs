@@ -23,6 +23,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// For this many elections the former leader does not stand. Its log is the longest, and would win.
 const ELECTIONS_SAT_OUT: u32 = 3;
 
+/// After a partition, the followers of a new leader may still be in a dial that began before.
+const REACHED_WITHIN: Duration = Duration::from_secs(3);
+
 /// Voters that could take over, each with the index of its last entry.
 type Candidates = BTreeMap<u64, u64>;
 
@@ -43,6 +46,7 @@ impl StallWatch {
         let mut successors = Successors::default();
         let mut awaited_before = None;
         let mut stalled_ms = 0;
+        let mut leads_since = runtime::now();
         loop {
             runtime::sleep(LOOK_EVERY).await;
             let awaited = self.awaited_index();
@@ -54,7 +58,13 @@ impl StallWatch {
             awaited_before = awaited;
             self.replica.network.lock().stalled_ms = stalled_ms;
 
-            let mut able = self.quorum_that_cannot_call().await;
+            if !self.replica.raft.is_leader() {
+                leads_since = runtime::now();
+            }
+            let mut able = match runtime::since(leads_since) >= REACHED_WITHIN {
+                true => self.quorum_that_cannot_call().await,
+                false => Candidates::new(),
+            };
             let mut why = UNCALLABLE;
             let is_stalled = stalled_ms >= NetworkStatus::STALLED_MS;
             if let Some(index) = awaited
@@ -89,9 +99,8 @@ impl StallWatch {
             let Some(network) = &report.status.network else { return false };
             network.uncallable_leader == Some(self.replica.id) && network.round_trip_us.is_some()
         };
-        // A round of its own is worth its cost only once the regular one shows the fault.
-        let is_suspected = !self.quorum_of(&self.survey.latest(), cannot_call).is_empty();
-        if !is_suspected || !self.replica.raft.is_leader() {
+        // A round of its own is worth its cost only once a ping has shown the fault.
+        if !self.replica.identity.pools.has_complaint() {
             return Candidates::new();
         }
         self.quorum_of(&*self.survey.round().await, cannot_call)

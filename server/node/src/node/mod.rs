@@ -140,7 +140,7 @@ impl Node {
         if let Some(leader) = self.inner.cluster.reporter.uncallable_leader() {
             return Some(format!(
                 "a connection to the leader: the heartbeats of node {leader} arrive, but this node \
-                 cannot connect to its peer port, and so cannot forward requests"
+                 cannot connect to its peer port, so requests that it forwards may fail"
             ));
         }
         let since = self.inner.replica.last_leader.lock().map(|(at, _)| runtime::since(at));

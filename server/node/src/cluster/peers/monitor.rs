@@ -5,7 +5,7 @@ use super::connection::{Connection, PeerError};
 use super::identity::Identity;
 use super::pool::{Pool, Reach};
 use crate::cluster::network_state::SharedNetworkState;
-use crate::codec;
+use crate::codec::{self, Reply};
 use crate::runtime::{self, Task};
 use crate::types::{Member, StoredMembership};
 use leasehold_util::dial::host_and_port;
@@ -139,8 +139,12 @@ impl Monitor {
     async fn ping(&self, connection: &mut Connection) -> Result<(), PeerError> {
         let sent = runtime::now();
         connection.send(codec::encode_status_request(&self.us.status_request())).await?;
-        connection.receive().await?;
+        let reply = connection.receive().await?;
         self.pool.note_round_trip(runtime::since(sent));
+        if let Reply::Status(report) = reply {
+            let uncallable = report.status.network.and_then(|network| network.uncallable_leader);
+            self.pool.note_complaint(uncallable == Some(self.us.id()));
+        }
         Ok(())
     }
 

@@ -51,14 +51,21 @@ impl Pools {
         self.of(id)?.state.lock().lost_at
     }
 
-    /// For how long every dial of a member has failed, if no idle connection makes up for that.
+    /// For how long a member has answered on no connection, or has accepted none while none is idle.
     pub(crate) fn uncallable_for(&self, id: u64) -> Option<Duration> {
         let pool = self.of(id)?;
         let state = pool.state.lock();
-        if !state.idle.is_empty() {
-            return None;
-        }
-        state.dials_fail_since.map(runtime::since)
+        let is_exhausted = state.idle.is_empty();
+        let exhausted_since = if is_exhausted { state.dials_fail_since } else { None };
+        state.lost_at.into_iter().chain(exhausted_since).min().map(runtime::since)
+    }
+
+    /// Whether some member has answered its last ping by saying that it cannot call this node.
+    pub(crate) fn has_complaint(&self) -> bool {
+        self.members.lock().values().any(|pool| {
+            let state = pool.state.lock();
+            state.cannot_call_back && state.reach == Reach::Connected
+        })
     }
 
     /// The members that answer, each with the address that works.
@@ -109,6 +116,8 @@ struct State {
     lost_at: Option<Instant>,
     /// A firewall may refuse new connections while the old ones go on working.
     dials_fail_since: Option<Instant>,
+    /// The member follows this node, and cannot connect to it.
+    cannot_call_back: bool,
     host: Option<String>,
     /// The address that worked last, and what it resolved to.
     reached_at: Option<(String, SocketAddr)>,
@@ -161,6 +170,10 @@ impl Pool {
     pub(super) fn needs_trial(&self) -> bool {
         let state = self.state.lock();
         state.reach == Reach::Connected && state.dials_fail_since.is_some()
+    }
+
+    pub(super) fn note_complaint(&self, cannot_call_back: bool) {
+        self.state.lock().cannot_call_back = cannot_call_back;
     }
 
     pub(super) fn note_failed_dial(&self) {
