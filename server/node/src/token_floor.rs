@@ -2,6 +2,7 @@
 
 use crate::answer::Failure;
 use crate::runtime;
+use crate::token_jump::TokenJump;
 use leasehold_core::restore::{FLOOR_MAX, JUMP, JUMP_A_MS};
 use leasehold_core::{Command, LockTable, Token};
 use parking_lot::Mutex;
@@ -60,7 +61,16 @@ impl TokenFloor {
 
     /// The floor that has yet to be put in force.
     pub(crate) fn pending(self, table: &LockTable) -> Option<u64> {
-        (table.last_token().0 < self.least.min(self.raise_to)).then_some(self.raise_to)
+        if table.last_token().0 >= self.raise_to {
+            return None;
+        }
+        // After a jump, the counter does not tell whether anything was granted. One below the
+        // margin of an automatic floor has had none, and nobody relies on its being small.
+        let least = match TokenJump::of(table) {
+            TokenJump::On => self.least.max(JUMP),
+            TokenJump::Off => self.least,
+        };
+        (table.last_token().0 < least).then_some(self.raise_to)
     }
 }
 

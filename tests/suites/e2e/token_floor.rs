@@ -70,6 +70,19 @@ fn auto_goes_above_the_storage_once_and_a_restart_does_not_need_the_storage() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
+fn auto_is_not_satisfied_by_the_jump_of_a_node_that_has_granted_nothing() {
+    let (redis, mut server) = (Redis::start(), server());
+    expect_ok(&server, &["fence", "install", "--redis", &redis.url()]);
+    server.kill9();
+    server.set_flag("--fence-url", redis.url());
+    server.set_flag("--token-floor", "auto");
+    server.restart();
+    let first = take(&server, "r");
+    assert!(first > 1 << 40, "{first}");
+}
+
+#[test]
 fn a_fence_check_of_a_token_that_was_never_issued_asks_for_attention() {
     let server = server();
     server.client().post("/v1/fence/check", &json!({"resource": "r", "token": 40})).ok();
