@@ -111,8 +111,10 @@ pub(crate) async fn set_token_jump(app: &App, request: &Request<'_>) -> Answered
     if wanted == TokenJump::On {
         let old = app.node.members_without_token_jump().await;
         if !old.is_empty() {
-            let detail =
-                format!("upgrade the nodes {old:?} first: as leaders, they would not jump");
+            let detail = format!(
+                "the nodes {old:?} do not answer, or run a release before 0.5.0, which would not \
+                 jump as a leader: start, upgrade or remove them first"
+            );
             return Err(Problem::new(409, Code::Conflict, detail).into());
         }
     }
