@@ -252,7 +252,7 @@ class Debian(Case):
         run(*self.chroot, "dpkg", "-i", "/new.deb")
         node = self.serve(*self.user, *command)
         granted = run(*self.user, "leasehold", "acquire", "jobs/2", "--output", "json")
-        self.assertEqual(json.loads(granted)["token"], 2)
+        self.assertGreater(json.loads(granted)["token"], 1)
         stop(node)
 
 

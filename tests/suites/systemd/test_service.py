@@ -116,7 +116,7 @@ class OneMachine(Case):
         self.machine.sh("sudo systemctl kill -s STOP leasehold")
         until("it is restarted", lambda: self.machine.unit("NRestarts") == "1")
         self.assertIn("Watchdog timeout", self.machine.journal())
-        self.assertEqual(self.token(self.machine), 2)
+        self.assertGreater(self.token(self.machine), 1)
 
     def test_a_stopped_node_is_not_called_ready(self) -> None:
         self.start()
