@@ -23,6 +23,7 @@ issued later. You must therefore choose a floor, and all new tokens will be abov
   --token-floor auto   2^40 above the highest token in the data or at any --fence-url, plus a margin
                        for the age of the data, and at least 2^36 above the previous floor
   --token-floor N      exactly N; refused if the data or a --fence-url has a higher token
+If the token jump is on, the first start raises the tokens further.
 
 A --fence-url is a fenced PostgreSQL database (postgres://, as the role that installed the fence) or
 Redis server (redis:// or rediss://; list every server of a Redis Cluster). For a fence proxy or

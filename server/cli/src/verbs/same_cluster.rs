@@ -38,9 +38,12 @@ pub(super) async fn check(flags: &ArgMatches, service: &Service) -> Result<(), F
         return Ok(());
     }
     let each: Vec<String> = seen.iter().map(describe).collect();
+    let have_one_id = seen.iter().all(|it| it.cluster_id == seen[0].cluster_id);
+    let cause =
+        if have_one_id { " The id is the same, so one is a copy of the other." } else { "" };
     Err(Failure::DifferentClusters(format!(
         "these servers belong to different clusters, which grant the same locks to different \
-         clients: {}. Give clients the servers of one cluster only. A backup is restored on one \
+         clients: {}.{cause} Give clients the servers of one cluster only. A backup is restored on one \
          node, and the others join it with empty data directories",
         each.join(", ")
     )))

@@ -204,8 +204,8 @@ pub(crate) fn surroundings(found: &Surroundings) -> Option<Concern<'static>> {
     let count = found.listed.len() as u64;
     (count > 0).then(|| {
         let message = format!(
-            "This node is a cluster of one, although `--peers` or `--join` lists {}. Let those \
-             nodes join with empty data directories and promote them, or remove their addresses.",
+            "This node is a cluster of one, although `--peers` or `--join` lists {}. Promote \
+             those nodes once they have joined with empty data directories, or remove their addresses.",
             found.listed.join(", ")
         );
         Concern::new(Severity::Warning, "cluster_of_one", message, count, 0).see(STATUS)

@@ -39,6 +39,7 @@ use crate::storage::restored::RestoreMark;
 use crate::storage::state::StateMachine;
 use crate::storage::watermark::Watermark;
 use crate::token_floor::FloorWatch;
+use crate::token_jump::TokenJump;
 use crate::types::CommittedLeader;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -187,6 +188,12 @@ impl Node {
             last_token = table.last_token().0,
             "the state is complete"
         );
+        if config.token_jump == TokenJump::Off && TokenJump::of(&table) == TokenJump::On {
+            tracing::warn!(
+                "the token jump is on in this cluster, and `--token-jump off` counts only for a \
+                 new one: use `leasehold cluster token-jump off`"
+            );
+        }
         let seen = self.inner.leader.token_floor.highest_outside();
         if seen > table.last_token().0 {
             tracing::warn!(
@@ -346,6 +353,16 @@ impl Node {
 
 async fn listen(config: &NodeConfig) -> Result<Option<PeerListener>, StartError> {
     let Some(peers) = &config.peers else { return Ok(None) };
+    let port = |address: &str| address.rsplit(':').next().and_then(|it| it.parse::<u16>().ok());
+    let is_from_list = peers.founders.values().any(|address| *address == peers.advertise);
+    if is_from_list && port(&peers.listen) != port(&peers.advertise) {
+        tracing::warn!(
+            listen = peers.listen,
+            advertise = peers.advertise,
+            "the other nodes will call this node at its entry in `--peers`, which has another port \
+             than `--peer-listen`: unless that port is forwarded, correct the entry"
+        );
+    }
     let bound = PeerListener::bind(&peers.listen).await;
     let failed = |cause| StartError::Listen { address: peers.listen.clone(), cause };
     bound.map(Some).map_err(failed)
