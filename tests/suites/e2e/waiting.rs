@@ -151,6 +151,23 @@ fn a_grant_that_must_be_claimed_passes_on_if_unclaimed() {
     assert_eq!(holder.holders("r"), [kept], "it was claimed");
 }
 
+/// After a failover, an attempt that the client has given up can arrive behind its repeat.
+#[test]
+fn a_waiter_whose_place_a_late_attempt_has_given_up_is_told_to_repeat() {
+    let server = server();
+    let mut holder = server.client();
+    let token = holder.acquire(&ask("r", "a", HOUR_MS)).token();
+    let request = patient("r", "b", json!({"request_id": "1"}));
+    let mut waiter = server.enqueue(&request, 1);
+    let late = with(request.clone(), json!({"wait_ms": 50}));
+    holder.acquire(&late).problem(409, "wait_timeout");
+    assert_eq!(waiter.finish().json()["code"], "outcome_unknown");
+
+    let mut waiter = server.enqueue(&request, 1);
+    holder.let_go("r", token);
+    assert!(waiter.finish().token() > token);
+}
+
 #[test]
 fn a_cancelled_wait_ends_at_once_and_leaves_the_line() {
     let server = server();

@@ -6,6 +6,7 @@
 use super::cell::{Acquirer, Committed, GrantedAt, Phase, ReplyTo, Resolution};
 use super::due::{Due, PassOn};
 use super::{Hub, InFlight, Memory};
+use crate::answer::Failure;
 use crate::metrics::LogStage;
 use crate::runtime;
 use crate::storage::state::Sink;
@@ -223,14 +224,16 @@ impl Step<'_> {
     fn on_left(&mut self, ticket: TicketId, how: LeftHow) {
         let waiters = self.memory.waiting.remove(&ticket).unwrap_or_default();
         for waiter in waiters {
-            // A request that timed out builds its own response; the others need this one.
             let refusal = match how {
                 LeftHow::LeaseEnded => Refusal::LeaseEnded { how: None, ended_at_ms: None },
                 LeftHow::Deadlock => Refusal::WouldDeadlock { cycle: Vec::new() },
-                LeftHow::Cancelled
-                | LeftHow::TimedOut
-                | LeftHow::Disconnected
-                | LeftHow::Denied => Refusal::NotWaiting,
+                LeftHow::Cancelled | LeftHow::Denied => Refusal::NotWaiting,
+                // The attempt that has given up builds its own response. Another attempt of the same
+                // request, which that one has overtaken, still wants the lock and should repeat.
+                LeftHow::TimedOut | LeftHow::Disconnected => {
+                    ReplyTo::Acquire(waiter).finish(Resolution::Failed(Failure::UNKNOWN));
+                    continue;
+                }
             };
             self.answer(ReplyTo::Acquire(waiter), Outcome::Refused(refusal));
         }
