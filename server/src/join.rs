@@ -86,28 +86,35 @@ async fn ask_once(settings: &Settings, add: &AddNode<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Asks the node at a URL which cluster it belongs to.
+/// The node at a URL, if it belongs to another cluster than `own`.
 pub(crate) fn ask_for_cluster(
     url: String,
+    own: ClusterId,
 ) -> Pin<Box<dyn Future<Output = Option<NodeAtUrl>> + Send>> {
     Box::pin(async move {
         // The node asks again and again, and limits the time itself.
         let client = Client::builder().servers([url]).build().ok()?.failing_fast(Duration::ZERO);
-        match client.api().get::<Cluster<'static>>("/v1/cluster", &[]).await {
-            Ok(status) => node_in(&status.value),
-            // A node that requires credentials tells its cluster only to a probe.
+        // A probe comes first, because a member would log a call without credentials.
+        let health = client.api().get::<Health>("/livez", &[]).await.ok()?;
+        let cluster = health.value.cluster_id.as_deref().and_then(parse_id);
+        if cluster == Some(own) {
+            return None;
+        }
+        let node = match client.api().get::<Cluster<'static>>("/v1/cluster", &[]).await {
+            Ok(status) => node_in(&status.value)?,
             Err(_) => {
-                let health = client.api().get::<Health>("/readyz", &[]).await.ok()?;
-                let cluster = parse_id(health.value.cluster_id.as_deref()?)?;
-                Some(NodeAtUrl {
+                client.api().get::<Health>("/readyz", &[]).await.ok()?;
+                let cluster = cluster?;
+                NodeAtUrl {
                     cluster,
                     peer: None,
                     has_quorum: true,
                     has_members: false,
                     serves: true,
-                })
+                }
             }
-        }
+        };
+        (node.cluster != own).then_some(node)
     })
 }
 

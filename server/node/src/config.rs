@@ -152,8 +152,8 @@ impl Timing {
     }
 }
 
-/// Asks the node at a URL of `--join` for its cluster. This crate speaks no HTTP.
-pub type AskUrl = fn(String) -> BoxFuture<'static, Option<NodeAtUrl>>;
+/// Finds a node at a URL of `--join` that is not of the given cluster. This crate speaks no HTTP.
+pub type AskUrl = fn(String, ClusterId) -> BoxFuture<'static, Option<NodeAtUrl>>;
 
 /// What a node says of itself through its API.
 #[derive(Debug, Clone)]
@@ -194,7 +194,7 @@ impl NodeConfig {
             commit: String::new(),
             peers: None,
             join: Vec::new(),
-            ask_url: |_| Box::pin(async { None }),
+            ask_url: |_, _| Box::pin(async { None }),
             cache_bytes: Self::CACHE_BYTES,
             keys: None,
             queue: QueueSettings::default(),

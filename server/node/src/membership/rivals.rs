@@ -133,7 +133,11 @@ impl Rivals<'_> {
 
     /// R2.
     fn must_give_way(&self, rival: &Rival, met_at: Instant) -> bool {
-        let is_outranked = self.replica.standing() < Some(rival.standing);
+        let own = self.replica.standing();
+        // The quorum of a starting cluster comes and goes. An unused rival may have seen it, and
+        // be giving way already.
+        let has_more_to_lose = own.is_some_and(|own| own.is_used) && !rival.standing.is_used;
+        let is_outranked = own < Some(rival.standing) && !has_more_to_lose;
         is_outranked || runtime::since(met_at) >= GIVES_WAY_WITHIN
     }
 
@@ -178,11 +182,7 @@ impl Rivals<'_> {
     }
 
     async fn look(&self) -> Vec<Rival> {
-        let mut listed = self.listed();
-        if !self.replica.is_sole_voter() {
-            // Its members know it by their peer addresses, and would log a call without credentials.
-            listed.retain(|address| !is_url(address));
-        }
+        let listed = self.listed();
         let caller = self.replica.identity.foreign_caller();
         let asked = listed.iter().chain(&caller).map(|address| async {
             let standing = self.ask(address).await?;
@@ -205,11 +205,8 @@ impl Rivals<'_> {
             let told = self.ask_peer(address).await.into_iter();
             return told.map(|standing| standing.unwrap_or(of_earlier_release)).max();
         }
-        let asking = (self.config.ask_url)(address.to_owned());
+        let asking = (self.config.ask_url)(address.to_owned(), own.cluster);
         let there = runtime::timeout_at(runtime::now() + ANSWERED_WITHIN, asking).await??;
-        if there.cluster == own.cluster {
-            return None;
-        }
         if let Some(peer) = &there.peer
             && let Some(standing) = self.ask_peer(peer).await.into_iter().flatten().max()
         {
