@@ -1,6 +1,8 @@
 //! A backup is restored on more nodes than one, or beside its cluster, and one cluster serves at most.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Output;
 
@@ -117,7 +119,8 @@ fn run(naming: Naming, restored: u64, start: Start) {
             for nth in order {
                 trial.start(nth as u64 + 1);
                 let serving = trial.settle();
-                if let Some(id) = serving.filter(|_| start == Start::InOrderAndUsed(order)) {
+                let is_used = start == Start::InOrderAndUsed(order);
+                if is_used && let Some(id) = serving {
                     tokens.push(grant(trial.site.cluster.node(id), &format!("r/{nth}")));
                     trial.used.insert(id);
                 }
@@ -263,6 +266,41 @@ fn of_two_unused_twins_that_know_only_each_other_s_url_one_survives() {
     let refused = second.try_restart().expect_err("the first serves");
     assert_eq!(refused.status.code(), Some(BARRED), "{}", refused.output);
     grant(first, "r");
+}
+
+/// Answers requests with these bodies in turn, and closes its port before the last answer.
+fn answer_and_stop(listener: TcpListener, [first, last]: [String; 2]) {
+    let next_request = |listener: &TcpListener| {
+        let (stream, _) = listener.accept().expect("a connection");
+        let head = BufReader::new(&stream).lines().map_while(Result::ok);
+        head.take_while(|line| !line.is_empty()).for_each(drop);
+        stream
+    };
+    let answer = |body: String| {
+        let fields = "content-type: application/json\r\nconnection: close";
+        format!("HTTP/1.1 200 OK\r\n{fields}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+    };
+    next_request(&listener).write_all(answer(first).as_bytes()).expect("it is sent");
+    let mut stream = next_request(&listener);
+    drop(listener);
+    stream.write_all(answer(last).as_bytes()).expect("it is sent");
+}
+
+/// The twin has answered at its URL, and is gone when its peer address is asked.
+#[test]
+fn a_twin_that_has_just_given_way_stops_nobody() {
+    let [mut unused, mut used] = two_apart();
+    let bodies = ["/livez", "/v1/cluster"].map(|path| unused.client().get(path).ok().to_string());
+    unused.kill9();
+    grant(&used, "r");
+    used.kill9();
+
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    used.set_flag("--join", format!("http://{}", listener.local_addr().expect("an address")));
+    let twin = std::thread::spawn(move || answer_and_stop(listener, bodies));
+    used.restart();
+    twin.join().expect("it was asked");
+    grant(&used, "s");
 }
 
 fn run_at(servers: &[&Server], line: &str) -> Output {

@@ -72,7 +72,8 @@ fn auto_goes_above_the_storage_once_and_a_restart_does_not_need_the_storage() {
 #[test]
 #[ignore = "needs Redis"]
 fn auto_is_not_satisfied_by_the_jump_of_a_node_that_has_granted_nothing() {
-    let (redis, mut server) = (Redis::start(), server());
+    let redis = Redis::start();
+    let mut server = server();
     expect_ok(&server, &["fence", "install", "--redis", &redis.url()]);
     server.kill9();
     server.set_flag("--fence-url", redis.url());

@@ -205,17 +205,23 @@ impl Rivals<'_> {
             let told = self.ask_peer(address).await.into_iter();
             return told.map(|standing| standing.unwrap_or(of_earlier_release)).max();
         }
-        let asking = (self.config.ask_url)(address.to_owned(), own.cluster);
-        let there = runtime::timeout_at(runtime::now() + ANSWERED_WITHIN, asking).await??;
-        if let Some(peer) = &there.peer
-            && let Some(standing) = self.ask_peer(peer).await.into_iter().flatten().max()
-        {
-            return Some(standing);
+        let mut there = self.ask_url(address, own.cluster).await?;
+        if let Some(peer) = &there.peer {
+            if let Some(standing) = self.ask_peer(peer).await.into_iter().flatten().max() {
+                return Some(standing);
+            }
+            // It may have given way between the two questions. A node closes its URL first.
+            there = self.ask_url(address, own.cluster).await?;
         }
         // If each of two took the other for used, both would give way.
         let is_used = there.has_members || own.is_used;
         let NodeAtUrl { has_quorum, serves, cluster, .. } = there;
         Some(Standing { has_quorum, is_used, serves, cluster })
+    }
+
+    async fn ask_url(&self, url: &str, own: ClusterId) -> Option<NodeAtUrl> {
+        let asking = (self.config.ask_url)(url.to_owned(), own);
+        runtime::timeout_at(runtime::now() + ANSWERED_WITHIN, asking).await?
     }
 
     /// One item for each node of another cluster at this address: its standing, if it tells it.

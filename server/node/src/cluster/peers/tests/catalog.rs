@@ -98,7 +98,9 @@ async fn restart_recovery_and_every_backup_keep_the_catalog() {
     fs::write(&file, bytes).expect("writable");
     for way in ["restart", "recover", "restore"] {
         cluster.stop(1).await;
-        let (dir, floor, hold_ms) = (cluster.config(1).dir, FloorChoice::At(1 << 40), Some(0));
+        let dir = cluster.config(1).dir;
+        let floor = FloorChoice::At(1 << 40);
+        let hold_ms = Some(0);
         until_closed(&dir).await;
         if way == "recover" {
             recover(&RecoverSettings { dir, floor, hold_ms }).expect("it is stopped");
