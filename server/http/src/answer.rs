@@ -1,6 +1,5 @@
 //! An answer, whoever made it: a handler, a refusal, the leader or a page.
 
-use crate::failure::{self, Fault};
 use crate::gate::PIECE;
 use crate::trace::TraceId;
 use actix_web::http::StatusCode;
@@ -8,6 +7,7 @@ use actix_web::http::header::{self, HeaderName, HeaderValue};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{BoxStream, Stream, StreamExt as _};
+use leasehold_convert::{ApiError, problem};
 use leasehold_node::ForwardedAnswer;
 use serde::Serialize;
 use std::io;
@@ -29,7 +29,7 @@ const WARNINGS_MAX: usize = 6;
 const WARNING_BYTES_MAX: usize = 400;
 
 /// The result of a handler.
-pub(crate) type Answered = Result<Answer, Fault>;
+pub(crate) type Answered = Result<Answer, ApiError>;
 
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -200,10 +200,10 @@ impl From<Answer> for ForwardedAnswer {
     }
 }
 
-impl Fault {
-    pub(crate) fn answer(self, trace: TraceId) -> Answer {
-        let Self { mut problem, allow, warnings, .. } = self;
-        failure::spread(&mut problem);
+impl Answer {
+    pub(crate) fn of_error(error: ApiError, trace: TraceId) -> Self {
+        let ApiError { mut problem, allow, warnings, .. } = error;
+        problem::spread(&mut problem);
         let trace = trace.to_string();
         let traced = HeaderValue::from_str(&trace).ok();
         problem.trace_id = Some(trace.into());
@@ -227,7 +227,7 @@ impl Fault {
 pub(crate) fn with_warnings(mut answered: Answered, warnings: Vec<String>) -> Answered {
     match &mut answered {
         Ok(answer) => answer.warn(&warnings),
-        Err(fault) => fault.warnings = warnings,
+        Err(error) => error.warnings = warnings,
     }
     answered
 }
@@ -242,4 +242,26 @@ fn write(shape: &impl Serialize) -> Vec<u8> {
     serde_json::to_writer(&mut body, shape)
         .expect("shapes have string keys, and memory takes every byte");
     body
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use leasehold_node::Failure;
+    use leasehold_wire::api::Problem;
+
+    #[test]
+    fn clients_that_are_refused_together_come_back_apart() {
+        let full = || Failure::ClientFull { max: 3 };
+        let alone = || {
+            let sent = Answer::of_error(full().into(), TraceId::random());
+            serde_json::from_slice::<Problem<'_>>(sent.whole()).expect("a problem").retry_after_ms
+        };
+        let in_batch = || problem::of(full()).retry_after_ms;
+        for pause in [&alone as &dyn Fn() -> Option<u64>, &in_batch] {
+            let pauses: std::collections::BTreeSet<_> = (0..100).filter_map(|_| pause()).collect();
+            assert!(pauses.len() > 50, "{pauses:?}");
+            assert!(pauses.iter().all(|ms| (500..=2_000).contains(ms)), "{pauses:?}");
+        }
+    }
 }

@@ -2,7 +2,6 @@
 
 use crate::access::Access;
 use crate::answer::Answered;
-use crate::failure::Fault;
 use crate::forward::Forwarder;
 use crate::gate::Gate;
 use crate::judge::Judge;
@@ -18,6 +17,7 @@ use crate::telemetry::Telemetry;
 use crate::watchdog::Watchdog;
 use actix_http::RequestHead;
 use futures_util::future::BoxFuture;
+use leasehold_convert::ApiError;
 use leasehold_core::Limits;
 use leasehold_node::Node;
 use leasehold_wire::api::Setting;
@@ -100,15 +100,15 @@ impl App {
     }
 
     /// The answer of `/readyz`.
-    pub(crate) fn check_ready(&self) -> Result<(), Fault> {
+    pub(crate) fn check_ready(&self) -> Result<(), ApiError> {
         if let Some(name) = self.watchdog.stuck() {
-            return Err(Fault::stuck(name));
+            return Err(ApiError::stuck(name));
         }
         let stopping =
             self.gate.is_draining().then(|| "shutdown: this node is stopping".to_owned());
         let unready = stopping.or_else(|| self.node.unready());
         let unready = unready.or_else(|| self.policies.waits_for());
-        unready.map_or(Ok(()), |what| Err(Fault::not_ready(&what)))
+        unready.map_or(Ok(()), |what| Err(ApiError::not_ready(&what)))
     }
 }
 

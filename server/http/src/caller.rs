@@ -1,7 +1,8 @@
 //! The caller's identity, and what its role and scope permit.
 
+use leasehold_convert::from_wire::Sender;
 use leasehold_core::command;
-use leasehold_core::{ClientId, Owner, Principal, Scope};
+use leasehold_core::{ClientId, Principal, Scope};
 use leasehold_node::Operator;
 pub(crate) use leasehold_wire::api::Role;
 use leasehold_wire::api::{Code, CycleStep, Problem};
@@ -237,8 +238,8 @@ impl Caller {
         Self { until_ms: Some(self.until_ms.map_or(until_ms, |own| own.min(until_ms))), ..self }
     }
 
-    pub(crate) fn owner(&self, client: ClientId) -> Owner {
-        Owner { principal: self.principal.clone(), client }
+    pub(crate) fn sender(&self) -> Sender<'_> {
+        Sender::new(&self.principal, self.address())
     }
 
     pub(crate) fn address(&self) -> Option<IpAddr> {

@@ -1,6 +1,6 @@
 //! Writes a change to the replicated catalog, whatever its keys mean.
 
-use crate::failure::Fault;
+use leasehold_convert::ApiError;
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{Call, CatalogAudit, Failure, Node};
 use leasehold_wire::api::{Code, Problem};
@@ -16,7 +16,7 @@ pub(crate) async fn write(
     (prepare, commit): (Vec<Writes>, Writes),
     audit: Option<CatalogAudit>,
     turn: impl Send + 'static,
-) -> Result<u64, Fault> {
+) -> Result<u64, ApiError> {
     let writing = tokio::spawn(async move {
         let _turn = turn;
         for writes in prepare {

@@ -36,9 +36,7 @@ mod caller;
 mod catalog;
 mod connection;
 mod door;
-mod failure;
 mod forward;
-mod from_wire;
 mod gate;
 mod handlers;
 mod judge;
@@ -59,7 +57,6 @@ mod telemetry;
 #[cfg(test)]
 mod testing;
 mod tls;
-mod to_wire;
 mod trace;
 mod watchdog;
 mod x509;

@@ -7,12 +7,12 @@ use crate::access::Access;
 use crate::access::credentials::Credentials;
 use crate::caller::{Identity, Role};
 use crate::connection::progress::Progress;
-use crate::failure::Fault;
 use crate::gate::{Charge, Gate, Portion, Quota, RECENT};
 use crate::policies::{CHANGES_WAITING, REHEARSALS_WAITING};
 use crate::request::Request;
 use crate::route::{Class, Gives, Mark};
 use crate::settings::Settings;
+use leasehold_convert::ApiError;
 use leasehold_core::{Principal, Scope};
 use leasehold_node::{Call, Node, OverQuota, Team};
 use leasehold_wire::api::{Concern, Severity};
@@ -140,7 +140,11 @@ impl Teams {
     }
 
     /// Counts one more for the caller's team, if it has one.
-    pub(crate) fn take(&self, quota: &Quota, caller: &Identity) -> Result<Option<Portion>, Fault> {
+    pub(crate) fn take(
+        &self,
+        quota: &Quota,
+        caller: &Identity,
+    ) -> Result<Option<Portion>, ApiError> {
         self.take_many(quota, caller, 1)
     }
 
@@ -149,7 +153,7 @@ impl Teams {
         quota: &Quota,
         caller: &Identity,
         amount: u64,
-    ) -> Result<Option<Portion>, Fault> {
+    ) -> Result<Option<Portion>, ApiError> {
         let Some(team) = self.of(caller) else { return Ok(None) };
         quota.try_take(team, amount).map(Some).ok_or_else(|| {
             let principal = caller.principal.clone();
@@ -160,11 +164,11 @@ impl Teams {
     }
 
     /// Makes a change within the team's quota of audit records. Refusals have a ration of their own.
-    pub(crate) async fn audited<T, E: Into<Fault>>(
+    pub(crate) async fn audited<T, E: Into<ApiError>>(
         &self,
         caller: &Identity,
         change: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, Fault> {
+    ) -> Result<T, ApiError> {
         let Some(team) = self.of(caller) else { return change.await.map_err(Into::into) };
         // The team pays first, because a change outlives a client that hangs up.
         let cost = self.pay_record(team, caller)?;
@@ -175,7 +179,7 @@ impl Teams {
     }
 
     /// Returns the time in which the team earns the record back.
-    fn pay_record(&self, team: Team, caller: &Identity) -> Result<Duration, Fault> {
+    fn pay_record(&self, team: Team, caller: &Identity) -> Result<Duration, ApiError> {
         let reserve = team.reserve(self.node.audit_max());
         let cost = AUDIT_PERIOD / u32::try_from(reserve).unwrap_or(u32::MAX);
         let now = Instant::now();
@@ -185,18 +189,18 @@ impl Teams {
         if *full_at + cost > now + AUDIT_PERIOD {
             let over =
                 OverQuota { principal: caller.principal.clone(), bound: "audit_max", reserve };
-            let mut fault = Fault::from(self.node.refuse_team(over));
-            fault.problem.retry_after_ms =
+            let mut error = ApiError::from(self.node.refuse_team(over));
+            error.problem.retry_after_ms =
                 Some((*full_at + cost - (now + AUDIT_PERIOD)).as_millis() as u64);
-            fault.problem.detail += ". An operator without a scope can make the change now";
-            return Err(fault);
+            error.problem.detail += ". An operator without a scope can make the change now";
+            return Err(error);
         }
         *full_at += cost;
         Ok(cost)
     }
 
     /// Counts a request on a client's connection while it is served. No holder is refused.
-    pub(crate) fn on_request(&self, request: &Request<'_>) -> Result<Option<Portion>, Fault> {
+    pub(crate) fn on_request(&self, request: &Request<'_>) -> Result<Option<Portion>, ApiError> {
         let route = request.route;
         if route.gives != Gives::Dashboard {
             if route.may_be_of_holder() || !matches!(route.class, Class::Acquire | Class::Read) {

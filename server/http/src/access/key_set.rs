@@ -4,7 +4,7 @@ use super::fetch::blocking;
 use super::issuer::Issuer;
 use super::jwk::{Key, read_keys};
 use crate::caller::Denied;
-use crate::failure::Fault;
+use leasehold_convert::ApiError;
 use leasehold_util::{file, secret};
 use leasehold_wire::api::{Concern, Severity};
 use parking_lot::RwLock;
@@ -81,7 +81,7 @@ impl KeySet {
         if known.fetched_at > Some(first_missed) && Arc::ptr_eq(searched, &known.keys) {
             return Ok(());
         }
-        Err(Fault::not_ready(&format!("the signing keys of the JWT issuer {}", self.issuer.url))
+        Err(ApiError::not_ready(&format!("the signing keys of the JWT issuer {}", self.issuer.url))
             .problem)
     }
 

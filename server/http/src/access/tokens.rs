@@ -18,7 +18,7 @@ impl Access {
     pub(super) fn by_token(&self, token: &str, hash: [u8; 32]) -> Result<Caller, Denied> {
         if self.settings.auth == leasehold_wire::api::AuthMode::Off {
             // The cluster is closed, and the client should ask a member that knows the issuers.
-            return Err(crate::failure::Fault::not_ready(
+            return Err(leasehold_convert::ApiError::not_ready(
                 "a restart with --auth required and JWT issuers, without which it cannot verify a \
                  JWT; use another node",
             )

@@ -4,10 +4,10 @@
 //! node. A connection gets one answer, so none has to be handed to the real workers.
 
 use crate::connection;
-use crate::failure::Fault;
 use crate::gate::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
 use crate::tls::{self, Tls};
 use crate::trace::TraceId;
+use leasehold_convert::ApiError;
 use leasehold_util::reload::Reloaded;
 use std::io;
 use std::sync::Arc;
@@ -69,7 +69,8 @@ async fn answer(socket: TcpStream, health: bool, tls: Option<&Reloaded<Tls>>) ->
     let mut answer = match (words.next(), words.next()) {
         (Some(b"GET" | b"HEAD"), Some(b"/livez" | b"/healthz")) if health => ALIVE.to_vec(),
         _ => connection::closing_response(
-            *Fault::not_ready("its data to be read, or for disk space if its log says so").problem,
+            *ApiError::not_ready("its data to be read, or for disk space if its log says so")
+                .problem,
             TraceId::random(),
         ),
     };

@@ -4,7 +4,6 @@ use crate::access;
 use crate::answer::{Answer, Answered};
 use crate::app::{App, Handle, Handler, Row};
 use crate::caller::{Caller, Denied, Permission};
-use crate::failure::Fault;
 use crate::forward::{self, Relayed};
 use crate::gate::SHORT_TIMEOUT;
 use crate::request::body::Chunks;
@@ -15,6 +14,7 @@ use crate::trace::{TraceContext, TraceId};
 use actix_http::RequestHead;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use leasehold_convert::ApiError;
 use leasehold_node::{Call, Failure};
 use leasehold_wire::api::{AuthMode, Code};
 use std::panic::AssertUnwindSafe;
@@ -106,7 +106,7 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     // A handler owns its state, so a panic leaves nothing shared half changed.
     AssertUnwindSafe(handled).catch_unwind().await.unwrap_or_else(|panic| {
         app.metrics.panics.inc();
-        Err(Fault::panicked(&*panic))
+        Err(ApiError::panicked(&*panic))
     })
 }
 
@@ -147,12 +147,12 @@ async fn handle(
         }
     }
     let answered = deadline::keep(request, handler.handle(app, request)).await;
-    answered.map_err(|fault| if doubt { forward::keep_doubt(request, fault) } else { fault })
+    answered.map_err(|error| if doubt { forward::keep_doubt(request, error) } else { error })
 }
 
 /// The `render` of an origin that is not a browser.
 pub(crate) fn no_pages(_: &Request<'_>) -> std::future::Ready<Answered> {
-    std::future::ready(Err(Fault::not_found()))
+    std::future::ready(Err(ApiError::not_found()))
 }
 
 /// Checks all that needs only the head, and reads the client's deadline.
@@ -161,7 +161,7 @@ fn check_head(
     origin: Origin<'_>,
     route: &Route,
     head: &RequestHead,
-) -> Result<Call, Fault> {
+) -> Result<Call, ApiError> {
     let received = match origin {
         Origin::Socket { received, .. } => received,
         Origin::Dashboard(_) => Instant::now(),
@@ -188,7 +188,7 @@ fn authenticate(
     origin: Origin<'_>,
     route: &Route,
     head: &RequestHead,
-) -> Result<Caller, Fault> {
+) -> Result<Caller, ApiError> {
     let access = &app.access;
     // These are needed most when the node is cut off. A page shows only what its calls may read.
     let may_be_stale =
@@ -238,7 +238,7 @@ async fn read_body(
     route: &Route,
     RequestHead { headers, .. }: &RequestHead,
     chunks: &mut impl Chunks,
-) -> Result<Bytes, Fault> {
+) -> Result<Bytes, ApiError> {
     let size_max = match (origin, route.body) {
         (_, Body::None) => return Ok(Bytes::new()),
         (Origin::Peer { body, .. }, Body::Wasm) => {
@@ -255,9 +255,9 @@ async fn read_body(
         (_, Body::Single(_)) => settings.body_max,
         (_, Body::Bulk(_)) => settings.bulk_body_max,
     };
-    if let Err(fault) = body::check_type(headers) {
+    if let Err(error) = body::check_type(headers) {
         body::discard(chunks, headers, size_max).await;
-        return Err(fault);
+        return Err(error);
     }
     let timeout = match origin {
         Origin::Socket { surplus: true, .. } => settings.body_timeout.min(SHORT_TIMEOUT),
@@ -269,17 +269,17 @@ async fn read_body(
 /// Logs a fault and renders it. The request was complete at `since`.
 pub(crate) fn refusal(
     app: &App,
-    mut fault: Fault,
+    mut error: ApiError,
     trace: TraceId,
     method: &str,
     path: &str,
     since: Instant,
 ) -> Answer {
     let path = || crate::span::without_lease_id(path);
-    if let Some(cause) = fault.internal.take() {
+    if let Some(cause) = error.internal.take() {
         tracing::error!(%trace, method, path = path(), cause, "request failed");
     }
-    let (status, code) = (fault.problem.status, fault.problem.code);
+    let (status, code) = (error.problem.status, error.problem.code);
     // Refusals are routine, so they have their own target, which is off by default.
     tracing::info!(
         target: "leasehold_http::refused",
@@ -288,8 +288,8 @@ pub(crate) fn refusal(
     // Never name this node: it has just failed to act as the leader.
     let leader =
         matches!(code, Code::NoLeader | Code::OutcomeUnknown).then(|| app.forwarder.other_leader());
-    let is_at_once = matches!(code, Code::Shed | Code::Overloaded) && !fault.was_queued;
-    let answer = fault.answer(trace).led_by(leader.flatten());
+    let is_at_once = matches!(code, Code::Shed | Code::Overloaded) && !error.was_queued;
+    let answer = Answer::of_error(error, trace).led_by(leader.flatten());
     if is_at_once {
         app.metrics.refusal_seconds.observe(since.elapsed().as_secs_f64());
     }

@@ -140,7 +140,7 @@ async fn a_panic_costs_one_answer() {
         assert_eq!(knock(&alone, from, &TABLE[0].route).await, 500);
     }
     assert_eq!(alone.app.metrics.panics.get(), 3);
-    assert!(Fault::panicked(&"broken").internal.expect("for the log").contains("broken"));
+    assert!(ApiError::panicked(&"broken").internal.expect("for the log").contains("broken"));
     alone.app.node.shutdown().await;
 }
 

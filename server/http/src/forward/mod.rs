@@ -6,7 +6,6 @@
 
 use crate::access::Access;
 use crate::answer::Answer;
-use crate::failure::{self, Fault};
 use crate::gate::Gate;
 use crate::metrics::Metrics;
 use crate::request::Request;
@@ -14,6 +13,7 @@ use crate::request::deadline::overdue;
 use crate::request::head::{self, TRACE_PARENT};
 use actix_web::http::header::{HeaderName, HeaderValue, VIA};
 use futures_util::future::BoxFuture;
+use leasehold_convert::{ApiError, problem};
 use leasehold_node::{Call, Failure, Forwarded, ForwardedAnswer, Node, Priority};
 use std::time::{Duration, Instant};
 
@@ -108,7 +108,7 @@ pub(crate) async fn to_leader(
     metrics: &Metrics,
     gate: &Gate,
     request: &Request<'_>,
-) -> Result<Relayed, Fault> {
+) -> Result<Relayed, ApiError> {
     await_election(forwarder, request.call).await;
     let Some(leader) = forwarder.other_leader() else { return Ok(Relayed::Here { doubt: false }) };
     let mut counted = metrics.count_forward();
@@ -193,11 +193,11 @@ fn is_safe_to_repeat(request: &Request<'_>) -> bool {
 }
 
 /// Turns a 429 or a 503 into an unknown outcome, because an earlier attempt may have taken effect.
-pub(crate) fn keep_doubt(request: &Request<'_>, fault: Fault) -> Fault {
-    if matches!(fault.problem.status, 429 | 503) {
+pub(crate) fn keep_doubt(request: &Request<'_>, error: ApiError) -> ApiError {
+    if matches!(error.problem.status, 429 | 503) {
         return unanswered(request, Failure::OutcomeUnknown { request_id: None });
     }
-    fault
+    error
 }
 
 fn forwarded(request: &Request<'_>) -> Forwarded {
@@ -228,10 +228,10 @@ fn forwarded(request: &Request<'_>) -> Forwarded {
 }
 
 /// The fault for a request that the leader did not answer.
-fn unanswered(request: &Request<'_>, failure: Failure) -> Fault {
+fn unanswered(request: &Request<'_>, failure: Failure) -> ApiError {
     match failure {
         Failure::OutcomeUnknown { .. } if request.route.is_read() => {
-            failure::leader_silent().into()
+            problem::leader_silent().into()
         }
         Failure::OutcomeUnknown { request_id } => {
             Failure::OutcomeUnknown { request_id: request_id.or_else(|| request.request_id()) }

@@ -7,10 +7,10 @@ mod seats;
 pub(crate) use quota::{Portion, Quota};
 pub(crate) use seats::{Seat, Seats};
 
-use crate::failure::Fault;
 use crate::metrics::Metrics;
 use crate::route::{Class, Gives, Mark, Route};
 use crate::settings::Settings;
+use leasehold_convert::ApiError;
 use leasehold_node::{Failure, Node};
 use leasehold_wire::api::{Code, Concern, Severity};
 use parking_lot::Mutex;
@@ -89,7 +89,7 @@ impl Gate {
 
     /// A connection beyond `connections_max` serves only what keeps the node alive and explains the
     /// refusals, and holders. Those may wait for the disk, so they need a seat.
-    pub(crate) fn on_surplus(&self, route: &Route) -> Result<Option<Seat>, Fault> {
+    pub(crate) fn on_surplus(&self, route: &Route) -> Result<Option<Seat>, ApiError> {
         if route.is(Mark::OnSurplus) {
             return Ok(None);
         }
@@ -98,7 +98,7 @@ impl Gate {
     }
 
     /// Judges by the route and the state of the node.
-    pub(crate) fn on_head(&self, route: &Route, forwarded: bool) -> Result<(), Fault> {
+    pub(crate) fn on_head(&self, route: &Route, forwarded: bool) -> Result<(), ApiError> {
         // Never answer from a state that has not caught up with the log. A page reads none itself.
         if !route.is_ops()
             && !route.is_dashboard()
@@ -107,7 +107,11 @@ impl Gate {
             && let Some(what) = self.node.waits_for()
         {
             // The node of a forwarded request's client is ready, so `no_leader` fits better.
-            return Err(if forwarded { Failure::NoLeader.into() } else { Fault::not_ready(&what) });
+            return Err(if forwarded {
+                Failure::NoLeader.into()
+            } else {
+                ApiError::not_ready(&what)
+            });
         }
         if (route.class == Class::Acquire || route.is(Mark::NotWhileDraining)) && self.is_draining()
         {
@@ -116,13 +120,13 @@ impl Gate {
         Ok(())
     }
 
-    pub(crate) fn refuse_surplus(&self) -> Fault {
+    pub(crate) fn refuse_surplus(&self) -> ApiError {
         let max = self.connections_max;
         let detail = format!(
             "this node has reached connections_max ({max}): use an open connection or another node"
         );
         // Clients move to another node on `not_ready`; on `overloaded` they stay.
-        Fault::at_bound(Code::NotReady, "connections", max, detail)
+        ApiError::at_bound(Code::NotReady, "connections", max, detail)
     }
 
     /// Gives a complete request its seat, if it needs one.
@@ -132,7 +136,7 @@ impl Gate {
         path: &str,
         needs_leader: bool,
         forwarded: bool,
-    ) -> Result<Option<Seat>, Fault> {
+    ) -> Result<Option<Seat>, ApiError> {
         // A stale read takes none: it must not queue behind reads that wait for a quorum.
         if route.is(Mark::Paged) && (needs_leader || route.gives == Gives::File) {
             return Ok(Some(
@@ -177,14 +181,14 @@ impl Gate {
     }
 
     /// Refuses a read whose answer does not fit.
-    pub(crate) fn refuse_answer(&self) -> Fault {
+    pub(crate) fn refuse_answer(&self) -> ApiError {
         self.answers_refused.count();
         let max = self.answers_max;
         let detail = format!(
             "this node's buffer for responses that clients have not read yet is full \
              (answers_max_bytes is {max}): try again, or ask with a smaller `limit`"
         );
-        Fault::at_bound(Code::Overloaded, "answers", max, detail)
+        ApiError::at_bound(Code::Overloaded, "answers", max, detail)
     }
 
     /// The bounds at which this node has recently refused clients.

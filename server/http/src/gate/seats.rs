@@ -1,7 +1,7 @@
 //! Bounds on what is open or in memory at once.
 
-use crate::failure::Fault;
 use bytes::Bytes;
+use leasehold_convert::ApiError;
 use leasehold_wire::api::Code;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -31,12 +31,12 @@ impl Seats {
         Some(Seat { _permit: Arc::clone(&self.free).try_acquire_owned().ok()? })
     }
 
-    pub(crate) fn take(&self) -> Result<Seat, Fault> {
+    pub(crate) fn take(&self) -> Result<Seat, ApiError> {
         let Self { reason, what, max, .. } = *self;
         self.try_take().ok_or_else(|| {
             let who = if reason == "dashboard" { reason } else { "node" };
             let detail = format!("the {who} is busy with {max} other {what}: try again");
-            Fault::at_bound(Code::Overloaded, reason, max, detail)
+            ApiError::at_bound(Code::Overloaded, reason, max, detail)
         })
     }
 

@@ -155,7 +155,7 @@ fn to_attention(app: &App, stats: &Stats, scope: &Scope) -> api::Attention<'stat
     others.extend(super::retention::concern(&app.node.retention()));
     others.extend(app.node.waiting_learners().as_deref().map(attention::learners_waiting));
     others.extend(attention::surroundings(&app.node.surroundings()));
-    others.extend(crate::to_wire::network::concerns(&app.node.network()));
+    others.extend(leasehold_convert::to_wire::network::concerns(&app.node.network()));
     others.extend(app.access.concerns());
     others.extend(app.policies.engine.concerns(Instant::now()));
     others.extend(app.telemetry.recorder.concerns());

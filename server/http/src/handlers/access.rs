@@ -5,8 +5,8 @@ use crate::access::credentials::{Credentials, SIGN_OUT_KEYS, person_keys};
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::caller::{Caller, quoted};
-use crate::failure::Fault;
 use crate::request::Request;
+use leasehold_convert::ApiError;
 use leasehold_core::Principal;
 use leasehold_node::{CatalogAudit, Topic};
 use leasehold_wire::api::{self, Time};
@@ -91,7 +91,11 @@ pub(crate) async fn end_sessions(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&api::Empty::default()).at(revision).no_store())
 }
 
-fn sign_out_person(app: &App, all: &Credentials, principal: &Principal) -> Result<Writes, Fault> {
+fn sign_out_person(
+    app: &App,
+    all: &Credentials,
+    principal: &Principal,
+) -> Result<Writes, ApiError> {
     let (list, person) = person_keys(principal);
     let now = crate::tls::now_ms();
     let kept_ms =

@@ -3,10 +3,9 @@
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::caller::{Basis, Caller};
-use crate::failure::Fault;
 use crate::request::{Request, head, ignored};
 use crate::telemetry::Cause;
-use crate::{from_wire, to_wire};
+use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::{Command, ResourceName};
 use leasehold_node::{Failure, Wait};
 use leasehold_wire::api::{self, Code, Invalid};
@@ -60,10 +59,10 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     };
     request.caller.hide_foreign(acquired.as_mut().err().and_then(|it| it.problem.cycle.as_mut()));
     // A part of a longer wait ends without a refusal.
-    if let Err(fault) = &acquired
-        && !(keeps_place && fault.problem.code == Code::WaitTimeout)
+    if let Err(error) = &acquired
+        && !(keeps_place && error.problem.code == Code::WaitTimeout)
     {
-        let cause = Cause::of(&fault.problem);
+        let cause = Cause::of(&error.problem);
         app.telemetry.recorder.health.refused(&resource, &client, &cause);
     }
     let answered = acquired.map(|granted| {
@@ -76,7 +75,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
 
 /// During an upgrade, a request with permits is invalid, as it is for a leader of an earlier release.
 /// A new cluster is at the first version for a moment, so there the client is told to retry.
-pub(super) fn check_semaphores(app: &App, field: &str) -> Result<(), Fault> {
+pub(super) fn check_semaphores(app: &App, field: &str) -> Result<(), ApiError> {
     match app.node.check_level(Command::FIFTH) {
         Err(Failure::AboveLevel { level, .. }) if level > Command::FIRST => {
             let problem = "cannot be used yet: semaphores need every node of the cluster upgraded, \

@@ -6,7 +6,7 @@ use crate::app::App;
 use crate::caller::Caller;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
-use crate::to_wire;
+use leasehold_convert::to_wire;
 use leasehold_core::Scope;
 use leasehold_core::command::Action;
 use leasehold_node::{AuditEntry, Failure};

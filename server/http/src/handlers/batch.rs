@@ -5,7 +5,7 @@ use crate::app::App;
 use crate::judge::Verdict;
 use crate::request::{Request, ignored};
 use crate::telemetry::{Cause, Measure, Subject};
-use crate::{from_wire, to_wire};
+use leasehold_convert::{from_wire, to_wire};
 use leasehold_node::{Operated, Operation};
 use leasehold_wire::api::{self, BatchResult};
 

@@ -4,9 +4,9 @@ use super::policies::{checked_name, is_within, operator, page, rank};
 use crate::answer::{Answer, Answered, with_warnings};
 use crate::app::App;
 use crate::caller::{Caller, Denied, Role, quoted};
-use crate::failure::Fault;
 use crate::request::{Request, precondition};
 use actix_web::http::header::HeaderMap;
+use leasehold_convert::ApiError;
 use leasehold_core::command::Expected;
 use leasehold_core::{Command, Revision};
 use leasehold_node::Team;
@@ -77,7 +77,7 @@ fn check_quota(
     new: &Binding,
     caller: &Caller,
     team: Option<Team>,
-) -> Result<(), Fault> {
+) -> Result<(), ApiError> {
     let Some(team) = team else { return Ok(()) };
     for (max, patterns) in catalog.limits_of_teams(new) {
         let own = patterns.iter().filter(|it| is_within(&caller.scope, it)).count() as u64;
@@ -182,7 +182,7 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
 }
 
 /// The write is conditional on the version of `catalog`, so what holds here holds then.
-fn check_precondition(headers: &HeaderMap, catalog: &Catalog, name: &str) -> Result<(), Fault> {
+fn check_precondition(headers: &HeaderMap, catalog: &Catalog, name: &str) -> Result<(), ApiError> {
     let current = catalog.binding(name).ok().map(|binding| Revision(binding.current.revision));
     let absent = "there is no such binding: send If-None-Match: * to create it";
     let expected = precondition::expected(headers, current, absent)?;

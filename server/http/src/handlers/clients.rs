@@ -5,7 +5,7 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
-use crate::{from_wire, to_wire};
+use leasehold_convert::{from_wire, to_wire};
 use leasehold_node::ClientsFilter;
 
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {

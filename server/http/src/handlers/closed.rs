@@ -5,9 +5,9 @@ use crate::access::credentials::{FIRST_ISSUER_KEY, REOPENED_KEY};
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::caller::{Basis, Caller, Identity};
-use crate::failure::Fault;
 use crate::request::Request;
 use crate::tls::now_ms;
+use leasehold_convert::ApiError;
 use leasehold_core::Principal;
 use leasehold_node::{CLOSED_KEY, CatalogAudit, Operator, Topic};
 use leasehold_wire::api::{AuthMode, ClusterAccess, MemberAccess};
@@ -22,7 +22,7 @@ const REOPENED_FOR_MS: u64 = 3_600_000;
 pub(crate) async fn reopen(app: &App, request: &Request<'_>) -> Answered {
     own_credential(app, &request.caller)?;
     let shape: leasehold_wire::api::Reopen<'_> = leasehold_wire::api::parse(&request.body)?;
-    let operator = request.caller.operator(crate::from_wire::reason(&shape.reason)?);
+    let operator = request.caller.operator(leasehold_convert::from_wire::reason(&shape.reason)?);
     let writes = vec![
         (CLOSED_KEY.to_owned(), None),
         (REOPENED_KEY.to_owned(), Some(now_ms().to_string().into_bytes())),
@@ -59,7 +59,7 @@ pub(crate) async fn keep_on_record(app: &App) {
 }
 
 /// Closes the cluster once all members require credentials.
-pub(crate) async fn close_if_due(app: &App) -> Result<(), Fault> {
+pub(crate) async fn close_if_due(app: &App) -> Result<(), ApiError> {
     let seen = app.access.credentials();
     let may_change = app.settings.access.auth == AuthMode::Required || seen.reopened_ms.is_some();
     if seen.is_closed || !may_change || app.access.check_level().is_err() {
@@ -87,7 +87,7 @@ pub(crate) async fn close_if_due(app: &App) -> Result<(), Fault> {
 }
 
 /// A later change of `--jwt-issuer` must not hand the credentials of release 0.3.0 to another issuer.
-async fn record_first_issuer(app: &App) -> Result<(), Fault> {
+async fn record_first_issuer(app: &App) -> Result<(), ApiError> {
     let is_due = app.access.credentials().needs_first_issuer;
     let Some(url) = app.settings.access.jwt_issuer().filter(|_| is_due) else { return Ok(()) };
     let writes = vec![(FIRST_ISSUER_KEY.to_owned(), Some(url.into()))];

@@ -5,9 +5,8 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::failure::Fault;
 use crate::request::Request;
-use crate::{from_wire, to_wire};
+use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::command::ClusterChange;
 use leasehold_core::command::Stage::{Begun, Done, Refused};
 use leasehold_node::{ConfirmedMove, Operator, TokenJump};
@@ -91,7 +90,7 @@ pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
     let node = shape.to.map(|to| from_wire::node_id("to", to)).transpose()?;
     let transferring = async {
         let to = app.policies.successor(node).await?;
-        app.node.transfer(to).await.map_err(Fault::from)
+        app.node.transfer(to).await.map_err(ApiError::from)
     };
     let change = change(
         app,
@@ -130,19 +129,19 @@ async fn change<T, E>(
     reason: Option<&str>,
     change: ClusterChange,
     run: impl Future<Output = Result<T, E>>,
-) -> Result<T, Fault>
+) -> Result<T, ApiError>
 where
-    Fault: From<E>,
+    ApiError: From<E>,
 {
     let operator = request.caller.operator(from_wire::reason_or_none(reason)?);
     let note = async |operator: Operator, stage| {
         app.node.note_cluster_change(request.call, operator, change, stage).await
     };
     note(operator.clone(), Begun).await?;
-    let done = run.await.map_err(Fault::from);
+    let done = run.await.map_err(ApiError::from);
     let stage = match &done {
         Ok(_) => Done,
-        Err(fault) if fault.problem.code == Code::OutcomeUnknown => return done,
+        Err(error) if error.problem.code == Code::OutcomeUnknown => return done,
         Err(_) => Refused,
     };
     // A leader that has just stepped down cannot write the record. The result stands anyway.

@@ -6,9 +6,9 @@ use crate::access::credentials::{Credentials, SIGN_OUT_KEYS, Stored};
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::caller::{Basis, Caller, quoted, unauthenticated};
-use crate::failure::Fault;
+use crate::catalog;
 use crate::request::Request;
-use crate::{catalog, from_wire};
+use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::{Command, Scope};
 use leasehold_node::{CREDENTIAL_KEYS, CatalogAudit, Operator, Topic};
 use leasehold_wire::api::{
@@ -74,7 +74,7 @@ fn check_new<'a>(
     all: &'a Credentials,
     stored: &Stored,
     wanted: &CreateCredential,
-) -> Result<Option<&'a Credential>, Fault> {
+) -> Result<Option<&'a Credential>, ApiError> {
     let mut stored = stored.clone();
     stored.default_issuer(all.first_issuer.as_deref());
     let new = &stored.credential;
@@ -111,7 +111,7 @@ fn check_new<'a>(
     Ok(None)
 }
 
-async fn stored_as(app: &App, id: &str) -> Result<Stored, Fault> {
+async fn stored_as(app: &App, id: &str) -> Result<Stored, ApiError> {
     let id = checked_id("replace", id)?;
     let catalog = app.node.read_catalog().await?.value;
     let bytes = catalog.get(&format!("{CREDENTIAL_KEYS}{id}"));
@@ -126,7 +126,7 @@ fn replacement(
     new: Stored,
     wanted: &CreateCredential,
     names_proof: bool,
-) -> Result<Stored, Fault> {
+) -> Result<Stored, ApiError> {
     if names_proof && new.proof() != old.proof() {
         let id = &old.credential.id;
         return Err(conflict(format!(
@@ -169,7 +169,7 @@ fn checked_id(field: &'static str, text: &str) -> Result<String, Invalid> {
     checked_name(field, text)
 }
 
-fn not_stored(id: &str) -> Fault {
+fn not_stored(id: &str) -> ApiError {
     let is_file = id.starts_with("file-");
     let advice = if is_file { ": change the node's --admin-credential-file" } else { "" };
     Problem::new(404, Code::NotFound, format!("there is no stored credential {id}{advice}")).into()
@@ -207,7 +207,7 @@ pub(crate) async fn revoke(app: &App, request: &Request<'_>) -> Answered {
 }
 
 /// The id of the caller's credential. An anonymous caller must not make one that outlasts its mode.
-pub(super) fn own_credential<'a>(app: &App, caller: &'a Caller) -> Result<&'a str, Fault> {
+pub(super) fn own_credential<'a>(app: &App, caller: &'a Caller) -> Result<&'a str, ApiError> {
     caller.credential().ok_or_else(|| {
         let detail = match app.access.mode() {
             AuthMode::Off => "this node checks no credentials: start it with --auth required or --auth transitional",
@@ -224,8 +224,8 @@ pub(super) async fn change(
     app: &App,
     caller: &Caller,
     audit: Option<CatalogAudit>,
-    rule: impl FnOnce(&Credentials) -> Result<Writes, Fault>,
-) -> Result<(u64, Vec<u64>), Fault> {
+    rule: impl FnOnce(&Credentials) -> Result<Writes, ApiError>,
+) -> Result<(u64, Vec<u64>), ApiError> {
     app.access.check_level()?;
     let turn = app.policies.turn().await?;
     let mut revision = app.node.read_catalog().await?.revision;
@@ -269,7 +269,7 @@ fn audit(operator: Operator, action: &str, credential: &Credential) -> CatalogAu
     CatalogAudit { operator, action: action.into(), target: target.into() }
 }
 
-fn conflict(detail: String) -> Fault {
+fn conflict(detail: String) -> ApiError {
     Problem::new(409, Code::Conflict, detail).into()
 }
 

@@ -2,10 +2,9 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::failure::Fault;
-use crate::from_wire;
 use crate::request::query::{Query, bad_cursor};
 use crate::request::{Request, precondition};
+use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::limits::{DomainLimits, DomainSettings};
 use leasehold_core::{Revision, Scope};
 use leasehold_wire::api::{self, Code, Invalid, Problem};
@@ -49,8 +48,9 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let wanted: api::SetDomain = api::parse(&request.body)?;
     let limits = from_wire::domain_limits(&wanted)?;
     let (domain, version, revision) = change(app, request, Some(limits)).await?;
-    let version = version
-        .ok_or_else(|| Fault::internal("the domain's new settings have no version".to_owned()))?;
+    let version = version.ok_or_else(|| {
+        ApiError::internal("the domain's new settings have no version".to_owned())
+    })?;
     let settings = DomainSettings { limits, version };
     let answer = Answer::json(&shape(&domain, settings)).tagged(version.0);
     Ok(answer.at(revision).no_store())
@@ -68,7 +68,7 @@ async fn change(
     app: &App,
     request: &Request<'_>,
     limits: Option<DomainLimits>,
-) -> Result<(Arc<str>, Option<Revision>, u64), Fault> {
+) -> Result<(Arc<str>, Option<Revision>, u64), ApiError> {
     let query = request.query()?;
     let domain = from_wire::domain(query.required("domain")?)?;
     let reason = from_wire::reason_or_none(query.text("reason"))?;

@@ -3,7 +3,7 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
-use crate::{from_wire, to_wire};
+use leasehold_convert::{from_wire, to_wire};
 use leasehold_wire::api;
 
 pub(crate) async fn check(app: &App, request: &Request<'_>) -> Answered {

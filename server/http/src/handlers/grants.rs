@@ -3,10 +3,9 @@
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::caller::Caller;
-use crate::failure::Fault;
 use crate::request::Request;
 use crate::request::query::{Query, bad_cursor};
-use crate::{from_wire, to_wire};
+use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::command::EndedHow;
 use leasehold_core::{ResourceName, Token};
 use leasehold_node::{GrantSeen, GrantsFilter, NoGrant};
@@ -125,7 +124,7 @@ fn instant(field: &'static str, text: &str, now_ms: u64) -> Result<u64, Invalid>
     Ok(read.0)
 }
 
-fn unknown(token: Token, why: NoGrant) -> Fault {
+fn unknown(token: Token, why: NoGrant) -> ApiError {
     let (reason, detail) = match why {
         NoGrant::NeverIssued => ("never_issued", format!("token {token} was never issued")),
         NoGrant::Forgotten => (

@@ -2,15 +2,15 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::failure::Fault;
 use crate::request::Request;
 use actix_web::http::header::HeaderValue;
+use leasehold_convert::ApiError;
 use leasehold_wire::api::Health;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 
 /// Whether the process can serve. It cannot while one of its threads is stuck.
 pub(crate) async fn live(app: &App, _: &Request<'_>) -> Answered {
-    app.watchdog.stuck().map_or_else(|| Ok(healthy(app)), |name| Err(Fault::stuck(name)))
+    app.watchdog.stuck().map_or_else(|| Ok(healthy(app)), |name| Err(ApiError::stuck(name)))
 }
 
 /// Whether a load balancer should send requests here.
@@ -28,7 +28,7 @@ pub(super) fn render(registry: &Registry) -> Answered {
     let written = TextEncoder::new().encode(&registry.gather(), &mut body);
     let answer =
         Answer::bytes(body, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
-    written.map(|()| answer.no_store()).map_err(|cause| Fault::internal(cause.to_string()))
+    written.map(|()| answer.no_store()).map_err(|cause| ApiError::internal(cause.to_string()))
 }
 
 fn healthy(app: &App) -> Answer {

@@ -4,12 +4,11 @@ use super::locks::Reading;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::caller::{Caller, Denied, Permission};
-use crate::failure::Fault;
 use crate::judge::Verdict;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
 use crate::telemetry::{Measure, Subject};
-use crate::{from_wire, to_wire};
+use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::LeaseId;
 use leasehold_node::{LeasesFilter, Opened, Renewed};
 use leasehold_wire::api::{self, KeptAlive};
@@ -39,11 +38,11 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::KeepAlive<'_> = request.body_or_default()?;
     let lease = from_wire::lease_id(request.segment(0))?;
     may_use(app, &request.caller, || Some(lease))?;
-    let caller = from_wire::acting_for(shape.client_id.as_deref(), &request.caller)?;
+    let caller = from_wire::acting_for(shape.client_id.as_deref(), request.caller.sender())?;
     let mut results = app.judge.keep_alive(request.call, caller, vec![lease]).await?;
-    let renewed = results
-        .pop()
-        .ok_or_else(|| Fault::internal("the response has no result for the lease".to_owned()))??;
+    let renewed = results.pop().ok_or_else(|| {
+        ApiError::internal("the response has no result for the lease".to_owned())
+    })??;
     let timing = (Measure::Renew, request.call.received.elapsed());
     app.telemetry.recorder.served(None, &[timing]);
     let revision = renewed.revision;
@@ -53,7 +52,7 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
 /// `POST /v1/leases/keep-alive`
 pub(crate) async fn keep_alive_many(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::KeepAliveMany<'_> = api::parse(&request.body)?;
-    let (caller, leases) = from_wire::keep_alive_many(&shape, &request.caller)?;
+    let (caller, leases) = from_wire::keep_alive_many(&shape, request.caller.sender())?;
     leases.iter().try_for_each(|lease| may_use(app, &request.caller, || Some(*lease)))?;
     let before = app.node.revision();
     let subject = Subject { resource: None, client: caller.client.clone() };
@@ -132,7 +131,7 @@ pub(crate) async fn end(app: &App, request: &Request<'_>) -> Answered {
     if let Some(reason) = query.text("reason") {
         return revoke(app, request, lease, reason).await;
     }
-    let caller = from_wire::acting_for(query.text("client_id"), &request.caller)?;
+    let caller = from_wire::acting_for(query.text("client_id"), request.caller.sender())?;
     let ended = app.node.end_lease(request.call, caller, lease).await?;
     Ok(Answer::json(&api::LeaseEnded { ended: true }).at(ended.revision))
 }

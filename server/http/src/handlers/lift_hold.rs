@@ -2,8 +2,8 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::from_wire;
 use crate::request::Request;
+use leasehold_convert::from_wire;
 use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {

@@ -5,7 +5,7 @@ use crate::app::App;
 use crate::forward::Forwarder;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
-use crate::{from_wire, to_wire};
+use leasehold_convert::{from_wire, to_wire};
 use leasehold_core::search::LockOrder;
 use leasehold_node::{LockState, LocksFilter};
 use leasehold_wire::api::Invalid;

@@ -3,7 +3,8 @@
 use crate::access::credentials::Stored;
 use crate::access::{Issuer, claims};
 use crate::caller::{Caller, Role, quoted};
-use crate::{from_wire, tls};
+use crate::tls;
+use leasehold_convert::from_wire;
 use leasehold_core::{Principal, Scope};
 use leasehold_util::secret;
 use leasehold_wire::api::{CreateCredential, Credential, CredentialKind, Invalid, Time};

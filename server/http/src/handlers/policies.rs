@@ -3,12 +3,11 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::caller::{Caller, Role};
-use crate::failure::Fault;
-use crate::from_wire;
 use crate::request::Request;
 use crate::request::query::{bad_cursor, digits};
 use actix_web::http::header::HeaderValue;
 use futures_util::stream;
+use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::Scope;
 use leasehold_node::Operator;
 use leasehold_node::Topic;
@@ -115,7 +114,7 @@ fn passed(step: Step, policy: &Policy, bytes: u64) -> api::PolicyCheck {
     api::PolicyCheck { step: step.name().into(), detail }
 }
 
-fn rejected(why: &Rejection, file: &[u8]) -> Fault {
+fn rejected(why: &Rejection, file: &[u8]) -> ApiError {
     if why.transient {
         let detail = format!("the node cannot check a policy now; try again ({why})");
         let problem =

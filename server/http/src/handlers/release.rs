@@ -4,12 +4,12 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use crate::telemetry::Measure;
-use crate::{from_wire, to_wire};
+use leasehold_convert::{from_wire, to_wire};
 use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::Release<'_> = api::parse(&request.body)?;
-    let grant = from_wire::release(&shape, &request.caller)?;
+    let grant = from_wire::release(&shape, request.caller.sender())?;
     let resource = grant.resource.clone();
     request.caller.may_change(resource.as_str())?;
     let released = app.node.release(request.call, grant).await?;

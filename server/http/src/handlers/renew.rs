@@ -4,7 +4,7 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use crate::telemetry::Measure;
-use crate::{from_wire, to_wire};
+use leasehold_convert::{from_wire, to_wire};
 use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {

@@ -2,9 +2,9 @@
 
 use crate::answer::Answered;
 use crate::app::App;
-use crate::failure::Fault;
 use crate::handlers::health;
 use crate::request::Request;
+use leasehold_convert::ApiError;
 use leasehold_core::search::LockOrder;
 use leasehold_node::{LockState, LockSummary, LocksFilter, Node};
 use leasehold_util::metrics::Maker;
@@ -29,7 +29,7 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         locks.extend(app.node.locks(filter, false).await?.value.items);
     }
     let registry = measure(&app.node, &locks);
-    health::render(&registry.map_err(|cause| Fault::internal(cause.to_string()))?)
+    health::render(&registry.map_err(|cause| ApiError::internal(cause.to_string()))?)
 }
 
 /// The registry lives for one answer, so that no name outlives its lock.

@@ -2,8 +2,8 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::from_wire;
 use crate::request::Request;
+use leasehold_convert::from_wire;
 use leasehold_node::{AtRevision, Retention};
 use leasehold_wire::api::schema::EXACT_MAX;
 use leasehold_wire::api::{self, Concern, Invalid, Severity, Time};

@@ -3,9 +3,9 @@
 use super::telemetry::window_ms;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::from_wire;
 use crate::request::Request;
 use crate::stale::Filter;
+use leasehold_convert::from_wire;
 use leasehold_core::{ClientId, ResourceName};
 
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {

@@ -3,10 +3,9 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::caller::Caller;
-use crate::failure::Fault;
-use crate::from_wire;
 use crate::request::Request;
 use crate::request::query::Query;
+use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::Scope;
 use leasehold_node::Failure;
 use leasehold_wire::api::{
@@ -86,7 +85,7 @@ pub(super) fn window_ms(query: &Query) -> Result<u64, Invalid> {
 }
 
 /// Figures are kept by domain. So a caller with a scope gets those of one that is wholly in it.
-fn domain(query: &Query, caller: &Caller) -> Result<Option<Arc<str>>, Fault> {
+fn domain(query: &Query, caller: &Caller) -> Result<Option<Arc<str>>, ApiError> {
     let scope = &caller.read_scope;
     let only = scope.parts().next().filter(|_| scope.parts().count() == 1);
     let only = only.and_then(|part| part.strip_suffix('/')).filter(|it| !it.contains('/'));

@@ -4,7 +4,7 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
-use crate::{from_wire, to_wire};
+use leasehold_convert::{from_wire, to_wire};
 use leasehold_core::client_position::{ClientPosition, Subject, Usage};
 use leasehold_core::command::Mode;
 use leasehold_core::outcome::{Bound, Grant, Refusal};

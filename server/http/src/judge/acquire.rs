@@ -3,7 +3,7 @@
 use super::turns::{Counted, Turn};
 use super::{Judge, Verdict, merge, retain_allowed, send_again, was_new};
 use super::{input, terms};
-use crate::failure::{self, Fault};
+use leasehold_convert::{ApiError, problem};
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{AtRevision, Call, Failure, Granted, Operated, Operation, Wait};
@@ -35,7 +35,7 @@ impl Judge {
         call: Call,
         acquire: Acquire,
         wait: Wait,
-    ) -> Result<Granted, Fault> {
+    ) -> Result<Granted, ApiError> {
         let seen = self.node.catalog_version();
         if self.may_have_policies()? {
             self.node.check_gate(call, &acquire)?;
@@ -47,7 +47,7 @@ impl Judge {
         }
         let mut terms = Terms::default();
         let acquired = Box::pin(self.propose((call, acquire, wait), seen, &mut terms, ())).await?;
-        acquired.map_err(|failure| terms::fault(failure, &terms))
+        acquired.map_err(|failure| terms::error(failure, &terms))
     }
 
     /// A repeat whose id is forgotten before it is applied is judged again, as a new request.
@@ -56,7 +56,7 @@ impl Judge {
         call: Call,
         asked: Acquire,
         wait: Wait,
-    ) -> Result<Granted, Fault> {
+    ) -> Result<Granted, ApiError> {
         for _ in 0..ATTEMPTS_MAX {
             let seen = self.node.catalog_version();
             let ticket = self.waiting(&asked);
@@ -86,7 +86,7 @@ impl Judge {
             let is_new = !is_repeat(&acquire);
             let granted = match self.propose((call, acquire, wait), seen, &mut terms, turn).await? {
                 Err(failure) if was_new(&failure) => continue,
-                acquired => acquired.map_err(|failure| terms::fault(failure, &terms))?,
+                acquired => acquired.map_err(|failure| terms::error(failure, &terms))?,
             };
             // From the proposal on: no slow client or policy can raise the latency that others see.
             let handed_over = granted.grant.ticket.map(|_| call.received + granted.waited);
@@ -106,7 +106,7 @@ impl Judge {
         &self,
         call: Call,
         mut operations: Vec<Operation>,
-    ) -> Result<AtRevision<Vec<Verdict<Operated>>>, Fault> {
+    ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
         let judged = self.may_have_policies()?;
         let (mut verdicts, turns) = match judged {
             true => self.judge(call, &mut operations, 0).await?,
@@ -145,7 +145,7 @@ impl Judge {
         call: Call,
         operations: &mut [Operation],
         wait_ms: u64,
-    ) -> Result<(Vec<Verdict<Terms>>, Vec<Turn>), Fault> {
+    ) -> Result<(Vec<Verdict<Terms>>, Vec<Turn>), ApiError> {
         self.policies.sync().await?;
         let is_batch = operations.len() > 1;
         let mut verdicts = self.evaluate_renewals(call, operations).await?;
@@ -160,7 +160,7 @@ impl Judge {
         &self,
         call: Call,
         operations: &[Operation],
-    ) -> Result<Vec<Verdict<Terms>>, Fault> {
+    ) -> Result<Vec<Verdict<Terms>>, ApiError> {
         let mut renewals = self.renewals(call).await?;
         let mut verdicts = Vec::with_capacity(operations.len());
         for operation in operations {
@@ -215,7 +215,7 @@ impl Judge {
         }
         if self.waiting(acquire).is_none() {
             // It must not take the waiter's place with content that no policy has seen.
-            let reused = failure::problem(Failure::Refused(Refusal::RequestReused));
+            let reused = problem::of(Failure::Refused(Refusal::RequestReused));
             *candidate.verdict = Err(reused.into());
             return false;
         }

@@ -2,7 +2,7 @@
 
 use super::Judge;
 use super::turns::Counted;
-use crate::to_wire;
+use leasehold_convert::to_wire;
 use leasehold_core::command::{Acquire, Basis, Metadata, Mode};
 use leasehold_core::outcome::Grant;
 use leasehold_core::{Owner, ResourceName};

@@ -14,11 +14,11 @@ mod terms;
 mod turns;
 mod waiter;
 
-use crate::failure;
 use crate::metrics::Metrics;
 use crate::policies::Host;
 use crate::telemetry::Recorder;
 use latency::Latency;
+use leasehold_convert::problem;
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{Failure, Node};
@@ -76,7 +76,7 @@ fn was_new(failure: &Failure) -> bool {
 
 fn send_again() -> Problem<'static> {
     let detail = "the deduplication record of the request_id has just expired; nothing was done: send the request again".into();
-    let mut problem = failure::problem(Failure::NotReady);
+    let mut problem = problem::of(Failure::NotReady);
     problem.detail = detail;
     problem
 }
@@ -95,13 +95,12 @@ fn merge<T, U>(
     let mut results = results.into_iter();
     let merged = verdicts.into_iter().filter_map(|verdict| match verdict {
         Ok(terms) => Some(results.next()?.map_err(|failure| {
-            let mut problem =
-                if was_new(&failure) { send_again() } else { failure::problem(failure) };
+            let mut problem = if was_new(&failure) { send_again() } else { problem::of(failure) };
             explain(&mut problem, &terms);
             Box::new(problem)
         })),
         Err(mut problem) => {
-            failure::spread(&mut problem);
+            problem::spread(&mut problem);
             Some(Err(problem))
         }
     });

@@ -5,7 +5,7 @@
 
 use super::{Judge, Verdict, merge, retain_allowed};
 use super::{input, terms};
-use crate::failure::Fault;
+use leasehold_convert::ApiError;
 use leasehold_core::LeaseId;
 use leasehold_core::command::{Acquire, Caller, GrantRef};
 use leasehold_core::outcome::Grant;
@@ -24,7 +24,7 @@ impl Judge {
         call: Call,
         grant: GrantRef,
         ttl_ms: Option<u64>,
-    ) -> Result<Renewed, Fault> {
+    ) -> Result<Renewed, ApiError> {
         if let Some(mut renewals) = self.renewals(call).await? {
             Box::pin(renewals.grant(&grant, ttl_ms)).await?;
         }
@@ -35,7 +35,7 @@ impl Judge {
         self.node
             .renew(call, grant, ttl_ms)
             .await
-            .map_err(|failure| terms::fault(failure, &self.terms_of(token)))
+            .map_err(|failure| terms::error(failure, &self.terms_of(token)))
     }
 
     /// Lets shadow bindings count a renewal that their cap would refuse. No renewal waits for a
@@ -69,7 +69,7 @@ impl Judge {
         call: Call,
         caller: Caller,
         mut leases: Vec<LeaseId>,
-    ) -> Result<Vec<Verdict<Renewed>>, Fault> {
+    ) -> Result<Vec<Verdict<Renewed>>, ApiError> {
         let mut verdicts = vec![Ok(()); leases.len()];
         if let Some(mut renewals) = self.renewals(call).await? {
             for (lease, verdict) in leases.iter().zip(&mut verdicts) {

@@ -1,7 +1,7 @@
 //! Asks the policies about one acquire, and writes their terms into its command.
 
 use super::{Judge, Verdict};
-use crate::failure::Fault;
+use leasehold_convert::ApiError;
 use leasehold_core::command::{Acquire, PolicyVerdict};
 use leasehold_core::{Command, Token};
 use leasehold_node::{Call, Failure};
@@ -62,7 +62,7 @@ impl Judge {
             && chain.enforces_previous()
         {
             if question.input.request.operation == PolicyOperation::Acquire {
-                return Err(crate::failure::problem(failure).into());
+                return Err(leasehold_convert::problem::of(failure).into());
             }
             // No failure blocks a renewal, and a rule could deny it for the missing fact.
             self.renewals_unjudged.inc();
@@ -109,10 +109,10 @@ fn annotate(
     noted
 }
 
-pub(super) fn fault(failure: Failure, terms: &Terms) -> Fault {
-    let mut fault = Fault::from(failure);
-    name_cause(&mut fault.problem, terms);
-    fault
+pub(super) fn error(failure: Failure, terms: &Terms) -> ApiError {
+    let mut error = ApiError::from(failure);
+    name_cause(&mut error.problem, terms);
+    error
 }
 
 /// Names the policy whose terms led to a refusal by the node.

@@ -1,11 +1,11 @@
 //! No route grants without the policies.
 
 use super::*;
-use crate::from_wire::{self, Rules};
 use crate::route::{Gives, Mark, Route};
 use crate::testing::{Alone, api, exchange, from_peer, ready_for_policies};
 use actix_web::test::TestRequest;
 use futures_util::FutureExt as _;
+use leasehold_convert::from_wire::{self, Rules};
 use leasehold_node::{Call, Forwarded};
 use leasehold_wire::api::{BatchResults, PolicyInput, PolicyOperation, PolicyRequest};
 
@@ -104,7 +104,7 @@ async fn a_policy_is_told_the_request_and_the_load_as_they_are() {
     let ask = |resource, client| {
         let body = json(resource, client);
         let shape = leasehold_wire::api::parse(body.as_bytes()).expect("an acquire");
-        let rules = Rules { caller: &alone.app.access.anonymous, limits: node.limits(), ids: node };
+        let rules = Rules::new(alone.app.access.anonymous.sender(), node);
         from_wire::acquire(shape, None, &rules).expect("it is valid").0
     };
     let wait = leasehold_node::Wait { ms: 60_000, shed_early: false };

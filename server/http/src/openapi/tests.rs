@@ -2,9 +2,9 @@
 
 use super::document::operation_id;
 use super::{document, problems};
-use crate::failure;
 use crate::route::{Route, Where};
 use crate::testing::api;
+use leasehold_convert::problem;
 use leasehold_core::command::EndedHow;
 use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, Refusal};
@@ -160,7 +160,7 @@ fn what_any_node_may_answer_is_listed_everywhere() {
 fn lists(route: &Route, document: &Value, failures: Vec<Failure>) {
     let listed = listed(route, document);
     for failure in failures {
-        let problem = failure::problem(failure);
+        let problem = problem::of(failure);
         let pair = (problem.status.to_string(), problem.code.to_string());
         assert!(listed.contains(&pair), "{} {} misses {pair:?}", route.method, route.path);
     }

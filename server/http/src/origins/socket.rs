@@ -84,7 +84,7 @@ impl Listener {
                 let render = |request: &Request<'_>| dashboard::page(app, request);
                 door::enter(app, arrival, &mut payload, complete, render).await
             }
-            Err(fault) => Err(fault),
+            Err(error) => Err(error),
         };
         if exchange.body.is_none() {
             body::discard(&mut payload, &head.headers, app.settings.body_max).await;
@@ -180,7 +180,7 @@ impl Exchange<'_> {
             // A page that shows a refusal of the API has done its job.
             Ok(answer) if self.is_dashboard && answer.status != 500 => None,
             Ok(answer) => Some(Cause::parse(answer.whole())),
-            Err(fault) => Some(Cause::of(&fault.problem)),
+            Err(error) => Some(Cause::of(&error.problem)),
         }
     }
 
@@ -218,10 +218,10 @@ impl Exchange<'_> {
     /// Turns a fault into a problem document or an error page, and warns of ignored input.
     fn render(&self, answered: Answered) -> Answer {
         let app = self.app;
-        let mut answer = answered.unwrap_or_else(|fault| {
+        let mut answer = answered.unwrap_or_else(|error| {
             let method = self.head.method.as_str();
             let path = self.head.uri.path();
-            let answer = door::refusal(app, fault, self.trace, method, path, self.since);
+            let answer = door::refusal(app, error, self.trace, method, path, self.since);
             if self.is_dashboard { dashboard::show_problem(app, path, answer) } else { answer }
         });
         if !self.is_dashboard

@@ -5,17 +5,17 @@
 
 use super::Host;
 use crate::catalog;
-use crate::failure::Fault;
+use leasehold_convert::ApiError;
 use leasehold_node::{AtRevision, CatalogAudit, Operator};
 use leasehold_policy_host::{Author, Catalog, Change, Policies, Rank};
 use std::sync::Arc;
 
 /// A change, and the target of its audit record.
-type Ruled<T> = Result<(Change<T>, String), Fault>;
+type Ruled<T> = Result<(Change<T>, String), ApiError>;
 
 impl Host {
     /// The turn to change the catalog. All of its keys share one version.
-    pub(crate) async fn turn(&self) -> Result<impl Send + use<>, Fault> {
+    pub(crate) async fn turn(&self) -> Result<impl Send + use<>, ApiError> {
         self.changes.enter().await
     }
 
@@ -25,12 +25,12 @@ impl Host {
         (operator, _): (Operator, Rank),
         action: &'static str,
         name: &str,
-        result: Result<T, Fault>,
-    ) -> Result<T, Fault> {
-        if let Err(fault) = &result
-            && matches!(fault.problem.status, 400 | 403 | 409 | 412 | 422)
+        result: Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        if let Err(error) = &result
+            && matches!(error.problem.status, 400 | 403 | 409 | 412 | 422)
         {
-            let target = format!("{name} ({:.400})", fault.problem.detail).into();
+            let target = format!("{name} ({:.400})", error.problem.detail).into();
             // The refusal stands without its record.
             let _ = self
                 .node
@@ -46,7 +46,7 @@ impl Host {
         by: (Operator, Rank),
         (action, name): (&'static str, String),
         rule: impl FnOnce(&Catalog, &Policies, &Author) -> Ruled<T> + Send + 'static,
-    ) -> Result<AtRevision<T>, Fault> {
+    ) -> Result<AtRevision<T>, ApiError> {
         let changed = self.try_change(by.clone(), action, rule).await;
         self.audited(by, action, &name, changed).await
     }
@@ -56,7 +56,7 @@ impl Host {
         (operator, rank): (Operator, Rank),
         action: &'static str,
         rule: impl FnOnce(&Catalog, &Policies, &Author) -> Ruled<T> + Send + 'static,
-    ) -> Result<AtRevision<T>, Fault> {
+    ) -> Result<AtRevision<T>, ApiError> {
         let (host, pass) = (Arc::clone(self), self.changes.enter().await?);
         let AtRevision { value: catalog, mut revision } = self.read().await?;
         let version = catalog.version();

@@ -1,7 +1,7 @@
 //! Bounds one kind of slow work: a few run, some wait, the rest are refused at once.
 
-use crate::failure::Fault;
 use crate::gate::{Seat, Seats};
+use leasehold_convert::ApiError;
 use leasehold_node::Failure;
 use tokio::sync::oneshot;
 
@@ -21,7 +21,7 @@ impl Lane {
         Self { running: seats(running), waiting: seats(waiting) }
     }
 
-    pub(super) async fn enter(&self) -> Result<Pass, Fault> {
+    pub(super) async fn enter(&self) -> Result<Pass, ApiError> {
         let _waiting = self.waiting.take()?;
         Ok(Pass { _running: self.running.wait().await })
     }
@@ -32,12 +32,14 @@ impl Pass {
     pub(super) async fn run<T: Send + 'static>(
         self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<(T, Self), Fault> {
+    ) -> Result<(T, Self), ApiError> {
         let (done, result) = oneshot::channel();
         let thread = std::thread::Builder::new().name("policy-work".to_owned());
         thread.spawn(move || drop(done.send((work(), self)))).map_err(|_| Failure::Overloaded)?;
         result.await.map_err(|_| {
-            Fault::internal("a policy operation failed with an internal error (panic)".to_owned())
+            ApiError::internal(
+                "a policy operation failed with an internal error (panic)".to_owned(),
+            )
         })
     }
 }

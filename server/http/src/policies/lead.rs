@@ -4,7 +4,7 @@
 //! has compiled, so the leadership does not come back for the same reason.
 
 use super::Host;
-use crate::failure::{self, Fault};
+use leasehold_convert::{ApiError, problem};
 use leasehold_node::{NodeView, Topic};
 use leasehold_policy_host::{Inquiry, Lacks};
 use std::cmp::Reverse;
@@ -68,7 +68,7 @@ impl Host {
 
     /// Refuses a successor that can run less than this node. If none is named, chooses one where the
     /// node's own choice could be such a voter.
-    pub(crate) async fn successor(&self, to: Option<u64>) -> Result<Option<u64>, Fault> {
+    pub(crate) async fn successor(&self, to: Option<u64>) -> Result<Option<u64>, ApiError> {
         if !self.node.is_leading() || !self.engine.is_active() {
             return Ok(to);
         }
@@ -82,7 +82,7 @@ impl Host {
         let other = best(&voters, &own).filter(|_| to.is_none());
         other
             .map(|(voter, _)| Some(voter.id))
-            .ok_or_else(|| failure::cluster::unfit(id, why).into())
+            .ok_or_else(|| problem::cluster::unfit(id, why).into())
     }
 
     fn own_lacks(&self) -> Lacks {

@@ -8,11 +8,11 @@ mod lane;
 mod lead;
 mod members;
 
-use crate::failure::Fault;
 use crate::gate::Quota;
 use crate::settings::Settings;
 use bytes::Bytes;
 use lane::Lane;
+use leasehold_convert::ApiError;
 use leasehold_node::{AtRevision, Failure, Node, Team, Topic};
 use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox};
 use leasehold_policy_host::{
@@ -162,11 +162,11 @@ impl Host {
             let _pass = pass;
             chain.judge(question, Instant::now())
         });
-        judged.await.map_err(|error| Box::new(crate::failure::problem(lost(error))))?
+        judged.await.map_err(|error| Box::new(leasehold_convert::problem::of(lost(error))))?
     }
 
     /// The policies and bindings with every acknowledged change.
-    pub(crate) async fn read(self: &Arc<Self>) -> Result<AtRevision<Arc<Catalog>>, Fault> {
+    pub(crate) async fn read(self: &Arc<Self>) -> Result<AtRevision<Arc<Catalog>>, ApiError> {
         let revision = self.node.read_catalog().await?.revision;
         self.sync().await?;
         Ok(AtRevision { value: self.engine.catalog(), revision })
@@ -191,7 +191,7 @@ impl Host {
     pub(crate) async fn compile(
         self: &Arc<Self>,
         bytes: Bytes,
-    ) -> Result<Result<Arc<Policy>, Rejection>, Fault> {
+    ) -> Result<Result<Arc<Policy>, Rejection>, ApiError> {
         self.node.check_catalog_level()?;
         let (host, pass) = (Arc::clone(self), self.uploads.enter().await?);
         Ok(pass.run(move || host.engine.load(&bytes)).await?.0)
@@ -201,7 +201,7 @@ impl Host {
     pub(crate) async fn rehearse<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Policies) -> Result<T, Refusal> + Send + 'static,
-    ) -> Result<AtRevision<T>, Fault> {
+    ) -> Result<AtRevision<T>, ApiError> {
         let revision = self.read().await?.revision;
         let (host, pass) = (Arc::clone(self), self.rehearsals.enter().await?);
         Ok(AtRevision { value: pass.run(move || work(&host.engine)).await?.0?, revision })

@@ -1,8 +1,8 @@
 //! Checks the `Accept` header.
 
-use crate::failure::Fault;
 use crate::route::Gives;
 use actix_web::http::header::{self, HeaderMap};
+use leasehold_convert::ApiError;
 use leasehold_wire::api::{Code, Problem};
 
 impl Gives {
@@ -46,7 +46,7 @@ impl Gives {
 }
 
 /// Refuses a caller that accepts none of the types that the route answers with.
-pub(crate) fn check(headers: &HeaderMap, gives: Gives) -> Result<(), Fault> {
+pub(crate) fn check(headers: &HeaderMap, gives: Gives) -> Result<(), ApiError> {
     let mut values = headers.get_all(header::ACCEPT).peekable();
     if values.peek().is_none()
         || gives == Gives::Dashboard
@@ -92,7 +92,7 @@ mod tests {
     fn status(value: &'static str) -> u16 {
         let mut headers = HeaderMap::new();
         headers.insert(header::ACCEPT, HeaderValue::from_static(value));
-        check(&headers, Gives::Json).map_or_else(|fault| fault.problem.status, |()| 200)
+        check(&headers, Gives::Json).map_or_else(|error| error.problem.status, |()| 200)
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! Reads a body within limits of size and time, and refuses what is not JSON.
 
-use crate::failure::Fault;
 use actix_web::error::PayloadError;
 use actix_web::http::header::{self, HeaderMap};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _};
+use leasehold_convert::ApiError;
 use leasehold_wire::api::{Code, Problem};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -17,7 +17,7 @@ impl<S: Stream<Item = Result<Bytes, PayloadError>> + Unpin> Chunks for S {}
 const READ_TYPES: &str = "application/json; charset=utf-8";
 
 /// Accepts no content type, JSON, or the default of `curl -d`.
-pub(crate) fn check_type(headers: &HeaderMap) -> Result<(), Fault> {
+pub(crate) fn check_type(headers: &HeaderMap) -> Result<(), ApiError> {
     if headers.contains_key(header::CONTENT_ENCODING) {
         return Err(unsupported("Content-Encoding is not supported: send the body uncompressed"));
     }
@@ -50,7 +50,7 @@ fn is_utf8(parameter: &str) -> bool {
         && ["utf-8", "utf8"].iter().any(|utf8| value.trim_matches('"').eq_ignore_ascii_case(utf8))
 }
 
-fn unsupported(detail: &'static str) -> Fault {
+fn unsupported(detail: &'static str) -> ApiError {
     let mut problem = Problem::new(415, Code::UnsupportedMediaType, detail);
     problem.expected = Some(READ_TYPES.into());
     problem.into()
@@ -67,7 +67,7 @@ pub(crate) async fn read(
     payload: &mut impl Chunks,
     size_max: usize,
     timeout: Duration,
-) -> Result<Bytes, Fault> {
+) -> Result<Bytes, ApiError> {
     // The body stays unread, so the connection is closed after the refusal.
     if announced(headers).is_some_and(|size| size > size_max) {
         return Err(too_large(size_max));
@@ -102,7 +102,7 @@ pub(crate) async fn read(
     Ok(if rest.is_empty() { first } else { [&first[..], &rest[..]].concat().into() })
 }
 
-fn too_large(size_max: usize) -> Fault {
+fn too_large(size_max: usize) -> ApiError {
     let mut problem = Problem::new(
         413,
         Code::TooLarge,
@@ -112,13 +112,13 @@ fn too_large(size_max: usize) -> Fault {
     problem.into()
 }
 
-fn timed_out(timeout: Duration) -> Fault {
+fn timed_out(timeout: Duration) -> ApiError {
     let ms = timeout.as_millis();
     let detail = format!("the request body did not arrive within {ms} ms; nothing was done");
     Problem::new(408, Code::RequestTimeout, detail).into()
 }
 
-fn broken(cause: &PayloadError) -> Fault {
+fn broken(cause: &PayloadError) -> ApiError {
     let detail = match cause {
         PayloadError::Incomplete(_) => {
             "the request body ended early, or its chunked encoding is malformed"
@@ -164,13 +164,13 @@ mod tests {
 
     type BoxedPayloadStream = stream::LocalBoxStream<'static, Result<Bytes, PayloadError>>;
 
-    fn typed(value: &'static str) -> Result<(), Fault> {
+    fn typed(value: &'static str) -> Result<(), ApiError> {
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(value));
         check_type(&headers)
     }
 
-    async fn read_of(body: &'static [u8], size_max: usize) -> Result<Bytes, Fault> {
+    async fn read_of(body: &'static [u8], size_max: usize) -> Result<Bytes, ApiError> {
         let (http, mut payload) = TestRequest::post().set_payload(body).to_http_parts();
         read(http.headers(), &mut payload, size_max, Duration::from_secs(1)).await
     }

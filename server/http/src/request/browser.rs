@@ -4,9 +4,9 @@
 //! need no check, because no CORS header exposes the answer. The host check covers a foreign name
 //! that resolves to this node.
 
-use crate::failure::Fault;
 use actix_web::http::Method;
 use actix_web::http::header::{self, HeaderMap};
+use leasehold_convert::ApiError;
 use leasehold_wire::api::{Code, Problem};
 use std::net::IpAddr;
 use std::sync::Once;
@@ -14,7 +14,7 @@ use std::sync::Once;
 const FETCH_SITE: header::HeaderName = header::HeaderName::from_static("sec-fetch-site");
 
 /// Refuses a write that a page of another site made.
-pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), Fault> {
+pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
     if *method == Method::GET || *method == Method::HEAD {
         return Ok(());
     }
@@ -48,7 +48,7 @@ pub(crate) fn check_host(
     method: &Method,
     headers: &HeaderMap,
     own: &[String],
-) -> Result<(), Fault> {
+) -> Result<(), ApiError> {
     let unknown = may_be_browser(method, headers).then(|| unknown_host(headers, own)).flatten();
     let Some(detail) = unknown else { return Ok(()) };
     static LOGGED: Once = Once::new();
@@ -112,7 +112,7 @@ fn is_address(name: &str) -> bool {
     bare.parse::<IpAddr>().is_ok()
 }
 
-fn forbidden(detail: &'static str) -> Fault {
+fn forbidden(detail: &'static str) -> ApiError {
     Problem::new(403, Code::Forbidden, detail).into()
 }
 

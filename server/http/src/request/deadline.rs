@@ -1,7 +1,7 @@
 //! Enforces `Leasehold-Timeout-Ms` on every route. For a stream it covers the time until the head.
 
-use crate::failure::{self, Fault};
 use crate::request::{Request, TIMEOUT};
+use leasehold_convert::{ApiError, problem};
 use leasehold_node::Failure;
 use std::time::{Duration, Instant};
 
@@ -19,8 +19,8 @@ pub(crate) async fn overdue(deadline: Option<Instant>) {
 /// Drops `work` when it is overdue, exactly as a hang-up of the client does.
 pub(crate) async fn keep<T>(
     request: &Request<'_>,
-    work: impl Future<Output = Result<T, Fault>>,
-) -> Result<T, Fault> {
+    work: impl Future<Output = Result<T, ApiError>>,
+) -> Result<T, ApiError> {
     tokio::select! {
         biased;
         done = work => done,
@@ -28,7 +28,7 @@ pub(crate) async fn keep<T>(
     }
 }
 
-fn missed(request: &Request<'_>) -> Fault {
+fn missed(request: &Request<'_>) -> ApiError {
     if !request.route.is_read() {
         return Failure::OutcomeUnknown { request_id: request.request_id() }.into();
     }
@@ -36,5 +36,7 @@ fn missed(request: &Request<'_>) -> Fault {
         "the request timed out: the node had no answer within the time in the {TIMEOUT} header; \
          nothing was changed"
     );
-    Fault { was_queued: true, ..failure::out_of_time(detail).into() }
+    let mut error = ApiError::from(problem::out_of_time(detail));
+    error.was_queued = true;
+    error
 }

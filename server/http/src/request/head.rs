@@ -1,10 +1,10 @@
 //! Reads the head of a request, and makes one for a call that has no connection.
 
-use crate::failure::Fault;
 use crate::trace::TraceContext;
 use actix_http::RequestHead;
 use actix_web::http::Version;
 use actix_web::http::header::{HeaderName, HeaderValue};
+use leasehold_convert::ApiError;
 use leasehold_wire::api::Invalid;
 use std::borrow::Cow;
 
@@ -20,7 +20,7 @@ pub(crate) fn of_call(
     method: &str,
     target: &str,
     headers: &[(String, impl AsRef<[u8]>)],
-) -> Result<RequestHead, Fault> {
+) -> Result<RequestHead, ApiError> {
     let mut head = RequestHead::default();
     for (name, value) in headers {
         let pair = name.parse().ok().zip(HeaderValue::from_bytes(value.as_ref()).ok());
@@ -29,10 +29,10 @@ pub(crate) fn of_call(
         let (name, value) = pair.ok_or_else(invalid)?;
         head.headers.append(name, value);
     }
-    head.method = method.parse().map_err(|_| Fault::not_found())?;
+    head.method = method.parse().map_err(|_| ApiError::not_found())?;
     head.uri = target.parse().map_err(|_| match target.len() > TARGET_MAX {
-        true => Fault::headers_too_large(TARGET_MAX),
-        false => Fault::not_found(),
+        true => ApiError::headers_too_large(TARGET_MAX),
+        false => ApiError::not_found(),
     })?;
     Ok(head)
 }
@@ -56,10 +56,10 @@ pub(crate) fn correlation_id(head: &RequestHead) -> Option<&HeaderValue> {
     head.headers.get(CORRELATION_ID).filter(|id| id.len() <= CORRELATION_ID_BYTES_MAX)
 }
 
-pub(crate) fn check_size(head: &RequestHead, max: usize) -> Result<(), Fault> {
+pub(crate) fn check_size(head: &RequestHead, max: usize) -> Result<(), ApiError> {
     let fields = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len());
     if head.uri.path().len() + query(head).len() + fields.sum::<usize>() > max {
-        return Err(Fault::headers_too_large(max));
+        return Err(ApiError::headers_too_large(max));
     }
     Ok(())
 }

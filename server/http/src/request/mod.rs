@@ -12,13 +12,13 @@ pub(crate) mod source;
 pub(crate) mod upload;
 
 use crate::caller::Caller;
-use crate::from_wire::Rules;
 use crate::request::query::Query;
 use crate::route::{Answers, Class, Mark, Route};
 use crate::trace::TraceContext;
 use actix_http::RequestHead;
 use actix_web::http::header::HeaderMap;
 use bytes::Bytes;
+use leasehold_convert::from_wire::Rules;
 use leasehold_core::RequestId;
 use leasehold_node::{Call, Node};
 use leasehold_wire::api::batch::Verb;
@@ -55,7 +55,7 @@ impl<'a> Request<'a> {
 
     /// The context for validating this request.
     pub(crate) fn rules(&'a self, node: &'a Node) -> Rules<'a> {
-        Rules { caller: &self.caller, limits: node.limits(), ids: node }
+        Rules::new(self.caller.sender(), node)
     }
 
     /// Parses the query against the route's parameters.

@@ -1,9 +1,9 @@
 //! `If-Match` and `If-None-Match`. A change of a domain or a binding needs one, so that no update
 //! is lost.
 
-use crate::failure::Fault;
 use crate::request::query::digits;
 use actix_web::http::header::{self, HeaderMap};
+use leasehold_convert::ApiError;
 use leasehold_core::Revision;
 use leasehold_core::command::Expected;
 use leasehold_wire::api::{Code, Invalid, Problem};
@@ -13,7 +13,7 @@ pub(crate) fn expected(
     headers: &HeaderMap,
     current: Option<Revision>,
     absent: &'static str,
-) -> Result<Expected, Fault> {
+) -> Result<Expected, ApiError> {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default().trim());
     let shown = current.map_or_else(|| "none".to_owned(), |version| version.0.to_string());
     match (text(header::IF_MATCH), text(header::IF_NONE_MATCH)) {

@@ -1,6 +1,6 @@
 //! Strict reading of a query string: unknown, repeated and undecodable parameters are errors.
 
-use crate::from_wire;
+use leasehold_convert::from_wire;
 use leasehold_core::{ClientId, Token};
 use leasehold_wire::api::Invalid;
 use std::ops::RangeInclusive;

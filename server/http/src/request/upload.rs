@@ -1,13 +1,13 @@
 //! Reads a policy or a form, within limits of size, time and uploads at once.
 
 use super::body::{self, Chunks};
-use crate::failure::Fault;
 use crate::gate::{Gate, SHORT_TIMEOUT};
 use crate::route::Body;
 use crate::settings::Settings;
 use actix_web::http::header::{self, HeaderMap};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use leasehold_convert::ApiError;
 use leasehold_policy_host::sandbox::{Step, Tier};
 use leasehold_wire::api::{Code, Problem};
 use std::time::Duration;
@@ -31,10 +31,10 @@ pub(crate) async fn read(
     kind: Body,
     headers: &HeaderMap,
     payload: &mut impl Chunks,
-) -> Result<Bytes, Fault> {
+) -> Result<Bytes, ApiError> {
     let read = within_limits(settings, gate, kind, headers, payload).await;
-    let cut_off = |fault: &Fault| matches!(fault.problem.status, 400 | 408);
-    if read.as_ref().is_err_and(|fault| !cut_off(fault)) {
+    let cut_off = |error: &ApiError| matches!(error.problem.status, 400 | 408);
+    if read.as_ref().is_err_and(|error| !cut_off(error)) {
         // Many clients send all before they read, and would see a reset instead of the refusal.
         let _ = timeout(DRAIN_MAX, drain(payload)).await;
     }
@@ -47,7 +47,7 @@ async fn within_limits(
     kind: Body,
     headers: &HeaderMap,
     payload: &mut impl Chunks,
-) -> Result<Bytes, Fault> {
+) -> Result<Bytes, ApiError> {
     let (uploads, fields_max) = match kind {
         Body::Form => {
             return body::read(headers, payload, FORM_MAX, settings.body_timeout).await;
@@ -61,7 +61,7 @@ async fn within_limits(
     let within = settings.body_timeout + TIME_A_MIB * mib as u32;
     let seat = uploads.take()?;
     match body::read(headers, payload, size_max + fields_max, within).await {
-        Err(fault) if fault.problem.code == Code::TooLarge => {
+        Err(error) if error.problem.code == Code::TooLarge => {
             // The size of a form is not that of its file.
             Err(too_large(size.filter(|_| fields_max == 0), size_max))
         }
@@ -69,7 +69,7 @@ async fn within_limits(
     }
 }
 
-fn check_type(headers: &HeaderMap) -> Result<(), Fault> {
+fn check_type(headers: &HeaderMap) -> Result<(), ApiError> {
     let known = headers.get(header::CONTENT_TYPE).is_none_or(|value| {
         let essence = value.to_str().unwrap_or_default().split(';').next().unwrap_or_default();
         TYPES.iter().any(|known| essence.trim().eq_ignore_ascii_case(known))
@@ -85,7 +85,7 @@ fn check_type(headers: &HeaderMap) -> Result<(), Fault> {
     Err(problem.into())
 }
 
-fn too_large(size: Option<usize>, max: usize) -> Fault {
+fn too_large(size: Option<usize>, max: usize) -> ApiError {
     let size = size.map_or_else(|| format!("more than {max}"), |size| size.to_string());
     let mut detail = format!("the policy has {size} bytes, and the limit is {max}");
     let large = Tier::Large.limits().upload_bytes;

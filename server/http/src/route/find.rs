@@ -4,10 +4,10 @@
 //! part of the cost of a keep-alive.
 
 use super::{Gives, Route};
-use crate::failure::Fault;
 use actix_http::RequestHead;
 use actix_web::dev::Url;
 use actix_web::http::Method;
+use leasehold_convert::ApiError;
 
 /// Which routes an origin may ask for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Serves {
 #[derive(Debug)]
 pub(crate) struct Found {
     /// The position of the route, or a 404 or 405.
-    pub(crate) index: Result<usize, Fault>,
+    pub(crate) index: Result<usize, ApiError>,
     /// The variable segments of the path, such as `{id}`, in order.
     pub(crate) segments: Vec<String>,
     /// Whether the path is the dashboard's, whatever the method.
@@ -58,7 +58,11 @@ pub(crate) fn find<'r>(
         routes.clone().filter(exists).find_map(|route| Some((route, capture(route.path, path)?)))
     });
     let Some((first, segments)) = matched else {
-        return Found { index: Err(Fault::not_found()), segments: Vec::new(), is_dashboard: false };
+        return Found {
+            index: Err(ApiError::not_found()),
+            segments: Vec::new(),
+            is_dashboard: false,
+        };
     };
     let wanted = if head.method == Method::HEAD { &Method::GET } else { &head.method };
     let index = routes.clone().position(|it| it.path == first.path && it.method == *wanted);
@@ -68,7 +72,7 @@ pub(crate) fn find<'r>(
         if allow.contains(&"GET") {
             allow.push("HEAD");
         }
-        Fault::method_not_allowed(allow.join(", "))
+        ApiError::method_not_allowed(allow.join(", "))
     });
     Found { index, segments, is_dashboard: first.is_dashboard() }
 }

@@ -94,7 +94,7 @@ impl Server {
     /// The detail with which `/readyz` fails, if it does.
     #[must_use]
     pub fn why_unready(&self) -> Option<String> {
-        self.app.check_ready().err().map(|fault| fault.problem.detail.to_string())
+        self.app.check_ready().err().map(|error| error.problem.detail.to_string())
     }
 
     /// Whether `/livez` succeeds.

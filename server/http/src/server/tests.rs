@@ -1,8 +1,12 @@
 //! Tests over real sockets: the behaviour that we need from actix, and what we add. An upgrade of
 //! actix has to pass them.
 
+use crate::Parts;
+use crate::Server;
+use crate::Settings;
+use crate::Sockets;
+use crate::start;
 use crate::testing::parts;
-use crate::{Parts, Server, Settings, Sockets, start};
 use leasehold_node::{Metrics, Node, NodeConfig};
 use prometheus::Registry;
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! What this node has seen of stale holders, and its report of that.
 
 use super::fair;
-use crate::to_wire::history::ended_word;
+use leasehold_convert::to_wire::history::ended_word;
 use leasehold_core::LeaseId;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_node::{LostLease, StaleObserver, StaleUse};

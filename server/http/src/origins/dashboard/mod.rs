@@ -75,10 +75,10 @@ impl web::Api for Visitor<'_> {
     fn call(&self, request: web::Request) -> LocalBoxFuture<'_, web::Response> {
         Box::pin(async move {
             let since = std::time::Instant::now();
-            let answer = self.enter(&request).await.unwrap_or_else(|fault| {
+            let answer = self.enter(&request).await.unwrap_or_else(|error| {
                 door::refusal(
                     self.app,
-                    fault,
+                    error,
                     self.trace.trace,
                     &request.method,
                     &request.path,

@@ -1,10 +1,10 @@
 //! Requests that other nodes have forwarded.
 
 use super::dashboard::Visitor;
+use crate::answer::Answer;
 use crate::app::App;
 use crate::caller::{Basis, Caller, Identity};
 use crate::door::{self, Arrival, Origin};
-use crate::failure::Fault;
 use crate::request::{Request, head};
 use crate::route::Serves;
 use crate::trace::{TraceContext, TraceId};
@@ -12,6 +12,7 @@ use actix_http::RequestHead;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
+use leasehold_convert::ApiError;
 use leasehold_core::Principal;
 use leasehold_node::{AnswerForwarded, Call, Failure, Forwarded, ForwardedAnswer};
 use std::net::SocketAddr;
@@ -41,12 +42,12 @@ impl AnswerForwarded for Peers {
             let request = leasehold_web::Request { method, path, body, ..Default::default() };
             let answered =
                 Visitor::new(&app, caller, TraceContext::root(0.0)).enter(&request).await;
-            answered.unwrap_or_else(|fault| fault.answer(TraceId::random())).into_whole()
+            answered.unwrap_or_else(|error| Answer::of_error(error, TraceId::random())).into_whole()
         })
     }
 
     fn failed(&self, failure: Failure) -> ForwardedAnswer {
-        Fault::from(failure).answer(TraceId::random()).into()
+        Answer::of_error(failure.into(), TraceId::random()).into()
     }
 }
 
@@ -54,12 +55,12 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     app.metrics.forwarded_in.inc();
     let Forwarded { method, target, body, elapsed, remaining, .. } = &forwarded;
     let (now, path) = (Instant::now(), target.split('?').next().unwrap_or_default());
-    let refuse = |fault, trace| door::refusal(&app, fault, trace, method, path, now);
+    let refuse = |error, trace| door::refusal(&app, error, trace, method, path, now);
     let Some((head, caller)) = read(&app, &forwarded) else {
         // A peer forwards only what it has parsed, so this is a bug in one of the two nodes.
-        let fault =
-            Fault::internal("a request that another node forwarded cannot be parsed".to_owned());
-        return refuse(fault, TraceId::random()).into();
+        let error =
+            ApiError::internal("a request that another node forwarded cannot be parsed".to_owned());
+        return refuse(error, TraceId::random()).into();
     };
     // This ignores the transit time between the nodes. That is safe: the client's validity ends
     // slightly earlier, and its deadline slightly later.
@@ -84,10 +85,10 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
             };
             door::enter(&app, arrival, chunks, complete, door::no_pages).await
         }
-        Err(fault) => Err(fault),
+        Err(error) => Err(error),
     };
-    let problem = answered.as_ref().err().map(|fault| fault.problem.code);
-    let answer = answered.unwrap_or_else(|fault| refuse(fault, trace.trace));
+    let problem = answered.as_ref().err().map(|error| error.problem.code);
+    let answer = answered.unwrap_or_else(|error| refuse(error, trace.trace));
     span.end(&answer, problem);
     answer.into()
 }

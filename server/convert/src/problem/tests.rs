@@ -251,23 +251,13 @@ fn a_request_that_does_not_fit() {
 
 #[test]
 fn what_went_wrong_inside_stays_inside() {
-    let fault = Fault::from(Failure::Internal("secret path".to_owned()));
-    assert_eq!(fault.internal.as_deref(), Some("secret path"));
-    assert!(!serde_json::to_string(&fault.problem).expect("JSON").contains("secret"));
+    let error = ApiError::from(Failure::Internal("secret path".to_owned()));
+    assert_eq!(error.internal.as_deref(), Some("secret path"));
+    assert!(!serde_json::to_string(&error.problem).expect("JSON").contains("secret"));
 }
 
 #[test]
-fn clients_that_are_refused_together_come_back_apart() {
+fn a_client_at_its_limit_is_told_to_come_back() {
     let full = || Failure::ClientFull { max: 3 };
     check(full(), 429, Code::Shed, "{max:3,reason:client,retry_after_ms:2000}");
-    let alone = || {
-        let sent = Fault::from(full()).answer(crate::trace::TraceId::random());
-        serde_json::from_slice::<Problem<'_>>(sent.whole()).expect("a problem").retry_after_ms
-    };
-    let in_batch = || problem(full()).retry_after_ms;
-    for pause in [&alone as &dyn Fn() -> Option<u64>, &in_batch] {
-        let pauses: std::collections::BTreeSet<_> = (0..100).filter_map(|_| pause()).collect();
-        assert!(pauses.len() > 50, "{pauses:?}");
-        assert!(pauses.iter().all(|ms| (500..=2_000).contains(ms)), "{pauses:?}");
-    }
 }

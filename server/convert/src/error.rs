@@ -1,35 +1,38 @@
-//! The error type of handlers.
+//! The error of a call of the API.
 
+use crate::problem::SOON_MS;
 use leasehold_wire::api::{Code, Invalid, Problem};
 use std::any::Any;
 
 /// A problem with its headers and its cause for the log.
 #[derive(Debug)]
-pub(crate) struct Fault {
-    pub(crate) problem: Box<Problem<'static>>,
+#[non_exhaustive]
+pub struct ApiError {
+    /// The body of the answer.
+    pub problem: Box<Problem<'static>>,
     /// The methods that the route takes.
-    pub(crate) allow: Option<String>,
+    pub allow: Option<String>,
     /// For the log only: what must not be shown to clients.
-    pub(crate) internal: Option<String>,
+    pub internal: Option<String>,
     /// Sent as `Leasehold-Warning`.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// The request had waited for the log before it was refused.
-    pub(crate) was_queued: bool,
+    pub was_queued: bool,
 }
 
-impl From<Box<Problem<'static>>> for Fault {
+impl From<Box<Problem<'static>>> for ApiError {
     fn from(problem: Box<Problem<'static>>) -> Self {
         Self { problem, allow: None, internal: None, warnings: Vec::new(), was_queued: false }
     }
 }
 
-impl From<Problem<'static>> for Fault {
+impl From<Problem<'static>> for ApiError {
     fn from(problem: Problem<'static>) -> Self {
         Box::new(problem).into()
     }
 }
 
-impl From<Invalid> for Fault {
+impl From<Invalid> for ApiError {
     fn from(invalid: Invalid) -> Self {
         let mut problem = Problem::new(400, Code::InvalidRequest, invalid.to_string());
         problem.field = invalid.field;
@@ -38,12 +41,14 @@ impl From<Invalid> for Fault {
     }
 }
 
-impl Fault {
-    pub(crate) fn not_found() -> Self {
+impl ApiError {
+    /// No route has this path.
+    pub fn not_found() -> Self {
         Problem::new(404, Code::NotFound, "there is nothing at this address").into()
     }
 
-    pub(crate) fn method_not_allowed(allow: String) -> Self {
+    /// The route takes only the methods in `allow`.
+    pub fn method_not_allowed(allow: String) -> Self {
         let problem = Problem::new(
             405,
             Code::MethodNotAllowed,
@@ -52,36 +57,40 @@ impl Fault {
         Self { allow: Some(allow), ..problem.into() }
     }
 
-    pub(crate) fn headers_too_large(max: usize) -> Self {
+    /// The head has more than `max` bytes.
+    pub fn headers_too_large(max: usize) -> Self {
         let detail = format!("the request line and headers have more than {max} bytes");
         let problem = Problem::new(431, Code::HeadersTooLarge, detail);
         problem.with_max(max as u64).into()
     }
 
-    pub(crate) fn stuck(thread: &str) -> Self {
+    /// The named thread makes no progress.
+    pub fn stuck(thread: &str) -> Self {
         let detail = format!("{thread} is stuck: restart the process");
         Problem::new(503, Code::NotReady, detail).with_reason("stuck").into()
     }
 
-    pub(crate) fn not_ready(waits_for: &str) -> Self {
+    /// The node cannot serve until it has what it waits for.
+    pub fn not_ready(waits_for: &str) -> Self {
         let detail = format!("the node is not ready to serve: it waits for {waits_for}");
-        Problem::new(503, Code::NotReady, detail).with_retry_after_ms(super::SOON_MS).into()
+        Problem::new(503, Code::NotReady, detail).with_retry_after_ms(SOON_MS).into()
     }
 
     /// A refusal at a bound of this node.
-    pub(crate) fn at_bound(code: Code, reason: &'static str, max: usize, detail: String) -> Self {
-        let problem = Problem::new(503, code, detail).with_retry_after_ms(super::SOON_MS);
+    pub fn at_bound(code: Code, reason: &'static str, max: usize, detail: String) -> Self {
+        let problem = Problem::new(503, code, detail).with_retry_after_ms(SOON_MS);
         problem.with_reason(reason).with_max(max as u64).into()
     }
 
-    pub(crate) fn panicked(panic: &(dyn Any + Send)) -> Self {
+    /// A handler has panicked with this payload.
+    pub fn panicked(panic: &(dyn Any + Send)) -> Self {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
         Self::internal(format!("the handler panicked: {}", text.unwrap_or("no message")))
     }
 
     /// A fault of the service; `cause` goes to the log and not to the client.
-    pub(crate) fn internal(cause: String) -> Self {
+    pub fn internal(cause: String) -> Self {
         let detail = "an internal error occurred; search the node's log for the trace id";
         Self { internal: Some(cause), ..Problem::new(500, Code::Internal, detail).into() }
     }

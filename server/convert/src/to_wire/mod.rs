@@ -1,8 +1,8 @@
 //! Converts the node's results to wire shapes.
 
-pub(crate) mod cluster;
-pub(crate) mod history;
-pub(crate) mod network;
+pub mod cluster;
+pub mod history;
+pub mod network;
 
 use leasehold_core::command::{EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};
 use leasehold_core::outcome::{CycleStep, Grant};
@@ -16,7 +16,8 @@ use leasehold_wire::api::{self, HexId, Time};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-pub(crate) fn granted(granted: &Granted) -> api::Grant<'_> {
+/// The answer to an acquire.
+pub fn granted(granted: &Granted) -> api::Grant<'_> {
     let grant = &*granted.grant;
     let mut shape = api::Grant::new(
         grant.resource.as_str(),
@@ -37,7 +38,8 @@ pub(crate) fn granted(granted: &Granted) -> api::Grant<'_> {
     shape
 }
 
-pub(crate) fn policies(verdicts: Option<&[PolicyVerdict]>) -> Vec<api::PolicyVerdict<'_>> {
+/// The policies' verdicts on a grant.
+pub fn policies(verdicts: Option<&[PolicyVerdict]>) -> Vec<api::PolicyVerdict<'_>> {
     let shapes = verdicts.into_iter().flatten().map(|verdict| api::PolicyVerdict {
         name: (&*verdict.name).into(),
         version: (&*verdict.version).into(),
@@ -52,11 +54,12 @@ fn without_notes(verdict: api::PolicyVerdict<'_>) -> api::PolicyVerdict<'_> {
 }
 
 /// The token for storage. A shared grant does not fence.
-pub(crate) fn fencing_token(grant: &Grant) -> Option<u64> {
+pub fn fencing_token(grant: &Grant) -> Option<u64> {
     (grant.mode == Mode::Exclusive).then_some(grant.token.0)
 }
 
-pub(crate) fn renewed(renewed: &Renewed) -> api::Renewed<'static> {
+/// The answer to a renewal.
+pub fn renewed(renewed: &Renewed) -> api::Renewed<'static> {
     api::Renewed {
         expires_in_ms: renewed.validity.expires_in_ms,
         valid_for_ms: renewed.validity.valid_for_ms,
@@ -66,7 +69,8 @@ pub(crate) fn renewed(renewed: &Renewed) -> api::Renewed<'static> {
     }
 }
 
-pub(crate) fn draining_grants(grants: &[DrainingGrant]) -> Vec<api::DrainingGrant<'static>> {
+/// The grants of a lease that an operator is ending.
+pub fn draining_grants(grants: &[DrainingGrant]) -> Vec<api::DrainingGrant<'static>> {
     let shape = |grant: &DrainingGrant| api::DrainingGrant {
         resource: owned(grant.resource.as_str()),
         token: grant.token.0,
@@ -76,7 +80,8 @@ pub(crate) fn draining_grants(grants: &[DrainingGrant]) -> Vec<api::DrainingGran
     grants.iter().map(shape).collect()
 }
 
-pub(crate) fn ended_grants(lost: &[LostGrant]) -> Vec<api::EndedGrant<'static>> {
+/// The grants that a lease has lost.
+pub fn ended_grants(lost: &[LostGrant]) -> Vec<api::EndedGrant<'static>> {
     let shape = |lost: &LostGrant| api::EndedGrant {
         resource: owned(lost.resource.as_str()),
         token: lost.token.0,
@@ -86,7 +91,8 @@ pub(crate) fn ended_grants(lost: &[LostGrant]) -> Vec<api::EndedGrant<'static>> 
     lost.iter().map(shape).collect()
 }
 
-pub(crate) fn released(released: &Released) -> api::Released {
+/// The answer to a release.
+pub fn released(released: &Released) -> api::Released {
     match released {
         Released::Now => api::Released { released: true, reason: None },
         Released::Before => {
@@ -95,7 +101,8 @@ pub(crate) fn released(released: &Released) -> api::Released {
     }
 }
 
-pub(crate) fn lock(status: &LockStatus) -> api::Lock<'_> {
+/// One lock with its holders and waiters.
+pub fn lock(status: &LockStatus) -> api::Lock<'_> {
     let mut shape = api::Lock::new(status.resource.as_str(), holders(&status.holders));
     shape.queue = status.queue.iter().map(waiter).collect();
     shape.queue_length = status.queue_length;
@@ -107,7 +114,8 @@ pub(crate) fn lock(status: &LockStatus) -> api::Lock<'_> {
     shape
 }
 
-pub(crate) fn locks(page: &Page<LockSummary>) -> api::Page<'_, api::LockSummary<'_>> {
+/// A page of locks.
+pub fn locks(page: &Page<LockSummary>) -> api::Page<'_, api::LockSummary<'_>> {
     self::page(page, lock_summary)
 }
 
@@ -123,7 +131,7 @@ fn lock_summary(summary: &LockSummary) -> api::LockSummary<'_> {
 }
 
 /// The list that programs of release 0.4.0 read beside the holders.
-pub(crate) fn holder_principals(listed: &[Holder]) -> Vec<String> {
+pub fn holder_principals(listed: &[Holder]) -> Vec<String> {
     let principals = || listed.iter().map(|holder| &holder.grant.owner.principal);
     if principals().all(Principal::is_anonymous) {
         return Vec::new();
@@ -132,11 +140,7 @@ pub(crate) fn holder_principals(listed: &[Holder]) -> Vec<String> {
 }
 
 /// The slots of the `listed` holders, of `total` in all.
-pub(crate) fn semaphore(
-    permits: Option<u16>,
-    listed: &[Holder],
-    total: usize,
-) -> Option<api::Semaphore> {
+pub fn semaphore(permits: Option<u16>, listed: &[Holder], total: usize) -> Option<api::Semaphore> {
     let slots = listed.iter().filter_map(|Holder { grant, .. }| {
         grant.permit.map(|permit| api::Slot::new(permit.slot, grant.token.0, permit.permits))
     });
@@ -144,11 +148,12 @@ pub(crate) fn semaphore(
 }
 
 /// The name of a principal, unless it is the anonymous one.
-pub(crate) fn principal(principal: &Principal) -> Option<std::borrow::Cow<'static, str>> {
+pub fn principal(principal: &Principal) -> Option<std::borrow::Cow<'static, str>> {
     (!principal.is_anonymous()).then(|| owned(principal.as_str()))
 }
 
-pub(crate) fn waiter(waiter: &WaiterStatus) -> api::Waiter<'_> {
+/// One waiter of a queue.
+pub fn waiter(waiter: &WaiterStatus) -> api::Waiter<'_> {
     let mut shape = api::Waiter::new(waiter.position, waiter.client_id.as_str(), mode(waiter.mode));
     shape.priority = waiter.priority;
     shape.waiting_ms = waiter.waiting_ms;
@@ -160,7 +165,8 @@ pub(crate) fn waiter(waiter: &WaiterStatus) -> api::Waiter<'_> {
     shape
 }
 
-pub(crate) fn holders(holders: &[Holder]) -> Vec<api::Holder<'static>> {
+/// The holders of a lock.
+pub fn holders(holders: &[Holder]) -> Vec<api::Holder<'static>> {
     let in_full = |holder: &Holder| {
         let mut shape = holder_in_brief(holder);
         shape.metadata = holder.grant.metadata.as_ref().map(metadata);
@@ -191,12 +197,13 @@ fn address(address: Option<IpAddr>) -> Option<std::borrow::Cow<'static, str>> {
     address.map(|address| address.to_string().into())
 }
 
-pub(crate) fn metadata(pairs: &Metadata) -> api::Metadata<'static> {
+/// A client's metadata.
+pub fn metadata(pairs: &Metadata) -> api::Metadata<'static> {
     api::Metadata(pairs.iter().map(|(name, value)| (owned(name), owned(value))).collect())
 }
 
 /// A lease with its grants and tickets.
-pub(crate) fn lease(status: &LeaseStatus) -> api::Lease<'_> {
+pub fn lease(status: &LeaseStatus) -> api::Lease<'_> {
     let grant = |grant: &Arc<Grant>| api::LeaseGrant {
         resource: owned(grant.resource.as_str()),
         token: grant.token.0,
@@ -210,7 +217,8 @@ pub(crate) fn lease(status: &LeaseStatus) -> api::Lease<'_> {
     shape
 }
 
-pub(crate) fn lease_summary(status: &LeaseStatus) -> api::Lease<'_> {
+/// A lease without its grants and tickets.
+pub fn lease_summary(status: &LeaseStatus) -> api::Lease<'_> {
     let mut shape = api::Lease::new(
         hex(status.id),
         status.client_id.as_str(),
@@ -229,12 +237,14 @@ pub(crate) fn lease_summary(status: &LeaseStatus) -> api::Lease<'_> {
     shape
 }
 
-pub(crate) fn page<'a, T, W>(page: &'a Page<T>, item: impl Fn(&'a T) -> W) -> api::Page<'a, W> {
+/// A page of any list.
+pub fn page<'a, T, W>(page: &'a Page<T>, item: impl Fn(&'a T) -> W) -> api::Page<'a, W> {
     let next_cursor = page.next.as_deref().map(Into::into);
     api::Page { next_cursor, items: page.items.iter().map(item).collect(), total: page.total }
 }
 
-pub(crate) fn clients(page: &Page<ClientStatus>) -> api::Page<'_, api::ClientSummary<'_>> {
+/// A page of clients.
+pub fn clients(page: &Page<ClientStatus>) -> api::Page<'_, api::ClientSummary<'_>> {
     let item = |ClientStatus { view, lease }: &ClientStatus| api::ClientSummary {
         client_id: owned(view.owner.client.as_str()),
         principal: owned(view.owner.principal.as_str()),
@@ -248,7 +258,8 @@ pub(crate) fn clients(page: &Page<ClientStatus>) -> api::Page<'_, api::ClientSum
     self::page(page, item)
 }
 
-pub(crate) fn cycle(steps: &[CycleStep]) -> Vec<api::CycleStep<'static>> {
+/// The waits that form a deadlock.
+pub fn cycle(steps: &[CycleStep]) -> Vec<api::CycleStep<'static>> {
     let shape = |CycleStep { owner, resource }: &CycleStep| {
         let mut step = api::CycleStep::new(owned(owner.client.as_str()), owned(resource.as_str()));
         step.principal = principal(&owner.principal);
@@ -257,25 +268,29 @@ pub(crate) fn cycle(steps: &[CycleStep]) -> Vec<api::CycleStep<'static>> {
     steps.iter().map(shape).collect()
 }
 
-pub(crate) fn fence(status: FenceStatus) -> api::FenceChecked {
+/// The answer to a fence check.
+pub fn fence(status: FenceStatus) -> api::FenceChecked {
     api::FenceChecked {
         current: status.current,
         highest_token: status.highest_token.map(|token| token.0),
     }
 }
 
-pub(crate) fn hex(lease: LeaseId) -> HexId {
+/// The id of a lease.
+pub fn hex(lease: LeaseId) -> HexId {
     HexId(lease.0)
 }
 
-pub(crate) fn mode(mode: Mode) -> api::Mode {
+/// Exclusive or shared.
+pub fn mode(mode: Mode) -> api::Mode {
     match mode {
         Mode::Exclusive => api::Mode::Exclusive,
         Mode::Shared => api::Mode::Shared,
     }
 }
 
-pub(crate) fn ended_how(how: EndedHow) -> &'static str {
+/// The word for how a grant has ended.
+pub fn ended_how(how: EndedHow) -> &'static str {
     match how {
         EndedHow::Released => "released",
         EndedHow::Expired => "expired",

@@ -6,7 +6,8 @@ use leasehold_core::outcome::AuditResult;
 use leasehold_node::{AuditEntry, Change, ChangeKind, GrantSeen, Named, action_name};
 use leasehold_wire::api::{self, EventKind, Time};
 
-pub(crate) fn event(change: &Change) -> api::Event<'_> {
+/// An event of a watch.
+pub fn event(change: &Change) -> api::Event<'_> {
     let blank = api::Event::new(change.revision, EventKind::LeaseEnding, Time(change.at_ms));
     match &change.kind {
         ChangeKind::LeaseOpened { client, ttl_ms } => api::Event {
@@ -108,7 +109,7 @@ fn ended(how: command::EndedHow) -> EventKind {
 }
 
 /// With `at_ms`, the record says whether the grant was valid then.
-pub(crate) fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> api::GrantRecord<'_> {
+pub fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> api::GrantRecord<'_> {
     let grant = &*seen.grant;
     let (how, ended_at_ms) = seen.ended.unzip();
     let mut shape = api::GrantRecord::new(
@@ -140,7 +141,8 @@ pub(crate) fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> api::GrantRe
     shape
 }
 
-pub(crate) fn ended_word(how: command::EndedHow) -> api::EndedHow {
+/// How a grant has ended.
+pub fn ended_word(how: command::EndedHow) -> api::EndedHow {
     match how {
         command::EndedHow::Released => api::EndedHow::Released,
         command::EndedHow::Expired => api::EndedHow::Expired,
@@ -152,7 +154,8 @@ pub(crate) fn ended_word(how: command::EndedHow) -> api::EndedHow {
     }
 }
 
-pub(crate) fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
+/// A record of the audit.
+pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
     let order = &entry.record.order;
     let (target, token) = match &order.action {
         Action::ForceRelease { resource, token, .. } => (owned(resource.as_str()), Some(token.0)),

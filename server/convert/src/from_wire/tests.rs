@@ -15,8 +15,9 @@ impl LeaseIds for Counting {
 }
 
 fn with_rules<T>(check: impl FnOnce(&Rules<'_>) -> T) -> T {
-    let (caller, ids) = (Caller::anonymous(), Counting::default());
-    check(&Rules { caller: &caller, limits: Limits::default(), ids: &ids })
+    let anonymous = Principal::anonymous();
+    let sender = Sender::new(&anonymous, None);
+    check(&Rules { sender, limits: Limits::default(), ids: &Counting::default() })
 }
 
 fn convert_body(body: &str, key: Option<&str>) -> Result<(command::Acquire, u64), Invalid> {
@@ -124,7 +125,7 @@ fn what_is_held_already_is_checked_one_by_one() {
 fn a_token_is_below_two_to_the_fifty_third() {
     let read = |token: u64| {
         let shape = api::Release { resource: "r".into(), token, client_id: None };
-        release(&shape, &Caller::anonymous()).map(|grant| grant.token)
+        release(&shape, Sender::new(&Principal::anonymous(), None)).map(|grant| grant.token)
     };
     assert_eq!(read(1).expect("the first"), Token(1));
     assert_eq!(read((1 << 53) - 1).expect("the last"), Token((1 << 53) - 1));
@@ -163,7 +164,7 @@ fn leases_are_named_by_their_place() {
     let read = |ids: Vec<&'static str>| {
         let lease_ids = ids.into_iter().map(Into::into).collect();
         let shape = api::KeepAliveMany { lease_ids, client_id: None };
-        keep_alive_many(&shape, &Caller::anonymous())
+        keep_alive_many(&shape, Sender::new(&Principal::anonymous(), None))
     };
     assert_eq!(read(vec![id, id]).expect("two").1.len(), 2);
     let field = |ids| read(ids).expect_err("refused").field.expect("named").into_owned();

@@ -1,20 +1,18 @@
 //! Maps each failure of the node to its status, code and fields.
 
-pub(crate) mod cluster;
-mod fault;
+pub mod cluster;
 mod overload;
 
-pub(crate) use fault::Fault;
-pub(crate) use overload::out_of_time;
+pub use overload::out_of_time;
 
-use crate::to_wire;
+use crate::{ApiError, to_wire};
 use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, CycleStep, Grant, Refusal};
 use leasehold_node::{Failure, Gone, Holder, OverQuota, WaitTimeout};
 use leasehold_wire::api::{Code, Problem, Time};
 
 /// Retry delay for a short-lived cause.
-const SOON_MS: u64 = 1_000;
+pub(crate) const SOON_MS: u64 = 1_000;
 /// Retry delay during an election. It is short, so that clients add little to the 1-2 s outage.
 const ELECTION_MS: u64 = 250;
 /// Longest retry delay when any release or expiry makes room.
@@ -22,7 +20,7 @@ const ROOM_MS: u64 = 2_000;
 /// Retry delay when an operator has to act.
 const LATER_MS: u64 = 5_000;
 
-impl From<Failure> for Fault {
+impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
         let was_queued = match &failure {
             Failure::Gate(refusal) => refusal.was_queued,
@@ -36,7 +34,7 @@ impl From<Failure> for Fault {
 }
 
 /// The problem of one operation among many.
-pub(crate) fn problem(failure: Failure) -> Problem<'static> {
+pub fn of(failure: Failure) -> Problem<'static> {
     let mut problem = unspread(failure);
     spread(&mut problem);
     problem
@@ -44,7 +42,7 @@ pub(crate) fn problem(failure: Failure) -> Problem<'static> {
 
 /// Jitters the retry delay of a capacity refusal to 25-100 %, so that clients do not retry
 /// together. A delay that is predicted for a position in a queue is the earliest, so it gets 100-125 %.
-pub(crate) fn spread(problem: &mut Problem<'_>) {
+pub fn spread(problem: &mut Problem<'_>) {
     let full = problem.max.is_some()
         || matches!(problem.code, Code::Shed | Code::Overloaded | Code::StorageFull);
     match &mut problem.retry_after_ms {
@@ -104,7 +102,7 @@ fn unspread(failure: Failure) -> Problem<'static> {
         Failure::Internal(cause) => {
             // One operation of a batch; a whole request is logged with its trace id instead.
             tracing::error!(cause, "operation failed");
-            *Fault::internal(cause).problem
+            *ApiError::internal(cause).problem
         }
     }
 }
@@ -388,7 +386,7 @@ fn outcome_unknown(request_id: Option<&leasehold_core::RequestId>) -> Problem<'s
 }
 
 /// The problem for a forwarded read that got no answer.
-pub(crate) fn leader_silent() -> Problem<'static> {
+pub fn leader_silent() -> Problem<'static> {
     no_leader("the leader did not answer the request that this node forwarded; nothing was changed")
 }
 

@@ -1,20 +1,20 @@
 //! Maps failed cluster changes to problems. `detail` is the node's text; `reason` is for programs.
 
 use super::{outcome_unknown, soon};
-use crate::failure::Fault;
+use crate::ApiError;
 use leasehold_node::{MembershipError, TransferError};
 use leasehold_wire::api::{Code, Problem};
 
 /// Retry delay while a change is in progress or a learner catches up.
 const CHANGED_MS: u64 = 1_000;
 
-impl From<MembershipError> for Fault {
+impl From<MembershipError> for ApiError {
     fn from(error: MembershipError) -> Self {
         membership(&error).into()
     }
 }
 
-pub(crate) fn membership(error: &MembershipError) -> Problem<'static> {
+fn membership(error: &MembershipError) -> Problem<'static> {
     use MembershipError as E;
     let conflict = |reason: &'static str| conflict(reason, error);
     match error {
@@ -56,13 +56,13 @@ pub(crate) fn membership(error: &MembershipError) -> Problem<'static> {
     }
 }
 
-impl From<TransferError> for Fault {
+impl From<TransferError> for ApiError {
     fn from(error: TransferError) -> Self {
         transfer(&error).into()
     }
 }
 
-pub(crate) fn transfer(error: &TransferError) -> Problem<'static> {
+fn transfer(error: &TransferError) -> Problem<'static> {
     use TransferError as E;
     let conflict = |reason: &'static str| conflict(reason, error);
     match error {
@@ -80,7 +80,7 @@ pub(crate) fn transfer(error: &TransferError) -> Problem<'static> {
 }
 
 /// The target of a transfer can run fewer policies than the leader.
-pub(crate) fn unfit(id: u64, why: &str) -> Problem<'static> {
+pub fn unfit(id: u64, why: &str) -> Problem<'static> {
     let detail = format!("node {id} cannot run every policy that the leader runs: {why}");
     conflict("policy", &detail).with_field("to")
 }

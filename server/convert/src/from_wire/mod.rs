@@ -1,24 +1,50 @@
 //! Converts wire shapes to core types. Every value is validated here, once.
 
-use crate::caller::Caller;
 use leasehold_core::command::{self, Basis, ForceWhen, GrantRef, Holding};
 use leasehold_core::limits::{DomainLimits, Share};
 use leasehold_core::name::NameError;
-use leasehold_core::{ClientId, LeaseId, Limits, Owner, RequestId, ResourceName, Token};
+use leasehold_core::{ClientId, LeaseId, Limits, Owner, Principal, RequestId, ResourceName, Token};
 use leasehold_node::{Node, Operation, Timing};
 use leasehold_wire::api::{self, Invalid, schema};
 use std::borrow::Cow;
+use std::net::IpAddr;
 use std::sync::Arc;
 
+/// Who has sent a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Sender<'a> {
+    principal: &'a Principal,
+    address: Option<IpAddr>,
+}
+
+impl<'a> Sender<'a> {
+    /// The principal must be authenticated: it owns what the request gets.
+    pub fn new(principal: &'a Principal, address: Option<IpAddr>) -> Self {
+        Self { principal, address }
+    }
+
+    fn owner(self, client: ClientId) -> Owner {
+        Owner { principal: self.principal.clone(), client }
+    }
+}
+
 /// The context for validation.
-pub(crate) struct Rules<'a> {
-    pub(crate) caller: &'a Caller,
-    pub(crate) limits: Limits,
-    pub(crate) ids: &'a dyn LeaseIds,
+#[expect(missing_debug_implementations, reason = "it holds the node")]
+pub struct Rules<'a> {
+    sender: Sender<'a>,
+    limits: Limits,
+    ids: &'a dyn LeaseIds,
+}
+
+impl<'a> Rules<'a> {
+    /// With the limits that are in force at this node.
+    pub fn new(sender: Sender<'a>, node: &'a Node) -> Self {
+        Self { sender, limits: node.limits(), ids: node }
+    }
 }
 
 /// Makes ids for new leases.
-pub(crate) trait LeaseIds {
+trait LeaseIds {
     fn new_lease_id(&self) -> LeaseId;
 }
 
@@ -29,14 +55,14 @@ impl LeaseIds for Node {
 }
 
 /// An acquire, and how long it may wait. `key` is what the `Idempotency-Key` header says.
-pub(crate) fn acquire(
+pub fn acquire(
     shape: api::Acquire<'_>,
     key: Option<&str>,
     rules: &Rules<'_>,
 ) -> Result<(command::Acquire, u64), Invalid> {
     let permits = shape.permits.map(|number| permits(number, shape.mode)).transpose()?;
     let resource = resource(&shape.resource)?;
-    let owner = rules.caller.owner(client_id(&shape.client_id)?);
+    let owner = rules.sender.owner(client_id(&shape.client_id)?);
     let wait_ms = wait_ms(shape.wait_ms)?;
     let command = command::Acquire {
         resource,
@@ -49,7 +75,7 @@ pub(crate) fn acquire(
         keep_place: shape.keep_place,
         holding: holding(&shape.holding)?,
         metadata: shape.metadata.map(metadata),
-        address: rules.caller.address(),
+        address: rules.sender.address,
         priority: 0,
         ttl_cap_ms: None,
         permits,
@@ -58,57 +84,63 @@ pub(crate) fn acquire(
     Ok((command, wait_ms))
 }
 
-pub(crate) fn renew(
+/// The grant to renew, and its new TTL if the request has one.
+pub fn renew(
     shape: &api::Renew<'_>,
     rules: &Rules<'_>,
 ) -> Result<(GrantRef, Option<u64>), Invalid> {
-    let grant = grant_ref(&shape.resource, shape.token, shape.client_id.as_deref(), rules.caller)?;
+    let grant = grant_ref(&shape.resource, shape.token, shape.client_id.as_deref(), rules.sender)?;
     let ttl_ms = shape.ttl_ms.map(|ms| ttl_ms(ms, &rules.limits)).transpose()?;
     Ok((grant, ttl_ms))
 }
 
-pub(crate) fn release(shape: &api::Release<'_>, caller: &Caller) -> Result<GrantRef, Invalid> {
-    grant_ref(&shape.resource, shape.token, shape.client_id.as_deref(), caller)
+/// The grant to release.
+pub fn release(shape: &api::Release<'_>, sender: Sender<'_>) -> Result<GrantRef, Invalid> {
+    grant_ref(&shape.resource, shape.token, shape.client_id.as_deref(), sender)
 }
 
-pub(crate) fn cancel_wait(
+/// The waiter and its request.
+pub fn cancel_wait(
     shape: &api::CancelWait<'_>,
-    caller: &Caller,
+    sender: Sender<'_>,
 ) -> Result<(Owner, RequestId), Invalid> {
-    let owner = caller.owner(client_id(&shape.client_id)?);
+    let owner = sender.owner(client_id(&shape.client_id)?);
     Ok((owner, request_id("request_id", &shape.request_id)?))
 }
 
-pub(crate) fn fence_check(shape: &api::FenceCheck<'_>) -> Result<(ResourceName, Token), Invalid> {
+/// The resource and the token to check.
+pub fn fence_check(shape: &api::FenceCheck<'_>) -> Result<(ResourceName, Token), Invalid> {
     Ok((resource(&shape.resource)?, token(shape.token)?))
 }
 
-pub(crate) fn open_lease(
+/// The command, with the id of the new lease.
+pub fn open_lease(
     shape: api::OpenLease<'_>,
     rules: &Rules<'_>,
 ) -> Result<command::OpenLease, Invalid> {
     Ok(command::OpenLease {
-        owner: rules.caller.owner(client_id(&shape.client_id)?),
+        owner: rules.sender.owner(client_id(&shape.client_id)?),
         ttl_ms: ttl_ms(shape.ttl_ms, &rules.limits)?,
         metadata: shape.metadata.map(metadata),
-        address: rules.caller.address(),
+        address: rules.sender.address,
         lease: rules.ids.new_lease_id(),
     })
 }
 
-pub(crate) fn keep_alive_many(
+/// The leases to renew, and who renews them.
+pub fn keep_alive_many(
     shape: &api::KeepAliveMany<'_>,
-    caller: &Caller,
+    sender: Sender<'_>,
 ) -> Result<(command::Caller, Vec<LeaseId>), Invalid> {
     bounded("lease_ids", shape.lease_ids.len(), api::KeepAliveMany::LEASES_MAX)?;
     let leases = shape.lease_ids.iter().enumerate().map(|(index, text)| {
         lease_id(text).map_err(|invalid| within(&format!("lease_ids[{index}]"), invalid))
     });
-    Ok((acting_for(shape.client_id.as_deref(), caller)?, leases.collect::<Result<_, _>>()?))
+    Ok((acting_for(shape.client_id.as_deref(), sender)?, leases.collect::<Result<_, _>>()?))
 }
 
 /// One invalid operation rejects the whole batch.
-pub(crate) fn batch(shape: api::Batch<'_>, rules: &Rules<'_>) -> Result<Vec<Operation>, Invalid> {
+pub fn batch(shape: api::Batch<'_>, rules: &Rules<'_>) -> Result<Vec<Operation>, Invalid> {
     bounded("operations", shape.operations.len(), api::Batch::OPERATIONS_MAX)?;
     let operations = shape.operations.into_iter().enumerate().map(|(index, raw)| {
         let read = raw.shaped().and_then(|shape| operation(shape, rules));
@@ -123,7 +155,7 @@ fn operation(shape: api::Operation<'_>, rules: &Rules<'_>) -> Result<Operation, 
         api::Operation::Renew(shape) => {
             renew(&shape, rules).map(|(grant, ttl_ms)| Operation::Renew(grant, ttl_ms))
         }
-        api::Operation::Release(shape) => release(&shape, rules.caller).map(Operation::Release),
+        api::Operation::Release(shape) => release(&shape, rules.sender).map(Operation::Release),
         _ => Err(Invalid::field("op", "is not known", "acquire, renew or release")),
     }
 }
@@ -132,31 +164,33 @@ fn grant_ref(
     name: &str,
     number: u64,
     client: Option<&str>,
-    caller: &Caller,
+    sender: Sender<'_>,
 ) -> Result<GrantRef, Invalid> {
     Ok(GrantRef {
         resource: resource(name)?,
         token: token(number)?,
-        caller: acting_for(client, caller)?,
+        caller: acting_for(client, sender)?,
     })
 }
 
-pub(crate) fn acting_for(
-    client: Option<&str>,
-    caller: &Caller,
-) -> Result<command::Caller, Invalid> {
-    Ok(caller.acting_for(client.map(client_id).transpose()?))
+/// The caller for the core's checks of ownership.
+pub fn acting_for(client: Option<&str>, sender: Sender<'_>) -> Result<command::Caller, Invalid> {
+    let client = client.map(client_id).transpose()?;
+    Ok(command::Caller { principal: sender.principal.clone(), client })
 }
 
-pub(crate) fn resource(text: &str) -> Result<ResourceName, Invalid> {
+/// The field `resource`.
+pub fn resource(text: &str) -> Result<ResourceName, Invalid> {
     ResourceName::parse(text).map_err(|cause| name("resource", cause, ResourceName::MAX_BYTES))
 }
 
-pub(crate) fn client_id(text: &str) -> Result<ClientId, Invalid> {
+/// The field `client_id`.
+pub fn client_id(text: &str) -> Result<ClientId, Invalid> {
     ClientId::parse(text).map_err(|cause| name("client_id", cause, ClientId::MAX_BYTES))
 }
 
-pub(crate) fn request_id(field: &'static str, text: &str) -> Result<RequestId, Invalid> {
+/// A request id, which came in `field`.
+pub fn request_id(field: &'static str, text: &str) -> Result<RequestId, Invalid> {
     RequestId::parse(text).map_err(|cause| name(field, cause, RequestId::MAX_BYTES))
 }
 
@@ -180,7 +214,8 @@ fn one_request_id(body: Option<&str>, key: Option<&str>) -> Result<Option<Reques
     }
 }
 
-pub(crate) fn force_release(
+/// The grant to end, when, and the reason for the audit.
+pub fn force_release(
     shape: &api::ForceRelease<'_>,
 ) -> Result<(ResourceName, Token, ForceWhen), Invalid> {
     let when = match shape.when {
@@ -191,7 +226,7 @@ pub(crate) fn force_release(
 }
 
 /// The reason for an audit record.
-pub(crate) fn reason(text: &str) -> Result<Arc<str>, Invalid> {
+pub fn reason(text: &str) -> Result<Arc<str>, Invalid> {
     let max = api::ForceRelease::REASON_MAX;
     if (1..=max).contains(&text.len()) && !text.chars().any(char::is_control) {
         return Ok(Arc::from(text));
@@ -200,16 +235,18 @@ pub(crate) fn reason(text: &str) -> Result<Arc<str>, Invalid> {
     Err(Invalid::field("reason", format!("must have {allowed}"), allowed))
 }
 
-pub(crate) fn reason_or_none(text: Option<&str>) -> Result<Arc<str>, Invalid> {
+/// The reason for an audit record, where it may be left out.
+pub fn reason_or_none(text: Option<&str>) -> Result<Arc<str>, Invalid> {
     text.map_or_else(|| Ok(Arc::from("")), reason)
 }
 
-pub(crate) fn node_id(field: &'static str, number: u64) -> Result<u64, Invalid> {
+/// The id of a node, which came in `field`.
+pub fn node_id(field: &'static str, number: u64) -> Result<u64, Invalid> {
     number_within(field, number, 1, schema::EXACT_MAX)
 }
 
 /// Checks the form `HOST:PORT`. The node checks reachability.
-pub(crate) fn peer_addr(text: &str) -> Result<&str, Invalid> {
+pub fn peer_addr(text: &str) -> Result<&str, Invalid> {
     let legal = |host: &str| {
         let odd = |c: char| matches!(c, '\0'..=' ' | '\u{7f}'..='\u{9f}' | '/' | '@');
         !host.is_empty() && !host.contains(odd)
@@ -228,7 +265,7 @@ pub(crate) fn peer_addr(text: &str) -> Result<&str, Invalid> {
 }
 
 /// A domain is the part of a resource name before the first slash.
-pub(crate) fn domain(text: &str) -> Result<Arc<str>, Invalid> {
+pub fn domain(text: &str) -> Result<Arc<str>, Invalid> {
     let allowed = "the name of a resource up to its first slash, or default";
     let problem = match ResourceName::parse(text) {
         Err(cause) => cause.to_string(),
@@ -241,19 +278,20 @@ pub(crate) fn domain(text: &str) -> Result<Arc<str>, Invalid> {
 }
 
 /// The start of a resource's name. An empty prefix matches every name.
-pub(crate) fn prefix(text: &str) -> Result<String, Invalid> {
+pub fn prefix(text: &str) -> Result<String, Invalid> {
     name_part("prefix", text)
 }
 
 /// A part of a resource's name, which may be empty.
-pub(crate) fn name_part(field: &'static str, text: &str) -> Result<String, Invalid> {
+pub fn name_part(field: &'static str, text: &str) -> Result<String, Invalid> {
     match ResourceName::parse(text) {
         Ok(_) | Err(NameError::Empty) => Ok(text.to_owned()),
         Err(cause) => Err(name(field, cause, ResourceName::MAX_BYTES)),
     }
 }
 
-pub(crate) fn domain_limits(shape: &api::SetDomain) -> Result<DomainLimits, Invalid> {
+/// The settings of a domain.
+pub fn domain_limits(shape: &api::SetDomain) -> Result<DomainLimits, Invalid> {
     let read = |field, number: Option<u64>, max| {
         let number = number.map(|number| number_within(field, number, 1, max)).transpose()?;
         Ok::<_, Invalid>(number.and_then(|number| u32::try_from(number).ok()))
@@ -269,7 +307,8 @@ pub(crate) fn domain_limits(shape: &api::SetDomain) -> Result<DomainLimits, Inva
 /// The limit is stored as a `u32`.
 const QUEUE_MAX: u64 = u32::MAX as u64;
 
-pub(crate) fn lease_id(text: &str) -> Result<LeaseId, Invalid> {
+/// The field `lease_id`.
+pub fn lease_id(text: &str) -> Result<LeaseId, Invalid> {
     LeaseId::parse(text).ok_or_else(|| {
         Invalid::field(
             "lease_id",
@@ -313,12 +352,8 @@ fn claim_ms(number: Option<u64>, limits: &Limits) -> Result<Option<u64>, Invalid
     number.map(|ms| number_within("claim_ms", ms, 1, limits.ttl_max_ms)).transpose()
 }
 
-pub(crate) fn number_within(
-    field: &'static str,
-    number: u64,
-    min: u64,
-    max: u64,
-) -> Result<u64, Invalid> {
+/// A number between two bounds, which are both allowed.
+pub fn number_within(field: &'static str, number: u64, min: u64, max: u64) -> Result<u64, Invalid> {
     if (min..=max).contains(&number) {
         return Ok(number);
     }
@@ -326,7 +361,8 @@ pub(crate) fn number_within(
     Err(Invalid::field(field, format!("must be from {allowed}, and is {number}"), allowed))
 }
 
-pub(crate) fn bounded(field: &'static str, length: usize, max: usize) -> Result<(), Invalid> {
+/// Checks the length of a list.
+pub fn bounded(field: &'static str, length: usize, max: usize) -> Result<(), Invalid> {
     if length <= max {
         return Ok(());
     }

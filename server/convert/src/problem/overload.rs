@@ -32,7 +32,7 @@ pub(super) fn at_gate(refusal: &Refusal) -> Problem<'static> {
 }
 
 /// A 503, because clients repeat those and give up on a 408.
-pub(crate) fn out_of_time(detail: impl Into<Cow<'static, str>>) -> Problem<'static> {
+pub fn out_of_time(detail: impl Into<Cow<'static, str>>) -> Problem<'static> {
     Problem::new(503, Code::Overloaded, detail).with_reason("timeout").with_retry_after_ms(250)
 }
 

@@ -4,7 +4,7 @@ use leasehold_node::NetworkStatus;
 use leasehold_wire::api::{Concern, Severity};
 
 /// What is wrong with the network, as one member measures it.
-pub(crate) fn concerns(network: &NetworkStatus) -> Vec<Concern<'static>> {
+pub fn concerns(network: &NetworkStatus) -> Vec<Concern<'static>> {
     let all = [
         commit_stalled(network),
         leader_unreachable(network),
@@ -42,9 +42,9 @@ fn leader_unreachable(network: &NetworkStatus) -> Option<Concern<'static>> {
 }
 
 fn dns_failing(network: &NetworkStatus) -> Option<Concern<'static>> {
-    let fault = network.dns_fault.as_ref()?;
+    let error = network.dns_fault.as_ref()?;
     let message = format!(
-        "DNS fails or is slow for a member's name: {fault}. The node goes on with the last \
+        "DNS fails or is slow for a member's name: {error}. The node goes on with the last \
          address that worked."
     );
     Some(Concern::new(Severity::Warning, "dns_failing", message, 1, 0))

@@ -3,7 +3,8 @@
 use leasehold_node::{ClusterView, NodeRole, NodeView};
 use leasehold_wire::api;
 
-pub(crate) fn cluster(view: &ClusterView) -> api::Cluster<'_> {
+/// The answer of `GET /v1/cluster`.
+pub fn cluster(view: &ClusterView) -> api::Cluster<'_> {
     let mut shape = api::Cluster::new(view.this_node, view.nodes.iter().map(node).collect());
     shape.cluster_id = view.cluster.map(|id| id.to_string().into());
     shape.leader = view.leader;
