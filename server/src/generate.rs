@@ -1,9 +1,9 @@
 //! `leasehold generate`: cluster keys, secrets, certificates for development, and man pages.
 
 use clap::{ArgMatches, Command, CommandFactory as _, Parser};
+use leasehold_access::Tls;
 use leasehold_cli::args::parsed;
 use leasehold_cli::{Failure, complain, output};
-use leasehold_http::Tls;
 use leasehold_node::ClusterKeys;
 use leasehold_util::{durable, file, secret};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};

@@ -5,10 +5,9 @@ use crate::otlp::Exporter;
 use crate::settings::{Raw, Settings, is_local};
 use crate::{join, platform, process_metrics, supervision, telemetry, token_floor};
 use clap::{ArgMatches, FromArgMatches as _};
+use leasehold_access::{AccessSettings, AdminCredential};
 use leasehold_core::{Command, Limits};
-use leasehold_http::{
-    AccessSettings, AdminCredential, SURPLUS_CONNECTIONS, Server, Sockets, SpanSink,
-};
+use leasehold_http::{SURPLUS_CONNECTIONS, Server, Sockets, SpanSink};
 use leasehold_node::{Metrics, Node, OpenError, Outdated, Removed, StartError, StorageFault};
 use leasehold_process::init::{reload_on_hangup, stop_signal};
 use leasehold_process::{exit, log, systemd};

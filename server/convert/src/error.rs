@@ -76,12 +76,6 @@ impl ApiError {
         Problem::new(503, Code::NotReady, detail).with_retry_after_ms(SOON_MS).into()
     }
 
-    /// A refusal at a bound of this node.
-    pub fn at_bound(code: Code, reason: &'static str, max: usize, detail: String) -> Self {
-        let problem = Problem::new(503, code, detail).with_retry_after_ms(SOON_MS);
-        problem.with_reason(reason).with_max(max as u64).into()
-    }
-
     /// A handler has panicked with this payload.
     pub fn panicked(panic: &(dyn Any + Send)) -> Self {
         let text = panic.downcast_ref::<&str>().copied();

@@ -111,8 +111,10 @@ impl Answer {
         }
     }
 
-    pub(crate) fn with_cookie(self, cookie: Option<HeaderValue>) -> Self {
-        self.with(header::SET_COOKIE, cookie)
+    pub(crate) fn with_cookie(self, cookie: String) -> Self {
+        let mut cookie = HeaderValue::try_from(cookie).expect("a cookie is visible ASCII");
+        cookie.set_sensitive(true);
+        self.with(header::SET_COOKIE, Some(cookie))
     }
 
     pub(crate) fn correlated(self, id: Option<HeaderValue>) -> Self {

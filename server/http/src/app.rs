@@ -1,6 +1,5 @@
 //! The parts that handlers work with. No part knows the whole.
 
-use crate::access::Access;
 use crate::answer::Answered;
 use crate::forward::Forwarder;
 use crate::gate::Gate;
@@ -9,6 +8,7 @@ use crate::metrics::{Metrics, Operations};
 use crate::policies::Host;
 use crate::request::{Request, accept};
 use crate::route::{self, Found, Route, Serves};
+use crate::scope_counts::Counts;
 use crate::settings::Settings;
 use crate::span::{SpanSink, Spans};
 use crate::stale::StaleHolders;
@@ -17,6 +17,7 @@ use crate::telemetry::Telemetry;
 use crate::watchdog::Watchdog;
 use actix_http::RequestHead;
 use futures_util::future::BoxFuture;
+use leasehold_access::Access;
 use leasehold_convert::ApiError;
 use leasehold_core::Limits;
 use leasehold_node::Node;
@@ -55,6 +56,7 @@ pub(crate) struct App {
     pub(crate) policies: Arc<Host>,
     pub(crate) telemetry: Telemetry,
     pub(crate) stale_holders: StaleHolders,
+    pub(crate) scope_counts: Counts,
     pub(crate) spans: Spans,
     pub(crate) forwarder: Arc<dyn Forwarder>,
     pub(crate) settings: Settings,
@@ -80,6 +82,7 @@ impl App {
             access,
             judge: Judge::new(node.clone(), &policies, &telemetry.recorder, &metrics),
             stale_holders: StaleHolders::new(node.clone(), &registry)?,
+            scope_counts: Counts::default(),
             spans: Spans::new(spans, &settings),
             forwarder: Arc::new(node.clone()),
             node,

@@ -29,11 +29,8 @@
 //! - Every error of the API is a problem document. `connection` names the one exception.
 //! - Health and metrics wait for nothing but a worker thread.
 
-mod access;
 mod answer;
 mod app;
-mod caller;
-mod catalog;
 mod connection;
 mod door;
 mod forward;
@@ -47,6 +44,7 @@ mod platform;
 mod policies;
 mod request;
 mod route;
+mod scope_counts;
 mod server;
 mod settings;
 mod span;
@@ -56,16 +54,12 @@ mod teams;
 mod telemetry;
 #[cfg(test)]
 mod testing;
-mod tls;
 mod trace;
 mod watchdog;
-mod x509;
 
-pub use access::{AccessSettings, AdminCredential, Issuer, Oidc};
 pub use app::{ListSettings, Parts};
 pub use connection::starting::Starting;
 pub use gate::SURPLUS_CONNECTIONS;
 pub use server::{Server, Sockets, StartError, start};
 pub use settings::Settings;
 pub use span::{SpanRecord, SpanSink};
-pub use tls::Tls;

@@ -1,6 +1,6 @@
 //! The settings of the HTTP layer.
 
-use crate::access::AccessSettings;
+use leasehold_access::AccessSettings;
 use leasehold_policy_host::Redaction;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;

@@ -3,19 +3,17 @@
 //! A team is all callers with the same scope. Only an admin makes scopes, whereas a team can have any
 //! number of principals and client ids. [`Team`] has the rule. A caller without a scope has no quota.
 
-use crate::access::Access;
-use crate::access::credentials::Credentials;
-use crate::caller::{Identity, Role};
 use crate::connection::progress::Progress;
 use crate::gate::{Charge, Gate, Portion, Quota, RECENT};
-use crate::policies::{CHANGES_WAITING, REHEARSALS_WAITING};
+use crate::policies::REHEARSALS_WAITING;
 use crate::request::Request;
 use crate::route::{Class, Gives, Mark};
 use crate::settings::Settings;
+use leasehold_access::{Access, Identity, StoredCredentials};
 use leasehold_convert::ApiError;
 use leasehold_core::{Principal, Scope};
-use leasehold_node::{Call, Node, OverQuota, Team};
-use leasehold_wire::api::{Concern, Severity};
+use leasehold_node::{CATALOG_WAITERS_MAX, Call, Node, OverQuota, Team};
+use leasehold_wire::api::{Concern, Role, Severity};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -80,7 +78,7 @@ impl Teams {
             audit_full_at: Mutex::default(),
             watches: Quota::new("watch_streams_max", gate.watches.max),
             ticks: Quota::new("the dashboard's streams", gate.ticks.max),
-            changes: Quota::new("the changes of policies in progress", CHANGES_WAITING),
+            changes: Quota::new("the changes of policies in progress", CATALOG_WAITERS_MAX),
             rehearsals: Quota::new("the tests of policies in progress", REHEARSALS_WAITING),
             connections: Quota::new("connections_max", settings.connections_max),
             requests: Quota::new("connections_max", settings.connections_max),
@@ -117,15 +115,15 @@ impl Teams {
 
     /// Counts the teams, and tells the node their principals.
     fn take_census(&self) -> Census {
-        let credentials = self.access.credentials();
+        let credentials = self.access.stored_credentials();
         let teams = count_teams(&credentials, Role::Viewer);
-        let callers = credentials.by_id.values().map(|(_, caller)| caller);
+        let callers = credentials.all().map(|(_, caller)| caller);
         let named =
             callers.filter(|caller| !caller.scope.is_whole() && caller.role >= Role::Client);
         let named = named.map(|caller| (caller.principal.clone(), self.team(&caller.scope, teams)));
         self.node.assign_teams(named.collect());
         Census {
-            version: credentials.version,
+            version: credentials.version(),
             teams,
             locking_teams: count_teams(&credentials, Role::Client),
         }
@@ -254,9 +252,9 @@ impl Teams {
 
     /// The principals that are known with a scope within `scope`, and with no other.
     pub(crate) fn principals_within(&self, scope: &Scope) -> BTreeSet<Principal> {
-        let credentials = self.access.credentials();
+        let credentials = self.access.stored_credentials();
         let openers = self.openers.lock();
-        let named = credentials.by_id.values().map(|(_, it)| (&it.principal, &it.scope));
+        let named = credentials.all().map(|(_, it)| (&it.principal, &it.scope));
         let seen = openers.all.iter().map(|opener| (&opener.0, &opener.1));
         let mut within = BTreeSet::new();
         let mut beyond = BTreeSet::new();
@@ -270,8 +268,8 @@ impl Teams {
 
     /// Whether all who are known by the caller's principal keep to what the caller may read.
     pub(crate) fn has_own_name(&self, caller: &Identity) -> bool {
-        let credentials = self.access.credentials();
-        let is_shared = credentials.by_id.values().any(|(_, other)| {
+        let credentials = self.access.stored_credentials();
+        let is_shared = credentials.all().any(|(_, other)| {
             other.principal == caller.principal && !caller.read_scope.includes(&other.scope)
         });
         !is_shared && !is_reserved(&caller.principal)
@@ -291,14 +289,8 @@ impl Teams {
 }
 
 /// The teams with a live credential of at least this role, or 0 if one team or principal has them all.
-fn count_teams(credentials: &Credentials, role: Role) -> u32 {
-    let now = crate::tls::now_ms();
-    let counted = || {
-        credentials
-            .by_id
-            .values()
-            .filter(|(_, it)| it.role >= role && it.until_ms.is_none_or(|end| end > now))
-    };
+fn count_teams(credentials: &StoredCredentials, role: Role) -> u32 {
+    let counted = || credentials.live().filter(|(_, it)| it.role >= role);
     let scopes: HashSet<&Scope> = counted().map(|(_, caller)| &caller.scope).collect();
     // The rules of one issuer have the same principal, and stand for different callers.
     let principals: HashSet<_> = counted().map(|(it, _)| (&it.principal, &it.claims)).collect();

@@ -13,6 +13,9 @@ use std::time::{Duration, Instant};
 /// After this long, a request fails with an unknown outcome.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
+/// Changes of policies and credentials that wait for the one in progress. Each takes a few commits.
+pub const CATALOG_WAITERS_MAX: usize = 32;
+
 /// The receipt time and the deadline of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Call {
@@ -264,6 +267,10 @@ pub enum Failure {
     },
     /// The caller's team has used its quota of a bound.
     TeamFull(Box<OverQuota>),
+    /// [`CATALOG_WAITERS_MAX`] changes of the catalog are waiting already.
+    CatalogBusy,
+    /// The catalog has changed since the change was decided.
+    CatalogChanged,
     /// The entry may or may not take effect.
     OutcomeUnknown {
         /// A retry with this id reveals the outcome.

@@ -72,6 +72,7 @@ pub use verbs::acquire::{Stop, Warden};
 pub use verbs::administer::{AuditEntry, ForceReleased, Operator};
 pub use verbs::batch::{Operated, Operation};
 pub use verbs::catalog::{CLOSED_KEY, CREDENTIAL_KEYS, CatalogAudit};
+pub use verbs::change_catalog::{CatalogLock, CatalogWrites};
 pub use verbs::grants::{GrantSeen, GrantsFilter, NoGrant};
 pub use verbs::lists::{
     ClientStatus, ClientsFilter, LeasesFilter, LockState, LockSummary, LocksFilter,

@@ -1,7 +1,7 @@
 //! Reads the files of credentials, keys and certificates, and refuses what would leave a door open.
 
 use super::resolve::{Reader, Settings};
-use leasehold_http::{AdminCredential, Tls};
+use leasehold_access::{AdminCredential, Tls};
 use leasehold_node::ClusterKeys;
 use leasehold_wire::api::AuthMode;
 use std::net::SocketAddr;

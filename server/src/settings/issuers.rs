@@ -1,7 +1,7 @@
 //! Reads the issuers of JSON web tokens, and the provider for single sign-on.
 
 use super::resolve::Reader;
-use leasehold_http::{AccessSettings, Issuer, Oidc};
+use leasehold_access::{AccessSettings, Issuer, Oidc};
 use leasehold_util::file;
 use std::collections::BTreeMap;
 use std::path::Path;

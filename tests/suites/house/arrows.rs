@@ -127,7 +127,18 @@ fn plain_cargo_test_covers_every_crate() {
 /// Otherwise each change of the server would compile these tests again.
 #[test]
 fn the_suites_link_no_part_of_a_node() {
-    let node = ["", "-core", "-gate", "-node", "-convert", "-http", "-web", "-policy-host", "-cli"];
+    let node = [
+        "",
+        "-core",
+        "-gate",
+        "-node",
+        "-convert",
+        "-access",
+        "-http",
+        "-web",
+        "-policy-host",
+        "-cli",
+    ];
     let linked = ["leasehold-suites", "leasehold-house", "leasehold-harness"];
     for package in packages().iter().filter(|it| linked.iter().any(|name| it["name"] == *name)) {
         for dependency in package["dependencies"].as_array().expect("a list of dependencies") {

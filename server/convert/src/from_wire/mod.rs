@@ -5,6 +5,7 @@ use leasehold_core::limits::{DomainLimits, Share};
 use leasehold_core::name::NameError;
 use leasehold_core::{ClientId, LeaseId, Limits, Owner, Principal, RequestId, ResourceName, Token};
 use leasehold_node::{Node, Operation, Timing};
+use leasehold_wire::api::policy_version::{NAME_ALLOWED, is_name};
 use leasehold_wire::api::{self, Invalid, schema};
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -306,6 +307,18 @@ pub fn domain_limits(shape: &api::SetDomain) -> Result<DomainLimits, Invalid> {
 
 /// The limit is stored as a `u32`.
 const QUEUE_MAX: u64 = u32::MAX as u64;
+
+/// The name of a policy or a binding, or the id of a credential.
+pub fn catalog_name(field: &'static str, text: &str) -> Result<String, Invalid> {
+    is_name(text).then(|| text.to_owned()).ok_or_else(|| {
+        let shown = text.escape_debug().to_string();
+        Invalid::field(
+            field,
+            format!("is `{shown:.80}`, and must have {NAME_ALLOWED}"),
+            NAME_ALLOWED,
+        )
+    })
+}
 
 /// The field `lease_id`.
 pub fn lease_id(text: &str) -> Result<LeaseId, Invalid> {

@@ -3,12 +3,12 @@
 pub mod cluster;
 mod overload;
 
-pub use overload::out_of_time;
+pub use overload::{busy, out_of_time};
 
 use crate::{ApiError, to_wire};
 use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, CycleStep, Grant, Refusal};
-use leasehold_node::{Failure, Gone, Holder, OverQuota, WaitTimeout};
+use leasehold_node::{CATALOG_WAITERS_MAX, Failure, Gone, Holder, OverQuota, WaitTimeout};
 use leasehold_wire::api::{Code, Problem, Time};
 
 /// Retry delay for a short-lived cause.
@@ -65,6 +65,12 @@ fn unspread(failure: Failure) -> Problem<'static> {
         Failure::NotHolding { named, grant } => not_holding(&named, grant.as_deref()),
         Failure::ClientFull { max } => client_full(max),
         Failure::TeamFull(over) => team_full(&over),
+        Failure::CatalogBusy => busy("policies", "changes of policies", CATALOG_WAITERS_MAX),
+        Failure::CatalogChanged => Problem::new(
+            409,
+            Code::Conflict,
+            "the change conflicted with a concurrent change and was not applied: send it again",
+        ),
         Failure::NoLeader => no_leader("the cluster has no leader; try again shortly"),
         Failure::NotReady => soon(
             Code::NotReady,
@@ -388,6 +394,12 @@ fn outcome_unknown(request_id: Option<&leasehold_core::RequestId>) -> Problem<'s
 /// The problem for a forwarded read that got no answer.
 pub fn leader_silent() -> Problem<'static> {
     no_leader("the leader did not answer the request that this node forwarded; nothing was changed")
+}
+
+/// A refusal at a bound of this node.
+pub fn at_bound(code: Code, reason: &'static str, max: usize, detail: String) -> Problem<'static> {
+    let problem = Problem::new(503, code, detail).with_retry_after_ms(SOON_MS);
+    problem.with_reason(reason).with_max(max as u64)
 }
 
 fn soon(code: Code, detail: &'static str) -> Problem<'static> {

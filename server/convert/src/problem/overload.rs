@@ -31,6 +31,13 @@ pub(super) fn at_gate(refusal: &Refusal) -> Problem<'static> {
     problem.with_retry_after_ms(refusal.retry_after.as_millis() as u64)
 }
 
+/// The problem of a request that finds `max` others of its kind in progress.
+pub fn busy(reason: &'static str, what: &str, max: usize) -> Problem<'static> {
+    let who = if reason == "dashboard" { reason } else { "node" };
+    let detail = format!("the {who} is busy with {max} other {what}: try again");
+    super::at_bound(Code::Overloaded, reason, max, detail)
+}
+
 /// A 503, because clients repeat those and give up on a 408.
 pub fn out_of_time(detail: impl Into<Cow<'static, str>>) -> Problem<'static> {
     Problem::new(503, Code::Overloaded, detail).with_reason("timeout").with_retry_after_ms(250)

@@ -4,7 +4,7 @@
 //! connection does both with this state.
 
 use crate::gate::Portion;
-use crate::tls::Channel;
+use leasehold_access::Channel;
 use std::cell::{Cell, OnceCell};
 use std::time::Instant;
 

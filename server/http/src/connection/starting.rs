@@ -5,8 +5,8 @@
 
 use crate::connection;
 use crate::gate::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
-use crate::tls::{self, Tls};
 use crate::trace::TraceId;
+use leasehold_access::{Channel, Tls};
 use leasehold_convert::ApiError;
 use leasehold_util::reload::Reloaded;
 use std::io;
@@ -61,7 +61,7 @@ async fn accept(listener: TcpListener, health: bool, tls: Option<Arc<Reloaded<Tl
 }
 
 async fn answer(socket: TcpStream, health: bool, tls: Option<&Reloaded<Tls>>) -> io::Result<()> {
-    let (input, mut output) = tokio::io::split(tls::accept(socket, tls).await?.0);
+    let (input, mut output) = tokio::io::split(Channel::accept(socket, tls).await?.0);
     let mut input = BufReader::new(input.take(REQUEST_MAX));
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line).await?;

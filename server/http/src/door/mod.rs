@@ -1,19 +1,19 @@
 //! The front door: the only way to a handler, for a socket, another node and the dashboard alike.
 
-use crate::access;
 use crate::answer::{Answer, Answered};
 use crate::app::{App, Handle, Handler, Row};
-use crate::caller::{Caller, Denied, Permission};
 use crate::forward::{self, Relayed};
 use crate::gate::SHORT_TIMEOUT;
 use crate::request::body::Chunks;
-use crate::request::{self, Request, accept, body, browser, deadline, head, ignored, upload};
+use crate::request::{
+    self, Request, accept, body, browser, credentials, deadline, head, ignored, upload,
+};
 use crate::route::{Body, Class, Gives, Mark, Route};
-use crate::tls::Channel;
 use crate::trace::{TraceContext, TraceId};
 use actix_http::RequestHead;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use leasehold_access::{Caller, Channel, Denied, Permission};
 use leasehold_convert::ApiError;
 use leasehold_node::{Call, Failure};
 use leasehold_wire::api::{AuthMode, Code};
@@ -112,12 +112,10 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
 
 /// Ends a wait at the client's own node, since the leader has not seen its certificate or token.
 async fn anchor_withdrawn(app: &App, request: &Request<'_>) -> Denied {
-    match request.caller.anchor {
-        Some(anchor) if request.route.class == Class::Acquire => {
-            Box::pin(app.access.withdrawn(anchor)).await
-        }
-        _ => std::future::pending().await,
+    if request.route.class == Class::Acquire && request.caller.has_anchor() {
+        return Box::pin(app.access.anchor_withdrawn(&request.caller)).await;
     }
+    std::future::pending().await
 }
 
 fn end_with_credential(app: &App, request: &Request<'_>, answer: Answer) -> Answer {
@@ -195,7 +193,7 @@ fn authenticate(
         route.is_ops() || route.is(Mark::Diagnosis) || route.permission == Permission::None;
     let valid = |found: Result<Caller, Denied>, source| {
         let found = found.and_then(|it| access.check_valid(&it, may_be_stale).map(|()| it));
-        Caller { source, ..found.unwrap_or_else(Caller::stranger) }
+        found.unwrap_or_else(Caller::stranger).at(source)
     };
     let caller = match origin {
         // Probes have no credential, and whoever reaches the port for metrics may read them.
@@ -203,17 +201,21 @@ fn authenticate(
             access.anonymous.clone()
         }
         Origin::Socket { channel, .. } => {
-            let found = access.identify(&head.headers, channel, route.path.starts_with("/ui"));
+            let is_page = route.path.starts_with("/ui");
+            let browser = is_page.then(|| credentials::browser(&head.headers));
+            let found =
+                access.identify(credentials::bearer(&head.headers), browser.as_ref(), channel);
             let caller =
                 valid(found, request::source::of_head(head, &app.settings.trusted_proxies));
             // The page that names the mistake needs its styles.
             if head.uri.path() != "/ui/style.css" {
-                access.check_channel(channel, &caller, &head.headers)?;
+                access
+                    .check_channel(channel, &caller, || credentials::user_agent(&head.headers))?;
             }
             caller
         }
         // The page that signs in passes on what was typed.
-        Origin::Dashboard(caller) => match access::bearer(&head.headers) {
+        Origin::Dashboard(caller) => match credentials::bearer(&head.headers) {
             Some(typed) => valid(access.by_bearer(typed), caller.source),
             None => valid(Ok(caller.clone()), caller.source),
         },

@@ -1,14 +1,15 @@
 //! Every route, from every origin, against each step of the door.
 
 use super::*;
-use crate::caller::{Identity, Permission, Role};
 use crate::origins::dashboard::Visitor;
 use crate::route::{Class, Gives, Mark};
 use crate::table::TABLE;
 use crate::testing::{Alone, Leader, alone, exchange, from_peer, starting};
 use actix_web::test::TestRequest;
+use leasehold_access::{Identity, Permission};
 use leasehold_node::Forwarded;
 use leasehold_web::{self as web, Api as _};
+use leasehold_wire::api::Role;
 use std::time::Duration;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -99,11 +100,15 @@ async fn every_head_passes_the_gate() {
 #[actix_web::test]
 async fn every_caller_needs_the_permission_of_its_route() {
     let viewer = probed(|app| {
-        let access =
-            crate::access::Access::new(app.node.clone(), &app.settings.access, &Default::default());
+        let access = leasehold_access::Access::new(
+            app.node.clone(),
+            &app.settings.access,
+            &Default::default(),
+        );
         let mut access = access.expect("new metrics");
-        access.anonymous =
-            Identity { role: Role::Viewer, ..Identity::clone(&access.anonymous) }.into();
+        let mut viewer = Identity::clone(&access.anonymous);
+        viewer.role = Role::Viewer;
+        access.anonymous = viewer.into();
         app.access = access.into();
     })
     .await;

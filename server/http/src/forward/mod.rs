@@ -4,7 +4,6 @@
 //! reported. If the leader is lost, the outcome is unknown: a repeatable request goes to the next
 //! leader, and any other gets `outcome_unknown`.
 
-use crate::access::Access;
 use crate::answer::Answer;
 use crate::gate::Gate;
 use crate::metrics::Metrics;
@@ -13,6 +12,7 @@ use crate::request::deadline::overdue;
 use crate::request::head::{self, TRACE_PARENT};
 use actix_web::http::header::{HeaderName, HeaderValue, VIA};
 use futures_util::future::BoxFuture;
+use leasehold_access::Access;
 use leasehold_convert::{ApiError, problem};
 use leasehold_node::{Call, Failure, Forwarded, ForwardedAnswer, Node, Priority};
 use std::time::{Duration, Instant};

@@ -126,7 +126,7 @@ impl Gate {
             "this node has reached connections_max ({max}): use an open connection or another node"
         );
         // Clients move to another node on `not_ready`; on `overloaded` they stay.
-        ApiError::at_bound(Code::NotReady, "connections", max, detail)
+        leasehold_convert::problem::at_bound(Code::NotReady, "connections", max, detail).into()
     }
 
     /// Gives a complete request its seat, if it needs one.
@@ -188,7 +188,7 @@ impl Gate {
             "this node's buffer for responses that clients have not read yet is full \
              (answers_max_bytes is {max}): try again, or ask with a smaller `limit`"
         );
-        ApiError::at_bound(Code::Overloaded, "answers", max, detail)
+        leasehold_convert::problem::at_bound(Code::Overloaded, "answers", max, detail).into()
     }
 
     /// The bounds at which this node has recently refused clients.

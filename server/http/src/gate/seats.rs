@@ -1,8 +1,7 @@
 //! Bounds on what is open or in memory at once.
 
 use bytes::Bytes;
-use leasehold_convert::ApiError;
-use leasehold_wire::api::Code;
+use leasehold_convert::{ApiError, problem};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -32,12 +31,7 @@ impl Seats {
     }
 
     pub(crate) fn take(&self) -> Result<Seat, ApiError> {
-        let Self { reason, what, max, .. } = *self;
-        self.try_take().ok_or_else(|| {
-            let who = if reason == "dashboard" { reason } else { "node" };
-            let detail = format!("the {who} is busy with {max} other {what}: try again");
-            ApiError::at_bound(Code::Overloaded, reason, max, detail)
-        })
+        self.try_take().ok_or_else(|| problem::busy(self.reason, self.what, self.max).into())
     }
 
     pub(crate) async fn wait(&self) -> Seat {

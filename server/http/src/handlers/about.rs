@@ -35,7 +35,7 @@ pub(crate) async fn stats(app: &App, request: &Request<'_>) -> Answered {
     let scope = &request.caller.read_scope;
     if !scope.is_whole() {
         [stats.locks, stats.grants, stats.waiters, stats.leases, stats.clients] =
-            app.access.counts.of(&app.node, scope).await;
+            app.scope_counts.of(&app.node, scope).await;
         (stats.watch_streams, stats.usage, stats.latency) = Default::default();
     }
     Ok(Answer::json(&stats).no_store())

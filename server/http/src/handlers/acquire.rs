@@ -2,9 +2,9 @@
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
-use crate::caller::{Basis, Caller};
 use crate::request::{Request, head, ignored};
 use crate::telemetry::Cause;
+use leasehold_access::Caller;
 use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::{Command, ResourceName};
 use leasehold_node::{Failure, Wait};
@@ -44,9 +44,9 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let keeps_place = command.keep_place;
     let wait = Wait { ms: wait_ms, shed_early };
     let acquiring = app.judge.acquire(app.teams.call(request), command, wait);
-    let mut acquired = if wait_ms > 0 && matches!(request.caller.basis, Basis::Stored(_)) {
+    let mut acquired = if wait_ms > 0 && request.caller.is_revocable() {
         // A token may run out meanwhile. The grant is its principal's.
-        let caller = Caller { until_ms: None, ..request.caller.clone() };
+        let caller = request.caller.clone().without_expiry();
         let permit =
             |now: &Caller| now.may(request.route.permission).and(now.may_change(resource.as_str()));
         tokio::select! {

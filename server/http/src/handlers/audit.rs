@@ -3,9 +3,9 @@
 use super::bindings::pattern_in;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::caller::Caller;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
+use leasehold_access::Caller;
 use leasehold_convert::to_wire;
 use leasehold_core::Scope;
 use leasehold_core::command::Action;

@@ -1,17 +1,17 @@
 //! `/v1/bindings`: which policy judges which resources.
 
-use super::policies::{checked_name, is_within, operator, page, rank};
+use super::policies::{is_within, operator, page, rank};
 use crate::answer::{Answer, Answered, with_warnings};
 use crate::app::App;
-use crate::caller::{Caller, Denied, Role, quoted};
 use crate::request::{Request, precondition};
 use actix_web::http::header::HeaderMap;
-use leasehold_convert::ApiError;
+use leasehold_access::{Caller, Denied, quoted};
+use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::command::Expected;
 use leasehold_core::{Command, Revision};
 use leasehold_node::Team;
 use leasehold_policy_host::{Catalog, Change, Inquiry, Policies};
-use leasehold_wire::api::{self, Binding, Code, Problem};
+use leasehold_wire::api::{self, Binding, Code, Problem, Role};
 use std::time::Instant;
 
 /// `GET /v1/bindings`
@@ -37,7 +37,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 /// `GET /v1/bindings/{name}`
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let name = checked_name("name", request.segment(0))?;
+    let name = from_wire::catalog_name("name", request.segment(0))?;
     let catalog = app.policies.read().await?;
     let binding = shown(&catalog.value, &name, &request.caller)?.clone();
     let survey = app.policies.survey(Inquiry::Binding(name)).await;
@@ -95,9 +95,9 @@ fn check_quota(
 
 /// `PUT /v1/bindings/{name}`
 pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
-    let name = checked_name("name", request.segment(0))?;
+    let name = from_wire::catalog_name("name", request.segment(0))?;
     let wanted: api::SetBinding = api::parse(&request.body)?;
-    checked_name("policy", &wanted.policy)?;
+    from_wire::catalog_name("policy", &wanted.policy)?;
     // An earlier release would ignore them.
     if wanted.except.as_ref().is_some_and(|it| !it.is_empty())
         || wanted.count_by.is_some_and(|it| !it.is_service())
@@ -138,7 +138,7 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
 
 /// `POST /v1/bindings/{name}/rollback`. It runs no policy, so no policy can prevent it.
 pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
-    let name = checked_name("name", request.segment(0))?;
+    let name = from_wire::catalog_name("name", request.segment(0))?;
     let wanted: api::Rollback = request.body_or_default()?;
     let (headers, caller, by) =
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
@@ -164,7 +164,7 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
 
 /// `DELETE /v1/bindings/{name}`
 pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
-    let name = checked_name("name", request.segment(0))?;
+    let name = from_wire::catalog_name("name", request.segment(0))?;
     let shape = api::BindingDeleted { name: name.clone(), deleted: true };
     let (headers, caller, by) =
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);

@@ -16,7 +16,7 @@ use std::future::Future;
 /// `GET /v1/cluster`. Asks every member for its status, and works without a leader.
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let (view, access) = tokio::join!(app.node.cluster_view(), super::closed::describe(app));
+    let (view, access) = tokio::join!(app.node.cluster_view(), app.access.of_cluster());
     let mut report = to_wire::cluster::cluster(&view);
     report.access = Some(access);
     report.token_jump = Some(app.node.token_jump() == TokenJump::On);
@@ -53,7 +53,7 @@ pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
     let node = from_wire::node_id("id", shape.id)?;
     let address = from_wire::peer_addr(&shape.peer_addr)?;
     // A new member without --auth must not keep a young cluster from closing.
-    super::closed::close_if_due(app).await?;
+    app.access.close_if_due().await?;
     let adding = app.node.add_learner(node, address);
     change(app, request, shape.reason.as_deref(), ClusterChange::Add { node }, adding).await?;
     // An existing member keeps its role.
@@ -117,7 +117,7 @@ pub(crate) async fn set_token_jump(app: &App, request: &Request<'_>) -> Answered
             return Err(Problem::new(409, Code::Conflict, detail).into());
         }
     }
-    let _turn = app.policies.turn().await?;
+    let _catalog_lock = app.node.lock_catalog().await?;
     let changed = app.node.set_token_jump(request.call, operator, wanted).await?;
     Ok(Answer::json(&api::TokenJump::new(shape.enabled)).at(changed.revision).no_store())
 }

@@ -2,9 +2,9 @@
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
-use crate::caller::Caller;
 use crate::request::Request;
 use crate::request::query::{Query, bad_cursor};
+use leasehold_access::Caller;
 use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::command::EndedHow;
 use leasehold_core::{ResourceName, Token};

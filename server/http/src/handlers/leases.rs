@@ -3,11 +3,11 @@
 use super::locks::Reading;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::caller::{Caller, Denied, Permission};
 use crate::judge::Verdict;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
 use crate::telemetry::{Measure, Subject};
+use leasehold_access::{Caller, Denied, Permission};
 use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::LeaseId;
 use leasehold_node::{LeasesFilter, Opened, Renewed};

@@ -2,11 +2,11 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::caller::{Caller, Role};
 use crate::request::Request;
 use crate::request::query::{bad_cursor, digits};
 use actix_web::http::header::HeaderValue;
 use futures_util::stream;
+use leasehold_access::Caller;
 use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::Scope;
 use leasehold_node::Operator;
@@ -15,8 +15,8 @@ use leasehold_policy_host::sandbox::{Policy, Rejection, Step};
 use leasehold_policy_host::{Catalog, Change, Inquiry, Rank, add_states};
 use leasehold_wire::api::parse::without_bom;
 use leasehold_wire::api::policy::HOLDERS_MAX;
-use leasehold_wire::api::policy_version::{NAME_ALLOWED, is_name};
-use leasehold_wire::api::{self, Code, Invalid, Problem};
+use leasehold_wire::api::policy_version::is_name;
+use leasehold_wire::api::{self, Code, Invalid, Problem, Role};
 
 /// `GET /v1/policies`
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
@@ -47,7 +47,7 @@ pub(crate) async fn download(app: &App, request: &Request<'_>) -> Answered {
 /// `GET /v1/policies/{name}`
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let name = checked_name("name", request.segment(0))?;
+    let name = from_wire::catalog_name("name", request.segment(0))?;
     let catalog = app.policies.read().await?;
     let mut policy = catalog.value.policy(&name)?;
     hide_foreign(&mut policy, &catalog.value, &request.caller);
@@ -81,7 +81,8 @@ pub(super) fn is_within(scope: &Scope, pattern: &str) -> bool {
 
 /// `POST /v1/policies/{name}/versions`
 pub(crate) async fn upload(app: &App, request: &Request<'_>) -> Answered {
-    let (name, operator) = (checked_name("name", request.segment(0))?, operator(request)?);
+    let (name, operator) =
+        (from_wire::catalog_name("name", request.segment(0))?, operator(request)?);
     let file = request.body.clone();
     let policy = app.policies.compile(file.clone()).await?.map_err(|why| rejected(&why, &file));
     let policy = app.policies.audited(operator.clone(), "upload_policy", &name, policy).await?;
@@ -174,7 +175,7 @@ pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
     let (name, version) = name_and_version(request)?;
     let asked: api::Backtest = request.body_or_default()?;
     if let Some(binding) = &asked.binding {
-        checked_name("binding", binding)?;
+        from_wire::catalog_name("binding", binding)?;
         super::bindings::shown(&app.policies.read().await?.value, binding, &request.caller)?;
     }
     let scope = request.caller.read_scope.clone();
@@ -187,18 +188,6 @@ pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())
 }
 
-/// The name of a policy or a binding.
-pub(super) fn checked_name(field: &'static str, text: &str) -> Result<String, Invalid> {
-    is_name(text).then(|| text.to_owned()).ok_or_else(|| {
-        let shown = text.escape_debug().to_string();
-        Invalid::field(
-            field,
-            format!("is `{shown:.80}`, and must have {NAME_ALLOWED}"),
-            NAME_ALLOWED,
-        )
-    })
-}
-
 fn name_and_version(request: &Request<'_>) -> Result<(String, u64), Invalid> {
     let text = request.segment(1);
     let version = digits(text).ok_or_else(|| {
@@ -209,7 +198,7 @@ fn name_and_version(request: &Request<'_>) -> Result<(String, u64), Invalid> {
             "1, 2 and so on",
         )
     })?;
-    Ok((checked_name("name", request.segment(0))?, version))
+    Ok((from_wire::catalog_name("name", request.segment(0))?, version))
 }
 
 /// Who makes a change and why, for the audit; and with which rank.

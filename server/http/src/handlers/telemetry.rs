@@ -2,9 +2,9 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::caller::Caller;
 use crate::request::Request;
 use crate::request::query::Query;
+use leasehold_access::Caller;
 use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::Scope;
 use leasehold_node::Failure;

@@ -33,7 +33,7 @@ pub(super) fn of(route: &Route) -> Vec<Pair> {
     if !route.is_ops() {
         all.extend(API.iter().chain(NODE));
     }
-    if route.permission != crate::caller::Permission::None {
+    if route.permission != leasehold_access::Permission::None {
         all.extend([(401, Code::Unauthenticated), (403, Code::Forbidden)]);
     }
     if !route.is_read() {

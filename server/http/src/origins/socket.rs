@@ -3,7 +3,6 @@
 use super::dashboard;
 use crate::answer::{Answer, Answered, Content};
 use crate::app::App;
-use crate::caller::Identity;
 use crate::connection::outgoing::Outgoing;
 use crate::connection::progress::Progress;
 use crate::door::{self, Arrival, Origin};
@@ -16,6 +15,7 @@ use crate::trace::TraceId;
 use actix_http::{RequestHead, Response};
 use actix_web::http::{ConnectionType, Version, header};
 use bytes::Bytes;
+use leasehold_access::Identity;
 use leasehold_wire::api::Code;
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -212,7 +212,7 @@ impl Exchange<'_> {
     fn record_denial(&self, reason: &str, detail: &str) -> Option<Duration> {
         let source = source::of_head(self.head, &self.app.settings.trusted_proxies);
         let address = source.map(|source| source.ip().to_canonical());
-        self.app.access.denied(address, reason, detail, Some(self.trace))
+        self.app.access.denied(address, reason, detail, Some(&self.trace))
     }
 
     /// Turns a fault into a problem document or an error page, and warns of ignored input.
@@ -253,7 +253,7 @@ fn respond(
     // HTTP/1.0 has no chunks, so a stream ends with its connection.
     let ends_by_close = version < Version::HTTP_11 && matches!(body, Content::Stream(_));
     // A new connection may show a new certificate.
-    let is_outdated = status == 401 && progress.channel.certificate.is_some();
+    let is_outdated = status == 401 && progress.channel.has_certificate();
     let closes = ends_by_close || progress.surplus || is_outdated;
     if ends_by_close {
         progress.ends_by_close.set(true);

@@ -4,7 +4,7 @@
 //! is written. Only a failure of the node leaves chunks behind, and the next change deletes them.
 
 use super::Host;
-use crate::catalog;
+use super::lane::on_own_thread;
 use leasehold_convert::ApiError;
 use leasehold_node::{AtRevision, CatalogAudit, Operator};
 use leasehold_policy_host::{Author, Catalog, Change, Policies, Rank};
@@ -14,11 +14,6 @@ use std::sync::Arc;
 type Ruled<T> = Result<(Change<T>, String), ApiError>;
 
 impl Host {
-    /// The turn to change the catalog. All of its keys share one version.
-    pub(crate) async fn turn(&self) -> Result<impl Send + use<>, ApiError> {
-        self.changes.enter().await
-    }
-
     /// Audits a change that was refused for its content. A node that is in trouble has refused nothing.
     pub(crate) async fn audited<T>(
         &self,
@@ -57,18 +52,19 @@ impl Host {
         action: &'static str,
         rule: impl FnOnce(&Catalog, &Policies, &Author) -> Ruled<T> + Send + 'static,
     ) -> Result<AtRevision<T>, ApiError> {
-        let (host, pass) = (Arc::clone(self), self.changes.enter().await?);
+        let lock = self.node.lock_catalog().await?;
         let AtRevision { value: catalog, mut revision } = self.read().await?;
         let version = catalog.version();
         let author =
             Author { name: operator.by.to_string(), rank, now_ms: self.node.wall_clock_ms() };
-        let (ruled, pass) = pass.run(move || rule(&catalog, &host.engine, &author)).await?;
+        let host = Arc::clone(self);
+        // The lock stays with the work, also if the client leaves.
+        let work = move || (rule(&catalog, &host.engine, &author), lock);
+        let (ruled, lock) = on_own_thread(work).await?;
         let (Change { value, prepare, commit }, target) = ruled?;
         if !commit.is_empty() {
             let audit = CatalogAudit { operator, action: action.into(), target: target.into() };
-            revision =
-                catalog::write(self.node.clone(), version, (prepare, commit), Some(audit), pass)
-                    .await?;
+            revision = lock.write(version, prepare, commit, Some(audit)).await?;
             // The change is made, whatever happens here. Each reader syncs for itself.
             let _ = self.sync().await;
         }

@@ -1,47 +1,58 @@
 //! Bounds one kind of slow work: a few run, some wait, the rest are refused at once.
 
-use crate::gate::{Seat, Seats};
-use leasehold_convert::ApiError;
+use leasehold_convert::{ApiError, problem};
 use leasehold_node::Failure;
-use tokio::sync::oneshot;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 pub(super) struct Lane {
-    running: Seats,
-    waiting: Seats,
+    /// The work, as a refusal names it.
+    what: &'static str,
+    running: Arc<Semaphore>,
+    waiting: Semaphore,
+    waiting_max: usize,
 }
 
 /// The right to run. It stays with the work, also if the client leaves.
 pub(super) struct Pass {
-    _running: Seat,
+    _running: OwnedSemaphorePermit,
 }
 
 impl Lane {
-    pub(super) fn new(what: &'static str, running: usize, waiting: usize) -> Self {
-        let seats = |max| Seats::new("policies", what, max);
-        Self { running: seats(running), waiting: seats(waiting) }
+    pub(super) fn new(what: &'static str, running_max: usize, waiting_max: usize) -> Self {
+        let running = Arc::new(Semaphore::new(running_max));
+        Self { what, running, waiting: Semaphore::new(waiting_max), waiting_max }
     }
 
     pub(super) async fn enter(&self) -> Result<Pass, ApiError> {
-        let _waiting = self.waiting.take()?;
-        Ok(Pass { _running: self.running.wait().await })
+        let Ok(_waiting) = self.waiting.try_acquire() else {
+            return Err(problem::busy("policies", self.what, self.waiting_max).into());
+        };
+        let running = Arc::clone(&self.running).acquire_owned().await;
+        Ok(Pass { _running: running.expect("the semaphore is never closed") })
     }
 }
 
 impl Pass {
-    /// Runs `work` on a new thread. A runtime's blocking pool would make the node's stop wait for it.
     pub(super) async fn run<T: Send + 'static>(
         self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<(T, Self), ApiError> {
-        let (done, result) = oneshot::channel();
-        let thread = std::thread::Builder::new().name("policy-work".to_owned());
-        thread.spawn(move || drop(done.send((work(), self)))).map_err(|_| Failure::Overloaded)?;
-        result.await.map_err(|_| {
-            ApiError::internal(
-                "a policy operation failed with an internal error (panic)".to_owned(),
-            )
-        })
+    ) -> Result<T, ApiError> {
+        let (result, _pass) = on_own_thread(move || (work(), self)).await?;
+        Ok(result)
     }
+}
+
+/// A runtime's blocking pool would make the node's stop wait for the work.
+pub(super) async fn on_own_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    let (done, result) = oneshot::channel();
+    let thread = std::thread::Builder::new().name("policy-work".to_owned());
+    thread.spawn(move || drop(done.send(work()))).map_err(|_| Failure::Overloaded)?;
+    result.await.map_err(|_| {
+        ApiError::internal("a policy operation failed with an internal error (panic)".to_owned())
+    })
 }
 
 #[cfg(test)]

@@ -27,8 +27,6 @@ use std::time::Instant;
 use tokio::sync::Mutex;
 use tokio::task::{JoinError, spawn_blocking};
 
-/// Changes that wait for their turn. Those of credentials are among them.
-pub(crate) const CHANGES_WAITING: usize = 32;
 /// Tests and back-tests that wait for a thread.
 pub(crate) const REHEARSALS_WAITING: usize = 16;
 /// Calls of large policies that wait for a thread.
@@ -45,7 +43,6 @@ pub(crate) struct Host {
     /// This node knows of no request before then.
     counts_since: Time,
     members: parking_lot::Mutex<Members>,
-    changes: Lane,
     uploads: Lane,
     rehearsals: Lane,
     large_calls: Lane,
@@ -69,8 +66,7 @@ impl Host {
             node,
             syncing: Mutex::new(()),
             started: AtomicBool::new(false),
-            // Eight run at once: that is the large tier's pool.
-            changes: Lane::new("changes of policies", 1, CHANGES_WAITING),
+            // With one change of the catalog, eight run at once: that is the large tier's pool.
             uploads: Lane::new("uploads of policies", 1, 16),
             rehearsals: Lane::new("tests of policies", 2, REHEARSALS_WAITING),
             large_calls: Lane::new("calls of large policies", 3, LARGE_CALLS_WAITING),
@@ -194,7 +190,7 @@ impl Host {
     ) -> Result<Result<Arc<Policy>, Rejection>, ApiError> {
         self.node.check_catalog_level()?;
         let (host, pass) = (Arc::clone(self), self.uploads.enter().await?);
-        Ok(pass.run(move || host.engine.load(&bytes)).await?.0)
+        pass.run(move || host.engine.load(&bytes)).await
     }
 
     /// Runs a test or back-test on its own thread, with every acknowledged change.
@@ -204,7 +200,7 @@ impl Host {
     ) -> Result<AtRevision<T>, ApiError> {
         let revision = self.read().await?.revision;
         let (host, pass) = (Arc::clone(self), self.rehearsals.enter().await?);
-        Ok(AtRevision { value: pass.run(move || work(&host.engine)).await?.0?, revision })
+        Ok(AtRevision { value: pass.run(move || work(&host.engine)).await??, revision })
     }
 }
 

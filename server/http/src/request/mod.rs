@@ -3,6 +3,7 @@
 pub(crate) mod accept;
 pub(crate) mod body;
 pub(crate) mod browser;
+pub(crate) mod credentials;
 pub(crate) mod deadline;
 pub(crate) mod head;
 pub(crate) mod ignored;
@@ -11,13 +12,13 @@ pub(crate) mod query;
 pub(crate) mod source;
 pub(crate) mod upload;
 
-use crate::caller::Caller;
 use crate::request::query::Query;
 use crate::route::{Answers, Class, Mark, Route};
 use crate::trace::TraceContext;
 use actix_http::RequestHead;
 use actix_web::http::header::HeaderMap;
 use bytes::Bytes;
+use leasehold_access::Caller;
 use leasehold_convert::from_wire::Rules;
 use leasehold_core::RequestId;
 use leasehold_node::{Call, Node};

@@ -7,10 +7,10 @@ mod find;
 pub(crate) use about::{About, Parameter, Tag, Where};
 pub(crate) use find::{Found, Serves, find};
 
-use crate::caller::Permission;
 use crate::settings::Settings;
 use actix_http::RequestHead;
 use actix_web::http::Method;
+use leasehold_access::Permission;
 use leasehold_wire::api::parse::Field;
 
 #[derive(Debug, Clone)]

@@ -8,20 +8,20 @@ use crate::connection::listen::{self, Bound};
 use crate::connection::starting::Starting;
 use crate::connection::{Connection, Timeouts};
 use crate::gate::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS, Slot, Slots};
-use crate::handlers::{about, access};
+use crate::handlers::about;
 use crate::metrics::{RouteMetrics, UNREADABLE};
 use crate::origins::peer::Peers;
 use crate::origins::socket::Listener;
 use crate::route::Serves;
 use crate::settings::Settings;
 use crate::table::TABLE;
-use crate::tls::{self, Tls};
 use actix_http::HttpService;
 use actix_http::error::DispatchError;
 use actix_service::{ServiceFactory, ServiceFactoryExt as _, fn_service};
 use actix_web::dev::{Server as HttpServer, ServerHandle};
 use actix_web::rt::{System, net::TcpStream};
 use futures_util::future::try_join_all;
+use leasehold_access::{Channel, Tls};
 use leasehold_node::Topic;
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_util::reload::Reloaded;
@@ -205,7 +205,7 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
         Some(app.policies.report(question, || app.check_ready().is_ok()))
     });
     about::report_attention(&app);
-    access::report(&app);
+    app.access.report_to_members();
     app.node.answer_forwarded_with(Arc::new(Peers(Arc::downgrade(&app))));
     let shared = Arc::clone(&app);
     app.watchdog.spawn_needed("the task that follows the policies", async move {
@@ -222,7 +222,6 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
             () = app.stale_holders.run() => {}
             () = app.telemetry.recorder.health.keep_handing_over(&app.node) => {}
             () = app.access.run() => {}
-            () = crate::handlers::closed::keep_on_record(&app) => {}
             () = about::export(&app) => {}
             () = app.gate.draining() => {}
         }
@@ -364,7 +363,7 @@ async fn connect(
         true => Timeouts { head: SHORT_TIMEOUT, write: SHORT_TIMEOUT },
         false => Timeouts { head: app.settings.head_timeout, write: app.settings.write_timeout },
     };
-    let handshake = tls::accept(socket, app.settings.access.tls.as_deref());
+    let handshake = Channel::accept(socket, app.settings.access.tls.as_deref());
     let stream = tokio::time::timeout(timeouts.head, handshake).await?.inspect_err(|error| {
         if let Some(why) = leasehold_util::tls::error_in(error) {
             let detail = format!("the TLS handshake failed: {why}");

@@ -2,9 +2,9 @@
 
 use super::parameters::{cursor, limit, reason};
 use crate::app::Row;
-use crate::caller::Permission;
-use crate::handlers::{access, closed, credentials};
+use crate::handlers::{access, credentials};
 use crate::route::{Class, Mark, Parameter, Route, Where};
+use leasehold_access::Permission;
 use leasehold_wire::api::{self, Code};
 use schemars::SchemaGenerator;
 use serde_json::{Value, json};
@@ -86,7 +86,7 @@ pub(super) fn rows() -> Vec<Row> {
         .takes::<api::Reopen<'_>>()
         .gives::<api::ClusterAccess>()
         .fails([(409, Code::Conflict)])
-        .to(closed::reopen),
+        .to(access::reopen),
         Route::new("DELETE /v1/sessions", "end-sessions", Permission::Administer, Class::Release)
             .mark(Mark::NotWhileDraining)
             .about(

@@ -1,9 +1,9 @@
 //! The routes of the cluster.
 
 use crate::app::Row;
-use crate::caller::Permission;
 use crate::handlers::{cluster, lift_hold};
 use crate::route::{Class, Mark, Route};
+use leasehold_access::Permission;
 use leasehold_wire::api::{self, Code};
 
 pub(super) fn rows() -> Vec<Row> {

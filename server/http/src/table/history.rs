@@ -4,9 +4,9 @@ use super::parameters::{
     client_filter, cursor, domain, limit, name_part, prefix, query, resource, text, words,
 };
 use crate::app::Row;
-use crate::caller::Permission;
 use crate::handlers::{grants, retention, watch};
 use crate::route::{Class, Gives, Mark, Parameter, Route, Where};
+use leasehold_access::Permission;
 use leasehold_wire::api::schema::{self, Schemas};
 use leasehold_wire::api::{self, Code};
 use serde_json::{Value, json};

@@ -2,10 +2,10 @@
 
 use super::parameters::{client_filter, client_id, consistency, cursor, lease_id, limit, reason};
 use crate::app::Row;
-use crate::caller::Permission;
 use crate::handlers::leases;
 use crate::request::ignored;
 use crate::route::{Class, Mark, Route};
+use leasehold_access::Permission;
 use leasehold_wire::api::{self, Code};
 
 pub(super) fn rows() -> Vec<Row> {

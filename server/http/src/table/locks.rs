@@ -5,10 +5,10 @@ use super::parameters::{
     prefix, query, resource, words,
 };
 use crate::app::Row;
-use crate::caller::Permission;
 use crate::handlers::{acquire, batch, cancel_wait, fence, locks, release, renew, why};
 use crate::request::ignored;
 use crate::route::{Class, Mark, Route};
+use leasehold_access::Permission;
 use leasehold_wire::api::schema::{self, REQUEST_ID_MAX};
 use leasehold_wire::api::{self, Code};
 

@@ -14,9 +14,9 @@ mod service;
 mod tests;
 
 use crate::app::{Handler, Row};
-use crate::caller::Permission;
 use crate::handlers::ticks;
 use crate::route::{Body, Class, Gives, Mark, Route, Tag};
+use leasehold_access::Permission;
 use std::sync::LazyLock;
 
 type Section = (Tag, fn() -> Vec<Row>);

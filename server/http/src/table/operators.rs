@@ -5,9 +5,9 @@ use super::parameters::{
     reason,
 };
 use crate::app::Row;
-use crate::caller::Permission;
 use crate::handlers::{audit, backup, clients, domains, force_release};
 use crate::route::{Class, Gives, Mark, Parameter, Route};
+use leasehold_access::Permission;
 use leasehold_wire::api::schema::Schemas;
 use leasehold_wire::api::{self, Code};
 use serde_json::{Value, json};

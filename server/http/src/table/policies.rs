@@ -2,9 +2,9 @@
 
 use super::parameters::{binary, cursor, if_match, if_none_match, limit, reason};
 use crate::app::Row;
-use crate::caller::Permission;
 use crate::handlers::{bindings, policies};
 use crate::route::{Body, Class, Gives, Mark, Parameter, Route, Where};
+use leasehold_access::Permission;
 use leasehold_wire::api::{self, Code, schema};
 use schemars::SchemaGenerator;
 

@@ -2,13 +2,13 @@
 
 use super::parameters::{client_id, domain, limit, query, resource, text, words};
 use crate::app::Row;
-use crate::caller::Permission;
 use crate::handlers::resource_metrics::{LIMIT_DEFAULT, LIMIT_MAX};
 use crate::handlers::telemetry::stage_words;
 use crate::handlers::{about, health, resource_metrics, stale, telemetry};
 use crate::openapi;
 use crate::request::ignored;
 use crate::route::{Class, Gives, Mark, Parameter, Route};
+use leasehold_access::Permission;
 use leasehold_wire::api::{self, Code};
 use serde_json::json;
 

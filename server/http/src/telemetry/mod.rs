@@ -171,7 +171,7 @@ impl Telemetry {
         &self,
         body: &[u8],
         cause: &Cause<'_>,
-        caller: Option<&crate::caller::Identity>,
+        caller: Option<&leasehold_access::Identity>,
     ) {
         if cause.code == Code::WaitTimeout && cause.policy.is_none() && refusal::keeps_place(body) {
             return;

@@ -82,6 +82,8 @@ pub(crate) struct LeaderParts {
     pub(crate) refusals: parking_lot::Mutex<Refusals>,
     /// The token up to which the grants of a large lease were found within a scope.
     pub(crate) checked_leases: parking_lot::Mutex<HashMap<(LeaseId, Scope), Token>>,
+    pub(crate) catalog_lock: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) catalog_waiters: tokio::sync::Semaphore,
     pub(crate) reserve: Reserve,
     pub(crate) token_floor: FloorWatch,
 }

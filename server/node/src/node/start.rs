@@ -1,6 +1,7 @@
 //! Opens a node's files, connects its parts and starts its tasks.
 
 use super::{ClusterParts, Inner, LeaderParts, Node};
+use crate::answer::CATALOG_WAITERS_MAX;
 use crate::cluster::confirm::Confirmer;
 use crate::cluster::digests::DigestCheck;
 use crate::cluster::failover::Failover;
@@ -437,6 +438,8 @@ impl LeaderParts {
             audit_max: config.audit_max,
             refusals: Refusals::new(config.audit_max, runtime::now()).into(),
             checked_leases: Default::default(),
+            catalog_lock: Arc::default(),
+            catalog_waiters: tokio::sync::Semaphore::new(CATALOG_WAITERS_MAX),
             hub,
             confirmer: Confirmer::start(replica.raft.clone(), replica.stopped.clone()),
             reserve,

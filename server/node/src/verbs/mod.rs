@@ -4,6 +4,7 @@ pub(crate) mod acquire;
 pub(crate) mod administer;
 pub(crate) mod batch;
 pub(crate) mod catalog;
+pub(crate) mod change_catalog;
 pub(crate) mod cluster;
 pub(crate) mod grants;
 pub(crate) mod lease;

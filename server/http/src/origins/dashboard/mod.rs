@@ -1,18 +1,17 @@
 //! The pages of `leasehold-web`, and the calls of the API that they make.
 
-use crate::access::sso::Onward;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::caller::{Caller, Denied};
 use crate::door::{self, Arrival, Origin};
-use crate::request::{Request, head};
+use crate::request::{Request, credentials, head};
 use crate::route::Serves;
 use crate::trace::TraceContext;
 use actix_http::RequestHead;
-use actix_web::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, SET_COOKIE};
+use actix_web::http::header::{CONTENT_TYPE, HeaderName, HeaderValue, SET_COOKIE};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream;
+use leasehold_access::{Browser, Caller, Denied, Onward};
 use leasehold_web as web;
 use leasehold_wire::api::{Problem, Time};
 
@@ -21,8 +20,7 @@ pub(crate) struct Visitor<'a> {
     app: &'a App,
     caller: Caller,
     trace: TraceContext,
-    /// Those of the browser.
-    headers: HeaderMap,
+    browser: Browser,
     /// The last problem that kept the visitor out.
     denial: parking_lot::Mutex<Option<Bytes>>,
 }
@@ -37,13 +35,11 @@ pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a
         headers: head.headers.iter().map(|(name, value)| to_text(name, value)).collect(),
         body: body.clone(),
     };
-    let visitor =
-        Visitor { headers: head.headers.clone(), ..Visitor::new(app, caller.clone(), *trace) };
+    let browser = credentials::browser(&head.headers);
     // A page that refreshes itself shows nobody's presence.
-    let cookie = app
-        .access
-        .use_session(&head.headers)
-        .filter(|_| !head.headers.contains_key("leasehold-refresh"));
+    let is_refresh = head.headers.contains_key("leasehold-refresh");
+    let cookie = if is_refresh { None } else { app.access.use_session(&browser) };
+    let visitor = Visitor { browser, ..Visitor::new(app, caller.clone(), *trace) };
     let is_below = route.path.starts_with("/ui/");
     Box::pin(async move {
         if !is_below {
@@ -55,8 +51,11 @@ pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a
         let answer = Answer { denial, ..Answer::of_parts(status, &headers, body) };
         let is_page =
             answer.header(&CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
-        let cookie = cookie.filter(|_| is_page && answer.header(&SET_COOKIE).is_none());
-        Ok(answer.with_cookie(cookie))
+        let may_set_cookie = is_page && answer.header(&SET_COOKIE).is_none();
+        match cookie {
+            Some(cookie) if may_set_cookie => Ok(answer.with_cookie(cookie)),
+            _ => Ok(answer),
+        }
     })
 }
 
@@ -103,7 +102,7 @@ impl web::Api for Visitor<'_> {
     }
 
     fn other_nodes(&self) -> Vec<(u64, String)> {
-        let scheme = if self.app.access.settings.tls.is_some() { "https" } else { "http" };
+        let scheme = if self.app.settings.access.tls.is_some() { "https" } else { "http" };
         let others = self.app.node.other_members().into_iter().filter(|(_, at)| !at.is_empty());
         others.map(|(id, at)| (id, format!("{scheme}://{at}/ui/"))).collect()
     }
@@ -113,18 +112,18 @@ impl web::Api for Visitor<'_> {
     }
 
     fn single_sign_on(&self) -> Option<&dyn web::SingleSignOn> {
-        self.app.access.settings.oidc.is_some().then_some(self)
+        self.app.settings.access.oidc.is_some().then_some(self)
     }
 }
 
 impl web::SingleSignOn for Visitor<'_> {
     fn redirect_url(&self) -> String {
-        self.app.access.redirect_url(&self.headers).unwrap_or_default()
+        self.app.access.redirect_url(&self.browser).unwrap_or_default()
     }
 
     fn begin<'a>(&'a self, next: &'a str) -> LocalBoxFuture<'a, web::SignInStep> {
         Box::pin(async move {
-            self.step(self.app.access.begin_sso(self.caller.address(), &self.headers, next).await)
+            self.step(self.app.access.begin_sso(self.caller.address(), &self.browser, next).await)
         })
     }
 
@@ -135,7 +134,7 @@ impl web::SingleSignOn for Visitor<'_> {
     ) -> LocalBoxFuture<'a, web::SignInStep> {
         Box::pin(async move {
             self.step(
-                self.app.access.finish_sso(self.caller.address(), &self.headers, state, code).await,
+                self.app.access.finish_sso(self.caller.address(), &self.browser, state, code).await,
             )
         })
     }
@@ -145,8 +144,8 @@ impl<'a> Visitor<'a> {
     fn step(&self, step: Result<Onward, Denied>) -> web::SignInStep {
         *self.denial.lock() =
             step.as_ref().err().map(|why| serde_json::json!(why).to_string().into());
-        let Onward { to, cookies } = step?;
-        Ok((to, cookies.iter().map(|cookie| to_text(&SET_COOKIE, cookie).1).collect()))
+        let Onward { to, cookies, .. } = step?;
+        Ok((to, cookies))
     }
 
     pub(crate) fn new(app: &'a App, caller: Caller, trace: TraceContext) -> Self {
@@ -154,7 +153,7 @@ impl<'a> Visitor<'a> {
             app,
             caller,
             trace,
-            headers: HeaderMap::new(),
+            browser: Browser::default(),
             denial: parking_lot::Mutex::new(None),
         }
     }

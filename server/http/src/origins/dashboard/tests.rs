@@ -1,12 +1,12 @@
 //! The dashboard behind the real router, with a real node.
 
 use super::*;
-use crate::caller::{Caller, Identity};
 use crate::origins::socket::Listener;
 use crate::request::upload::FORM_MAX;
 use crate::testing::{Alone, Leader, PATIENCE, PeerEvent, Response, alone, exchange, starting};
 use actix_web::body::MessageBody as _;
 use actix_web::test::TestRequest;
+use leasehold_access::{Caller, Identity};
 use leasehold_node::Failure;
 use leasehold_wire::api::Code;
 use serde_json::Value;
@@ -104,11 +104,9 @@ async fn a_call_passes_the_checks_of_the_api_before_it_is_forwarded() {
     let mut alone = alone(Leader::Fails(2, Failure::OutcomeUnknown { request_id: None })).await;
     let context = TraceContext::root(0.0);
     let call = async |role: &str, query: &str, tag: &str, size| {
-        let caller: Caller = Identity {
-            role: role.parse().expect("a role"),
-            ..Identity::clone(&Caller::anonymous())
-        }
-        .into();
+        let mut identity = Identity::clone(&Caller::anonymous());
+        identity.role = role.parse().expect("a role");
+        let caller = Caller::from(identity);
         let request = web::Request {
             method: "PUT".into(),
             path: "/v1/bindings/b".into(),

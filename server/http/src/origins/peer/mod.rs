@@ -3,7 +3,6 @@
 use super::dashboard::Visitor;
 use crate::answer::Answer;
 use crate::app::App;
-use crate::caller::{Basis, Caller, Identity};
 use crate::door::{self, Arrival, Origin};
 use crate::request::{Request, head};
 use crate::route::Serves;
@@ -12,8 +11,8 @@ use actix_http::RequestHead;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
+use leasehold_access::Caller;
 use leasehold_convert::ApiError;
-use leasehold_core::Principal;
 use leasehold_node::{AnswerForwarded, Call, Failure, Forwarded, ForwardedAnswer};
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -34,10 +33,7 @@ impl AnswerForwarded for Peers {
         let app = self.0.upgrade();
         Box::pin(async move {
             let Some(app) = app else { return Bytes::new() };
-            let caller = Caller {
-                source: Some(from),
-                ..Identity::new(Principal::service(), Basis::Trust).into()
-            };
+            let caller = Caller::service().at(Some(from));
             let (method, path) = ("POST".to_owned(), "/v1/cluster/add".to_owned());
             let request = leasehold_web::Request { method, path, body, ..Default::default() };
             let answered =
@@ -98,7 +94,7 @@ fn read(app: &App, forwarded: &Forwarded) -> Option<(RequestHead, Caller)> {
     let mut head = head::of_call(method, target, headers).ok()?;
     head.peer_addr = *source;
     let caller = app.access.of_peer(principal, role)?.unwrap_or_else(Caller::stranger);
-    Some((head, Caller { source: *source, ..caller }))
+    Some((head, caller.at(*source)))
 }
 
 #[cfg(test)]

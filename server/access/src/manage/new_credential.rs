@@ -1,13 +1,14 @@
 //! Reads the request for a credential.
 
-use crate::access::credentials::Stored;
-use crate::access::{Issuer, claims};
-use crate::caller::{Caller, Role, quoted};
+use crate::caller::{Caller, quoted};
+use crate::credentials::Stored;
+use crate::jwt::claims;
+use crate::jwt::issuer::Issuer;
 use crate::tls;
 use leasehold_convert::from_wire;
 use leasehold_core::{Principal, Scope};
 use leasehold_util::secret;
-use leasehold_wire::api::{CreateCredential, Credential, CredentialKind, Invalid, Time};
+use leasehold_wire::api::{CreateCredential, Credential, CredentialKind, Invalid, Role, Time};
 
 /// A hundred years.
 const LIFE_MAX_MS: u64 = 3_155_760_000_000;

@@ -12,13 +12,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 #[derive(Debug)]
-pub(super) struct Key {
-    pub(super) id: Option<String>,
+pub(crate) struct Key {
+    pub(crate) id: Option<String>,
     /// The key fixes them, whatever a token says.
-    pub(super) algorithms: Vec<Algorithm>,
-    pub(super) key: DecodingKey,
+    pub(crate) algorithms: Vec<Algorithm>,
+    pub(crate) key: DecodingKey,
     /// Of the issuer and the key's numbers, since an id can be used again.
-    pub(super) fingerprint: [u8; 32],
+    pub(crate) fingerprint: [u8; 32],
 }
 
 /// The type of `jsonwebtoken` refuses a whole set for one key of an unknown kind.
@@ -28,7 +28,7 @@ struct Set {
 }
 
 /// The keys for signatures in a key set. There may be none.
-pub(super) fn read_keys(issuer: &str, text: &str) -> Result<Vec<Key>, String> {
+pub(crate) fn read_keys(issuer: &str, text: &str) -> Result<Vec<Key>, String> {
     let _ = RING.install_default();
     let set: Set = serde_json::from_str(text)
         .map_err(|_| r#"this is not a JWKS, like {"keys": [...]}"#.to_owned())?;

@@ -1,8 +1,8 @@
 //! The settings of access.
 
-use super::credentials::AdminCredential;
-use super::issuer::Issuer;
-use super::provider::Oidc;
+use crate::browser::provider::Oidc;
+use crate::credentials::AdminCredential;
+use crate::jwt::issuer::Issuer;
 use crate::tls::Tls;
 use leasehold_node::ClusterKeys;
 use leasehold_util::reload::Reloaded;

@@ -1,16 +1,16 @@
 //! The sessions of the dashboard. A signed cookie holds all of one, so every node can read it.
 
-use super::Access;
+use super::Browser;
 use super::cookie::Cookie;
+use crate::Access;
 use crate::caller::{Anchor, Caller, Denied, unauthenticated};
 use crate::tls::now_ms;
-use actix_web::http::header::{HeaderMap, HeaderValue};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use leasehold_core::Principal;
 use leasehold_util::secret;
 use leasehold_wire::api::CredentialKind;
 
-pub(super) struct Session {
+pub(crate) struct Session {
     credential: String,
     /// The count of sign-outs when the session began. The next one ends it.
     sign_outs: u64,
@@ -24,16 +24,16 @@ pub(super) struct Session {
 }
 
 impl Access {
-    pub(super) fn cookie(&self, suffix: &str) -> Cookie<'_> {
+    pub(crate) fn cookie(&self, suffix: &str) -> Cookie<'_> {
         let shared = self.settings.cluster_keys.as_ref().map(|keys| keys.get());
         Cookie::new(self.node.cluster(), suffix, shared, &self.own_cookie_key)
     }
 
     /// `None` if there is no cookie.
-    pub(super) fn session(&self, headers: &HeaderMap) -> Option<Result<(Session, Caller), Denied>> {
+    pub(crate) fn session(&self, browser: &Browser) -> Option<Result<(Session, Caller), Denied>> {
         let cookie = self.cookie("");
         let session =
-            cookie.verify(cookie.find(headers)?).and_then(Session::read).ok_or_else(ended);
+            cookie.verify(cookie.find(browser)?).and_then(Session::read).ok_or_else(ended);
         Some(session.and_then(|session| self.resume(&session).map(|caller| (session, caller))))
     }
 
@@ -64,8 +64,14 @@ impl Access {
         Ok(Caller { anchor: session.anchor, ..caller.until(session.until_ms) })
     }
 
+    /// Begins a session for a caller with a credential. Returns its `Set-Cookie`.
+    pub fn sign_in(&self, caller: &Caller, browser: &Browser) -> Result<String, Denied> {
+        self.own_credential(caller)?;
+        Ok(self.begin_session(caller, self.is_https(browser)))
+    }
+
     /// The `Set-Cookie` of a new session.
-    pub(crate) fn begin_session(&self, caller: &Caller, is_secure: bool) -> HeaderValue {
+    pub(crate) fn begin_session(&self, caller: &Caller, is_secure: bool) -> String {
         let used_ms = now_ms();
         let until_ms = used_ms.saturating_add(self.settings.session_max.as_millis() as u64);
         let session = Session {
@@ -81,21 +87,19 @@ impl Access {
     }
 
     /// The `Set-Cookie` that starts the idle time of a live session anew.
-    pub(crate) fn use_session(&self, headers: &HeaderMap) -> Option<HeaderValue> {
-        let session = Session { used_ms: now_ms(), ..self.session(headers)?.ok()?.0 };
+    pub fn use_session(&self, browser: &Browser) -> Option<String> {
+        let session = Session { used_ms: now_ms(), ..self.session(browser)?.ok()?.0 };
         Some(self.cookie("").set(&session.write(), session.is_secure))
     }
 
-    pub(crate) fn drop_cookie(&self) -> HeaderValue {
+    /// The `Set-Cookie` that removes the session from a browser.
+    pub fn drop_cookie(&self) -> String {
         self.cookie("").remove()
     }
 
     /// Whether the browser has come by https. A proxy knows that better than the node.
-    pub(crate) fn is_https(&self, headers: &HeaderMap) -> bool {
-        match headers.get("x-forwarded-proto") {
-            Some(schemes) => schemes.as_bytes().to_ascii_lowercase().starts_with(b"https"),
-            None => self.settings.tls.is_some(),
-        }
+    pub(crate) fn is_https(&self, browser: &Browser) -> bool {
+        browser.is_https_by_proxy.unwrap_or(self.settings.tls.is_some())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Cookies that every node with the cluster key can verify.
 
-use actix_web::http::header::{COOKIE, HeaderMap, HeaderValue};
+use super::Browser;
 use leasehold_core::ClusterId;
 use leasehold_node::ClusterKeys;
 use leasehold_util::secret;
@@ -8,7 +8,7 @@ use ring::hmac;
 use std::sync::Arc;
 
 /// The signature covers the name, so one cookie never passes for another.
-pub(super) struct Cookie<'a> {
+pub(crate) struct Cookie<'a> {
     name: String,
     shared: Option<Arc<ClusterKeys>>,
     own: &'a hmac::Key,
@@ -16,7 +16,7 @@ pub(super) struct Cookie<'a> {
 
 impl<'a> Cookie<'a> {
     /// Browsers share cookies among the ports of a host, so each cluster has names of its own.
-    pub(super) fn new(
+    pub(crate) fn new(
         cluster: Option<ClusterId>,
         suffix: &str,
         shared: Option<Arc<ClusterKeys>>,
@@ -27,26 +27,25 @@ impl<'a> Cookie<'a> {
     }
 
     /// The `Set-Cookie` for a text of visible ASCII.
-    pub(super) fn set(&self, text: &str, is_secure: bool) -> HeaderValue {
+    pub(crate) fn set(&self, text: &str, is_secure: bool) -> String {
         let tag = hmac::sign(&self.keys()[0], format!("{}={text}", self.name).as_bytes());
         let value = format!("{text}.{}", secret::to_hex(tag.as_ref()));
         self.header(&value, if is_secure { "; Secure" } else { "" })
     }
 
-    pub(super) fn remove(&self) -> HeaderValue {
+    pub(crate) fn remove(&self) -> String {
         self.header("", "; Max-Age=0")
     }
 
     /// Its value, not verified yet.
-    pub(super) fn find<'h>(&self, headers: &'h HeaderMap) -> Option<&'h str> {
-        let pairs =
-            headers.get_all(COOKIE).flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    pub(crate) fn find<'b>(&self, browser: &'b Browser) -> Option<&'b str> {
+        let pairs = browser.cookies.split(|byte| *byte == b';');
         let mut pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
         pairs.find(|(name, _)| *name == self.name).map(|(_, value)| value)
     }
 
     /// The text in a value, if one of the keys has signed it.
-    pub(super) fn verify<'v>(&self, value: &'v str) -> Option<&'v str> {
+    pub(crate) fn verify<'v>(&self, value: &'v str) -> Option<&'v str> {
         let (text, tag) = value.rsplit_once('.')?;
         let tag = secret::from_hex::<32>(tag)?;
         let signed = format!("{}={text}", self.name);
@@ -61,10 +60,7 @@ impl<'a> Cookie<'a> {
     }
 
     /// Without a `Path` it is for the folder of the pages, below any prefix of a proxy.
-    fn header(&self, value: &str, more: &str) -> HeaderValue {
-        let line = format!("{}={value}; HttpOnly; SameSite=Lax{more}", self.name);
-        let mut header = HeaderValue::try_from(line).expect("the text is visible ASCII");
-        header.set_sensitive(true);
-        header
+    fn header(&self, value: &str, more: &str) -> String {
+        format!("{}={value}; HttpOnly; SameSite=Lax{more}", self.name)
     }
 }

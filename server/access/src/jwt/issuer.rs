@@ -1,7 +1,7 @@
 //! An issuer of JSON web tokens: its settings, its discovery document and where its keys are.
 
-use super::fetch::{self, blocking, https_url};
-use super::jwk::read_keys;
+use crate::jwt::fetch::{self, blocking, https_url};
+use crate::jwt::jwk::read_keys;
 use hyper::Uri;
 use leasehold_util::{file, pem};
 use serde::Deserialize;
@@ -40,13 +40,13 @@ fn default_principal_claim() -> String {
 
 /// Kubernetes and CI services have only the first two fields.
 #[derive(Debug, Clone, Deserialize)]
-pub(super) struct Discovery {
+pub(crate) struct Discovery {
     issuer: String,
     jwks_uri: String,
-    pub(super) authorization_endpoint: Option<String>,
-    pub(super) token_endpoint: Option<String>,
-    pub(super) userinfo_endpoint: Option<String>,
-    pub(super) token_endpoint_auth_methods_supported: Option<Vec<String>>,
+    pub(crate) authorization_endpoint: Option<String>,
+    pub(crate) token_endpoint: Option<String>,
+    pub(crate) userinfo_endpoint: Option<String>,
+    pub(crate) token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
 impl Issuer {
@@ -85,7 +85,7 @@ impl Issuer {
     }
 
     /// What the operator has written to set a field of this issuer.
-    pub(super) fn setting(&self, field: &str) -> String {
+    pub(crate) fn setting(&self, field: &str) -> String {
         match (self.name.as_str(), field) {
             (Self::JWT, "url") => "--jwt-issuer".to_owned(),
             (Self::SSO, "url") => "--oidc-issuer".to_owned(),
@@ -97,12 +97,12 @@ impl Issuer {
         }
     }
 
-    pub(super) fn keys_file(&self) -> Option<&Path> {
+    pub(crate) fn keys_file(&self) -> Option<&Path> {
         self.keys.as_deref().filter(|keys| !keys.contains("://")).map(Path::new)
     }
 
     /// The text of the key set.
-    pub(super) async fn fetch_keys(&self) -> Result<String, String> {
+    pub(crate) async fn fetch_keys(&self) -> Result<String, String> {
         if let Some(path) = self.keys_file().map(Path::to_owned) {
             return blocking(move || file::text(&path)).await;
         }
@@ -130,7 +130,7 @@ impl Issuer {
         }
     }
 
-    pub(super) async fn discover(&self) -> Result<Discovery, String> {
+    pub(crate) async fn discover(&self) -> Result<Discovery, String> {
         let at = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
         let setting = self.setting("url");
         let found: Discovery =

@@ -10,6 +10,7 @@
 //! | `access/first-issuer` | the `iss` of the credentials that name no issuer, as those of release 0.3.0 |
 
 use crate::caller::{Basis, Caller, Identity};
+use crate::jwt::issuer::Issuer;
 use crate::tls::ClientCertificate;
 use leasehold_core::{Catalog, Principal, Scope};
 use leasehold_node::{CLOSED_KEY, CREDENTIAL_KEYS};
@@ -129,7 +130,7 @@ pub(crate) struct Credentials {
     /// The certificates' names, in lower case.
     by_dns_name: HashMap<String, Caller>,
     /// The tokens that were verified, by their hash.
-    pub(super) by_token: RwLock<HashMap<[u8; 32], Caller>>,
+    pub(crate) by_token: RwLock<HashMap<[u8; 32], Caller>>,
     /// The ids of the rules, in the order in which they are tried.
     rules: Vec<String>,
     sign_outs: BTreeMap<String, u64>,
@@ -197,10 +198,7 @@ impl Credentials {
 
     /// The conditions of each rule, and whom it makes of a caller. The name counts too, because one
     /// provider may be configured for people and for services.
-    pub(super) fn rules_of(
-        &self,
-        issuer: &super::Issuer,
-    ) -> impl Iterator<Item = (&[String], &Caller)> {
+    pub(crate) fn rules_of(&self, issuer: &Issuer) -> impl Iterator<Item = (&[String], &Caller)> {
         let rules = self.rules.iter().map(|id| &self.by_id[id]);
         let own = rules.filter(move |(rule, _)| {
             rule.issuer.as_ref() == Some(&issuer.url)
@@ -210,7 +208,7 @@ impl Credentials {
     }
 
     /// The credential of the first name that has one. An exact match comes before a DNS name in another case.
-    pub(super) fn of_certificate(&self, certificate: &ClientCertificate) -> Option<&Caller> {
+    pub(crate) fn of_certificate(&self, certificate: &ClientCertificate) -> Option<&Caller> {
         let ClientCertificate { names, dns_names, .. } = certificate;
         let exact =
             names.iter().filter_map(|name| self.by_proof.get(&Proof::Certificate(name.clone())));
@@ -250,8 +248,8 @@ impl Credentials {
 /// The secret of `--admin-credential-file`. It needs no leader, and only a change of the file revokes it.
 #[derive(Debug)]
 pub struct AdminCredential {
-    pub(super) sha256: [u8; 32],
-    pub(super) caller: Caller,
+    pub(crate) sha256: [u8; 32],
+    pub(crate) caller: Caller,
 }
 
 impl AdminCredential {

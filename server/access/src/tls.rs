@@ -166,23 +166,30 @@ fn verifier(roots: RootCertStore, path: &Path) -> Result<Arc<dyn ClientCertVerif
 
 /// How a connection is protected.
 #[derive(Debug, Default)]
-pub(crate) struct Channel {
+pub struct Channel {
     pub(crate) is_tls: bool,
     pub(crate) certificate: Option<ClientCertificate>,
 }
 
-/// Takes plain connections too, so that their clients can be told what is wrong.
-pub(crate) async fn accept(
-    socket: TcpStream,
-    tls: Option<&Reloaded<Tls>>,
-) -> io::Result<(Stream, Channel)> {
-    let Some(tls) = tls else { return Ok((Stream::Plain(socket), Channel::default())) };
-    let (version, files) = (tls.version(), tls.get());
-    let stream = Stream::accept(socket, Arc::clone(&files.config)).await?;
-    let chain = stream.tls().and_then(|tls| tls.peer_certificates());
-    let certificate = chain.and_then(|chain| ClientCertificate::read(chain, &files, version));
-    let channel = Channel { is_tls: stream.tls().is_some(), certificate };
-    Ok((stream, channel))
+impl Channel {
+    /// Takes plain connections too, so that their clients can be told what is wrong.
+    pub async fn accept(
+        socket: TcpStream,
+        tls: Option<&Reloaded<Tls>>,
+    ) -> io::Result<(Stream, Channel)> {
+        let Some(tls) = tls else { return Ok((Stream::Plain(socket), Channel::default())) };
+        let (version, files) = (tls.version(), tls.get());
+        let stream = Stream::accept(socket, Arc::clone(&files.config)).await?;
+        let chain = stream.tls().and_then(|tls| tls.peer_certificates());
+        let certificate = chain.and_then(|chain| ClientCertificate::read(chain, &files, version));
+        let channel = Channel { is_tls: stream.tls().is_some(), certificate };
+        Ok((stream, channel))
+    }
+
+    /// Whether the client has shown a certificate.
+    pub fn has_certificate(&self) -> bool {
+        self.certificate.is_some()
+    }
 }
 
 #[derive(Debug)]
@@ -251,5 +258,4 @@ impl ClientCertificate {
 }
 
 #[cfg(test)]
-#[path = "tls_tests.rs"]
 mod tests;

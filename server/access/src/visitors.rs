@@ -19,7 +19,7 @@ const REPORTED_MAX: usize = 200;
 type Source = Option<IpAddr>;
 
 #[derive(Debug)]
-pub(super) struct Visitors {
+pub(crate) struct Visitors {
     node: u64,
     /// By minute.
     denials: Mutex<BTreeMap<u64, BTreeMap<Source, Denial>>>,
@@ -27,12 +27,12 @@ pub(super) struct Visitors {
 }
 
 impl Visitors {
-    pub(super) fn new(node: u64) -> Self {
+    pub(crate) fn new(node: u64) -> Self {
         Self { node, denials: Mutex::default(), stragglers: Mutex::default() }
     }
 
     /// Returns how often the source was denied in this minute.
-    pub(super) fn denied(&self, source: Source, reason: &str, detail: &str) -> u64 {
+    pub(crate) fn denied(&self, source: Source, reason: &str, detail: &str) -> u64 {
         let (now, mut minutes) = (now_ms(), self.denials.lock());
         if !minutes.contains_key(&(now / MINUTE_MS)) {
             minutes.retain(|minute, _| (minute * MINUTE_MS).abs_diff(now) < KEPT_MS);
@@ -51,7 +51,7 @@ impl Visitors {
         denial.count
     }
 
-    pub(super) fn straggled(&self, source: Source, anonymous: bool, plain: bool, user_agent: &str) {
+    pub(crate) fn straggled(&self, source: Source, anonymous: bool, plain: bool, user_agent: &str) {
         let (now, mut all) = (now_ms(), self.stragglers.lock());
         if all.len() >= STRAGGLERS_MAX
             && all.get(&None).is_none_or(|it| it.at.0 / MINUTE_MS != now / MINUTE_MS)
@@ -73,7 +73,7 @@ impl Visitors {
         user_agent[..user_agent.floor_char_boundary(100)].clone_into(&mut one.user_agent);
     }
 
-    pub(super) fn report(&self) -> Access {
+    pub(crate) fn report(&self) -> Access {
         let is_kept = |at: Time| at.0 + KEPT_MS > now_ms();
         let minutes = self.denials.lock();
         let denials = minutes.values().rev().flat_map(BTreeMap::values).filter(|it| is_kept(it.at));

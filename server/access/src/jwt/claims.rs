@@ -24,17 +24,17 @@ pub(crate) fn check(condition: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-pub(super) fn name_in(condition: &str) -> &str {
+pub(crate) fn name_in(condition: &str) -> &str {
     condition.split_once('=').map_or(condition, |(name, _)| name)
 }
 
-pub(super) fn meet(claims: &Value, condition: &str) -> bool {
+pub(crate) fn meet(claims: &Value, condition: &str) -> bool {
     let Some((name, wanted)) = condition.split_once('=') else { return false };
     find(claims, name).is_some_and(|value| has(value, wanted))
 }
 
 /// Anybody can type an address into a profile, so one that the issuer calls unverified is absent.
-pub(super) fn find<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
+pub(crate) fn find<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
     if name == "email" && has(&claims["email_verified"], "false") {
         return None;
     }

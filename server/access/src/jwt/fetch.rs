@@ -24,7 +24,7 @@ const BYTES_MAX: usize = 1 << 20;
 const AGENT: &str = concat!("leasehold/", env!("CARGO_PKG_VERSION"));
 
 /// The body of a 200.
-pub(super) async fn get(
+pub(crate) async fn get(
     ca_file: Option<PathBuf>,
     url: &str,
     bearer: Option<&str>,
@@ -52,7 +52,7 @@ pub(super) async fn get(
     Err(format!("{url}: {status}{advice}"))
 }
 
-pub(super) async fn send(
+pub(crate) async fn send(
     ca_file: Option<PathBuf>,
     mut request: Request<Vec<u8>>,
 ) -> Result<Response<Vec<u8>>, String> {
@@ -90,14 +90,14 @@ fn start(config: rustls::ClientConfig, request: Request<Full<Bytes>>) -> Respons
     client.build(tls::connector_over(tunnel, config)).request(request)
 }
 
-pub(super) async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
     tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
 }
 
 /// Whoever can change the keys on their way can make any token, so they need TLS.
-pub(super) fn https_url(text: &str) -> Result<Uri, String> {
+pub(crate) fn https_url(text: &str) -> Result<Uri, String> {
     let is_safe = |url: &Uri| match url.scheme_str() {
         Some("https") => true,
         Some("http") => is_local(url),

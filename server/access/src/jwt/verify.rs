@@ -1,9 +1,9 @@
 //! Verifies JSON web tokens with their issuer's last known keys.
 
-use super::issuer::Issuer;
-use super::jwk::Key;
-use super::key_set::KeySet;
 use crate::caller::{Denied, quoted, unauthenticated};
+use crate::jwt::issuer::Issuer;
+use crate::jwt::jwk::Key;
+use crate::jwt::key_set::KeySet;
 use jsonwebtoken::Validation;
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use jsonwebtoken::errors::ErrorKind;
@@ -14,21 +14,21 @@ use serde_json::Value;
 const KEYS_TRIED_MAX: usize = 64;
 
 /// A token whose signature, issuer and audience are right.
-pub(super) struct Verified<'a> {
-    pub(super) issuer: &'a Issuer,
-    pub(super) claims: Value,
+pub(crate) struct Verified<'a> {
+    pub(crate) issuer: &'a Issuer,
+    pub(crate) claims: Value,
     /// The fingerprint of the key that has signed it.
-    pub(super) key: [u8; 32],
+    pub(crate) key: [u8; 32],
 }
 
 impl Verified<'_> {
-    pub(super) fn until_ms(&self) -> u64 {
+    pub(crate) fn until_ms(&self) -> u64 {
         (self.claims["exp"].as_f64().unwrap_or_default() * 1e3) as u64
     }
 }
 
 /// The keys of the issuer that a token claims to be from.
-pub(super) fn choose<'a>(all: &'a [KeySet], token: &str) -> Result<&'a KeySet, Denied> {
+pub(crate) fn choose<'a>(all: &'a [KeySet], token: &str) -> Result<&'a KeySet, Denied> {
     let claims: Value = insecure_decode_claims(token).unwrap_or_default();
     let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), |it| it);
     // One provider may be configured twice, for people and for services.
@@ -46,7 +46,7 @@ pub(super) fn choose<'a>(all: &'a [KeySet], token: &str) -> Result<&'a KeySet, D
     }
 }
 
-pub(super) fn verify<'a>(set: &'a KeySet, token: &str) -> Result<Verified<'a>, Denied> {
+pub(crate) fn verify<'a>(set: &'a KeySet, token: &str) -> Result<Verified<'a>, Denied> {
     let header = jsonwebtoken::decode_header(token).map_err(|_| {
         refuse("the credential is not a JWT with a signature such as RS256 or ES256")
     })?;
@@ -108,7 +108,7 @@ fn explain(issuer: &Issuer, claims: &Value, failure: &ErrorKind) -> Denied {
 }
 
 /// A claim's value in a message.
-pub(super) fn shown(value: &Value) -> String {
+pub(crate) fn shown(value: &Value) -> String {
     quoted(&value.to_string().replace('"', ""))
 }
 

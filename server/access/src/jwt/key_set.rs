@@ -1,9 +1,9 @@
 //! The last known keys of one issuer. A copy in the data directory carries them over a restart.
 
-use super::fetch::blocking;
-use super::issuer::Issuer;
-use super::jwk::{Key, read_keys};
 use crate::caller::Denied;
+use crate::jwt::fetch::blocking;
+use crate::jwt::issuer::Issuer;
+use crate::jwt::jwk::{Key, read_keys};
 use leasehold_convert::ApiError;
 use leasehold_util::{file, secret};
 use leasehold_wire::api::{Concern, Severity};
@@ -23,8 +23,8 @@ const FETCH_PAUSE: Duration = Duration::from_secs(2);
 const MISSED_MAX: usize = 1_024;
 
 #[derive(Debug)]
-pub(super) struct KeySet {
-    pub(super) issuer: Issuer,
+pub(crate) struct KeySet {
+    pub(crate) issuer: Issuer,
     copy: Option<PathBuf>,
     known: RwLock<Known>,
     fetch_now: Notify,
@@ -42,7 +42,7 @@ struct Known {
 }
 
 impl KeySet {
-    pub(super) fn open(issuer: Issuer, data_dir: Option<&Path>) -> Self {
+    pub(crate) fn open(issuer: Issuer, data_dir: Option<&Path>) -> Self {
         let source = format!("{} {}", issuer.url, issuer.keys.as_deref().unwrap_or_default());
         let name = format!(
             "jwt-keys-{}-{:.16}.json",
@@ -57,17 +57,17 @@ impl KeySet {
         Self { issuer, copy, known, fetch_now: Notify::new() }
     }
 
-    pub(super) fn keys(&self) -> Arc<[Key]> {
+    pub(crate) fn keys(&self) -> Arc<[Key]> {
         Arc::clone(&self.known.read().keys)
     }
 
-    pub(super) fn has(&self, fingerprint: &[u8; 32]) -> bool {
+    pub(crate) fn has(&self, fingerprint: &[u8; 32]) -> bool {
         self.known.read().keys.iter().any(|key| key.fingerprint == *fingerprint)
     }
 
     /// A key that was not among `searched` may be new. So the answer is a 503 until the issuer was
     /// asked after that key first came up.
-    pub(super) fn confirm_missing(
+    pub(crate) fn confirm_missing(
         &self,
         searched: &Arc<[Key]>,
         key: [u8; 32],
@@ -86,7 +86,7 @@ impl KeySet {
     }
 
     /// Follows the issuer's keys. It never returns.
-    pub(super) async fn follow(&self) {
+    pub(crate) async fn follow(&self) {
         let mut saved = self.known.read().text.clone();
         loop {
             let failure = self.refresh(&mut saved).await.err();
@@ -139,7 +139,7 @@ impl KeySet {
         Ok(())
     }
 
-    pub(super) fn concern(&self) -> Option<Concern<'static>> {
+    pub(crate) fn concern(&self) -> Option<Concern<'static>> {
         let (known, url) = (self.known.read(), &self.issuer.url);
         let (severity, message) = match (&known.failure, known.keys.is_empty()) {
             (Some(why), false) => (

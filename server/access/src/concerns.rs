@@ -1,8 +1,8 @@
 //! What `attention` says about access.
 
-use super::key_set::KeySet;
-use super::{Access, AccessSettings};
+use crate::jwt::key_set::KeySet;
 use crate::tls::now_ms;
+use crate::{Access, AccessSettings};
 use leasehold_wire::api::{AuthMode, Concern, Severity, Time};
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 const EXPIRY_WARNING_MS: u64 = 4 * 86_400_000;
 
 impl Access {
-    /// Also updates the gauge of the certificate.
-    pub(crate) fn concerns(&self) -> Vec<Concern<'static>> {
+    /// What needs an operator. It also updates the gauge of the certificate.
+    pub fn concerns(&self) -> Vec<Concern<'static>> {
         let AccessSettings { tls, admin, cluster_keys, .. } = &self.settings;
         let failures = [
             tls.as_ref().and_then(|it| it.failure()),

@@ -2,9 +2,9 @@
 //!
 //! `oauth2` speaks the protocol. `openidconnect` would add a second cryptography stack beside `ring`.
 
-use super::fetch::{self, blocking, https_url};
-use super::issuer::{Discovery, Issuer};
 use crate::caller::{Denied, quoted, unauthenticated};
+use crate::jwt::fetch::{self, blocking, https_url};
+use crate::jwt::issuer::{Discovery, Issuer};
 use leasehold_util::file;
 use leasehold_wire::api::{Code, Problem};
 use oauth2::basic::{
@@ -42,7 +42,7 @@ pub struct Oidc {
 
 impl Oidc {
     /// The page that the provider sends the browser back to.
-    pub(super) const CALLBACK: &str = "sign-in-callback";
+    pub(crate) const CALLBACK: &str = "sign-in-callback";
 
     /// A public client that asks for no further scope.
     #[must_use]
@@ -68,15 +68,15 @@ impl Oidc {
 
 /// The random values that tie the provider's answer to one browser's sign-in.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Challenge {
-    pub(super) state: String,
-    pub(super) nonce: String,
+pub(crate) struct Challenge {
+    pub(crate) state: String,
+    pub(crate) nonce: String,
     verifier: String,
-    pub(super) redirect_url: RedirectUrl,
+    pub(crate) redirect_url: RedirectUrl,
 }
 
-pub(super) struct Tokens {
-    pub(super) id_token: String,
+pub(crate) struct Tokens {
+    pub(crate) id_token: String,
     access_token: String,
 }
 
@@ -95,18 +95,18 @@ type Client = oauth2::Client<
     BasicRevocationErrorResponse,
 >;
 
-pub(super) struct Provider {
-    pub(super) settings: Oidc,
+pub(crate) struct Provider {
+    pub(crate) settings: Oidc,
     discovered: tokio::sync::Mutex<Option<(Instant, Result<Discovery, String>)>>,
 }
 
 impl Provider {
-    pub(super) fn new(settings: Oidc) -> Self {
+    pub(crate) fn new(settings: Oidc) -> Self {
         Self { settings, discovered: None.into() }
     }
 
     /// The address that the browser goes to.
-    pub(super) async fn authorize(
+    pub(crate) async fn authorize(
         &self,
         redirect_url: RedirectUrl,
     ) -> Result<(String, Challenge), Denied> {
@@ -132,7 +132,7 @@ impl Provider {
         Ok((url.into(), challenge))
     }
 
-    pub(super) async fn exchange(
+    pub(crate) async fn exchange(
         &self,
         code: &str,
         challenge: &Challenge,
@@ -166,7 +166,7 @@ impl Provider {
     }
 
     /// Many providers give groups and names only here, and not in the ID token.
-    pub(super) async fn user_info(&self, tokens: &Tokens) -> Result<Map<String, Value>, Denied> {
+    pub(crate) async fn user_info(&self, tokens: &Tokens) -> Result<Map<String, Value>, Denied> {
         let Some(url) = self.discovery().await?.userinfo_endpoint else { return Ok(Map::new()) };
         let ca_file = self.settings.issuer.ca_file.clone();
         let text = fetch::get(ca_file, &url, Some(&tokens.access_token)).await.map_err(unusable)?;
@@ -216,7 +216,7 @@ fn explain(error: RequestTokenError<io::Error, BasicErrorResponse>) -> Denied {
     )
 }
 
-pub(super) fn unusable(why: impl std::fmt::Display) -> Denied {
+pub(crate) fn unusable(why: impl std::fmt::Display) -> Denied {
     let cure = "Try again, or sign in with a secret";
     let detail = format!("the identity provider of --oidc-issuer cannot be used: {why}. {cure}");
     Box::new(Problem::new(503, Code::NotReady, detail))

@@ -1,10 +1,12 @@
 //! Finds the credential of a JSON web token: that of its subject, or else a rule that it meets.
 
-use super::credentials::{Credentials, Proof};
-use super::jwt::{self, Verified, shown};
-use super::{Access, claims};
+use crate::Access;
 use crate::caller::{Anchor, Caller, Denied, unauthenticated};
+use crate::credentials::{Credentials, Proof};
+use crate::jwt::claims;
+use crate::jwt::verify::{self, Verified, shown};
 use crate::tls::now_ms;
+use leasehold_convert::ApiError;
 use leasehold_core::Principal;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -15,10 +17,10 @@ const REMEMBERED_MAX: usize = 16_384;
 const CLAIMS_SHOWN_MAX: usize = 4;
 
 impl Access {
-    pub(super) fn by_token(&self, token: &str, hash: [u8; 32]) -> Result<Caller, Denied> {
+    pub(crate) fn by_token(&self, token: &str, hash: [u8; 32]) -> Result<Caller, Denied> {
         if self.settings.auth == leasehold_wire::api::AuthMode::Off {
             // The cluster is closed, and the client should ask a member that knows the issuers.
-            return Err(leasehold_convert::ApiError::not_ready(
+            return Err(ApiError::not_ready(
                 "a restart with --auth required and JWT issuers, without which it cannot verify a \
                  JWT; use another node",
             )
@@ -29,7 +31,7 @@ impl Access {
         if let Some(caller) = remembered.filter(|it| self.check_proof(it).is_ok()) {
             return Ok(caller);
         }
-        let verified = jwt::verify(jwt::choose(&self.key_sets, token)?, token)?;
+        let verified = verify::verify(verify::choose(&self.key_sets, token)?, token)?;
         let caller = self.by_claims(&all, &verified)?.until(verified.until_ms());
         let mut remembered = all.by_token.write();
         if remembered.len() >= REMEMBERED_MAX {
@@ -39,7 +41,7 @@ impl Access {
         Ok(caller)
     }
 
-    pub(super) fn by_claims(
+    pub(crate) fn by_claims(
         &self,
         all: &Credentials,
         token: &Verified<'_>,

@@ -1,13 +1,14 @@
 //! Single sign-on for the dashboard. A signed cookie carries a sign-in from its start to the
 //! callback, so the two may reach different nodes.
 
-use super::issuer::Issuer;
-use super::jwt::{self, Verified};
-use super::provider::{Challenge, Oidc, Provider, Tokens, unusable};
-use super::{Access, claims};
+use super::Browser;
+use crate::Access;
+use crate::browser::provider::{Challenge, Oidc, Provider, Tokens, unusable};
 use crate::caller::{Caller, Denied, quoted, unauthenticated};
+use crate::jwt::claims;
+use crate::jwt::issuer::Issuer;
+use crate::jwt::verify::{self, Verified};
 use crate::tls::now_ms;
-use actix_web::http::header::{HOST, HeaderMap, HeaderValue};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use oauth2::RedirectUrl;
 use parking_lot::Mutex;
@@ -31,7 +32,7 @@ const FINISHED_MAX: usize = 4_096;
 const KEYS_WITHIN: Duration = Duration::from_secs(8);
 const KEYS_CHECKED_EVERY: Duration = Duration::from_millis(200);
 
-pub(super) struct Sso {
+pub(crate) struct Sso {
     provider: Provider,
     /// The source of each sign-in that waits for the provider.
     seats: Mutex<Vec<Option<IpAddr>>>,
@@ -61,13 +62,17 @@ struct Begun {
 }
 
 /// Where the browser goes on to, with these `Set-Cookie` values.
-pub(crate) struct Onward {
-    pub(crate) to: String,
-    pub(crate) cookies: Vec<HeaderValue>,
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Onward {
+    /// The address.
+    pub to: String,
+    /// The `Set-Cookie` values.
+    pub cookies: Vec<String>,
 }
 
 impl Sso {
-    pub(super) fn new(settings: Oidc) -> Self {
+    pub(crate) fn new(settings: Oidc) -> Self {
         Self {
             provider: Provider::new(settings),
             seats: Mutex::default(),
@@ -90,24 +95,25 @@ impl Sso {
 
 impl Access {
     /// `None` without single sign-on. The provider checks it against those that are registered.
-    pub(crate) fn redirect_url(&self, headers: &HeaderMap) -> Option<String> {
+    pub fn redirect_url(&self, browser: &Browser) -> Option<String> {
         let configured = &self.sso.as_ref()?.provider.settings.redirect_urls;
-        let host = headers.get(HOST).and_then(|it| it.to_str().ok()).unwrap_or_default();
+        let host = &browser.host;
         let is_here =
             |url: &&String| url.split('/').nth(2).is_some_and(|it| it.eq_ignore_ascii_case(host));
-        let scheme = if self.is_https(headers) { "https" } else { "http" };
+        let scheme = if self.is_https(browser) { "https" } else { "http" };
         let chosen = configured.iter().find(is_here).or(configured.first()).cloned();
         Some(chosen.unwrap_or_else(|| format!("{scheme}://{host}/ui/{}", Oidc::CALLBACK)))
     }
 
-    pub(crate) async fn begin_sso(
+    /// Sends the browser to the provider. After the sign-in it returns to `next`.
+    pub async fn begin_sso(
         &self,
         source: Option<IpAddr>,
-        headers: &HeaderMap,
+        browser: &Browser,
         next: &str,
     ) -> Result<Onward, Denied> {
         let (sso, _seat) = self.sso_seat(source)?;
-        let redirect_url = RedirectUrl::new(self.redirect_url(headers).unwrap_or_default())
+        let redirect_url = RedirectUrl::new(self.redirect_url(browser).unwrap_or_default())
             .map_err(|_| {
                 refuse(
                     "the request has no usable Host header to build the OIDC redirect URL from: \
@@ -126,15 +132,15 @@ impl Access {
     }
 
     /// `answer` is the provider's code, or its error.
-    pub(crate) async fn finish_sso(
+    pub async fn finish_sso(
         &self,
         source: Option<IpAddr>,
-        headers: &HeaderMap,
+        browser: &Browser,
         state: &str,
         answer: Result<&str, &str>,
     ) -> Result<Onward, Denied> {
         let (sso, _seat) = self.sso_seat(source)?;
-        let Begun { challenge, next, .. } = self.begun(headers, state)?;
+        let Begun { challenge, next, .. } = self.begun(browser, state)?;
         let code = answer.map_err(|error| {
             let cure = "Check --oidc-scopes, and that the provider lets you use this application";
             refuse(format!(
@@ -173,9 +179,9 @@ impl Access {
     }
 
     /// Only the browser that began a sign-in can finish it.
-    fn begun(&self, headers: &HeaderMap, state: &str) -> Result<Begun, Denied> {
+    fn begun(&self, browser: &Browser, state: &str) -> Result<Begun, Denied> {
         let cookie = self.cookie(COOKIE);
-        let text = cookie.find(headers).and_then(|value| cookie.verify(value));
+        let text = cookie.find(browser).and_then(|value| cookie.verify(value));
         let begun =
             text.and_then(|text| serde_json::from_slice::<Begun>(&BASE64.decode(text).ok()?).ok());
         match begun {
@@ -204,7 +210,7 @@ impl Access {
         // The code is spent, so the browser cannot retry while a new key is fetched.
         let began = Instant::now();
         let verified = loop {
-            match jwt::verify(set, token) {
+            match verify::verify(set, token) {
                 Err(why) if why.status == 503 && began.elapsed() < KEYS_WITHIN => {}
                 verified => break verified?,
             }

@@ -4,16 +4,18 @@ use leasehold_convert::from_wire::Sender;
 use leasehold_core::command;
 use leasehold_core::{ClientId, Principal, Scope};
 use leasehold_node::Operator;
-pub(crate) use leasehold_wire::api::Role;
-use leasehold_wire::api::{Code, CycleStep, Problem};
+use leasehold_wire::api::{Code, CycleStep, Problem, Role};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Deref;
 use std::sync::Arc;
 
 /// What a route requires of its caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Permission {
+#[non_exhaustive]
+pub enum Permission {
+    /// Anybody may call it.
     None,
+    /// See locks and their history.
     Read,
     /// Acquire, renew and release.
     Lock,
@@ -25,7 +27,7 @@ pub(crate) enum Permission {
 
 impl Permission {
     /// The least role that has it.
-    pub(crate) fn role(self) -> Option<Role> {
+    pub fn role(self) -> Option<Role> {
         match self {
             Self::None => None,
             Self::Read => Some(Role::Viewer),
@@ -37,7 +39,7 @@ impl Permission {
 }
 
 /// A 401 or a 403, or the 503 of a node that cannot tell.
-pub(crate) type Denied = Box<Problem<'static>>;
+pub type Denied = Box<Problem<'static>>;
 
 pub(crate) fn unauthenticated(reason: &'static str, detail: impl Into<String>) -> Denied {
     let problem = Problem::new(401, Code::Unauthenticated, detail.into());
@@ -49,7 +51,7 @@ fn forbidden(reason: &'static str, detail: String) -> Denied {
 }
 
 /// A stranger's text in a message.
-pub(crate) fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     /// Enough to recognise a value, and too little to flood a log.
     const SHOWN_CHARS: usize = 200;
 
@@ -60,12 +62,15 @@ pub(crate) fn quoted(text: &str) -> String {
 
 /// What a credential stands for.
 #[derive(Debug, Clone)]
-pub(crate) struct Identity {
-    pub(crate) principal: Principal,
-    pub(crate) role: Role,
-    pub(crate) scope: Scope,
-    /// It includes `scope`.
-    pub(crate) read_scope: Scope,
+pub struct Identity {
+    /// The owner of its grants.
+    pub principal: Principal,
+    /// What it may do.
+    pub role: Role,
+    /// The resources that it may change.
+    pub scope: Scope,
+    /// The resources that it may read. They include `scope`.
+    pub read_scope: Scope,
     pub(crate) basis: Basis,
 }
 
@@ -89,14 +94,21 @@ impl Identity {
         Self { principal, role: Role::Admin, scope, read_scope, basis }
     }
 
-    pub(crate) fn credential(&self) -> Option<&str> {
+    /// The id of its credential, if it has one.
+    pub fn credential(&self) -> Option<&str> {
         match &self.basis {
             Basis::File(id) | Basis::Stored(id) => Some(id),
             Basis::Trust | Basis::Stranger(_) => None,
         }
     }
 
-    pub(crate) fn may(&self, permission: Permission) -> Result<(), Denied> {
+    /// Whether an admin can revoke or replace its credential through the API.
+    pub fn is_revocable(&self) -> bool {
+        matches!(self.basis, Basis::Stored(_))
+    }
+
+    /// Whether its role has the permission.
+    pub fn may(&self, permission: Permission) -> Result<(), Denied> {
         let Some(needed) = permission.role() else { return Ok(()) };
         match &self.basis {
             Basis::Stranger(why) => Err(why.clone()),
@@ -113,7 +125,7 @@ impl Identity {
     }
 
     /// A stream keeps the rights that it was opened with, so its client has to open it again.
-    pub(crate) fn has_rights_of(&self, before: &Self) -> Result<(), Denied> {
+    pub fn has_rights_of(&self, before: &Self) -> Result<(), Denied> {
         if (self.role, &self.scope, &self.read_scope)
             == (before.role, &before.scope, &before.read_scope)
         {
@@ -128,20 +140,17 @@ impl Identity {
     }
 
     /// Whether it may take or end the lock of a resource, as far as its role allows that.
-    pub(crate) fn may_change(&self, resource: &str) -> Result<(), Denied> {
+    pub fn may_change(&self, resource: &str) -> Result<(), Denied> {
         self.within(&self.scope, self.scope.covers(resource), || quoted(resource))
     }
 
-    pub(crate) fn may_read(&self, resource: &str) -> Result<(), Denied> {
+    /// Whether it may see the lock of a resource.
+    pub fn may_read(&self, resource: &str) -> Result<(), Denied> {
         self.within(&self.read_scope, self.read_scope.covers(resource), || quoted(resource))
     }
 
     /// Refuses a filter that can match nothing in its scope: an empty answer would mislead.
-    pub(crate) fn may_search(
-        &self,
-        prefix: Option<&str>,
-        domain: Option<&str>,
-    ) -> Result<(), Denied> {
+    pub fn may_search(&self, prefix: Option<&str>, domain: Option<&str>) -> Result<(), Denied> {
         let below = domain
             .filter(|it| *it != leasehold_core::name::DEFAULT_DOMAIN)
             .map(|it| format!("{it}/"));
@@ -150,13 +159,14 @@ impl Identity {
         })
     }
 
-    pub(crate) fn may_read_domain(&self, domain: &str) -> Result<(), Denied> {
+    /// Whether it may see all of a domain.
+    pub fn may_read_domain(&self, domain: &str) -> Result<(), Denied> {
         let what = || format!("the whole domain {}", quoted(domain));
         self.within(&self.read_scope, self.read_scope.covers_domain(domain), what)
     }
 
     /// Refuses, unless `is_within`, with the name of what `scope` lacks.
-    pub(crate) fn within(
+    pub fn within(
         &self,
         scope: &Scope,
         is_within: bool,
@@ -176,17 +186,20 @@ impl Identity {
     }
 
     /// A cycle of waits may lead through the locks of others.
-    pub(crate) fn hide_foreign(&self, cycle: Option<&mut Vec<CycleStep<'_>>>) {
+    pub fn hide_foreign(&self, cycle: Option<&mut Vec<CycleStep<'_>>>) {
         for step in cycle.into_iter().flatten().filter(|it| !self.read_scope.covers(&it.resource)) {
             *step = CycleStep::new("(hidden)", "(hidden)");
         }
     }
 }
 
+/// The sender of one request.
 #[derive(Debug, Clone)]
-pub(crate) struct Caller {
-    pub(crate) identity: Arc<Identity>,
-    pub(crate) source: Option<SocketAddr>,
+pub struct Caller {
+    /// Shared by the requests of one credential.
+    pub identity: Arc<Identity>,
+    /// Where the request came from.
+    pub source: Option<SocketAddr>,
     /// When its credential ends, or the token, certificate or session that proved it.
     pub(crate) until_ms: Option<u64>,
     /// Only the node that has checked the certificate or the token knows it.
@@ -218,11 +231,34 @@ impl From<Identity> for Caller {
 
 impl Caller {
     /// The caller without a credential, where none is required. It may do everything.
-    pub(crate) fn anonymous() -> Self {
+    pub fn anonymous() -> Self {
         Identity::new(Principal::anonymous(), Basis::Trust).into()
     }
 
-    pub(crate) fn stranger(why: Denied) -> Self {
+    /// The service itself, or a node that has shown the cluster key.
+    pub fn service() -> Self {
+        Identity::new(Principal::service(), Basis::Trust).into()
+    }
+
+    /// The same caller at this address.
+    #[must_use]
+    pub fn at(self, source: Option<SocketAddr>) -> Self {
+        Self { source, ..self }
+    }
+
+    /// The same caller, without the end of its JWT, certificate or session.
+    #[must_use]
+    pub fn without_expiry(self) -> Self {
+        Self { until_ms: None, ..self }
+    }
+
+    /// Whether it has shown a certificate or a JWT to this node.
+    pub fn has_anchor(&self) -> bool {
+        self.anchor.is_some()
+    }
+
+    /// A caller that was refused. It may use only the routes that need no permission.
+    pub fn stranger(why: Denied) -> Self {
         let (scope, read_scope, basis) = (Scope::of([]), Scope::of([]), Basis::Stranger(why));
         Identity { principal: Principal::anonymous(), role: Role::Viewer, scope, read_scope, basis }
             .into()
@@ -238,16 +274,18 @@ impl Caller {
         Self { until_ms: Some(self.until_ms.map_or(until_ms, |own| own.min(until_ms))), ..self }
     }
 
-    pub(crate) fn sender(&self) -> Sender<'_> {
+    /// The caller for the validation of its request.
+    pub fn sender(&self) -> Sender<'_> {
         Sender::new(&self.principal, self.address())
     }
 
-    pub(crate) fn address(&self) -> Option<IpAddr> {
+    /// Its IP address, with IPv4 in its own form.
+    pub fn address(&self) -> Option<IpAddr> {
         self.source.map(|source| source.ip().to_canonical())
     }
 
     /// The caller for an audit record.
-    pub(crate) fn operator(&self, reason: Arc<str>) -> Operator {
+    pub fn operator(&self, reason: Arc<str>) -> Operator {
         let source = match self.source {
             // A proxy names no port.
             Some(from) if from.port() == 0 => from.ip().to_string(),
@@ -258,7 +296,7 @@ impl Caller {
     }
 
     /// The caller for the core's ownership checks.
-    pub(crate) fn acting_for(&self, client: Option<ClientId>) -> command::Caller {
+    pub fn acting_for(&self, client: Option<ClientId>) -> command::Caller {
         command::Caller { principal: self.principal.clone(), client }
     }
 }

@@ -1,0 +1,9 @@
+//! JSON web tokens: their check, their issuers' keys, and whom they identify.
+
+mod callers;
+pub(crate) mod claims;
+pub(crate) mod fetch;
+pub(crate) mod issuer;
+mod jwk;
+pub(crate) mod key_set;
+pub(crate) mod verify;

@@ -1,0 +1,248 @@
+//! Creates, replaces and revokes credentials.
+
+use super::{Changed, new_credential};
+use crate::caller::{Caller, quoted};
+use crate::credentials::{Credentials, SIGN_OUT_KEYS, Stored};
+use crate::{Access, AccessSettings};
+use leasehold_convert::{ApiError, from_wire};
+use leasehold_core::{Command, Scope};
+use leasehold_node::{CREDENTIAL_KEYS, CatalogAudit, Operator};
+use leasehold_wire::api::{
+    Code, CreateCredential, Credential, CredentialCreated, CredentialKind, CredentialRevoked,
+    Invalid, Problem,
+};
+
+/// Every node reads all of them after each change.
+const CREDENTIALS_MAX: usize = 4_096;
+
+impl Access {
+    /// A repeat with the same subject or hash returns what the first has made.
+    pub async fn create_credential(
+        &self,
+        caller: &Caller,
+        wanted: &CreateCredential,
+    ) -> Result<Changed<CredentialCreated>, ApiError> {
+        self.own_credential(caller)?;
+        let reason = from_wire::reason_or_none(wanted.reason.as_deref())?;
+        let settings = &self.settings;
+        let (mut stored, mut secret) = new_credential::read(wanted, &settings.issuers, caller)?;
+        let mut action = "create_credential";
+        if let Some(id) = &wanted.replace {
+            let names_proof = secret.take().is_none();
+            stored = replacement(self.stored_as(id).await?, stored, wanted, names_proof)?;
+            action = "replace_credential";
+        }
+        let is_of_further_issuer =
+            stored.credential.issuer.as_deref().is_some_and(|it| Some(it) != settings.jwt_issuer());
+        if is_of_further_issuer || wanted.replace.is_some() || !wanted.claims.is_empty() {
+            self.node.check_level(Command::FIFTH)?;
+        }
+        let mut credential = stored.credential.clone();
+        let audit = audit(caller.operator(reason), action, &credential);
+        let changed = self.change(caller, Some(audit), |all| {
+            if let Some(id) = &wanted.replace {
+                all.by_id.get(id).ok_or_else(|| not_stored(id))?;
+            } else if let Some(earlier) = check_new(all, &stored, wanted)? {
+                credential = earlier.clone();
+                return Ok(Vec::new());
+            }
+            let key = format!("{CREDENTIAL_KEYS}{}", credential.id);
+            Ok(vec![(key, Some(stored.write(settings.jwt_issuer())))])
+        });
+        let (revision, _) = changed.await?;
+        let warnings = warnings(settings, &credential);
+        Ok(Changed { value: CredentialCreated::new(credential, secret), revision, warnings })
+    }
+
+    async fn stored_as(&self, id: &str) -> Result<Stored, ApiError> {
+        let id = checked_id("replace", id)?;
+        let catalog = self.node.read_catalog().await?.value;
+        let bytes = catalog.get(&format!("{CREDENTIAL_KEYS}{id}"));
+        let mut stored =
+            bytes.and_then(|bytes| Stored::read(bytes)).ok_or_else(|| not_stored(&id))?;
+        stored.default_issuer(self.credentials().first_issuer.as_deref());
+        Ok(stored)
+    }
+
+    /// `operator` names the caller and its reason for the audit.
+    pub async fn revoke_credential(
+        &self,
+        caller: &Caller,
+        id: &str,
+        operator: impl FnOnce() -> Result<Operator, Invalid>,
+    ) -> Result<Changed<CredentialRevoked>, ApiError> {
+        self.own_credential(caller)?;
+        let id = checked_id("id", id)?;
+        self.node.read_catalog().await?;
+        let known = self.credentials();
+        let operator = operator()?;
+        let (gone, _) = known.by_id.get(&id).ok_or_else(|| not_stored(&id))?;
+        let audit = audit(operator, "revoke_credential", gone);
+        let keys = [CREDENTIAL_KEYS, SIGN_OUT_KEYS].map(|kind| (format!("{kind}{id}"), None));
+        let changed = self.change(caller, Some(audit), |all| {
+            all.by_id.get(&id).map(|_| keys.into()).ok_or_else(|| not_stored(&id))
+        });
+        let (revision, missing_nodes) = changed.await?;
+        let has_rules = known
+            .by_id
+            .values()
+            .any(|(it, _)| it.id != id && !it.claims.is_empty() && it.issuer == gone.issuer);
+        let warning = has_rules.then(|| {
+            "JWTs that used the revoked credential may still be accepted through a claim rule of \
+         their issuer: see `credential list`"
+                .to_owned()
+        });
+        let warnings = Vec::from_iter(warning);
+        Ok(Changed { value: CredentialRevoked { id, missing_nodes }, revision, warnings })
+    }
+}
+
+/// Returns the credential that an earlier, equal request has made.
+fn check_new<'a>(
+    all: &'a Credentials,
+    stored: &Stored,
+    wanted: &CreateCredential,
+) -> Result<Option<&'a Credential>, ApiError> {
+    let mut stored = stored.clone();
+    stored.default_issuer(all.first_issuer.as_deref());
+    let new = &stored.credential;
+    let same =
+        stored.proof().and_then(|proof| all.by_id.get(all.by_proof.get(&proof)?.credential()?));
+    if let Some((old, _)) = same {
+        let id = &old.id;
+        let differs = || {
+            conflict(format!(
+                "the credential {id} already has this secret, subject or claims: change it with \
+                 --replace {id}"
+            ))
+        };
+        return is_repeat(old, new, wanted).then_some(Some(old)).ok_or_else(differs);
+    }
+    let is_namesake = |old: &Credential| {
+        old.principal == new.principal
+            && old.issuer.as_ref().zip(new.issuer.as_ref()).is_some_and(|(a, b)| a != b)
+    };
+    if wanted.principal.is_none()
+        && let Some((old, _)) = all.by_id.values().find(|(old, _)| is_namesake(old))
+    {
+        let (id, principal) = (&old.id, quoted(&old.principal));
+        return Err(conflict(format!(
+            "the credential {id} of another issuer already has the principal {principal}: revoke \
+             that credential, or choose another principal"
+        )));
+    }
+    if all.by_id.len() >= CREDENTIALS_MAX {
+        return Err(conflict(format!(
+            "there are {CREDENTIALS_MAX} credentials, which is the limit: revoke one"
+        )));
+    }
+    Ok(None)
+}
+
+/// It keeps the id and the proof, so that sessions and waits go on as far as the new rights allow.
+fn replacement(
+    mut old: Stored,
+    new: Stored,
+    wanted: &CreateCredential,
+    names_proof: bool,
+) -> Result<Stored, ApiError> {
+    if names_proof && new.proof() != old.proof() {
+        let id = &old.credential.id;
+        return Err(conflict(format!(
+            "the credential {id} has a different secret, subject or claims, and --replace cannot \
+             change those: create a new credential, and then revoke {id}"
+        )));
+    }
+    if wanted.principal.is_some() && !old.credential.claims.is_empty() {
+        return Err(new_credential::principal_of_rule().into());
+    }
+    if wanted.scopes.is_empty() && !old.credential.scopes.is_empty() && !wanted.unscoped {
+        let scopes = quoted(&old.credential.scopes.join(", "));
+        let problem = format!(
+            "is required, because the credential being replaced has the scopes {scopes}: repeat \
+             them, or allow all resources with `unscoped`"
+        );
+        return Err(Invalid::field("scopes", problem, "the whole new scope").into());
+    }
+    // Its age decides between equal rules, so `created_at` stays too.
+    let kept = &mut old.credential;
+    kept.role = new.credential.role;
+    kept.scopes = new.credential.scopes;
+    kept.read_scopes = new.credential.read_scopes;
+    kept.expires_at = new.credential.expires_at;
+    kept.created_by = new.credential.created_by;
+    if let Some(principal) = &wanted.principal {
+        kept.principal.clone_from(principal);
+    }
+    Ok(old)
+}
+
+fn checked_id(field: &'static str, text: &str) -> Result<String, Invalid> {
+    if text.starts_with("lhs_") {
+        return Err(Invalid::field(
+            field,
+            "must be a credential's id, but is a secret",
+            "an id, as `whoami` shows it",
+        ));
+    }
+    from_wire::catalog_name(field, text)
+}
+
+fn not_stored(id: &str) -> ApiError {
+    let is_file = id.starts_with("file-");
+    let advice = if is_file { ": change the node's --admin-credential-file" } else { "" };
+    Problem::new(404, Code::NotFound, format!("there is no stored credential {id}{advice}")).into()
+}
+
+/// The audit outlives the credential, so it says what that permitted.
+fn audit(operator: Operator, action: &str, credential: &Credential) -> CatalogAudit {
+    let Credential { id, principal, role, scopes, .. } = credential;
+    let who = match &credential.claims[..] {
+        [] => principal.clone(),
+        claims => format!("{principal} with {:.200}", claims.join(" and ")),
+    };
+    let scope =
+        if scopes.is_empty() { Scope::default() } else { Scope::of(scopes.iter().cloned()) };
+    let target = format!("{id} ({who}: {role} of {:.400})", scope.to_string());
+    CatalogAudit { operator, action: action.into(), target: target.into() }
+}
+
+fn conflict(detail: String) -> ApiError {
+    Problem::new(409, Code::Conflict, detail).into()
+}
+
+fn is_repeat(old: &Credential, new: &Credential, wanted: &CreateCredential) -> bool {
+    let life = |it: &Credential| it.expires_at.map(|end| end.0.saturating_sub(it.created_at.0));
+    (old.role, &old.scopes, &old.read_scopes, life(old))
+        == (new.role, &new.scopes, &new.read_scopes, life(new))
+        && wanted.principal.as_ref().is_none_or(|principal| *principal == old.principal)
+        && old.expires_at.is_none_or(|end| end > new.created_at)
+}
+
+fn warnings(settings: &AccessSettings, credential: &Credential) -> Vec<String> {
+    let lacks = match credential.kind {
+        CredentialKind::Jwt if settings.issuers.is_empty() => Some("--jwt-issuer"),
+        CredentialKind::Certificate
+            if !settings.tls.as_ref().is_some_and(|tls| tls.get().has_client_ca()) =>
+        {
+            Some("--tls-client-ca")
+        }
+        _ => None,
+    };
+    let bare = credential
+        .scopes
+        .iter()
+        .chain(&credential.read_scopes)
+        .filter(|scope| !scope.contains('/'));
+    let bare = bare.map(|scope| {
+        format!(
+            "the scope `{scope}` covers only the one resource with that name: `{scope}/` covers \
+             everything below it"
+        )
+    });
+    lacks
+        .map(|flag| format!("the credential cannot be used until the nodes have {flag}"))
+        .into_iter()
+        .chain(bare)
+        .collect()
+}

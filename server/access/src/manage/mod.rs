@@ -1,0 +1,122 @@
+//! Changes of access. Each is a write to the replicated catalog.
+
+mod credentials;
+mod new_credential;
+mod required_auth;
+mod sign_out;
+
+use crate::Access;
+use crate::caller::{Basis, Caller, Denied, unauthenticated};
+use crate::credentials::Credentials;
+use crate::tls::now_ms;
+use leasehold_convert::ApiError;
+use leasehold_node::{CatalogAudit, Topic};
+use leasehold_wire::api::{AuthMode, Credential};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a change waits for members that answer and lag.
+const SETTLED_WITHIN: Duration = Duration::from_secs(2);
+
+/// Keys of the catalog with their new values. `None` removes a key.
+type Writes = Vec<(String, Option<Vec<u8>>)>;
+
+/// The result of a change.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Changed<T> {
+    /// The body of the answer.
+    pub value: T,
+    /// The revision of the change.
+    pub revision: u64,
+    /// What the caller may not have intended.
+    pub warnings: Vec<String>,
+}
+
+/// The replicated credentials in one version of the catalog.
+#[derive(Debug)]
+pub struct StoredCredentials(Arc<Credentials>);
+
+impl StoredCredentials {
+    /// The version of the catalog.
+    pub fn version(&self) -> u64 {
+        self.0.version
+    }
+
+    /// Each credential with the caller that it stands for, in the order of their ids.
+    pub fn all(&self) -> impl ExactSizeIterator<Item = &(Credential, Caller)> {
+        self.0.by_id.values()
+    }
+
+    /// Those that have not expired.
+    pub fn live(&self) -> impl Iterator<Item = &(Credential, Caller)> {
+        let now = now_ms();
+        self.all().filter(move |(_, caller)| caller.until_ms.is_none_or(|end| end > now))
+    }
+}
+
+impl Access {
+    /// The credentials that this node has applied.
+    pub fn stored_credentials(&self) -> StoredCredentials {
+        StoredCredentials(self.credentials())
+    }
+
+    /// The id of the caller's credential. An anonymous caller must not make one that outlasts its mode.
+    pub fn own_credential<'a>(&self, caller: &'a Caller) -> Result<&'a str, Denied> {
+        caller.credential().ok_or_else(|| {
+        let detail = match self.mode() {
+            AuthMode::Off => "this node checks no credentials: start it with --auth required or --auth transitional",
+            _ => "this request needs a credential, such as the secret in the node's \
+                --admin-credential-file",
+        };
+        unauthenticated("missing", detail)
+    })
+    }
+
+    /// Writes what `rule` makes of the newest credentials, and waits until the members have it. Returns
+    /// the revision, and the members that have not confirmed it.
+    async fn change(
+        &self,
+        caller: &Caller,
+        audit: Option<CatalogAudit>,
+        rule: impl FnOnce(&Credentials) -> Result<Writes, ApiError>,
+    ) -> Result<(u64, Vec<u64>), ApiError> {
+        self.check_level()?;
+        let lock = self.node.lock_catalog().await?;
+        let mut revision = self.node.read_catalog().await?.revision;
+        let all = self.credentials();
+        // It may have been revoked while its request was on the way.
+        if matches!(&caller.basis, Basis::Stored(id) if !all.by_id.contains_key(id)) {
+            return Err(unauthenticated("unknown", "the credential is revoked").into());
+        }
+        if let Some((_, now)) = caller.credential().and_then(|id| all.by_id.get(id)) {
+            now.has_rights_of(caller)?;
+        }
+        let writes: Vec<_> = rule(&all)?
+            .into_iter()
+            .map(|(key, value)| (key.into(), value.map(Into::into)))
+            .collect();
+        if !writes.is_empty() {
+            revision = lock.write(all.version, Vec::new(), writes, audit).await?;
+        }
+        Ok((revision, self.members_behind().await))
+    }
+
+    /// Waits for the members that answer and lag. Returns those that have not confirmed this node's catalog.
+    async fn members_behind(&self) -> Vec<u64> {
+        let version = self.node.catalog_version();
+        let began = Instant::now();
+        loop {
+            let reports = self.node.reports(Topic::Catalog, Vec::new()).await.into_iter();
+            let versions = reports.map(|(id, bytes)| {
+                (id, bytes.and_then(|it| serde_json::from_slice::<u64>(&it).ok()))
+            });
+            let behind: Vec<_> = versions.filter(|(_, theirs)| *theirs < Some(version)).collect();
+            if behind.iter().all(|(_, theirs)| theirs.is_none()) || began.elapsed() > SETTLED_WITHIN
+            {
+                return behind.into_iter().map(|(id, _)| id).collect();
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+}
