@@ -25,6 +25,6 @@ pub mod sandbox;
 pub use catalog::{Author, Catalog, Change, Rank, Writes};
 pub use engine::{
     Chain, Inquiry, Lacks, Occasion, Options, Policies, Question, Redaction, Ruling, Survey, Terms,
-    add_states, hash_form,
+    add_states,
 };
 pub use refusal::Refusal;

@@ -4,16 +4,14 @@ use crate::answer::Answered;
 use crate::forward::Forwarder;
 use crate::gate::Gate;
 use crate::judge::Judge;
-use crate::metrics::{Metrics, Operations};
+use crate::metrics::Metrics;
 use crate::policies::Host;
 use crate::request::{Request, accept};
 use crate::route::{self, Found, Route, Serves};
 use crate::scope_counts::Counts;
 use crate::settings::Settings;
 use crate::span::{SpanSink, Spans};
-use crate::stale::StaleHolders;
 use crate::teams::Teams;
-use crate::telemetry::Telemetry;
 use crate::watchdog::Watchdog;
 use actix_http::RequestHead;
 use futures_util::future::BoxFuture;
@@ -21,6 +19,7 @@ use leasehold_access::Access;
 use leasehold_convert::ApiError;
 use leasehold_core::Limits;
 use leasehold_node::Node;
+use leasehold_statistics::Statistics;
 use leasehold_wire::api::Setting;
 use prometheus::Registry;
 use std::fmt;
@@ -54,8 +53,7 @@ pub(crate) struct App {
     pub(crate) teams: Teams,
     pub(crate) judge: Judge,
     pub(crate) policies: Arc<Host>,
-    pub(crate) telemetry: Telemetry,
-    pub(crate) stale_holders: StaleHolders,
+    pub(crate) statistics: Arc<Statistics>,
     pub(crate) scope_counts: Counts,
     pub(crate) spans: Spans,
     pub(crate) forwarder: Arc<dyn Forwarder>,
@@ -71,7 +69,7 @@ impl App {
     pub(crate) fn new(parts: Parts, table: &'static [Row]) -> prometheus::Result<Self> {
         let Parts { settings, node, registry, list_settings, spans } = parts;
         let metrics = Metrics::new(&registry)?;
-        let telemetry = Telemetry::new(node.clone(), Operations::new(&registry)?);
+        let statistics = Arc::new(Statistics::new(node.clone(), &registry)?);
         let policies = Arc::new(Host::new(node.clone(), &settings, &registry)?);
         let gate = Gate::new(node.clone(), &settings, &metrics);
         let access = Arc::new(Access::new(node.clone(), &settings.access, &registry)?);
@@ -80,14 +78,13 @@ impl App {
             teams: Teams::new(node.clone(), Arc::clone(&access), &gate, &settings),
             gate,
             access,
-            judge: Judge::new(node.clone(), &policies, &telemetry.recorder, &metrics),
-            stale_holders: StaleHolders::new(node.clone(), &registry)?,
+            judge: Judge::new(node.clone(), &policies, &statistics, &metrics),
             scope_counts: Counts::default(),
             spans: Spans::new(spans, &settings),
             forwarder: Arc::new(node.clone()),
             node,
             policies,
-            telemetry,
+            statistics,
             settings,
             metrics,
             registry,

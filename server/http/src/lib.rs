@@ -48,10 +48,8 @@ mod scope_counts;
 mod server;
 mod settings;
 mod span;
-mod stale;
 mod table;
 mod teams;
-mod telemetry;
 #[cfg(test)]
 mod testing;
 mod trace;

@@ -10,6 +10,7 @@ pub mod group;
 pub mod loader;
 #[cfg(feature = "metrics")]
 pub mod metrics;
+pub mod name_form;
 #[cfg(feature = "tls")]
 pub mod pem;
 pub mod reload;

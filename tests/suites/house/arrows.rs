@@ -127,23 +127,14 @@ fn plain_cargo_test_covers_every_crate() {
 /// Otherwise each change of the server would compile these tests again.
 #[test]
 fn the_suites_link_no_part_of_a_node() {
-    let node = [
-        "",
-        "-core",
-        "-gate",
-        "-node",
-        "-convert",
-        "-access",
-        "-http",
-        "-web",
-        "-policy-host",
-        "-cli",
-    ];
+    let node = "leasehold leasehold-access leasehold-cli leasehold-convert leasehold-core \
+        leasehold-evaluation leasehold-gate leasehold-http leasehold-node leasehold-policy-host \
+        leasehold-statistics leasehold-web";
     let linked = ["leasehold-suites", "leasehold-house", "leasehold-harness"];
     for package in packages().iter().filter(|it| linked.iter().any(|name| it["name"] == *name)) {
         for dependency in package["dependencies"].as_array().expect("a list of dependencies") {
             let name = &dependency["name"];
-            let is_of_node = node.iter().any(|part| *name == format!("leasehold{part}"));
+            let is_of_node = node.split(' ').any(|part| name == part);
             assert!(!is_of_node, "{} must not name {name}", package["name"]);
         }
     }

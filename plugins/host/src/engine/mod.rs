@@ -21,7 +21,6 @@ mod tally;
 mod tests;
 
 pub use chain::{Chain, Terms};
-pub use likeness::hash_form;
 pub use link::Ruling;
 pub use question::{Occasion, Question};
 pub use recording::Redaction;

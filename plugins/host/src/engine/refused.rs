@@ -1,7 +1,8 @@
 //! Whom a binding or a back-test refuses: one row for each caller and reason.
 
-use super::likeness::{ANY, Crowd, Likeness, common_name, hash};
+use super::likeness::{Crowd, Likeness, hash};
 use super::recording::REDACTED;
+use leasehold_util::name_form::{ANY, common_name};
 use leasehold_wire::api::RefusedRequest;
 use std::cmp::Reverse;
 

@@ -3,7 +3,6 @@
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::request::{Request, head, ignored};
-use crate::telemetry::Cause;
 use leasehold_access::Caller;
 use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::{Command, ResourceName};
@@ -62,11 +61,10 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     if let Err(error) = &acquired
         && !(keeps_place && error.problem.code == Code::WaitTimeout)
     {
-        let cause = Cause::of(&error.problem);
-        app.telemetry.recorder.health.refused(&resource, &client, &cause);
+        app.statistics.note_refusal(&resource, &client, &error.problem);
     }
     let answered = acquired.map(|granted| {
-        app.telemetry.granted(&granted, request.call.received.elapsed());
+        app.statistics.granted(&granted, request.call.received.elapsed());
         let answer = Answer::json(&to_wire::granted(&granted));
         answer.with_token(to_wire::fencing_token(&granted.grant)).at(granted.revision)
     });

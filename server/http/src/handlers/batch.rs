@@ -4,9 +4,9 @@ use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::judge::Verdict;
 use crate::request::{Request, ignored};
-use crate::telemetry::{Cause, Measure, Subject};
 use leasehold_convert::{from_wire, to_wire};
 use leasehold_node::{Operated, Operation};
+use leasehold_statistics::{Measure, Subject};
 use leasehold_wire::api::{self, BatchResult};
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
@@ -37,7 +37,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let operated = app.judge.batch(app.teams.call(request), operations).await?;
     let took = request.call.received.elapsed();
     for (subject, result) in subjects.iter().zip(&operated.value) {
-        app.telemetry.operated(subject, result, measure, took);
+        app.statistics.operated(subject, result, measure, took);
         note_health(app, subject, result);
     }
     let results = operated.value.iter().map(result).collect();
@@ -48,12 +48,11 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
 }
 
 fn note_health(app: &App, subject: &Subject, result: &Verdict<Operated>) {
-    let Subject { resource: Some(resource), client: Some(client) } = subject else { return };
-    let health = &app.telemetry.recorder.health;
+    let Subject { resource: Some(resource), client: Some(client), .. } = subject else { return };
     match result {
-        Ok(Operated::Granted(_)) => health.granted(resource, client),
+        Ok(Operated::Granted(_)) => app.statistics.note_grant(resource, client),
         Ok(_) => {}
-        Err(problem) => health.refused(resource, client, &Cause::of(problem)),
+        Err(problem) => app.statistics.note_refusal(resource, client, problem),
     }
 }
 

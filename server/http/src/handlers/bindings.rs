@@ -123,7 +123,7 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
         });
     let done = app.teams.audited(&request.caller, change).await?;
     let (node, name) = (app.node.clone(), done.value.name.clone());
-    app.telemetry.recorder.changed(api::ChangeKind::Binding, &name);
+    app.statistics.binding_changed(&name);
     let count =
         move |all: &Policies| Ok(all.matches(&name, |matches| node.count_matching(matches)));
     // The change is made, also if the node is too busy to count.
@@ -158,7 +158,7 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
             Ok(with_target(change))
         });
     let done = app.teams.audited(&request.caller, change).await?;
-    app.telemetry.recorder.changed(api::ChangeKind::Binding, &done.value.name);
+    app.statistics.binding_changed(&done.value.name);
     Ok(tagged(done.value, &request.caller, done.revision))
 }
 
@@ -177,7 +177,7 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
             Ok((catalog.unbind(&name, author)?, target))
         });
     let done = app.teams.audited(&request.caller, change).await?;
-    app.telemetry.recorder.changed(api::ChangeKind::Binding, &shape.name);
+    app.statistics.binding_changed(&shape.name);
     Ok(Answer::json(&shape).at(done.revision).no_store())
 }
 

@@ -17,6 +17,6 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
         })?;
     }
     let cancelled = app.node.cancel_wait(request.call, owner, request_id).await?;
-    app.telemetry.recorder.served(None, &[]);
+    app.statistics.served(None, &[]);
     Ok(Answer::json(&api::WaitCancelled { cancelled: cancelled.value }).at(cancelled.revision))
 }

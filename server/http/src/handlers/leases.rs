@@ -6,11 +6,11 @@ use crate::app::App;
 use crate::judge::Verdict;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
-use crate::telemetry::{Measure, Subject};
 use leasehold_access::{Caller, Denied, Permission};
 use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::LeaseId;
 use leasehold_node::{LeasesFilter, Opened, Renewed};
+use leasehold_statistics::{Measure, Subject};
 use leasehold_wire::api::{self, KeptAlive};
 
 /// `POST /v1/leases`
@@ -20,7 +20,7 @@ pub(crate) async fn open(app: &App, request: &Request<'_>) -> Answered {
     let (lease, client) = (command.lease, command.owner.client.clone());
     let opened = app.node.open_lease(app.teams.call(request), command).await?;
     app.teams.note_lease(&request.caller);
-    app.telemetry.recorder.served(None, &[]);
+    app.statistics.served(None, &[]);
     let Opened { validity, ttl_ms } = opened.value;
     let shape = api::LeaseOpened {
         lease_id: to_wire::hex(lease),
@@ -44,7 +44,7 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
         ApiError::internal("the response has no result for the lease".to_owned())
     })??;
     let timing = (Measure::Renew, request.call.received.elapsed());
-    app.telemetry.recorder.served(None, &[timing]);
+    app.statistics.served(None, &[timing]);
     let revision = renewed.revision;
     Ok(Answer::json(&kept_alive(lease, &Ok(renewed))).at(revision))
 }
@@ -55,11 +55,12 @@ pub(crate) async fn keep_alive_many(app: &App, request: &Request<'_>) -> Answere
     let (caller, leases) = from_wire::keep_alive_many(&shape, request.caller.sender())?;
     leases.iter().try_for_each(|lease| may_use(app, &request.caller, || Some(*lease)))?;
     let before = app.node.revision();
-    let subject = Subject { resource: None, client: caller.client.clone() };
+    let mut subject = Subject::default();
+    subject.client.clone_from(&caller.client);
     let renewed = app.judge.keep_alive(request.call, caller, leases.clone()).await?;
     let took = request.call.received.elapsed();
     for result in &renewed {
-        app.telemetry.operated(&subject, result, |_| Measure::Renew, took);
+        app.statistics.operated(&subject, result, |_| Measure::Renew, took);
     }
     // Report the lowest revision: every result reflects at least that one.
     let seen = renewed.iter().flatten().map(|renewed| renewed.revision).min();

@@ -3,7 +3,6 @@
 pub(crate) mod about;
 pub(crate) mod access;
 pub(crate) mod acquire;
-pub(crate) mod attention;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod batch;
@@ -26,7 +25,7 @@ pub(crate) mod renew;
 pub(crate) mod resource_metrics;
 pub(crate) mod retention;
 pub(crate) mod stale;
-pub(crate) mod telemetry;
+pub(crate) mod statistics;
 pub(crate) mod ticks;
 pub(crate) mod watch;
 pub(crate) mod why;

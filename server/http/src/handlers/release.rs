@@ -3,8 +3,8 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
-use crate::telemetry::Measure;
 use leasehold_convert::{from_wire, to_wire};
+use leasehold_statistics::Measure;
 use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
@@ -14,6 +14,6 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     request.caller.may_change(resource.as_str())?;
     let released = app.node.release(request.call, grant).await?;
     let timing = (Measure::Release, request.call.received.elapsed());
-    app.telemetry.recorder.served(Some(resource.domain()), &[timing]);
+    app.statistics.served(Some(resource.domain()), &[timing]);
     Ok(Answer::json(&to_wire::released(&released.value)).at(released.revision))
 }

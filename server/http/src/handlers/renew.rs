@@ -3,8 +3,8 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
-use crate::telemetry::Measure;
 use leasehold_convert::{from_wire, to_wire};
+use leasehold_statistics::Measure;
 use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
@@ -16,6 +16,6 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     super::leases::may_use(app, &request.caller, || Some(app.node.live_grant(grant.token)?.lease))?;
     let renewed = app.judge.renew(request.call, grant, ttl_ms).await?;
     let timing = (Measure::Renew, request.call.received.elapsed());
-    app.telemetry.recorder.served(Some(resource.domain()), &[timing]);
+    app.statistics.served(Some(resource.domain()), &[timing]);
     Ok(Answer::json(&to_wire::renewed(&renewed)).at(renewed.revision))
 }

@@ -1,4 +1,4 @@
-//! `/v1/retention`: how much history is kept, and the concern when a node keeps less.
+//! `/v1/retention`: how much history is kept.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -6,13 +6,10 @@ use crate::request::Request;
 use leasehold_convert::from_wire;
 use leasehold_node::{AtRevision, Retention};
 use leasehold_wire::api::schema::EXACT_MAX;
-use leasehold_wire::api::{self, Concern, Invalid, Severity, Time};
-use std::time::Duration;
+use leasehold_wire::api::{self, Invalid, Time};
 
 /// The same as for `--history-ms`.
 const HISTORY_MS_MIN: u64 = 1_000;
-/// Records go in steps, so the concern has to last from one to the next.
-const CONCERN_FOR: Duration = Duration::from_secs(3_600);
 
 /// `GET /v1/retention`
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
@@ -32,21 +29,6 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
         check_not_lower("history_ms", history_ms, current.history_ms)?;
     }
     Ok(answer(&app.node.set_retention(operator, history_max, history_ms).await?))
-}
-
-pub(super) fn concern(retention: &Retention) -> Option<Concern<'static>> {
-    if retention.dropped_early_ago? > CONCERN_FOR {
-        return None;
-    }
-    let max_bytes = retention.max_bytes?;
-    let since = Time(retention.complete_since_ms?);
-    let message = format!(
-        "This node's grant history has reached its size limit of {max_bytes} bytes, so grants \
-         that ended before {since} were dropped early. Locks and the audit log are not affected. \
-         Enlarge the volume, raise `--history-max-bytes`, or lower the retention."
-    );
-    let concern = Concern::new(Severity::Warning, "history_truncated", message, 1, 0);
-    Some(concern.see("leasehold retention show"))
 }
 
 /// A slip such as `6m` for six months would wipe the history on every member.

@@ -8,7 +8,6 @@
 
 mod acquire;
 mod input;
-mod latency;
 mod renew;
 mod terms;
 mod turns;
@@ -16,12 +15,11 @@ mod waiter;
 
 use crate::metrics::Metrics;
 use crate::policies::Host;
-use crate::telemetry::Recorder;
-use latency::Latency;
 use leasehold_convert::problem;
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{Failure, Node};
+use leasehold_statistics::{Latency, Statistics};
 use leasehold_wire::api::Problem;
 use prometheus::{IntCounter, IntGauge};
 use std::sync::Arc;
@@ -36,7 +34,7 @@ pub(crate) struct Judge {
     policies: Arc<Host>,
     turns: Turns,
     latency: Latency,
-    recorder: Arc<Recorder>,
+    statistics: Arc<Statistics>,
     waiting: IntGauge,
     renewals_unjudged: IntCounter,
 }
@@ -45,7 +43,7 @@ impl Judge {
     pub(crate) fn new(
         node: Node,
         policies: &Arc<Host>,
-        recorder: &Arc<Recorder>,
+        statistics: &Arc<Statistics>,
         metrics: &Metrics,
     ) -> Self {
         Self {
@@ -53,7 +51,7 @@ impl Judge {
             policies: Arc::clone(policies),
             turns: Turns::default(),
             latency: Latency::new(Instant::now()),
-            recorder: Arc::clone(recorder),
+            statistics: Arc::clone(statistics),
             waiting: metrics.waiting.clone(),
             renewals_unjudged: metrics.renewals_unjudged.clone(),
         }

@@ -6,7 +6,7 @@ use leasehold_core::command::{Acquire, PolicyVerdict};
 use leasehold_core::{Command, Token};
 use leasehold_node::{Call, Failure};
 use leasehold_policy_host::{Chain, Question, Ruling, Terms};
-use leasehold_wire::api::{Code, PolicyOperation, Problem, Stage};
+use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::time::Instant;
 
 /// Room for the full notes of six policies. A member that catches up gets 32 grants in one frame,
@@ -70,7 +70,7 @@ impl Judge {
         }
         let verdict = self.policies.judge(call.team, chain, question).await;
         if let Some(began) = began {
-            self.recorder.stage(Stage::Policy, began.elapsed());
+            self.statistics.evaluated(began.elapsed());
         }
         verdict
     }

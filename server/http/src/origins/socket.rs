@@ -10,12 +10,12 @@ use crate::gate::Charge;
 use crate::metrics::{RouteMetrics, UNKNOWN_ROUTE};
 use crate::request::{Request, body, head, ignored, source};
 use crate::route::{Found, Route, Serves};
-use crate::telemetry::Cause;
 use crate::trace::TraceId;
 use actix_http::{RequestHead, Response};
 use actix_web::http::{ConnectionType, Version, header};
 use bytes::Bytes;
 use leasehold_access::Identity;
+use leasehold_statistics::Cause;
 use leasehold_wire::api::Code;
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -204,7 +204,8 @@ impl Exchange<'_> {
             return Some(FollowUp::CountRefusal);
         }
         let body = self.body.as_deref().unwrap_or_default();
-        self.app.telemetry.refused(body, &cause, self.caller.as_deref());
+        let scope = self.caller.as_ref().map(|caller| &caller.scope);
+        self.app.statistics.refused(body, &cause, scope);
         None
     }
 
@@ -239,7 +240,8 @@ impl Exchange<'_> {
         let body = self.body.unwrap_or_default();
         let caller = self.caller;
         actix_web::rt::spawn(async move {
-            app.telemetry.refused(&body, &Cause::parse(&problem), caller.as_deref())
+            let scope = caller.as_ref().map(|caller| &caller.scope);
+            app.statistics.refused(&body, &Cause::parse(&problem), scope);
         });
     }
 }

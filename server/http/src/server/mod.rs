@@ -205,6 +205,7 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
         Some(app.policies.report(question, || app.check_ready().is_ok()))
     });
     about::report_attention(&app);
+    app.statistics.report_to_members();
     app.access.report_to_members();
     app.node.answer_forwarded_with(Arc::new(Peers(Arc::downgrade(&app))));
     let shared = Arc::clone(&app);
@@ -216,11 +217,7 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
     });
     tokio::spawn(async move {
         tokio::select! {
-            () = app.telemetry.run() => {}
-            () = app.telemetry.note_elections() => {}
-            () = app.telemetry.name_late_clients() => {}
-            () = app.stale_holders.run() => {}
-            () = app.telemetry.recorder.health.keep_handing_over(&app.node) => {}
+            () = app.statistics.run() => {}
             () = app.access.run() => {}
             () = about::export(&app) => {}
             () = app.gate.draining() => {}

@@ -3,8 +3,8 @@
 use super::parameters::{client_id, domain, limit, query, resource, text, words};
 use crate::app::Row;
 use crate::handlers::resource_metrics::{LIMIT_DEFAULT, LIMIT_MAX};
-use crate::handlers::telemetry::stage_words;
-use crate::handlers::{about, health, resource_metrics, stale, telemetry};
+use crate::handlers::statistics::stage_words;
+use crate::handlers::{about, health, resource_metrics, stale, statistics};
 use crate::openapi;
 use crate::request::ignored;
 use crate::route::{Class, Gives, Mark, Parameter, Route};
@@ -63,7 +63,7 @@ pub(super) fn rows() -> Vec<Row> {
                 ),
             ])
             .gives::<api::Performance>()
-            .to(telemetry::performance),
+            .to(statistics::performance),
         Route::new("GET /v1/refusals", "refusals", Permission::Read, Class::Read)
             .scoped()
             .here()
@@ -82,7 +82,7 @@ pub(super) fn rows() -> Vec<Row> {
                 Parameter { description: "The maximum number of examples.", ..limit() },
             ])
             .gives::<api::Refusals>()
-            .to(telemetry::refusals),
+            .to(statistics::refusals),
         Route::new("GET /v1/stale-holders", "stale-holders", Permission::Read, Class::Read)
             .scoped()
             .here()
@@ -107,7 +107,7 @@ pub(super) fn rows() -> Vec<Row> {
             )
             .with([window()])
             .gives::<api::Gate>()
-            .to(telemetry::gate),
+            .to(statistics::gate),
         Route::new("GET /v1/attention", "attention", Permission::Read, Class::Read)
             .scoped()
             .here()

@@ -120,7 +120,7 @@ pub enum Topic {
     /// Which policies a node can run.
     Policies = 0,
     /// Latency and refusals.
-    Telemetry = 1,
+    Statistics = 1,
     /// What needs attention.
     Attention = 2,
     /// Who was denied, and who comes without a credential.

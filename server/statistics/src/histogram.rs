@@ -37,13 +37,13 @@ impl Histogram {
         self.add_to(bucket(micros), 1);
     }
 
-    pub(super) fn record_wait(&mut self, waited: Duration) {
+    pub(crate) fn record_wait(&mut self, waited: Duration) {
         let micros = waited.as_micros().clamp(1, WAIT_MICROS_MAX.into()) as u64;
         self.add_to(bucket(micros), 1);
     }
 
     /// Counts every longer duration as [`MICROS_MAX`].
-    pub(super) fn cap(&mut self) {
+    pub(crate) fn cap(&mut self) {
         let whole = std::mem::take(self);
         for (index, count) in whole.counts.into_iter().enumerate() {
             self.add_to(bucket(MICROS_MAX).min(whole.first + index), count);

@@ -1,11 +1,5 @@
 //! The metrics of the HTTP layer.
 
-mod attention;
-mod operations;
-
-pub(crate) use attention::AttentionGauges;
-pub(crate) use operations::{Counted, Operations, SHED_REASONS};
-
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{Code, Latency};
 use prometheus::core::Collector as _;
@@ -34,7 +28,6 @@ const LONGEST: f64 = 60.0;
 pub(crate) struct Metrics {
     requests: IntCounterVec,
     seconds: HistogramVec,
-    pub(crate) attention: AttentionGauges,
     pub(crate) waiting: IntGauge,
     pub(crate) connections: IntGauge,
     pub(crate) over_bound: IntCounterVec,
@@ -55,7 +48,6 @@ impl Metrics {
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let make = Maker(registry);
         Ok(Self {
-            attention: AttentionGauges::new(make)?,
             over_bound: make.counters(
                 "leasehold_http_over_bound_total",
                 "Connections beyond connections_max, and reads refused at answers_max_bytes, by \

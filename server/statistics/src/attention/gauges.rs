@@ -75,7 +75,7 @@ pub(crate) struct AttentionGauges {
 }
 
 impl AttentionGauges {
-    pub(super) fn new(make: Maker<'_>) -> prometheus::Result<Self> {
+    pub(crate) fn new(make: Maker<'_>) -> prometheus::Result<Self> {
         let gauges = Self {
             concerns: make.gauges(
                 "leasehold_attention",

@@ -8,33 +8,33 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 /// With the longest names, this many still fit into a report.
-pub(super) const TOTAL_MAX: usize = 192;
+pub(crate) const TOTAL_MAX: usize = 192;
 const GROUP_MAX: usize = 64;
 /// Of one client in one group.
 const CLIENT_MAX: usize = 8;
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Example {
+pub(crate) struct Example {
     /// On the clock of the recorder.
-    pub(super) at_ms: u64,
-    pub(super) reason: Reason,
-    pub(super) code: Code,
-    pub(super) detail: String,
-    pub(super) resource: Option<ResourceName>,
-    pub(super) client: Option<ClientId>,
-    pub(super) policy: Option<String>,
-    pub(super) version: Option<String>,
+    pub(crate) at_ms: u64,
+    pub(crate) reason: Reason,
+    pub(crate) code: Code,
+    pub(crate) detail: String,
+    pub(crate) resource: Option<ResourceName>,
+    pub(crate) client: Option<ClientId>,
+    pub(crate) policy: Option<String>,
+    pub(crate) version: Option<String>,
     /// The grant that it came too late for. It is no part of a report.
     #[serde(skip)]
-    pub(super) ended_grant: Option<Token>,
+    pub(crate) ended_grant: Option<Token>,
 }
 
 /// A group for each reason and policy, newest example first. No group is empty.
 #[derive(Default)]
-pub(super) struct Recent(Vec<VecDeque<Example>>);
+pub(crate) struct Recent(Vec<VecDeque<Example>>);
 
 impl Recent {
-    pub(super) fn push(&mut self, new: Example) {
+    pub(crate) fn push(&mut self, new: Example) {
         let alike = |old: &Example| old.reason == new.reason && old.policy == new.policy;
         if let Some(group) = self.0.iter_mut().find(|group| alike(&group[0])) {
             let mut own = (0..group.len()).filter(|index| group[*index].client == new.client);
@@ -53,12 +53,12 @@ impl Recent {
     }
 
     /// The ended grants of the examples since `from_ms` that have no client.
-    pub(super) fn without_client(&self, from_ms: u64) -> Vec<Token> {
+    pub(crate) fn without_client(&self, from_ms: u64) -> Vec<Token> {
         let recent = self.0.iter().flatten().filter(|it| it.at_ms >= from_ms);
         recent.filter(|it| it.client.is_none()).filter_map(|it| it.ended_grant).collect()
     }
 
-    pub(super) fn name_client(&mut self, token: Token, client: &ClientId) {
+    pub(crate) fn name_client(&mut self, token: Token, client: &ClientId) {
         for example in self.0.iter_mut().flatten() {
             if example.ended_grant == Some(token) {
                 example.client = Some(client.clone());
@@ -66,7 +66,7 @@ impl Recent {
         }
     }
 
-    pub(super) fn select(&self, from_ms: u64, domain: Option<&str>) -> Vec<Example> {
+    pub(crate) fn select(&self, from_ms: u64, domain: Option<&str>) -> Vec<Example> {
         let in_domain = |example: &&Example| {
             domain.is_none() || example.resource.as_ref().map(ResourceName::domain) == domain
         };

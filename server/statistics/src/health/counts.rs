@@ -1,8 +1,8 @@
 //! The refusals that this node has sent in the last five minutes, by lock, client and domain.
 
 use super::table::{Crowd, Table, key};
-use crate::telemetry::refusal::{Cause, Subject};
-use crate::telemetry::ring::Ring;
+use crate::refusal::{Cause, Subject};
+use crate::ring::Ring;
 use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_wire::api::{Code, DeniedClient, HealthReport, RefusalKind, RefusedLock, ShedDomain};
 use std::borrow::Cow;

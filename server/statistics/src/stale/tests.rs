@@ -1,6 +1,6 @@
 //! The bounds of the notes, and their merging.
 
-use super::merge::{Collected, Filter};
+use super::merge::{Collected, StaleFilter};
 use super::notes::{HOLDERS_MAX, Report};
 use leasehold_core::Scope;
 use leasehold_node::REPORT_BYTES_MAX;
@@ -17,8 +17,14 @@ fn renewal(resource: &str, token: u64, client: &str, at_ms: u64) -> StaleHolder 
 
 /// The last minute, in at most five rows.
 fn select(scope: &Scope, reports: Vec<(u64, Option<Report>)>) -> StaleHolders {
-    let filter =
-        Filter { scope, domain: None, resource: None, client: None, window_ms: 60_000, limit: 5 };
+    let filter = StaleFilter {
+        scope,
+        domain: None,
+        resource: None,
+        client: None,
+        window_ms: 60_000,
+        limit: 5,
+    };
     Collected { now: NOW, reports }.select(&filter)
 }
 

@@ -6,11 +6,16 @@ use leasehold_core::{ResourceName, Scope};
 use leasehold_wire::api::{StaleHolder, StaleHolders, Time};
 
 /// What a reader asks for, and may see.
-pub(crate) struct Filter<'a> {
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct StaleFilter<'a> {
     pub(crate) scope: &'a Scope,
-    pub(crate) domain: Option<&'a str>,
-    pub(crate) resource: Option<&'a str>,
-    pub(crate) client: Option<&'a str>,
+    /// Only those of this domain.
+    pub domain: Option<&'a str>,
+    /// Only those of this lock.
+    pub resource: Option<&'a str>,
+    /// Only those of this client.
+    pub client: Option<&'a str>,
     pub(crate) window_ms: u64,
     pub(crate) limit: usize,
 }
@@ -21,7 +26,12 @@ pub(super) struct Collected {
     pub(super) reports: Vec<(u64, Option<Report>)>,
 }
 
-impl Filter<'_> {
+impl<'a> StaleFilter<'a> {
+    /// The `limit` newest of the scope in the last `window_ms`.
+    pub fn new(scope: &'a Scope, window_ms: u64, limit: usize) -> Self {
+        Self { scope, domain: None, resource: None, client: None, window_ms, limit }
+    }
+
     fn takes(&self, holder: &StaleHolder) -> bool {
         self.scope.covers(&holder.resource)
             && self.domain.is_none_or(|it| it == ResourceName::domain_of(&holder.resource))
@@ -31,7 +41,7 @@ impl Filter<'_> {
 }
 
 impl Collected {
-    pub(super) fn select(&self, filter: &Filter<'_>) -> StaleHolders {
+    pub(super) fn select(&self, filter: &StaleFilter<'_>) -> StaleHolders {
         let mut answer = StaleHolders::default();
         for (id, report) in &self.reports {
             let Some(report) = report else {

@@ -1,7 +1,7 @@
 //! Reads who was refused from a request, and why from its problem.
 
 use super::figures::Reason;
-use crate::metrics::SHED_REASONS;
+use crate::series::SHED_REASONS;
 use leasehold_core::{ClientId, ResourceName, Token};
 use leasehold_node::Operation;
 use leasehold_wire::api::parse::without_bom;
@@ -13,10 +13,13 @@ use std::borrow::Cow;
 const WORDS_BYTES_MAX: usize = 256;
 
 /// The valid names in a request, or in one operation of it.
-#[derive(Clone, Default)]
-pub(crate) struct Subject {
-    pub(crate) resource: Option<ResourceName>,
-    pub(crate) client: Option<ClientId>,
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Subject {
+    /// The lock.
+    pub resource: Option<ResourceName>,
+    /// The client id.
+    pub client: Option<ClientId>,
 }
 
 /// The body of any request for locks or leases.
@@ -31,12 +34,13 @@ struct Names<T: Default = IgnoredAny> {
 }
 
 /// Whether a request is a part of a longer wait.
-pub(super) fn keeps_place(body: &[u8]) -> bool {
+pub(crate) fn keeps_place(body: &[u8]) -> bool {
     serde_json::from_slice::<Names>(without_bom(body)).is_ok_and(|names| names.keep_place)
 }
 
 impl Subject {
-    pub(crate) fn of(operation: &Operation) -> Self {
+    /// Those of an operation.
+    pub fn of(operation: &Operation) -> Self {
         let (resource, client) = match operation {
             Operation::Acquire(acquire) => (&acquire.resource, Some(&acquire.owner.client)),
             Operation::Renew(grant, _) | Operation::Release(grant) => {
@@ -47,7 +51,7 @@ impl Subject {
     }
 
     /// One for each operation or lease of a body that may be invalid, and at least one.
-    pub(super) fn all_in(body: &[u8]) -> Vec<Self> {
+    pub(crate) fn all_in(body: &[u8]) -> Vec<Self> {
         let subject = |names: &Names| Self {
             resource: ResourceName::parse(&names.resource).ok(),
             client: ClientId::parse(&names.client_id).ok(),
@@ -63,26 +67,28 @@ impl Subject {
         vec![subject(&names); names.lease_ids.len().clamp(1, KeepAliveMany::LEASES_MAX)]
     }
 
-    pub(super) fn domain(&self) -> Option<&str> {
+    pub(crate) fn domain(&self) -> Option<&str> {
         self.resource.as_ref().map(ResourceName::domain)
     }
 }
 
 /// The fields of a problem that are recorded.
-#[derive(Deserialize)]
-pub(crate) struct Cause<'a> {
-    pub(crate) code: Code,
+#[derive(Debug, Deserialize)]
+pub struct Cause<'a> {
+    /// The code of the problem.
+    pub code: Code,
     #[serde(borrow, default)]
     detail: Cow<'a, str>,
     reason: Option<Cow<'a, str>>,
-    pub(super) policy: Option<Cow<'a, str>>,
-    pub(super) version: Option<Cow<'a, str>>,
+    pub(crate) policy: Option<Cow<'a, str>>,
+    pub(crate) version: Option<Cow<'a, str>>,
     binding: Option<Cow<'a, str>>,
     token: Option<u64>,
 }
 
 impl<'a> Cause<'a> {
-    pub(crate) fn of(problem: &'a Problem<'_>) -> Self {
+    /// Borrows them.
+    pub fn of(problem: &'a Problem<'_>) -> Self {
         Self {
             code: problem.code,
             detail: Cow::Borrowed(&problem.detail),
@@ -95,7 +101,7 @@ impl<'a> Cause<'a> {
     }
 
     /// Reads the leader's problem. A later release may have codes that are not known here.
-    pub(crate) fn parse(body: &'a [u8]) -> Self {
+    pub fn parse(body: &'a [u8]) -> Self {
         serde_json::from_slice(body).unwrap_or(Self {
             code: Code::Internal,
             detail: Cow::Borrowed("this node cannot read the leader's answer"),
@@ -108,27 +114,28 @@ impl<'a> Cause<'a> {
     }
 
     /// The reason and the words of a 401 or a 403 that no policy gave.
-    pub(crate) fn denial(&self) -> Option<(&str, &str)> {
+    pub fn denial(&self) -> Option<(&str, &str)> {
         let is_denial = matches!(self.code, Code::Unauthenticated | Code::Forbidden);
         is_denial.then(|| (self.reason.as_deref().unwrap_or_default(), &*self.detail))
     }
 
     /// The grant that the request came too late for.
-    pub(super) fn ended_grant(&self) -> Option<Token> {
+    pub(crate) fn ended_grant(&self) -> Option<Token> {
         self.token.filter(|_| self.code == Code::GrantEnded).map(Token)
     }
 
     /// The binding that refused the request. A leader of release 0.3.0 does not say.
-    pub(super) fn binding(&self) -> Option<&str> {
+    pub(crate) fn binding(&self) -> Option<&str> {
         self.binding.as_deref()
     }
 
-    pub(crate) fn is_of_gate(&self) -> bool {
+    /// Whether admission control has refused the request.
+    pub fn is_of_gate(&self) -> bool {
         matches!(self.code, Code::Shed | Code::Overloaded)
             && matches!(self.reason.as_deref(), Some("limit" | "domain" | "timeout"))
     }
 
-    pub(super) fn classify(&self) -> Reason {
+    pub(crate) fn classify(&self) -> Reason {
         let shed = SHED_REASONS.into_iter().find(|word| self.reason.as_deref() == Some(word));
         let kind = match (self.code, shed) {
             (Code::Shed | Code::Overloaded | Code::NotReady, Some(word)) => {
@@ -147,7 +154,7 @@ impl<'a> Cause<'a> {
     }
 
     /// The explanation for people.
-    pub(super) fn words(&self) -> &str {
+    pub(crate) fn words(&self) -> &str {
         let of_policy = self.reason.as_deref().filter(|_| self.code == Code::PolicyDenied);
         let words = of_policy.filter(|words| !words.is_empty()).unwrap_or(&self.detail);
         &words[..words.floor_char_boundary(WORDS_BYTES_MAX)]

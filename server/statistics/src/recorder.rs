@@ -11,7 +11,7 @@ use super::refusal::{Cause, Subject};
 use super::report::{Question, Report, STEPS_MAX, STEPS_MS};
 use super::ring::Ring;
 use super::strain::Strain;
-use crate::metrics::{Counted, Operations};
+use crate::series::{Counted, Operations};
 use leasehold_core::{Owner, ResourceName};
 use leasehold_node::Ending;
 use leasehold_wire::api::{ChangeKind, Concern, Stage, Window};
@@ -29,7 +29,7 @@ pub(crate) struct Recorder {
     started_ms: u64,
     running: Mutex<Running>,
     service: Mutex<Service>,
-    pub(super) recent: Mutex<Recent>,
+    pub(crate) recent: Mutex<Recent>,
     strain: Mutex<Strain>,
     changes: Mutex<VecDeque<(u64, ChangeKind, String)>>,
     metrics: Operations,
@@ -69,7 +69,7 @@ impl Recorder {
     }
 
     /// A monotonic clock, not comparable between nodes.
-    pub(super) fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         self.started_ms + self.started.elapsed().as_millis() as u64
     }
 
@@ -128,7 +128,7 @@ impl Recorder {
         self.recent.lock().push(example);
     }
 
-    pub(super) fn ended(&self, resource: &ResourceName, owner: &Owner, ending: Ending) {
+    pub(crate) fn ended(&self, resource: &ResourceName, owner: &Owner, ending: Ending) {
         match ending {
             Ending::Wait(waited) => self.count(Some(resource.domain()), |tally| {
                 tally.timings[Measure::Wait as usize].record_wait(waited);
@@ -154,7 +154,7 @@ impl Recorder {
     }
 
     /// Notes that `leader` led in the time since the last tick.
-    pub(super) fn led(&self, leader: u64, ms: u64) {
+    pub(crate) fn led(&self, leader: u64, ms: u64) {
         *self.service.lock().led_ms.entry(leader).or_default() += ms;
     }
 
@@ -173,7 +173,7 @@ impl Recorder {
     }
 
     /// Starts a second, with the numbers of locks and waiters if this node knows them.
-    pub(super) fn tick(&self, now_ms: u64, sizes: Option<(u64, u64)>) {
+    pub(crate) fn tick(&self, now_ms: u64, sizes: Option<(u64, u64)>) {
         self.flush(&mut self.past.lock(), now_ms);
         self.metrics.forget_idle(now_ms);
         let service = &mut *self.service.lock();
@@ -199,7 +199,7 @@ impl Recorder {
     }
 
     /// `None` if no ring has such steps.
-    pub(super) fn report(&self, question: &Question, now_ms: u64) -> Option<Report> {
+    pub(crate) fn report(&self, question: &Question, now_ms: u64) -> Option<Report> {
         let ring = STEPS_MS.iter().position(|ms| *ms == question.step_ms)?;
         let mut past = self.past.lock();
         self.flush(&mut past, now_ms);

@@ -8,52 +8,57 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The domains that have figures of their own at one time, and in one answer.
-pub(super) const DOMAINS_MAX: usize = 32;
+pub(crate) const DOMAINS_MAX: usize = 32;
 /// Stands for all other domains. No domain has this name.
-pub(super) const OTHER: &str = "";
+pub(crate) const OTHER: &str = "";
 
 /// A duration that is measured by domain.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Measure {
+#[non_exhaustive]
+pub enum Measure {
+    /// An acquire, without its wait.
     Acquire,
+    /// A release.
     Release,
+    /// A renewal.
     Renew,
+    /// The time in a queue.
     Wait,
 }
 
 /// One of a closed set of words, with its kind.
-pub(super) type Reason = (RefusalKind, Cow<'static, str>);
+pub(crate) type Reason = (RefusalKind, Cow<'static, str>);
 
 /// The requests of one domain, or of several.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Tally {
-    pub(super) requests: u64,
-    pub(super) expired: u64,
-    pub(super) refused: BTreeMap<Reason, u64>,
+pub(crate) struct Tally {
+    pub(crate) requests: u64,
+    pub(crate) expired: u64,
+    pub(crate) refused: BTreeMap<Reason, u64>,
     /// By [`Measure`].
-    pub(super) timings: [Histogram; 4],
+    pub(crate) timings: [Histogram; 4],
 }
 
 impl Tally {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.requests == 0
             && self.expired == 0
             && self.timings[Measure::Wait as usize].percentiles().count == 0
     }
 
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         self.merge_timings(other);
         self.add_refused(other);
     }
 
     /// Merges all but the timings.
-    pub(super) fn merge_counts(&mut self, other: &Self) {
+    pub(crate) fn merge_counts(&mut self, other: &Self) {
         self.requests = self.requests.saturating_add(other.requests);
         self.add_refused(other);
     }
 
     /// Merges all but the refusals.
-    pub(super) fn merge_timings(&mut self, other: &Self) {
+    pub(crate) fn merge_timings(&mut self, other: &Self) {
         self.requests = self.requests.saturating_add(other.requests);
         self.expired = self.expired.saturating_add(other.expired);
         self.timings.iter_mut().zip(&other.timings).for_each(|(own, more)| own.merge(more));
@@ -69,16 +74,16 @@ impl Tally {
 
 /// The figures that belong to no domain.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Service {
-    pub(super) stages: [Histogram; Stage::ALL.len()],
-    pub(super) locks: Option<u64>,
-    pub(super) waiters: Option<u64>,
+pub(crate) struct Service {
+    pub(crate) stages: [Histogram; Stage::ALL.len()],
+    pub(crate) locks: Option<u64>,
+    pub(crate) waiters: Option<u64>,
     /// For how long this node took each node to be the leader.
-    pub(super) led_ms: BTreeMap<u64, u64>,
+    pub(crate) led_ms: BTreeMap<u64, u64>,
 }
 
 impl Service {
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         self.stages.iter_mut().zip(&other.stages).for_each(|(own, more)| own.merge(more));
         // Every node sees the same locks.
         self.locks = self.locks.max(other.locks);
@@ -92,14 +97,14 @@ impl Service {
 
 /// Tallies by domain.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Domains {
-    pub(super) tallies: BTreeMap<String, Tally>,
+pub(crate) struct Domains {
+    pub(crate) tallies: BTreeMap<String, Tally>,
     /// Whether a domain was counted as [`OTHER`].
-    pub(super) capped: bool,
+    pub(crate) capped: bool,
 }
 
 impl Domains {
-    pub(super) fn merge(&mut self, other: &Self, merge: fn(&mut Tally, &Tally)) {
+    pub(crate) fn merge(&mut self, other: &Self, merge: fn(&mut Tally, &Tally)) {
         self.capped |= other.capped;
         for (domain, tally) in &other.tallies {
             merge(self.tallies.entry(domain.clone()).or_default(), tally);
@@ -107,7 +112,7 @@ impl Domains {
     }
 
     /// Counts all but the busiest domains as [`OTHER`].
-    pub(super) fn cap(&mut self) {
+    pub(crate) fn cap(&mut self) {
         let mut all: Vec<_> = std::mem::take(&mut self.tallies).into_iter().collect();
         all.sort_by_key(|(domain, tally)| (domain == OTHER, Reverse(tally.requests)));
         for (domain, tally) in all.split_off(all.len().min(DOMAINS_MAX)) {

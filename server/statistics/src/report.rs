@@ -14,29 +14,29 @@ const FORMAT: u8 = 2;
 const LONG_WAITS: u8 = 2;
 
 /// The step of each ring.
-pub(super) const STEPS_MS: [u64; 4] = [1_000, 5_000, 15_000, 60_000];
+pub(crate) const STEPS_MS: [u64; 4] = [1_000, 5_000, 15_000, 60_000];
 /// Sixty whole steps and the running one.
-pub(super) const STEPS_MAX: usize = 61;
+pub(crate) const STEPS_MAX: usize = 61;
 
 #[derive(PartialEq, Serialize, Deserialize)]
-pub(super) struct Question {
-    pub(super) step_ms: u64,
-    pub(super) steps: usize,
-    pub(super) domain: Option<String>,
+pub(crate) struct Question {
+    pub(crate) step_ms: u64,
+    pub(crate) steps: usize,
+    pub(crate) domain: Option<String>,
     /// Asks for durations instead of refusals. Both would not fit into one report.
-    pub(super) timings: bool,
+    pub(crate) timings: bool,
 }
 
 impl Question {
     /// Asks the finest ring that covers the window.
-    pub(super) fn new(window_ms: u64, domain: Option<&str>, timings: bool) -> Self {
+    pub(crate) fn new(window_ms: u64, domain: Option<&str>, timings: bool) -> Self {
         let steps = |step_ms| window_ms.div_ceil(step_ms) as usize + 1;
         let [finer @ .., coarsest] = STEPS_MS;
         let step_ms = finer.into_iter().find(|ms| steps(*ms) <= STEPS_MAX).unwrap_or(coarsest);
         Self { step_ms, steps: steps(step_ms), domain: domain.map(str::to_owned), timings }
     }
 
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = encode(self);
         bytes.push(LONG_WAITS);
         bytes
@@ -45,32 +45,32 @@ impl Question {
 
 /// The figures of one step, for the domain in question or for all.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Step {
-    pub(super) tally: Tally,
-    pub(super) service: Service,
+pub(crate) struct Step {
+    pub(crate) tally: Tally,
+    pub(crate) service: Service,
 }
 
 impl Step {
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         self.tally.merge(&other.tally);
         self.service.merge(&other.service);
     }
 }
 
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Report {
+pub(crate) struct Report {
     /// The recorder's clock. It gives the ages of steps and examples.
-    pub(super) now_ms: u64,
+    pub(crate) now_ms: u64,
     /// Newest first.
-    pub(super) steps: Vec<Step>,
-    pub(super) domains: Domains,
-    pub(super) recent: Vec<Example>,
+    pub(crate) steps: Vec<Step>,
+    pub(crate) domains: Domains,
+    pub(crate) recent: Vec<Example>,
     /// With times on the recorder's clock.
-    pub(super) changes: Vec<(u64, ChangeKind, String)>,
+    pub(crate) changes: Vec<(u64, ChangeKind, String)>,
 }
 
 impl Report {
-    pub(super) fn of<'a>(
+    pub(crate) fn of<'a>(
         question: &Question,
         now_ms: u64,
         ring: impl Iterator<Item = &'a (Domains, Service)>,
@@ -97,7 +97,7 @@ impl Report {
 
     /// Encodes it for the sender of `question`. Release 0.3.0 would drop the waits that are beyond
     /// its range, so it gets them in its last bucket.
-    pub(super) fn into_answer(mut self, question: &[u8]) -> Vec<u8> {
+    pub(crate) fn into_answer(mut self, question: &[u8]) -> Vec<u8> {
         if !question.ends_with(&[LONG_WAITS]) {
             let of_steps = self.steps.iter_mut().map(|step| &mut step.tally);
             for tally in of_steps.chain(self.domains.tallies.values_mut()) {
@@ -108,15 +108,15 @@ impl Report {
     }
 
     /// The age of the oldest step.
-    pub(super) fn span_ms(&self, step_ms: u64) -> u64 {
+    pub(crate) fn span_ms(&self, step_ms: u64) -> u64 {
         self.now_ms % step_ms + self.steps.len().saturating_sub(1) as u64 * step_ms
     }
 }
 
-pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
+pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
     postcard::to_extend(message, vec![FORMAT]).unwrap_or_default()
 }
 
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()
 }

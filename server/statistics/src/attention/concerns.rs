@@ -1,7 +1,8 @@
 //! Derives what needs an operator's attention. Pure functions.
 
-use leasehold_node::{ClockJump, JumpEffect, Surroundings, Usage};
-use leasehold_wire::api::{About, Concern, Severity};
+use leasehold_node::{ClockJump, JumpEffect, Retention, Surroundings, Usage};
+use leasehold_wire::api::{About, Concern, Severity, Time};
+use std::time::Duration;
 
 /// The facts to judge.
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +49,9 @@ const OF_TRAFFIC: &[&str] = &[
     "policy_denies",
     "policy_failing",
 ];
+
+/// Records go in steps, so the concern has to last from one to the next.
+const TRUNCATED_FOR: Duration = Duration::from_secs(3_600);
 
 const STATUS: &str = "leasehold cluster status";
 
@@ -210,6 +214,21 @@ pub(crate) fn surroundings(found: &Surroundings) -> Option<Concern<'static>> {
         );
         Concern::new(Severity::Warning, "cluster_of_one", message, count, 0).see(STATUS)
     })
+}
+
+pub(super) fn history_truncated(retention: &Retention) -> Option<Concern<'static>> {
+    if retention.dropped_early_ago? > TRUNCATED_FOR {
+        return None;
+    }
+    let max_bytes = retention.max_bytes?;
+    let since = Time(retention.complete_since_ms?);
+    let message = format!(
+        "This node's grant history has reached its size limit of {max_bytes} bytes, so grants \
+         that ended before {since} were dropped early. Locks and the audit log are not affected. \
+         Enlarge the volume, raise `--history-max-bytes`, or lower the retention."
+    );
+    let concern = Concern::new(Severity::Warning, "history_truncated", message, 1, 0);
+    Some(concern.see("leasehold retention show"))
 }
 
 fn duplicate_node((id, address): &(u64, String)) -> Concern<'static> {

@@ -17,7 +17,7 @@ pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let (window_ms, domain) = (window_ms(&query)?, domain(&query, &request.caller)?);
     let stage = word(&query, "stage", &stage_words())?;
-    let shared = app.telemetry.performance(window_ms, domain.as_deref()).await;
+    let shared = app.statistics.performance(window_ms, domain.as_deref()).await;
     let mut shape = Performance::clone(&shared);
     let scope = &request.caller.read_scope;
     if !scope.is_whole() {
@@ -42,7 +42,7 @@ pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
     let resource = query.text("resource").map(from_wire::resource).transpose()?;
     resource.iter().try_for_each(|it| request.caller.may_read(it.as_str()))?;
     query.client()?;
-    let shared = app.telemetry.refusals(window_ms, domain.as_deref()).await;
+    let shared = app.statistics.refusals(window_ms, domain.as_deref()).await;
     let matches = |refusal: &&Refusal| {
         let Refusal { resource, client_id, policy, .. } = refusal;
         let fields = [("resource", resource), ("client_id", client_id), ("policy", policy)];
@@ -73,7 +73,7 @@ pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
 
 pub(crate) async fn gate(app: &App, request: &Request<'_>) -> Answered {
     let window_ms = window_ms(&request.query()?)?;
-    Ok(Answer::json(&app.telemetry.gate(window_ms).ok_or(Failure::NoLeader)?).no_store())
+    Ok(Answer::json(&app.statistics.gate(window_ms).ok_or(Failure::NoLeader)?).no_store())
 }
 
 pub(crate) fn stage_words() -> Vec<&'static str> {

@@ -4,7 +4,7 @@
 //! new rows from each crowd.
 
 use leasehold_core::{ClientId, ResourceName};
-use leasehold_policy_host::hash_form;
+use leasehold_util::name_form::hash_form;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};

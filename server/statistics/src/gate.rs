@@ -9,10 +9,10 @@ const HELD_BACK_MAX: usize = 4;
 
 /// Oldest first, on the recorder's clock.
 #[derive(Default)]
-pub(super) struct Samples(VecDeque<(u64, GatePoint)>);
+pub(crate) struct Samples(VecDeque<(u64, GatePoint)>);
 
 impl Samples {
-    pub(super) fn push(&mut self, now_ms: u64, status: &Status) {
+    pub(crate) fn push(&mut self, now_ms: u64, status: &Status) {
         while self.0.front().is_some_and(|(at_ms, _)| at_ms + Window::MAX_MS < now_ms) {
             self.0.pop_front();
         }
@@ -20,7 +20,7 @@ impl Samples {
     }
 
     /// `now` is the wall clock at `now_ms`.
-    pub(super) fn shape(
+    pub(crate) fn shape(
         &self,
         status: &Status,
         window_ms: u64,

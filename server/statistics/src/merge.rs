@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 /// Nodes tick apart, so they date the same event differently.
 const SAME_EVENT_MS: u64 = 2_000;
 
-pub(super) struct Merged {
-    pub(super) window: Window,
+pub(crate) struct Merged {
+    pub(crate) window: Window,
     /// Oldest first.
     steps: Vec<Step>,
     total: Step,
@@ -25,7 +25,7 @@ pub(super) struct Merged {
 
 impl Merged {
     /// Merges reports that were all made at about `now`.
-    pub(super) fn of(question: &Question, now: Time, reports: Vec<(u64, Option<Report>)>) -> Self {
+    pub(crate) fn of(question: &Question, now: Time, reports: Vec<(u64, Option<Report>)>) -> Self {
         let step_ms = question.step_ms;
         // The busiest node sets the steps. A step of another goes to the one nearest in age.
         let load = |report: &&Report| report.steps.iter().take(2).map(|it| it.tally.requests).max();
@@ -97,7 +97,7 @@ impl Merged {
         tallies.map(|(domain, tally)| ((domain != OTHER).then(|| domain.clone()), tally))
     }
 
-    pub(super) fn into_performance(self) -> Performance {
+    pub(crate) fn into_performance(self) -> Performance {
         let timing = |measure: Measure| self.timing(|step| &step.tally.timings[measure as usize]);
         let stages = Stage::ALL.iter().map(|&stage| {
             let Timing { total, points } = self.timing(|step| &step.service.stages[stage as usize]);
@@ -126,7 +126,7 @@ impl Merged {
         }
     }
 
-    pub(super) fn into_refusals(self) -> Refusals {
+    pub(crate) fn into_refusals(self) -> Refusals {
         let (mut reasons, mut domains) = (Vec::new(), Vec::new());
         for (key @ (kind, reason), &count) in &self.total.tally.refused {
             let points = self.points(|step| step.tally.refused.get(key).copied().unwrap_or(0));

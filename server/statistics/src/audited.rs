@@ -9,7 +9,7 @@ use leasehold_wire::api::{Change, ChangeKind, Time, Window};
 const RECORDS_MAX: usize = 1_000;
 
 /// Replaces what the nodes remember of bindings, as far back as the audit was read.
-pub(super) async fn mark_bindings(node: &Node, window: &mut Window) {
+pub(crate) async fn mark_bindings(node: &Node, window: &mut Window) {
     let Ok(entries) = node.local_audit(RECORDS_MAX).await else { return };
     let read_from = Time(entries.get(RECORDS_MAX - 1).map_or(0, |oldest| oldest.at_ms));
     window.changes.retain(|change| change.kind != ChangeKind::Binding || change.at < read_from);

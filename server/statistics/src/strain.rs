@@ -25,7 +25,7 @@ struct Counts {
 }
 
 #[derive(Default)]
-pub(super) struct Strain {
+pub(crate) struct Strain {
     counts: Ring<Counts, STEPS>,
     expired: VecDeque<Subject>,
 }
@@ -37,23 +37,23 @@ fn most_frequent(examples: &VecDeque<Subject>) -> Option<&Subject> {
 }
 
 impl Strain {
-    pub(super) fn count_sync(&mut self, now_ms: u64, took: Duration) {
+    pub(crate) fn count_sync(&mut self, now_ms: u64, took: Duration) {
         let counts = self.counts.advance(now_ms / STEP_MS);
         counts.syncs += 1;
         counts.slow_syncs += u64::from(took > SLOW_SYNC);
     }
 
-    pub(super) fn count_expiry(&mut self, now_ms: u64, subject: Subject) {
+    pub(crate) fn count_expiry(&mut self, now_ms: u64, subject: Subject) {
         self.counts.advance(now_ms / STEP_MS).expired += 1;
         self.expired.truncate(EXAMPLES - 1);
         self.expired.push_front(subject);
     }
 
-    pub(super) fn count_releases(&mut self, now_ms: u64, count: u64) {
+    pub(crate) fn count_releases(&mut self, now_ms: u64, count: u64) {
         self.counts.advance(now_ms / STEP_MS).released += count;
     }
 
-    pub(super) fn concerns(&mut self, now_ms: u64) -> Vec<Concern<'static>> {
+    pub(crate) fn concerns(&mut self, now_ms: u64) -> Vec<Concern<'static>> {
         self.counts.advance(now_ms / STEP_MS);
         let all = [self.slow_disk(), self.expiries()];
         all.into_iter().flatten().collect()

@@ -8,7 +8,7 @@ mod notes;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use merge::Filter;
+pub use merge::StaleFilter;
 
 use leasehold_node::{Node, Topic};
 use leasehold_wire::api::{self, Time};
@@ -41,7 +41,7 @@ impl StaleHolders {
         leases::look_up(&self.node, &self.notes).await;
     }
 
-    pub(crate) async fn list(&self, filter: &Filter<'_>) -> api::StaleHolders {
+    pub(crate) async fn list(&self, filter: &StaleFilter<'_>) -> api::StaleHolders {
         self.collect().await.select(filter)
     }
 

@@ -1,4 +1,4 @@
-//! The metrics of operations, in all and by domain. Only the telemetry's recorder feeds them.
+//! The metrics of operations, in all and by domain. Only the recorder feeds them.
 
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{RefusalKind, Stage};

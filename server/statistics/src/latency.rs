@@ -1,16 +1,19 @@
 //! The latency of recent acquires, as policies see it.
 //!
 //! Samples leave by age. So a policy that sheds everything sees 0 after the window, and admits again.
-//! Unlike the acquires in `telemetry`, they leave out the time that a client or a policy takes.
+//! Unlike the acquires on the charts, they leave out the time that a client or a policy takes.
 
-use crate::telemetry::{Histogram, Ring};
+use crate::histogram::Histogram;
+use crate::ring::Ring;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
 const WINDOW_SECONDS: usize = 10;
 const REFRESH: Duration = Duration::from_millis(100);
 
-pub(crate) struct Latency(Mutex<Window>);
+/// The percentiles of the last ten seconds.
+#[expect(missing_debug_implementations, reason = "it holds histograms")]
+pub struct Latency(Mutex<Window>);
 
 struct Window {
     started: Instant,
@@ -20,18 +23,20 @@ struct Window {
 }
 
 impl Latency {
-    pub(crate) fn new(started: Instant) -> Self {
+    /// Without samples.
+    pub fn new(started: Instant) -> Self {
         let seconds = Ring::default();
         Self(Mutex::new(Window { started, seconds, refreshed: started, percentiles: [0; 2] }))
     }
 
-    pub(super) fn record(&self, took: Duration, now: Instant) {
+    /// Adds a sample.
+    pub fn record(&self, took: Duration, now: Instant) {
         let Window { started, seconds, .. } = &mut *self.0.lock();
         seconds.advance((now - *started).as_secs()).record(took);
     }
 
     /// P50 and P99 in microseconds; 0 without samples.
-    pub(super) fn percentiles(&self, now: Instant) -> [u64; 2] {
+    pub fn percentiles(&self, now: Instant) -> [u64; 2] {
         let Window { started, seconds, refreshed, percentiles } = &mut *self.0.lock();
         if now >= *refreshed + REFRESH || *percentiles == [0; 2] {
             seconds.advance((now - *started).as_secs());
