@@ -2,7 +2,7 @@
 
 use leasehold_cli::{call, execute, fence_proxy};
 use leasehold_process::{exit, log};
-use leasehold_server::{args, backup, demo, generate, policy, restore, serve, telemetry, usage};
+use leasehold_server::{args, backup, demo, generate, logging, policy, restore, serve, usage};
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -32,7 +32,7 @@ fn run() -> ExitCode {
         Some((demo::NAME, given)) => demo::main(given),
         Some((demo::cleanup::WATCHDOG, _)) => demo::cleanup::watchdog(),
         Some((demo::cleanup::JANITOR, given)) => demo::cleanup::janitor(given),
-        Some((fence_proxy::NAME, given)) => fence_proxy::main(given, telemetry::start),
+        Some((fence_proxy::NAME, given)) => fence_proxy::main(given, logging::start),
         Some((policy::NAME, given)) => policy::main(given),
         Some(("backup", given)) => execute(given, |given| call("backup", given, backup::run)),
         Some(("generate", given)) => execute(given, |given| generate::run(given, args::command())),

@@ -3,7 +3,7 @@
 use crate::args::ServeArgs;
 use crate::otlp::Exporter;
 use crate::settings::{Raw, Settings, is_local};
-use crate::{join, platform, process_metrics, supervision, telemetry, token_floor};
+use crate::{join, logging, platform, process_metrics, supervision, token_floor};
 use clap::{ArgMatches, FromArgMatches as _};
 use leasehold_access::{AccessSettings, AdminCredential};
 use leasehold_core::{Command, Limits};
@@ -53,7 +53,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     };
     settings.node.commands = commands;
     log::STDERR.set_max_bytes(settings.log_queue_bytes);
-    telemetry::start(settings.json_log);
+    logging::start(settings.json_log);
     if !raw.unknown_variables().is_empty() {
         tracing::warn!(variables = ?raw.unknown_variables(), "these environment variables are not known settings and are ignored");
     }

@@ -5,7 +5,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | `caller` | roles and scopes, and what they permit |
+//! | `caller`, `principals` | roles and scopes, and what they permit |
 //! | `identify`, `validity` | who shows a credential, and whether it still holds |
 //! | `credentials` | the replicated credentials, and the admin's file |
 //! | `manage` | creating and revoking credentials, sign-outs, and requiring authentication |
@@ -30,6 +30,7 @@ mod denials;
 mod identify;
 mod jwt;
 mod manage;
+mod principals;
 mod settings;
 mod tls;
 mod validity;
@@ -77,6 +78,7 @@ pub struct Access {
     sso: Option<Sso>,
     own_cookie_key: hmac::Key,
     visitors: visitors::Visitors,
+    openers: parking_lot::Mutex<principals::Openers>,
     next_sign_out: tokio::sync::Mutex<tokio::time::Instant>,
     denied: IntCounterVec,
     straggled: IntCounterVec,
@@ -116,6 +118,7 @@ impl Access {
             sso: settings.oidc.clone().map(Sso::new),
             own_cookie_key: hmac::Key::new(hmac::HMAC_SHA256, &secret::random::<32>()),
             visitors: visitors::Visitors::new(node.id()),
+            openers: Default::default(),
             next_sign_out: tokio::time::Instant::now().into(),
             certificate_end: make.gauges(
                 "leasehold_tls_certificate_expiry_timestamp_seconds",

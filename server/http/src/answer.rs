@@ -1,7 +1,7 @@
 //! An answer, whoever made it: a handler, a refusal, the leader or a page.
 
-use crate::gate::PIECE;
-use crate::trace::TraceId;
+use crate::bounds::PIECE;
+use crate::trace_context::TraceId;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{self, HeaderName, HeaderValue};
 use bytes::Bytes;

@@ -1,16 +1,14 @@
 //! The parts that handlers work with. No part knows the whole.
 
 use crate::answer::Answered;
+use crate::bounds::Bounds;
 use crate::forward::Forwarder;
-use crate::gate::Gate;
-use crate::judge::Judge;
 use crate::metrics::Metrics;
-use crate::policies::Host;
 use crate::request::{Request, accept};
-use crate::route::{self, Found, Route, Serves};
+use crate::request_log::{SpanSink, Spans};
+use crate::router::{self, Found, Route, Serves};
 use crate::scope_counts::Counts;
 use crate::settings::Settings;
-use crate::span::{SpanSink, Spans};
 use crate::teams::Teams;
 use crate::watchdog::Watchdog;
 use actix_http::RequestHead;
@@ -18,7 +16,10 @@ use futures_util::future::BoxFuture;
 use leasehold_access::Access;
 use leasehold_convert::ApiError;
 use leasehold_core::Limits;
+use leasehold_evaluation::{Evaluator, PolicyStore};
 use leasehold_node::Node;
+use leasehold_policy_host::Options;
+use leasehold_policy_host::sandbox::Sandbox;
 use leasehold_statistics::Statistics;
 use leasehold_wire::api::Setting;
 use prometheus::Registry;
@@ -46,13 +47,13 @@ pub struct Parts {
 
 /// The state that all workers of a server share.
 pub(crate) struct App {
-    pub(crate) table: &'static [Row],
+    pub(crate) routes: &'static [Row],
     pub(crate) node: Node,
-    pub(crate) gate: Gate,
+    pub(crate) bounds: Bounds,
     pub(crate) access: Arc<Access>,
     pub(crate) teams: Teams,
-    pub(crate) judge: Judge,
-    pub(crate) policies: Arc<Host>,
+    pub(crate) evaluator: Evaluator,
+    pub(crate) policy_store: Arc<PolicyStore>,
     pub(crate) statistics: Arc<Statistics>,
     pub(crate) scope_counts: Counts,
     pub(crate) spans: Spans,
@@ -66,24 +67,29 @@ pub(crate) struct App {
 }
 
 impl App {
-    pub(crate) fn new(parts: Parts, table: &'static [Row]) -> prometheus::Result<Self> {
+    pub(crate) fn new(parts: Parts, routes: &'static [Row]) -> prometheus::Result<Self> {
         let Parts { settings, node, registry, list_settings, spans } = parts;
         let metrics = Metrics::new(&registry)?;
         let statistics = Arc::new(Statistics::new(node.clone(), &registry)?);
-        let policies = Arc::new(Host::new(node.clone(), &settings, &registry)?);
-        let gate = Gate::new(node.clone(), &settings, &metrics);
+        let sandbox = Sandbox::new(settings.large_policies);
+        let options = Options {
+            record: settings.policy_recording_max,
+            redact: settings.policy_redact.clone(),
+        };
+        let policy_store = Arc::new(PolicyStore::new(node.clone(), sandbox, options, &registry)?);
+        let bounds = Bounds::new(node.clone(), &settings, &metrics);
         let access = Arc::new(Access::new(node.clone(), &settings.access, &registry)?);
         Ok(Self {
-            table,
-            teams: Teams::new(node.clone(), Arc::clone(&access), &gate, &settings),
-            gate,
+            routes,
+            teams: Teams::new(node.clone(), Arc::clone(&access), &bounds, &settings),
+            bounds,
             access,
-            judge: Judge::new(node.clone(), &policies, &statistics, &metrics),
+            evaluator: Evaluator::new(node.clone(), &policy_store, &statistics, &registry)?,
             scope_counts: Counts::default(),
             spans: Spans::new(spans, &settings),
             forwarder: Arc::new(node.clone()),
             node,
-            policies,
+            policy_store,
             statistics,
             settings,
             metrics,
@@ -95,8 +101,8 @@ impl App {
     }
 
     pub(crate) fn find(&self, serves: Serves, head: &RequestHead) -> Found {
-        let routes = self.table.iter().map(|row| &row.route);
-        route::find(routes, serves, head, || accept::names_html(&head.headers))
+        let routes = self.routes.iter().map(|row| &row.route);
+        router::find(routes, serves, head, || accept::names_html(&head.headers))
     }
 
     /// The answer of `/readyz`.
@@ -105,9 +111,9 @@ impl App {
             return Err(ApiError::stuck(name));
         }
         let stopping =
-            self.gate.is_draining().then(|| "shutdown: this node is stopping".to_owned());
+            self.bounds.is_draining().then(|| "shutdown: this node is stopping".to_owned());
         let unready = stopping.or_else(|| self.node.unready());
-        let unready = unready.or_else(|| self.policies.waits_for());
+        let unready = unready.or_else(|| self.policy_store.waits_for());
         unready.map_or(Ok(()), |what| Err(ApiError::not_ready(&what)))
     }
 }

@@ -1,23 +1,26 @@
-//! The HTTP layer of Leasehold: everything between a socket and the node.
+//! The HTTP layer of Leasehold: it takes requests from sockets, and gives them to the other crates.
 //!
 //! | module, from the top down | does |
 //! | --- | --- |
 //! | `server` | starts and stops listeners and workers |
 //! | `origins` | takes requests from sockets, other nodes and the dashboard |
-//! | `door` | the one way to a handler: head, gate, authenticate, body, gate, handler |
-//! | `table`, `handlers`, `openapi` | declares, serves and describes each route |
-//! | `app` | holds the parts below, which do not know it |
+//! | `door` | checks every request: its head, the bounds, its caller and its body |
+//! | `route_table` | declares each route, with its permission and its handler |
+//! | `handlers`, `openapi` | serves and describes each route |
+//! | `app` | holds what handlers work with |
 //! | `forward` | sends a request to the leader |
-//! | `teams` | keeps each team to its quota of the bounds |
-//! | `judge` | asks the policies; the only way to a grant |
-//! | `policies`, `catalog` | runs, follows and changes the policies; writes to the catalog |
-//! | `stale` | notes who used a grant after its end, and merges the notes of all nodes |
-//! | `access` | finds the caller of a request by its credential |
-//! | `connection`, `tls`, `gate` | socket options, time-outs, pipelining; certificates; all bounds on requests |
-//! | `request`, `route`, `caller`, `from_wire` | reads and validates what comes in |
-//! | `answer`, `failure`, `to_wire` | turns results and failures into answers |
-//! | `span`, `trace`, `telemetry`, `metrics`, `watchdog` | logs, traces, figures, stuck threads |
+//! | `bounds`, `teams` | limits connections, pages and uploads, for the node and for each team |
+//! | `connection` | socket options, time-outs and pipelining |
+//! | `router`, `request`, `answer` | finds the route, reads the request and writes the answer |
+//! | `trace_context`, `request_log` | reads a request's trace id, and records it for the log and the collector |
+//! | `metrics`, `watchdog` | counts requests by route, and notices stuck threads |
 //! | `platform` | sets the socket options that only Linux has |
+//!
+//! It uses actix's HTTP/1 layer without its `App`, router, extractors or middleware. Those serve
+//! requests from an HTTP connection, but forwarded requests arrive in peer frames, and the dashboard's
+//! are function calls. With its own route table, the service gives all three the same routing,
+//! permissions and limits. `route_table/tests.rs` checks that both routers agree. `connection`
+//! recognises actix's own error responses by their bytes, so check it when you upgrade actix.
 //!
 //! Invariants:
 //!
@@ -31,33 +34,31 @@
 
 mod answer;
 mod app;
+mod bounds;
 mod connection;
 mod door;
 mod forward;
-mod gate;
 mod handlers;
-mod judge;
 mod metrics;
 mod openapi;
 mod origins;
 mod platform;
-mod policies;
 mod request;
-mod route;
+mod request_log;
+mod route_table;
+mod router;
 mod scope_counts;
 mod server;
 mod settings;
-mod span;
-mod table;
 mod teams;
 #[cfg(test)]
 mod testing;
-mod trace;
+mod trace_context;
 mod watchdog;
 
 pub use app::{ListSettings, Parts};
+pub use bounds::SURPLUS_CONNECTIONS;
 pub use connection::starting::Starting;
-pub use gate::SURPLUS_CONNECTIONS;
+pub use request_log::{SpanRecord, SpanSink};
 pub use server::{Server, Sockets, StartError, start};
 pub use settings::Settings;
-pub use span::{SpanRecord, SpanSink};

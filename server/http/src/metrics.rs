@@ -28,7 +28,6 @@ const LONGEST: f64 = 60.0;
 pub(crate) struct Metrics {
     requests: IntCounterVec,
     seconds: HistogramVec,
-    pub(crate) waiting: IntGauge,
     pub(crate) connections: IntGauge,
     pub(crate) over_bound: IntCounterVec,
     pub(crate) unread: IntGauge,
@@ -39,7 +38,6 @@ pub(crate) struct Metrics {
     pub(crate) streams: IntGauge,
     pub(crate) events: IntCounter,
     pub(crate) gaps: IntCounter,
-    pub(crate) renewals_unjudged: IntCounter,
     pub(crate) refusal_seconds: Histogram,
 }
 
@@ -75,8 +73,6 @@ impl Metrics {
                 "outcome",
                 FORWARD_OUTCOMES,
             )?,
-            waiting: make
-                .gauge("leasehold_http_waiting", "Requests that wait for a lock on this node.")?,
             connections: make
                 .gauge("leasehold_http_connections", "Open connections of clients.")?,
             unread: make.gauge(
@@ -100,10 +96,6 @@ impl Metrics {
             )?,
             events: make
                 .counter("leasehold_watch_events_total", "Events that were sent to watchers.")?,
-            renewals_unjudged: make.counter(
-                "leasehold_policy_renewals_unjudged_total",
-                "Renewals that were allowed without a verdict because the policies took too long.",
-            )?,
             refusal_seconds: make.histogram(
                 "leasehold_gate_refusal_seconds",
                 "Time from a request's last byte to the answer that sheds it, unless it was queued first.",

@@ -3,19 +3,19 @@
 //! A team is all callers with the same scope. Only an admin makes scopes, whereas a team can have any
 //! number of principals and client ids. [`Team`] has the rule. A caller without a scope has no quota.
 
+use crate::bounds::{Bounds, Charge, RECENT};
 use crate::connection::progress::Progress;
-use crate::gate::{Charge, Gate, Portion, Quota, RECENT};
-use crate::policies::REHEARSALS_WAITING;
 use crate::request::Request;
-use crate::route::{Class, Gives, Mark};
+use crate::router::{Class, Gives, Mark};
 use crate::settings::Settings;
 use leasehold_access::{Access, Identity, StoredCredentials};
 use leasehold_convert::ApiError;
-use leasehold_core::{Principal, Scope};
-use leasehold_node::{CATALOG_WAITERS_MAX, Call, Node, OverQuota, Team};
+use leasehold_core::Scope;
+use leasehold_evaluation::PolicyStore;
+use leasehold_node::{CATALOG_WAITERS_MAX, Call, Node, OverQuota, Portion, Team, TeamQuota};
 use leasehold_wire::api::{Concern, Role, Severity};
 use parking_lot::Mutex;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,21 +31,20 @@ pub(crate) struct Teams {
     reserve_percent: u32,
     hasher: RandomState,
     census: Mutex<Census>,
-    openers: Mutex<Openers>,
     /// A token bucket of audit records for each team, kept as the time when it is full again.
     audit_full_at: Mutex<HashMap<u64, Instant>>,
-    pub(crate) watches: Quota,
-    pub(crate) ticks: Quota,
-    pub(crate) changes: Quota,
-    pub(crate) rehearsals: Quota,
-    connections: Quota,
+    pub(crate) watches: TeamQuota,
+    pub(crate) ticks: TeamQuota,
+    pub(crate) changes: TeamQuota,
+    pub(crate) rehearsals: TeamQuota,
+    connections: TeamQuota,
     /// A request that waits occupies a connection before it has an answer.
-    requests: Quota,
-    lists: Quota,
-    answers: Quota,
-    pages: Quota,
-    actions: Quota,
-    exports: Quota,
+    requests: TeamQuota,
+    lists: TeamQuota,
+    answers: TeamQuota,
+    pages: TeamQuota,
+    actions: TeamQuota,
+    exports: TeamQuota,
 }
 
 /// The teams in one version of the catalog.
@@ -58,35 +57,34 @@ struct Census {
     locking_teams: u32,
 }
 
-/// Who has opened leases at this node, and with which scope. No credential may name them.
-#[derive(Default)]
-struct Openers {
-    all: HashSet<(Principal, Scope)>,
-    /// How many were left when those without a lease were last dropped.
-    kept: usize,
-}
-
 impl Teams {
-    pub(crate) fn new(node: Node, access: Arc<Access>, gate: &Gate, settings: &Settings) -> Self {
+    pub(crate) fn new(
+        node: Node,
+        access: Arc<Access>,
+        bounds: &Bounds,
+        settings: &Settings,
+    ) -> Self {
         Self {
             node,
             access,
             reserve_percent: settings.team_reserve_percent,
             hasher: RandomState::new(),
             census: Mutex::default(),
-            openers: Mutex::default(),
             audit_full_at: Mutex::default(),
-            watches: Quota::new("watch_streams_max", gate.watches.max),
-            ticks: Quota::new("the dashboard's streams", gate.ticks.max),
-            changes: Quota::new("the changes of policies in progress", CATALOG_WAITERS_MAX),
-            rehearsals: Quota::new("the tests of policies in progress", REHEARSALS_WAITING),
-            connections: Quota::new("connections_max", settings.connections_max),
-            requests: Quota::new("connections_max", settings.connections_max),
-            lists: Quota::new("the lists in progress", LISTS_WAITING),
-            answers: Quota::new("answers_max_bytes", settings.answers_max),
-            pages: Quota::new("the dashboard's pages", gate.pages.max),
-            actions: Quota::new("the dashboard's actions", gate.actions.max),
-            exports: Quota::new("the dashboard's exports", gate.exports.max),
+            watches: TeamQuota::new("watch_streams_max", bounds.watches.max),
+            ticks: TeamQuota::new("the dashboard's streams", bounds.ticks.max),
+            changes: TeamQuota::new("the changes of policies in progress", CATALOG_WAITERS_MAX),
+            rehearsals: TeamQuota::new(
+                "the tests of policies in progress",
+                PolicyStore::TESTS_WAITING_MAX,
+            ),
+            connections: TeamQuota::new("connections_max", settings.connections_max),
+            requests: TeamQuota::new("connections_max", settings.connections_max),
+            lists: TeamQuota::new("the lists in progress", LISTS_WAITING),
+            answers: TeamQuota::new("answers_max_bytes", settings.answers_max),
+            pages: TeamQuota::new("the dashboard's pages", bounds.pages.max),
+            actions: TeamQuota::new("the dashboard's actions", bounds.actions.max),
+            exports: TeamQuota::new("the dashboard's exports", bounds.exports.max),
         }
     }
 
@@ -140,7 +138,7 @@ impl Teams {
     /// Counts one more for the caller's team, if it has one.
     pub(crate) fn take(
         &self,
-        quota: &Quota,
+        quota: &TeamQuota,
         caller: &Identity,
     ) -> Result<Option<Portion>, ApiError> {
         self.take_many(quota, caller, 1)
@@ -148,7 +146,7 @@ impl Teams {
 
     fn take_many(
         &self,
-        quota: &Quota,
+        quota: &TeamQuota,
         caller: &Identity,
         amount: u64,
     ) -> Result<Option<Portion>, ApiError> {
@@ -237,44 +235,6 @@ impl Teams {
         }
     }
 
-    /// Remembers the scope of a caller that has opened a lease: an empty lease does not show it.
-    pub(crate) fn note_lease(&self, caller: &Identity) {
-        if caller.principal.is_anonymous() {
-            return;
-        }
-        let mut openers = self.openers.lock();
-        openers.all.insert((caller.principal.clone(), caller.scope.clone()));
-        if openers.all.len() > 2 * openers.kept {
-            openers.all.retain(|(principal, _)| self.node.has_leases(principal));
-            openers.kept = openers.all.len();
-        }
-    }
-
-    /// The principals that are known with a scope within `scope`, and with no other.
-    pub(crate) fn principals_within(&self, scope: &Scope) -> BTreeSet<Principal> {
-        let credentials = self.access.stored_credentials();
-        let openers = self.openers.lock();
-        let named = credentials.all().map(|(_, it)| (&it.principal, &it.scope));
-        let seen = openers.all.iter().map(|opener| (&opener.0, &opener.1));
-        let mut within = BTreeSet::new();
-        let mut beyond = BTreeSet::new();
-        for (principal, own) in named.chain(seen) {
-            let is_within = scope.includes(own) && !is_reserved(principal);
-            let side = if is_within { &mut within } else { &mut beyond };
-            side.insert(principal.clone());
-        }
-        &within - &beyond
-    }
-
-    /// Whether all who are known by the caller's principal keep to what the caller may read.
-    pub(crate) fn has_own_name(&self, caller: &Identity) -> bool {
-        let credentials = self.access.stored_credentials();
-        let is_shared = credentials.all().any(|(_, other)| {
-            other.principal == caller.principal && !caller.read_scope.includes(&other.scope)
-        });
-        !is_shared && !is_reserved(&caller.principal)
-    }
-
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {
         let (over, ago) = self.node.last_over_quota().filter(|(_, ago)| *ago < RECENT)?;
         let OverQuota { principal, bound, reserve } = over;
@@ -298,9 +258,4 @@ fn count_teams(credentials: &StoredCredentials, role: Role) -> u32 {
         return 0;
     }
     scopes.iter().filter(|scope| !scope.is_whole()).count() as u32
-}
-
-/// These act on all resources without a stored credential. An older credential may have their name.
-fn is_reserved(principal: &Principal) -> bool {
-    principal.as_str() == "admin" || principal.is_anonymous() || *principal == Principal::service()
 }

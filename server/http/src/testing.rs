@@ -4,9 +4,9 @@ use crate::app::{App, Handle, Handler, Parts, Row};
 use crate::forward::Forwarder;
 use crate::origins::peer::Peers;
 use crate::origins::socket::Listener;
-use crate::route::{Route, Serves};
+use crate::route_table::ROUTES;
+use crate::router::{Route, Serves};
 use crate::settings::Settings;
-use crate::table::TABLE;
 use actix_web::http::{StatusCode, header::HeaderMap};
 use actix_web::test::TestRequest;
 use bytes::Bytes;
@@ -165,7 +165,7 @@ pub(crate) async fn starting(leaders: impl IntoIterator<Item = Leader>) -> Alone
         ..Settings::default()
     };
     let (seen, events) = unbounded_channel();
-    let mut app = App::new(parts(settings, &node, registry), &TABLE).expect("new names");
+    let mut app = App::new(parts(settings, &node, registry), &ROUTES).expect("new names");
     app.forwarder =
         Arc::new(FakePeers { leaders: Mutex::new(leaders.into_iter().collect()), seen });
     Alone { app: Arc::new(app), events, files }
@@ -229,7 +229,7 @@ impl Alone {
             Handler::Api(_) => row.route.clone().to(handler),
             Handler::Page => row.clone(),
         };
-        self.app_mut().table = TABLE.iter().map(replace).collect::<Vec<_>>().leak();
+        self.app_mut().routes = ROUTES.iter().map(replace).collect::<Vec<_>>().leak();
     }
 
     pub(crate) fn answer_peer(&self, request: Forwarded) -> BoxFuture<'static, ForwardedAnswer> {
@@ -239,7 +239,7 @@ impl Alone {
 
 /// The routes of the API, without the dashboard's.
 pub(crate) fn api() -> impl Iterator<Item = &'static Route> + Clone {
-    TABLE.iter().map(|row| &row.route).filter(|route| route.about.tag.is_some())
+    ROUTES.iter().map(|row| &row.route).filter(|route| route.about.tag.is_some())
 }
 
 /// A request as another node forwards it.

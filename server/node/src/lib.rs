@@ -64,7 +64,7 @@ pub use stale::{LostLease, StaleObserver, StaleUse};
 pub use status::{NetworkStatus, NodeStatus, RaftState};
 pub use storage::fatal::StorageFault;
 pub use storage::open::{DATA_FORMAT, OpenError};
-pub use team::Team;
+pub use team::{Portion, Team, TeamQuota};
 pub use token_floor::TokenFloor;
 pub use token_jump::TokenJump;
 pub use types::Outdated;

@@ -11,7 +11,7 @@ use leasehold_harness::{Cluster, Server, Value, ask, ask_on, json, with};
 use crate::{Credential, Files, HOUR_MS, sign_in, stream};
 
 /// A test of `server/http` holds these against the table of routes.
-const ROUTES: &str = include_str!("../../../server/http/src/table/routes.txt");
+const ROUTES: &str = include_str!("../../../server/http/src/route_table/routes.txt");
 const PAGES: &str = include_str!("../../../web/src/pages/mod.rs");
 const ROLES: [&str; 5] = ["stranger", "viewer", "client", "operator", "admin"];
 

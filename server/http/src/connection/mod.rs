@@ -13,12 +13,12 @@ pub(crate) mod progress;
 pub(crate) mod request_line;
 pub(crate) mod starting;
 
+use crate::bounds::{OpenConnection, SHORT_TIMEOUT};
 use crate::connection::pipeline::Pipeline;
 use crate::connection::progress::Progress;
 use crate::connection::request_line::RequestLine;
-use crate::gate::{SHORT_TIMEOUT, Slot};
 use crate::metrics::RouteMetrics;
-use crate::trace::TraceId;
+use crate::trace_context::TraceId;
 use leasehold_access::Channel;
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_util::tls::Stream;
@@ -54,7 +54,7 @@ pub(crate) struct Connection {
     /// Closing the socket resets the connection.
     resets: bool,
     _counted: GaugeGuard,
-    _slot: Slot,
+    _slot: OpenConnection,
 }
 
 /// An answer of up to this size fits the smallest receive window, so its reader cannot stall it.
@@ -93,7 +93,7 @@ impl Connection {
         timeouts: Timeouts,
         unreadable: Arc<RouteMetrics>,
         counted: GaugeGuard,
-        slot: Slot,
+        slot: OpenConnection,
     ) -> Self {
         let progress = Rc::new(Progress::new(slot.surplus, channel));
         Self {
@@ -384,7 +384,7 @@ mod tests {
         let metrics = Metrics::new(&prometheus::Registry::new()).expect("new names");
         let (short, long) = (Duration::from_secs(10), Duration::from_secs(600));
         let timeouts = Timeouts { head: long, write: long };
-        let slot = crate::gate::Slots::new(1).take().expect("one is free");
+        let slot = crate::bounds::ConnectionLimit::new(1).take().expect("one is free");
         let mut connection = Connection::new(
             (Stream::Plain(socket), Channel::default()),
             timeouts,

@@ -1,8 +1,8 @@
 //! The body of an answer while it is sent.
 
 use crate::answer::Content;
+use crate::bounds::{Charge, PIECE};
 use crate::connection::progress::Progress;
-use crate::gate::{Charge, PIECE};
 use actix_web::body::{BodySize, MessageBody};
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt as _};

@@ -3,8 +3,8 @@
 //! Actix neither times every head nor bounds the input that arrives while a request is served. The
 //! connection does both with this state.
 
-use crate::gate::Portion;
 use leasehold_access::Channel;
+use leasehold_node::Portion;
 use std::cell::{Cell, OnceCell};
 use std::time::Instant;
 

@@ -3,9 +3,9 @@
 //! Liveness probes get 200. Everything else gets `not_ready`, which sends a client on to another
 //! node. A connection gets one answer, so none has to be handed to the real workers.
 
+use crate::bounds::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
 use crate::connection;
-use crate::gate::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
-use crate::trace::TraceId;
+use crate::trace_context::TraceId;
 use leasehold_access::{Channel, Tls};
 use leasehold_convert::ApiError;
 use leasehold_util::reload::Reloaded;

@@ -2,14 +2,14 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::{App, Handle, Handler, Row};
+use crate::bounds::SHORT_TIMEOUT;
 use crate::forward::{self, Relayed};
-use crate::gate::SHORT_TIMEOUT;
 use crate::request::body::Chunks;
 use crate::request::{
     self, Request, accept, body, browser, credentials, deadline, head, ignored, upload,
 };
-use crate::route::{Body, Class, Gives, Mark, Route};
-use crate::trace::{TraceContext, TraceId};
+use crate::router::{Body, Class, Gives, Mark, Route};
+use crate::trace_context::{TraceContext, TraceId};
 use actix_http::RequestHead;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -61,8 +61,8 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
 
     let call = check_head(app, origin, route, head)?;
     let surplus = matches!(origin, Origin::Socket { surplus: true, .. });
-    let _surplus_seat = if surplus { app.gate.on_surplus(route)? } else { None };
-    app.gate.on_head(route, forwarded)?;
+    let _surplus = if surplus { app.bounds.on_surplus(route)? } else { None };
+    app.bounds.on_head(route, forwarded)?;
     let catalog_version = app.node.catalog_version();
     let mut caller = authenticate(app, origin, route, head)?;
     if forwarded && needs_leader && !app.forwarder.leads() {
@@ -82,14 +82,14 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
         return std::future::pending().await;
     }
     if surplus && request.class() == Class::Acquire {
-        return Err(app.gate.refuse_surplus());
+        return Err(app.bounds.refuse_surplus());
     }
     let _portion = match origin {
         Origin::Socket { .. } => app.teams.on_request(request)?,
         _ => None,
     };
-    let seat = app.gate.on_body(route, head.uri.path(), needs_leader, forwarded);
-    let _seat = deadline::keep(request, seat).await?;
+    let in_flight = app.bounds.on_body(route, head.uri.path(), needs_leader, forwarded);
+    let _in_flight = deadline::keep(request, in_flight).await?;
     let handled = async {
         match row.handler {
             Handler::Api(handler) => {
@@ -137,7 +137,7 @@ async fn handle(
     let mut doubt = false;
     if may_forward && !app.forwarder.leads() {
         // Boxed, because its size would be copied with every request.
-        match Box::pin(forward::to_leader(&*app.forwarder, &app.metrics, &app.gate, request))
+        match Box::pin(forward::to_leader(&*app.forwarder, &app.metrics, &app.bounds, request))
             .await?
         {
             Relayed::Answered(answer) => return Ok(answer),
@@ -234,7 +234,7 @@ fn authenticate(
 
 /// The whole body, within the route's limits of size and time.
 async fn read_body(
-    App { settings, gate, .. }: &App,
+    App { settings, bounds, .. }: &App,
     origin: Origin<'_>,
     caller: &Caller,
     route: &Route,
@@ -244,7 +244,7 @@ async fn read_body(
     let size_max = match (origin, route.body) {
         (_, Body::None) => return Ok(Bytes::new()),
         (Origin::Peer { body, .. }, Body::Wasm) => {
-            return Ok(gate.uploads.take()?.hold(body.clone()));
+            return Ok(bounds.uploads.take()?.hold(body.clone()));
         }
         (Origin::Peer { body, .. }, _) => return Ok(body.clone()),
         // A stranger can only sign in.
@@ -252,7 +252,7 @@ async fn read_body(
             return body::read(headers, chunks, SIGN_IN_BYTES_MAX, settings.body_timeout).await;
         }
         (_, Body::Wasm | Body::Form | Body::FormWithWasm) => {
-            return Box::pin(upload::read(settings, gate, route.body, headers, chunks)).await;
+            return Box::pin(upload::read(settings, bounds, route.body, headers, chunks)).await;
         }
         (_, Body::Single(_)) => settings.body_max,
         (_, Body::Bulk(_)) => settings.bulk_body_max,
@@ -277,7 +277,7 @@ pub(crate) fn refusal(
     path: &str,
     since: Instant,
 ) -> Answer {
-    let path = || crate::span::without_lease_id(path);
+    let path = || crate::request_log::without_lease_id(path);
     if let Some(cause) = error.internal.take() {
         tracing::error!(%trace, method, path = path(), cause, "request failed");
     }

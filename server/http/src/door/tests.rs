@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::origins::dashboard::Visitor;
-use crate::route::{Class, Gives, Mark};
-use crate::table::TABLE;
+use crate::route_table::ROUTES;
+use crate::router::{Class, Gives, Mark};
 use crate::testing::{Alone, Leader, alone, exchange, from_peer, starting};
 use actix_web::test::TestRequest;
 use leasehold_access::{Identity, Permission};
@@ -49,7 +49,7 @@ async fn knock(alone: &Alone, from: From, route: &Route) -> u16 {
 
 /// Asserts that exactly the routes that `stops` names get `status` and never see their handler.
 async fn check(alone: &Alone, status: u16, stops: impl Fn(From, &Route) -> bool) {
-    let routes = || TABLE.iter().map(|row| &row.route);
+    let routes = || ROUTES.iter().map(|row| &row.route);
     let knocks = [From::Socket, From::Peer, From::Dashboard].into_iter().flat_map(|from| {
         routes().map(move |route| async move { (from, route, knock(alone, from, route).await) })
     });
@@ -94,7 +94,7 @@ async fn every_head_passes_the_gate() {
     check(&unready, 503, |_, route| !is_open(route)).await;
     let is_new_work =
         |_, route: &Route| route.class == Class::Acquire || route.is(Mark::NotWhileDraining);
-    check(&probed(|app| app.gate.drain()).await, 503, is_new_work).await;
+    check(&probed(|app| app.bounds.drain()).await, 503, is_new_work).await;
 }
 
 #[actix_web::test]
@@ -128,8 +128,8 @@ async fn every_body_is_bounded_on_the_node_of_its_client() {
 #[actix_web::test]
 async fn every_whole_request_passes_the_gate() {
     let alone = probed(|_| {}).await;
-    let gate = &alone.app.gate;
-    let all = [&gate.lists, &gate.forwarded_lists, &gate.pages, &gate.actions];
+    let bounds = &alone.app.bounds;
+    let all = [&bounds.lists, &bounds.forwarded_lists, &bounds.pages, &bounds.actions];
     let _taken: Vec<_> = all.iter().flat_map(|it| std::iter::from_fn(|| it.try_take())).collect();
     check(&alone, 503, |_, route| route.is(Mark::Paged) || route.gives == Gives::Dashboard).await;
 }
@@ -142,7 +142,7 @@ async fn a_panic_costs_one_answer() {
     let mut alone = alone(Leader::Here).await;
     alone.handle_all_with(broken);
     for from in [From::Socket, From::Peer, From::Dashboard] {
-        assert_eq!(knock(&alone, from, &TABLE[0].route).await, 500);
+        assert_eq!(knock(&alone, from, &ROUTES[0].route).await, 500);
     }
     assert_eq!(alone.app.metrics.panics.get(), 3);
     assert!(ApiError::panicked(&"broken").internal.expect("for the log").contains("broken"));

@@ -5,7 +5,7 @@
 //! leader, and any other gets `outcome_unknown`.
 
 use crate::answer::Answer;
-use crate::gate::Gate;
+use crate::bounds::Bounds;
 use crate::metrics::Metrics;
 use crate::request::Request;
 use crate::request::deadline::overdue;
@@ -106,14 +106,14 @@ pub(crate) enum Relayed {
 pub(crate) async fn to_leader(
     forwarder: &dyn Forwarder,
     metrics: &Metrics,
-    gate: &Gate,
+    bounds: &Bounds,
     request: &Request<'_>,
 ) -> Result<Relayed, ApiError> {
     await_election(forwarder, request.call).await;
     let Some(leader) = forwarder.other_leader() else { return Ok(Relayed::Here { doubt: false }) };
     let mut counted = metrics.count_forward();
     let stopped = async {
-        gate.draining().await;
+        bounds.draining().await;
         tokio::time::sleep(STOP_PATIENCE).await;
     };
     let result = tokio::select! {

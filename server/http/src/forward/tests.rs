@@ -1,7 +1,7 @@
 //! Which requests are forwarded, and what the client gets when that fails.
 
 use super::*;
-use crate::route::{Answers, Gives};
+use crate::router::{AnsweredBy, Gives};
 use crate::server;
 use crate::testing::{Alone, Leader, PATIENCE, PeerEvent, alone, alone_with, api, exchange};
 use actix_web::http::{Method, StatusCode};
@@ -101,7 +101,7 @@ async fn what_the_head_and_the_size_decide_is_not_sent() {
         assert_eq!(response.status.as_u16(), status);
         assert!(response.header("leasehold-leader").is_empty());
     }
-    alone.app.gate.drain();
+    alone.app.bounds.drain();
     let response = exchange(&alone, post("/v1/acquire-lock", "{}")).await;
     assert_eq!(response.problem().code, Code::ShuttingDown);
     assert!(alone.events.try_recv().is_err(), "nothing was sent");
@@ -121,9 +121,9 @@ async fn each_route_is_answered_where_the_table_says() {
                 if route.gives == Gives::Events { request.method(Method::HEAD) } else { request };
             exchange(&alone, request).await;
             let sent = match route.answers {
-                Answers::Here => false,
-                Answers::Leader => true,
-                Answers::Either => query != "?consistency=stale",
+                AnsweredBy::Here => false,
+                AnsweredBy::Leader => true,
+                AnsweredBy::Either => query != "?consistency=stale",
             };
             assert_eq!(alone.events.try_recv().is_ok(), sent, "{} {uri}", route.method);
         }
@@ -401,7 +401,7 @@ async fn a_stopping_node_says_that_it_does_not_know() {
     let mut alone = alone(Leader::Silent(7)).await;
     let response = {
         let asking = exchange(&alone, post("/v1/renew-lock", ACQUIRE));
-        alone.app.gate.drain();
+        alone.app.bounds.drain();
         timeout(PATIENCE, asking).await.expect("in time")
     };
     assert_eq!(response.problem().code, Code::OutcomeUnknown);

@@ -42,7 +42,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let client = command.owner.client.clone();
     let keeps_place = command.keep_place;
     let wait = Wait { ms: wait_ms, shed_early };
-    let acquiring = app.judge.acquire(app.teams.call(request), command, wait);
+    let acquiring = app.evaluator.acquire(app.teams.call(request), command, wait);
     let mut acquired = if wait_ms > 0 && request.caller.is_revocable() {
         // A token may run out meanwhile. The grant is its principal's.
         let caller = request.caller.clone().without_expiry();

@@ -52,7 +52,7 @@ async fn shown(
     if scope.is_whole() {
         return Ok(entries);
     }
-    let has_own_name = app.teams.has_own_name(caller);
+    let has_own_name = app.access.has_own_name(caller);
     let mut shown = Vec::new();
     for entry in entries {
         let order = &entry.record.order;

@@ -2,9 +2,9 @@
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
-use crate::judge::Verdict;
 use crate::request::{Request, ignored};
 use leasehold_convert::{from_wire, to_wire};
+use leasehold_evaluation::Verdict;
 use leasehold_node::{Operated, Operation};
 use leasehold_statistics::{Measure, Subject};
 use leasehold_wire::api::{self, BatchResult};
@@ -34,7 +34,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let subjects: Vec<_> = operations.iter().map(Subject::of).collect();
     let mut resources = subjects.iter().filter_map(|it| it.resource.as_ref());
     resources.try_for_each(|it| request.caller.may_change(it.as_str()))?;
-    let operated = app.judge.batch(app.teams.call(request), operations).await?;
+    let operated = app.evaluator.batch(app.teams.call(request), operations).await?;
     let took = request.call.received.elapsed();
     for (subject, result) in subjects.iter().zip(&operated.value) {
         app.statistics.operated(subject, result, measure, took);

@@ -12,11 +12,10 @@ use leasehold_core::{Command, Revision};
 use leasehold_node::Team;
 use leasehold_policy_host::{Catalog, Change, Inquiry, Policies};
 use leasehold_wire::api::{self, Binding, Code, Problem, Role};
-use std::time::Instant;
 
 /// `GET /v1/bindings`
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
-    let catalog = app.policies.read().await?;
+    let catalog = app.policy_store.read().await?;
     let is_shown = |it: &&Binding| is_within(&request.caller.read_scope, &it.current.pattern);
     let all: Vec<_> = catalog.value.bindings().filter(is_shown).collect();
     let all =
@@ -27,8 +26,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
             caller.role >= Role::Operator && rank(caller) >= catalog.value.rank(&binding.name);
         binding.read_only = !may_change || !is_within(&caller.scope, &binding.current.pattern);
     }
-    let survey = app.policies.survey(Inquiry::Verdicts).await;
-    let with_activity = |it| app.policies.engine.with_activity(it, &survey, Instant::now());
+    let survey = app.policy_store.survey(Inquiry::Verdicts).await;
+    let with_activity = |it| app.policy_store.with_activity(it, &survey);
     let items = page.items.into_iter().map(with_activity).collect();
     let page = api::Page { items, next_cursor: page.next_cursor, total: page.total };
     Ok(Answer::json(&page).at(catalog.revision).no_store())
@@ -38,10 +37,10 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let name = from_wire::catalog_name("name", request.segment(0))?;
-    let catalog = app.policies.read().await?;
+    let catalog = app.policy_store.read().await?;
     let binding = shown(&catalog.value, &name, &request.caller)?.clone();
-    let survey = app.policies.survey(Inquiry::Binding(name)).await;
-    let binding = app.policies.engine.with_activity(binding, &survey, Instant::now());
+    let survey = app.policy_store.survey(Inquiry::Binding(name)).await;
+    let binding = app.policy_store.with_activity(binding, &survey);
     Ok(tagged(binding, &request.caller, catalog.revision))
 }
 
@@ -112,7 +111,7 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let _portion = app.teams.take(&app.teams.changes, &request.caller)?;
     let team = app.teams.of(&caller);
     let change =
-        app.policies.change(by, ("set_binding", name.clone()), move |catalog, all, author| {
+        app.policy_store.change(by, ("set_binding", name.clone()), move |catalog, all, author| {
             may_bind(&wanted.pattern, &caller)?;
             may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
@@ -128,7 +127,9 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
         move |all: &Policies| Ok(all.matches(&name, |matches| node.count_matching(matches)));
     // The change is made, also if the node is too busy to count.
     let matches = match app.teams.take(&app.teams.rehearsals, &request.caller) {
-        Ok(_portion) => app.policies.rehearse(count).await.ok().and_then(|counted| counted.value),
+        Ok(_portion) => {
+            app.policy_store.rehearse(count).await.ok().and_then(|counted| counted.value)
+        }
         Err(_) => None,
     };
     let mut binding = done.value;
@@ -144,8 +145,10 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let _portion = app.teams.take(&app.teams.changes, &request.caller)?;
     let team = app.teams.of(&caller);
-    let change =
-        app.policies.change(by, ("rollback_binding", name.clone()), move |catalog, _, author| {
+    let change = app.policy_store.change(
+        by,
+        ("rollback_binding", name.clone()),
+        move |catalog, _, author| {
             catalog.binding(&name)?;
             may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
@@ -156,7 +159,8 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
             })?;
             check_quota(catalog, &change.value, &caller, team)?;
             Ok(with_target(change))
-        });
+        },
+    );
     let done = app.teams.audited(&request.caller, change).await?;
     app.statistics.binding_changed(&done.value.name);
     Ok(tagged(done.value, &request.caller, done.revision))
@@ -170,7 +174,7 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let _portion = app.teams.take(&app.teams.changes, &request.caller)?;
     let change =
-        app.policies.change(by, ("delete_binding", name.clone()), move |catalog, _, author| {
+        app.policy_store.change(by, ("delete_binding", name.clone()), move |catalog, _, author| {
             let target = target(catalog.binding(&name)?);
             may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;

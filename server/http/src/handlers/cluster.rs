@@ -89,7 +89,7 @@ pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::TransferLeadership<'_> = request.body_or_default()?;
     let node = shape.to.map(|to| from_wire::node_id("to", to)).transpose()?;
     let transferring = async {
-        let to = app.policies.successor(node).await?;
+        let to = app.policy_store.successor(node).await?;
         app.node.transfer(to).await.map_err(ApiError::from)
     };
     let change = change(

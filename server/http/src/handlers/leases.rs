@@ -3,12 +3,12 @@
 use super::locks::Reading;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::judge::Verdict;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
 use leasehold_access::{Caller, Denied, Permission};
 use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::LeaseId;
+use leasehold_evaluation::Verdict;
 use leasehold_node::{LeasesFilter, Opened, Renewed};
 use leasehold_statistics::{Measure, Subject};
 use leasehold_wire::api::{self, KeptAlive};
@@ -19,7 +19,7 @@ pub(crate) async fn open(app: &App, request: &Request<'_>) -> Answered {
     let command = from_wire::open_lease(shape, &request.rules(&app.node))?;
     let (lease, client) = (command.lease, command.owner.client.clone());
     let opened = app.node.open_lease(app.teams.call(request), command).await?;
-    app.teams.note_lease(&request.caller);
+    app.access.note_lease(&request.caller);
     app.statistics.served(None, &[]);
     let Opened { validity, ttl_ms } = opened.value;
     let shape = api::LeaseOpened {
@@ -39,7 +39,7 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
     let lease = from_wire::lease_id(request.segment(0))?;
     may_use(app, &request.caller, || Some(lease))?;
     let caller = from_wire::acting_for(shape.client_id.as_deref(), request.caller.sender())?;
-    let mut results = app.judge.keep_alive(request.call, caller, vec![lease]).await?;
+    let mut results = app.evaluator.keep_alive(request.call, caller, vec![lease]).await?;
     let renewed = results.pop().ok_or_else(|| {
         ApiError::internal("the response has no result for the lease".to_owned())
     })??;
@@ -57,7 +57,7 @@ pub(crate) async fn keep_alive_many(app: &App, request: &Request<'_>) -> Answere
     let before = app.node.revision();
     let mut subject = Subject::default();
     subject.client.clone_from(&caller.client);
-    let renewed = app.judge.keep_alive(request.call, caller, leases.clone()).await?;
+    let renewed = app.evaluator.keep_alive(request.call, caller, leases.clone()).await?;
     let took = request.call.received.elapsed();
     for result in &renewed {
         app.statistics.operated(&subject, result, |_| Measure::Renew, took);
@@ -142,7 +142,7 @@ fn in_scope(app: &App, caller: &Caller) -> LeasesFilter {
     if caller.scope.is_whole() {
         return LeasesFilter::default();
     }
-    let principals = app.teams.principals_within(&caller.scope);
+    let principals = app.access.principals_within(&caller.scope);
     LeasesFilter { scope: caller.scope.clone(), principals, ..LeasesFilter::default() }
 }
 

@@ -1,6 +1,5 @@
 //! One handler for each route. It parses the request, calls the node and renders the result.
 
-pub(crate) mod about;
 pub(crate) mod access;
 pub(crate) mod acquire;
 pub(crate) mod audit;
@@ -15,17 +14,21 @@ pub(crate) mod domains;
 pub(crate) mod fence;
 pub(crate) mod force_release;
 pub(crate) mod grants;
-pub(crate) mod health;
 pub(crate) mod leases;
 pub(crate) mod lift_hold;
 pub(crate) mod locks;
 pub(crate) mod policies;
+pub(crate) mod probes;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod resource_metrics;
 pub(crate) mod retention;
 pub(crate) mod stale;
 pub(crate) mod statistics;
+pub(crate) mod status;
 pub(crate) mod ticks;
 pub(crate) mod watch;
 pub(crate) mod why;
+
+#[cfg(test)]
+mod tests;

@@ -20,7 +20,7 @@ use leasehold_wire::api::{self, Code, Invalid, Problem, Role};
 
 /// `GET /v1/policies`
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
-    let catalog = app.policies.read().await?;
+    let catalog = app.policy_store.read().await?;
     let mut page = page(request, catalog.value.policies(), |policy| &policy.name)?;
     page.items.iter_mut().for_each(|policy| hide_foreign(policy, &catalog.value, &request.caller));
     Ok(Answer::json(&page).at(catalog.revision).no_store())
@@ -28,7 +28,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 
 /// `GET /v1/ready-policies`
 pub(crate) async fn list_ready(app: &App, request: &Request<'_>) -> Answered {
-    let catalog = app.policies.read().await?;
+    let catalog = app.policy_store.read().await?;
     let mut page =
         page(request, catalog.value.ready_policies().into_iter(), |policy| &policy.name)?;
     page.items.iter_mut().for_each(|policy| hide_foreign(policy, &catalog.value, &request.caller));
@@ -38,7 +38,7 @@ pub(crate) async fn list_ready(app: &App, request: &Request<'_>) -> Answered {
 /// `GET /v1/policies/{name}/versions/{version}`
 pub(crate) async fn download(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let ((name, version), catalog) = (name_and_version(request)?, app.policies.read().await?);
+    let ((name, version), catalog) = (name_and_version(request)?, app.policy_store.read().await?);
     let file = stream::iter([Ok(catalog.value.file(&name, version)?.into())]);
     let media_type = HeaderValue::from_static("application/octet-stream");
     Ok(Answer::stream(file, media_type).at(catalog.revision).no_store())
@@ -48,7 +48,7 @@ pub(crate) async fn download(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let name = from_wire::catalog_name("name", request.segment(0))?;
-    let catalog = app.policies.read().await?;
+    let catalog = app.policy_store.read().await?;
     let mut policy = catalog.value.policy(&name)?;
     hide_foreign(&mut policy, &catalog.value, &request.caller);
     if !policy.ready {
@@ -84,10 +84,10 @@ pub(crate) async fn upload(app: &App, request: &Request<'_>) -> Answered {
     let (name, operator) =
         (from_wire::catalog_name("name", request.segment(0))?, operator(request)?);
     let file = request.body.clone();
-    let policy = app.policies.compile(file.clone()).await?.map_err(|why| rejected(&why, &file));
-    let policy = app.policies.audited(operator.clone(), "upload_policy", &name, policy).await?;
+    let policy = app.policy_store.compile(file.clone()).await?.map_err(|why| rejected(&why, &file));
+    let policy = app.policy_store.audited(operator.clone(), "upload_policy", &name, policy).await?;
     let done = app
-        .policies
+        .policy_store
         .change(operator, ("upload_policy", name.clone()), move |catalog, _, author| {
             let Change { value, prepare, commit } =
                 catalog.upload(&name, &file, policy.about(), author)?;
@@ -137,7 +137,7 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
     let ((name, version), operator) = (name_and_version(request)?, operator(request)?);
     let shape = api::PolicyDeleted { name: name.clone(), version, deleted: true };
     let done = app
-        .policies
+        .policy_store
         .change(operator, ("delete_policy", format!("{name}@{version}")), move |catalog, _, _| {
             Ok((catalog.delete_version(&name, version)?, format!("{name}@{version}")))
         })
@@ -158,7 +158,7 @@ pub(crate) async fn test(app: &App, request: &Request<'_>) -> Answered {
     let holding = asked.facts.as_ref().map_or(0, |facts| facts.holding.len());
     at_most("facts.holding", holding, api::Acquire::HOLDING_MAX, "locks")?;
     let _portion = app.teams.take(&app.teams.rehearsals, &request.caller)?;
-    let tested = app.policies.rehearse(move |all| all.test(&name, version, asked)).await?;
+    let tested = app.policy_store.rehearse(move |all| all.test(&name, version, asked)).await?;
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())
 }
 
@@ -176,13 +176,13 @@ pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
     let asked: api::Backtest = request.body_or_default()?;
     if let Some(binding) = &asked.binding {
         from_wire::catalog_name("binding", binding)?;
-        super::bindings::shown(&app.policies.read().await?.value, binding, &request.caller)?;
+        super::bindings::shown(&app.policy_store.read().await?.value, binding, &request.caller)?;
     }
     let scope = request.caller.read_scope.clone();
     let _portion = app.teams.take(&app.teams.rehearsals, &request.caller)?;
-    let survey = app.policies.survey(Inquiry::Recording).await;
+    let survey = app.policy_store.survey(Inquiry::Recording).await;
     let tested = app
-        .policies
+        .policy_store
         .rehearse(move |all| all.backtest(&name, version, asked, &survey, |it| scope.covers(it)))
         .await?;
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())

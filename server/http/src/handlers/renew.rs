@@ -14,7 +14,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     request.caller.may_change(resource.as_str())?;
     // It renews the whole lease.
     super::leases::may_use(app, &request.caller, || Some(app.node.live_grant(grant.token)?.lease))?;
-    let renewed = app.judge.renew(request.call, grant, ttl_ms).await?;
+    let renewed = app.evaluator.renew(request.call, grant, ttl_ms).await?;
     let timing = (Measure::Renew, request.call.received.elapsed());
     app.statistics.served(Some(resource.domain()), &[timing]);
     Ok(Answer::json(&to_wire::renewed(&renewed)).at(renewed.revision))

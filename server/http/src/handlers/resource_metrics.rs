@@ -2,7 +2,7 @@
 
 use crate::answer::Answered;
 use crate::app::App;
-use crate::handlers::health;
+use crate::handlers::probes;
 use crate::request::Request;
 use leasehold_convert::ApiError;
 use leasehold_core::search::LockOrder;
@@ -29,7 +29,7 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         locks.extend(app.node.locks(filter, false).await?.value.items);
     }
     let registry = measure(&app.node, &locks);
-    health::render(&registry.map_err(|cause| ApiError::internal(cause.to_string()))?)
+    probes::render(&registry.map_err(|cause| ApiError::internal(cause.to_string()))?)
 }
 
 /// The registry lives for one answer, so that no name outlives its lock.

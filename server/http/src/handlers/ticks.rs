@@ -16,11 +16,11 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         return Ok(Answer::events(stream::empty()));
     }
     let portion = app.teams.take(&app.teams.ticks, &request.caller)?;
-    let (seat, node) = (app.gate.ticks.take()?, app.node.clone());
+    let (in_flight, node) = (app.bounds.ticks.take()?, app.node.clone());
     let ticks = stream::iter([Duration::ZERO]).chain(stream::repeat(TICK)).then(tokio::time::sleep);
     let events = ticks.map(move |()| {
-        let _counted = (&seat, &portion);
+        let _counted = (&in_flight, &portion);
         Ok(Bytes::from(format!("data: {}\n\n", node.revision())))
     });
-    Ok(Answer::events(events.take_until(app.gate.draining())))
+    Ok(Answer::events(events.take_until(app.bounds.draining())))
 }

@@ -5,7 +5,7 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::gate::{Portion, Seat};
+use crate::bounds::InFlight;
 use crate::request::Request;
 use crate::request::head::LAST_EVENT_ID;
 use crate::request::query::digits;
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
 use leasehold_convert::{from_wire, to_wire};
-use leasehold_node::{Change, Failure, Watch, WatchFilter, Watched};
+use leasehold_node::{Change, Failure, Portion, Watch, WatchFilter, Watched};
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::api::{Code, Gap, Invalid, Problem};
 use prometheus::IntCounter;
@@ -40,12 +40,13 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         return Ok(Answer::events(stream::empty()));
     }
     let portion = app.teams.take(&app.teams.watches, caller)?;
-    let seat = app.gate.watches.try_take().ok_or_else(|| too_many(app.gate.watches.max))?;
-    let counted = (seat, portion, GaugeGuard::new(&app.metrics.streams));
+    let in_flight =
+        app.bounds.watches.try_take().ok_or_else(|| too_many(app.bounds.watches.max))?;
+    let counted = (in_flight, portion, GaugeGuard::new(&app.metrics.streams));
     let watch = app.node.watch(filter, from).await?.within(caller.read_scope.clone());
     let at = watch.at();
     let (events, gaps) = (app.metrics.events.clone(), app.metrics.gaps.clone());
-    let stopping = Box::pin(app.gate.draining());
+    let stopping = Box::pin(app.bounds.draining());
     let streaming = Streaming { events, gaps, watch, stopping, begun: false, _counted: counted };
     Ok(Answer::events(streaming.chunks()).at(at))
 }
@@ -107,7 +108,7 @@ struct Streaming {
     watch: Watch,
     stopping: BoxFuture<'static, ()>,
     begun: bool,
-    _counted: (Seat, Option<Portion>, GaugeGuard),
+    _counted: (InFlight, Option<Portion>, GaugeGuard),
 }
 
 impl Streaming {

@@ -2,7 +2,7 @@
 
 use super::problems;
 use crate::request::{TIMEOUT, TIMEOUT_MS_MAX, upload::WASM};
-use crate::route::{Answers, Body, Gives, Mark, Parameter, Route, Where};
+use crate::router::{AnsweredBy, Body, Gives, Mark, Parameter, Route, Where};
 use leasehold_wire::api::schema::Schemas;
 use leasehold_wire::api::{Code, Problem};
 use serde_json::{Map, Value, json};
@@ -146,11 +146,11 @@ fn good(route: &Route, schemas: &mut Schemas) -> Value {
     let (about, mut headers) = (&route.about, Map::new());
     headers.insert("Leasehold-Warning".to_owned(), warning());
     if about.revised {
-        let always = route.answers != Answers::Either;
+        let always = route.answers != AnsweredBy::Either;
         let description = "The revision of the state that the response reflects.";
         headers.insert("Leasehold-Revision".to_owned(), header(always, "string", description));
     }
-    if route.answers == Answers::Either {
+    if route.answers == AnsweredBy::Either {
         let description = "How old a stale answer may be, where that is known.";
         headers.insert("Leasehold-Age-Ms".to_owned(), header(false, "integer", description));
     }
@@ -158,7 +158,7 @@ fn good(route: &Route, schemas: &mut Schemas) -> Value {
         let kind = if *name == "Fencing-Token" { "integer" } else { "string" };
         headers.insert((*name).to_owned(), header(*always, kind, description));
     }
-    if route.answers != Answers::Here {
+    if route.answers != AnsweredBy::Here {
         headers.insert("Leasehold-Leader".to_owned(), leader());
     }
     let mut good = json!({ "description": "The request succeeded.", "headers": headers });
@@ -185,7 +185,7 @@ fn bad(route: &Route, status: u16, codes: &[Code], problem: &Value) -> Value {
         let description = "Seconds to wait before a retry.";
         headers["Retry-After"] = header(false, "integer", description);
     }
-    if route.answers != Answers::Here || codes.contains(&Code::NoLeader) {
+    if route.answers != AnsweredBy::Here || codes.contains(&Code::NoLeader) {
         headers["Leasehold-Leader"] = leader();
     }
     json!({

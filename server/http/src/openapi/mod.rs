@@ -15,6 +15,6 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     /// Built on first use, because most nodes never serve it.
     static DOCUMENT: OnceLock<String> = OnceLock::new();
     request.query()?;
-    let build = || document::build(app.table.iter().map(|row| &row.route)).to_string();
+    let build = || document::build(app.routes.iter().map(|row| &row.route)).to_string();
     Ok(Answer::bytes(DOCUMENT.get_or_init(build).clone().into(), JSON))
 }

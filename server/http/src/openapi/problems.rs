@@ -1,6 +1,6 @@
 //! Which problems a route can answer with.
 
-use crate::route::Route;
+use crate::router::Route;
 use leasehold_wire::api::Code;
 
 pub(super) type Pair = (u16, Code);

@@ -2,7 +2,7 @@
 
 use super::document::operation_id;
 use super::{document, problems};
-use crate::route::{Route, Where};
+use crate::router::{Route, Where};
 use crate::testing::api;
 use leasehold_convert::problem;
 use leasehold_core::command::EndedHow;
@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 fn served() -> Value {
-    document::build(crate::table::TABLE.iter().map(|row| &row.route))
+    document::build(crate::route_table::ROUTES.iter().map(|row| &row.route))
 }
 
 /// Every operation, by method and path.

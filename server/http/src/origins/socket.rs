@@ -3,14 +3,14 @@
 use super::dashboard;
 use crate::answer::{Answer, Answered, Content};
 use crate::app::App;
+use crate::bounds::Charge;
 use crate::connection::outgoing::Outgoing;
 use crate::connection::progress::Progress;
 use crate::door::{self, Arrival, Origin};
-use crate::gate::Charge;
 use crate::metrics::{RouteMetrics, UNKNOWN_ROUTE};
 use crate::request::{Request, body, head, ignored, source};
-use crate::route::{Found, Route, Serves};
-use crate::trace::TraceId;
+use crate::router::{Found, Route, Serves};
+use crate::trace_context::TraceId;
 use actix_http::{RequestHead, Response};
 use actix_web::http::{ConnectionType, Version, header};
 use bytes::Bytes;
@@ -32,7 +32,7 @@ pub(crate) struct Listener {
 
 impl Listener {
     pub(crate) fn new(app: &Arc<App>, serves: Serves) -> Rc<Self> {
-        let names = app.table.iter().map(|row| row.route.name).chain([UNKNOWN_ROUTE]);
+        let names = app.routes.iter().map(|row| row.route.name).chain([UNKNOWN_ROUTE]);
         let metrics = names.map(|name| app.metrics.route(name)).collect();
         Rc::new(Self { app: Arc::clone(app), serves, metrics })
     }
@@ -54,8 +54,8 @@ impl Listener {
         progress.entered(head.headers.contains_key(header::TRANSFER_ENCODING));
 
         let Found { index, segments, is_dashboard } = app.find(self.serves, head);
-        let at = index.as_ref().map_or(app.table.len(), |index| *index);
-        let route = app.table.get(at).map(|row| &row.route);
+        let at = index.as_ref().map_or(app.routes.len(), |index| *index);
+        let route = app.routes.get(at).map(|row| &row.route);
         let timer = self.metrics[at].timer(received);
         let mut span = app.spans.begin(received, head, route, false);
         let trace = span.context;
@@ -74,7 +74,7 @@ impl Listener {
             Ok(index) => {
                 let origin = self.origin(received, &progress);
                 let arrival =
-                    Arrival { origin, row: &app.table[index], head, segments: &segments, trace };
+                    Arrival { origin, row: &app.routes[index], head, segments: &segments, trace };
                 let complete = |request: &Request<'_>| {
                     progress.serving();
                     span.describe(request);
@@ -163,12 +163,12 @@ impl Exchange<'_> {
     /// answer to a read with a refusal if it does not fit.
     fn charge_or_refuse(&self, answered: &mut Answered) -> Option<Charge> {
         let bytes = answered.as_ref().ok()?.whole().len();
-        let mut charge = self.app.gate.charge(bytes)?;
+        let mut charge = self.app.bounds.charge(bytes)?;
         self.app.teams.on_answer(self.caller.as_deref(), Some(&mut charge));
         // Only a read can be refused after it has run, and metrics are always served.
         let may_refuse = self.route.is_some_and(|route| route.is_read() && !route.is_ops());
         if may_refuse && !charge.fits {
-            *answered = Err(self.app.gate.refuse_answer());
+            *answered = Err(self.app.bounds.refuse_answer());
             return None;
         }
         Some(charge)

@@ -1,6 +1,6 @@
 //! Checks the `Accept` header.
 
-use crate::route::Gives;
+use crate::router::Gives;
 use actix_web::http::header::{self, HeaderMap};
 use leasehold_convert::ApiError;
 use leasehold_wire::api::{Code, Problem};

@@ -19,7 +19,7 @@ pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), A
         return Ok(());
     }
     match headers.get(FETCH_SITE).map(header::HeaderValue::as_bytes) {
-        // No page can set this, and it stays true behind a proxy that rewrites `Host`. Browsers
+        // No page can set this, and it stays true behind a proxy that rewrites `PolicyStore`. Browsers
         // send it only over HTTPS and to localhost, where a name cannot be rebound.
         Some(b"same-origin") => return Ok(()),
         None | Some(b"none") => {}
@@ -34,7 +34,7 @@ pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), A
     }
 }
 
-/// Whether the origin's authority equals the `Host` header.
+/// Whether the origin's authority equals the `PolicyStore` header.
 fn is_own(origin: &[u8], headers: &HeaderMap) -> bool {
     let authority = origin.strip_prefix(b"http://").or_else(|| origin.strip_prefix(b"https://"));
     match (authority, headers.get(header::HOST)) {

@@ -1,6 +1,6 @@
 //! Reads the head of a request, and makes one for a call that has no connection.
 
-use crate::trace::TraceContext;
+use crate::trace_context::TraceContext;
 use actix_http::RequestHead;
 use actix_web::http::Version;
 use actix_web::http::header::{HeaderName, HeaderValue};

@@ -2,7 +2,7 @@
 //! the request is served and its answer carries a `Leasehold-Warning`.
 
 use crate::request::{browser, head, query};
-use crate::route::{Body, Mark, Route};
+use crate::router::{Body, Mark, Route};
 use crate::settings::Settings;
 use actix_http::RequestHead;
 use actix_web::http::Method;

@@ -13,8 +13,8 @@ pub(crate) mod source;
 pub(crate) mod upload;
 
 use crate::request::query::Query;
-use crate::route::{Answers, Class, Mark, Route};
-use crate::trace::TraceContext;
+use crate::router::{AnsweredBy, Class, Mark, Route};
+use crate::trace_context::TraceContext;
 use actix_http::RequestHead;
 use actix_web::http::header::HeaderMap;
 use bytes::Bytes;
@@ -101,9 +101,9 @@ impl<'a> Request<'a> {
 
 pub(crate) fn needs_leader(route: &Route, head: &RequestHead) -> bool {
     match route.answers {
-        Answers::Here => false,
-        Answers::Leader => true,
-        Answers::Either => !query::says_stale(head::query(head)),
+        AnsweredBy::Here => false,
+        AnsweredBy::Leader => true,
+        AnsweredBy::Either => !query::says_stale(head::query(head)),
     }
 }
 

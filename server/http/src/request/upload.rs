@@ -1,8 +1,8 @@
 //! Reads a policy or a form, within limits of size, time and uploads at once.
 
 use super::body::{self, Chunks};
-use crate::gate::{Gate, SHORT_TIMEOUT};
-use crate::route::Body;
+use crate::bounds::{Bounds, SHORT_TIMEOUT};
+use crate::router::Body;
 use crate::settings::Settings;
 use actix_web::http::header::{self, HeaderMap};
 use bytes::Bytes;
@@ -27,12 +27,12 @@ const DRAIN_BYTES_MAX: usize = 64 << 20;
 /// The whole upload.
 pub(crate) async fn read(
     settings: &Settings,
-    gate: &Gate,
+    bounds: &Bounds,
     kind: Body,
     headers: &HeaderMap,
     payload: &mut impl Chunks,
 ) -> Result<Bytes, ApiError> {
-    let read = within_limits(settings, gate, kind, headers, payload).await;
+    let read = within_limits(settings, bounds, kind, headers, payload).await;
     let cut_off = |error: &ApiError| matches!(error.problem.status, 400 | 408);
     if read.as_ref().is_err_and(|error| !cut_off(error)) {
         // Many clients send all before they read, and would see a reset instead of the refusal.
@@ -43,7 +43,7 @@ pub(crate) async fn read(
 
 async fn within_limits(
     settings: &Settings,
-    gate: &Gate,
+    bounds: &Bounds,
     kind: Body,
     headers: &HeaderMap,
     payload: &mut impl Chunks,
@@ -52,20 +52,20 @@ async fn within_limits(
         Body::Form => {
             return body::read(headers, payload, FORM_MAX, settings.body_timeout).await;
         }
-        Body::FormWithWasm => (&gate.forms, FORM_MAX),
-        _ => check_type(headers).map(|()| (&gate.uploads, 0))?,
+        Body::FormWithWasm => (&bounds.forms, FORM_MAX),
+        _ => check_type(headers).map(|()| (&bounds.uploads, 0))?,
     };
     let tier = if settings.large_policies { Tier::Large } else { Tier::Standard };
     let (size, size_max) = (body::announced(headers), tier.limits().upload_bytes);
     let mib = size.unwrap_or(size_max).min(size_max) >> 20;
     let within = settings.body_timeout + TIME_A_MIB * mib as u32;
-    let seat = uploads.take()?;
+    let in_flight = uploads.take()?;
     match body::read(headers, payload, size_max + fields_max, within).await {
         Err(error) if error.problem.code == Code::TooLarge => {
             // The size of a form is not that of its file.
             Err(too_large(size.filter(|_| fields_max == 0), size_max))
         }
-        read => Ok(seat.hold(read?)),
+        read => Ok(in_flight.hold(read?)),
     }
 }
 

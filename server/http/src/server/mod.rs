@@ -4,17 +4,17 @@
 mod tests;
 
 use crate::app::{App, Parts};
+use crate::bounds::{ConnectionLimit, OpenConnection, SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
 use crate::connection::listen::{self, Bound};
 use crate::connection::starting::Starting;
 use crate::connection::{Connection, Timeouts};
-use crate::gate::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS, Slot, Slots};
-use crate::handlers::about;
+use crate::handlers::status;
 use crate::metrics::{RouteMetrics, UNREADABLE};
 use crate::origins::peer::Peers;
 use crate::origins::socket::Listener;
-use crate::route::Serves;
+use crate::route_table::ROUTES;
+use crate::router::Serves;
 use crate::settings::Settings;
-use crate::table::TABLE;
 use actix_http::HttpService;
 use actix_http::error::DispatchError;
 use actix_service::{ServiceFactory, ServiceFactoryExt as _, fn_service};
@@ -88,7 +88,7 @@ impl Server {
 
     /// Waits for the first compile of each enforced policy. Call it once the node is a member.
     pub async fn ready(&self) {
-        self.app.policies.start().await;
+        self.app.policy_store.start().await;
     }
 
     /// The detail with which `/readyz` fails, if it does.
@@ -111,13 +111,13 @@ impl Server {
 
     /// Transfers leadership before a shutdown, if possible to a voter that can run the policies.
     pub async fn hand_over(&self) {
-        let preferred = self.app.policies.successor(None).await.ok().flatten();
+        let preferred = self.app.policy_store.successor(None).await.ok().flatten();
         self.app.node.hand_over(preferred).await;
     }
 
     /// Fails readiness and refuses new acquires. This is the first step of [`Server::stop`].
     pub fn drain(&self) {
-        self.app.gate.drain();
+        self.app.bounds.drain();
     }
 
     /// Drains, then ends the workers. Requests that take longer than `drain` are cut.
@@ -196,31 +196,28 @@ fn listen(bound: &Bound) -> Result<TcpListener, StartError> {
 ///
 /// Call it on the node's runtime, which `/livez` then watches. The workers have their own runtimes.
 pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
-    let app = Arc::new(App::new(parts, &TABLE).map_err(StartError::Metrics)?);
+    let app = Arc::new(App::new(parts, &ROUTES).map_err(StartError::Metrics)?);
     app.watchdog.watch_current("a thread of the node's runtime");
     let server = serve(Arc::clone(&app), sockets)?;
     let weak = Arc::downgrade(&app);
     app.node.report_with(Topic::Policies, move |question| {
         let app = weak.upgrade()?;
-        Some(app.policies.report(question, || app.check_ready().is_ok()))
+        Some(app.policy_store.report(question, || app.check_ready().is_ok()))
     });
-    about::report_attention(&app);
+    status::report_attention(&app);
     app.statistics.report_to_members();
     app.access.report_to_members();
     app.node.answer_forwarded_with(Arc::new(Peers(Arc::downgrade(&app))));
     let shared = Arc::clone(&app);
     app.watchdog.spawn_needed("the task that follows the policies", async move {
-        tokio::select! {
-            () = shared.policies.follow() => {}
-            () = shared.policies.keep_fit() => {}
-        }
+        shared.policy_store.run().await;
     });
     tokio::spawn(async move {
         tokio::select! {
             () = app.statistics.run() => {}
             () = app.access.run() => {}
-            () = about::export(&app) => {}
-            () = app.gate.draining() => {}
+            () = status::export(&app) => {}
+            () = app.bounds.draining() => {}
         }
     });
     Ok(server)
@@ -310,7 +307,7 @@ fn pool(
         .shutdown_timeout(u64::from(u32::MAX))
         .disable_signals();
     let unreadable = Arc::new(app.metrics.route(UNREADABLE));
-    let slots = Arc::new(Slots::new(connections_max));
+    let slots = Arc::new(ConnectionLimit::new(connections_max));
     for (listener, serves) in listeners {
         app.watchdog.spawn_needed("the thread that accepts connections", listen::closed(&listener));
         let slots = Arc::clone(&slots);
@@ -326,7 +323,7 @@ fn pool(
             fn_service(move |socket: TcpStream| {
                 let slot = slots.take();
                 if serves != Serves::OnlyOps && slot.as_ref().is_none_or(|slot| slot.surplus) {
-                    counted.gate.connections_refused.count();
+                    counted.bounds.connections_refused.count();
                 }
                 let (app, unreadable) = (Arc::clone(&counted), Arc::clone(&unreadable));
                 // Boxed, or the room for a handshake would stay with every connection.
@@ -345,7 +342,7 @@ fn pool(
 
 async fn connect(
     socket: TcpStream,
-    slot: Option<Slot>,
+    slot: Option<OpenConnection>,
     app: &App,
     unreadable: Arc<RouteMetrics>,
 ) -> io::Result<Accepted> {

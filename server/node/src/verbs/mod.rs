@@ -16,6 +16,7 @@ pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod retention;
+mod scopes;
 pub(crate) mod search;
 pub(crate) mod stats;
 mod teams;

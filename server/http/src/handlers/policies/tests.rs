@@ -42,7 +42,7 @@ async fn a_follower_checks_the_size_and_the_type_of_an_upload() {
 async fn an_upload_takes_room_for_as_long_as_its_bytes_live() {
     // The fake leader keeps what it gets.
     let mut alone = alone(willing()).await;
-    for _ in 0..alone.app.gate.uploads.max {
+    for _ in 0..alone.app.bounds.uploads.max {
         assert_eq!(exchange(&alone, upload(8)).await.status, 200);
     }
     assert_eq!(exchange(&alone, upload(8)).await.problem().reason.as_deref(), Some("uploads"));
@@ -54,7 +54,7 @@ async fn an_upload_takes_room_for_as_long_as_its_bytes_live() {
 #[actix_web::test]
 async fn a_forwarded_upload_needs_room_on_the_leader() {
     let alone = alone(Leader::Here).await;
-    let _full: Vec<_> = std::iter::from_fn(|| alone.app.gate.uploads.try_take()).collect();
+    let _full: Vec<_> = std::iter::from_fn(|| alone.app.bounds.uploads.try_take()).collect();
     let sent = Forwarded { role: "admin".into(), ..from_peer("POST", UPLOAD, "x") };
     let answer = alone.answer_peer(sent).await;
     let problem: Problem<'_> = serde_json::from_slice(&answer.body).expect("a problem");

@@ -4,8 +4,8 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::door::{self, Arrival, Origin};
 use crate::request::{Request, credentials, head};
-use crate::route::Serves;
-use crate::trace::TraceContext;
+use crate::router::Serves;
+use crate::trace_context::TraceContext;
 use actix_http::RequestHead;
 use actix_web::http::header::{CONTENT_TYPE, HeaderName, HeaderValue, SET_COOKIE};
 use bytes::Bytes;
@@ -164,7 +164,7 @@ impl<'a> Visitor<'a> {
         let found = self.app.find(Serves::Calls, &head);
         let arrival = Arrival {
             origin: Origin::Dashboard(&self.caller),
-            row: &self.app.table[found.index?],
+            row: &self.app.routes[found.index?],
             head: &head,
             segments: &found.segments,
             trace: self.trace,

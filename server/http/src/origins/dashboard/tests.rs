@@ -88,7 +88,7 @@ async fn only_a_bounded_form_of_this_site_acts() {
 async fn beyond_the_bound_on_pages_actions_and_assets_are_served() {
     let alone = alone(Leader::Here).await;
     acquire(&alone, "pay").await;
-    let taken: Vec<_> = std::iter::from_fn(|| alone.app.gate.pages.take().ok()).collect();
+    let taken: Vec<_> = std::iter::from_fn(|| alone.app.bounds.pages.take().ok()).collect();
     let busy = exchange(&alone, get("/ui/locks")).await;
     assert_page(&busy, 503, "32 other pages");
     assert_eq!(busy.header("retry-after").len(), 1);
@@ -149,7 +149,7 @@ async fn streams_are_bounded_and_end_when_the_node_stops() {
         response
     };
     let mut others = Vec::new();
-    for _ in 0..alone.app.gate.ticks.max {
+    for _ in 0..alone.app.bounds.ticks.max {
         others.push(open().await);
     }
     assert!(others.iter().all(|response| response.status() == 200));
@@ -158,7 +158,7 @@ async fn streams_are_bounded_and_end_when_the_node_stops() {
     let mut body = Box::pin(open().await.into_body());
     let tick = std::future::poll_fn(|cx| body.as_mut().poll_next(cx)).await;
     assert!(tick.expect("a tick").expect("bytes").starts_with(b"data: "));
-    alone.app.gate.drain();
+    alone.app.bounds.drain();
     let rest = tokio::time::timeout(PATIENCE, actix_web::body::to_bytes(body)).await;
     assert_eq!(rest.expect("it ends").expect("bytes"), "");
     alone.app.node.shutdown().await;

@@ -5,8 +5,8 @@ use crate::answer::Answer;
 use crate::app::App;
 use crate::door::{self, Arrival, Origin};
 use crate::request::{Request, head};
-use crate::route::Serves;
-use crate::trace::{TraceContext, TraceId};
+use crate::router::Serves;
+use crate::trace_context::{TraceContext, TraceId};
 use actix_http::RequestHead;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -68,7 +68,7 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     // The followers know a new leader a moment before it serves.
     crate::forward::await_election(&*app.forwarder, call).await;
     let found = app.find(Serves::Calls, &head);
-    let row = found.index.map(|index| &app.table[index]);
+    let row = found.index.map(|index| &app.routes[index]);
     let mut span = app.spans.begin(now, &head, row.as_ref().ok().map(|row| &row.route), true);
     let (origin, trace) = (Origin::Peer { caller: &caller, call, body }, span.context);
     let answered = match row {

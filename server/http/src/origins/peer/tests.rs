@@ -91,7 +91,7 @@ async fn the_role_counts_here_as_well() {
     ] {
         is_problem(&exchange(&alone, garbled).await, 500, "internal");
     }
-    alone.app.gate.drain();
+    alone.app.bounds.drain();
     is_problem(&exchange(&alone, acquire()).await, 503, "shutting_down");
     alone.app.node.shutdown().await;
 }

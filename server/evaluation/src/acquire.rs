@@ -1,0 +1,310 @@
+//! Judges and runs acquires, alone or in a batch.
+
+use super::turns::{Counted, Turn};
+use super::{Evaluator, Verdict, merge, retain_allowed, send_again, was_new};
+use super::{input, terms};
+use leasehold_convert::{ApiError, problem};
+use leasehold_core::command::Acquire;
+use leasehold_core::outcome::Refusal;
+use leasehold_node::{AtRevision, Call, Failure, Granted, Operated, Operation, Wait};
+use leasehold_policy_host::{Chain, Terms};
+use leasehold_wire::api::{Code, PolicyOperation};
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+/// How long an acquire waits for an enforced policy that is being compiled. A short compilation then
+/// refuses nobody, and a long one does not pile up requests.
+const COMPILE_WAIT: Duration = Duration::from_secs(2);
+/// How long an acquire waits behind others that count against the same quota. A turn lasts about one
+/// commit, so a wait this long means overload.
+const TURN_WAIT: Duration = Duration::from_secs(2);
+/// How often one acquire is evaluated before the client must send it again. Each further attempt
+/// takes a lost race for its request id, which is rare.
+const ATTEMPTS_MAX: usize = 3;
+
+/// An acquire that the policies have yet to evaluate.
+struct Candidate<'a> {
+    acquire: &'a mut Acquire,
+    chain: Option<Chain>,
+    verdict: &'a mut Verdict<Terms>,
+}
+
+impl Evaluator {
+    /// Acquires a lock on the terms of its policies.
+    pub async fn acquire(
+        &self,
+        call: Call,
+        acquire: Acquire,
+        wait: Wait,
+    ) -> Result<Granted, ApiError> {
+        let seen = self.node.catalog_version();
+        if self.may_have_policies()? {
+            self.node.check_gate(call, &acquire)?;
+            // Boxed, so that the future of an acquire without policies stays small.
+            return Box::pin(self.judged(call, acquire, wait)).await;
+        }
+        if wait.ms == 0 {
+            return Ok(self.node.acquire_in_turn(call, acquire, wait, (), &mut ()).await?);
+        }
+        let mut terms = Terms::default();
+        let acquired = Box::pin(self.propose((call, acquire, wait), seen, &mut terms, ())).await?;
+        acquired.map_err(|failure| terms::error(failure, &terms))
+    }
+
+    /// A repeat whose id is forgotten before it is applied is judged again, as a new request.
+    pub(crate) async fn judged(
+        &self,
+        call: Call,
+        asked: Acquire,
+        wait: Wait,
+    ) -> Result<Granted, ApiError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let seen = self.node.catalog_version();
+            let ticket = self.waiting(&asked);
+            let mut operation = [Operation::Acquire(asked.clone())];
+            let (mut verdicts, mut turn) = self.judge(call, &mut operation, wait.ms).await?;
+            let ([Operation::Acquire(acquire)], Some(verdict)) = (operation, verdicts.pop()) else {
+                break;
+            };
+            let mut terms = match verdict {
+                Ok(terms) => terms,
+                Err(problem) => {
+                    turn.clear();
+                    // A denial is final, so it must not answer the repeat of a request in flight.
+                    // One with a token is that of a renewal.
+                    let is_denial = problem.code == Code::PolicyDenied && problem.token.is_none();
+                    if let Some(ticket) = ticket.as_ref().filter(|_| is_denial) {
+                        self.node.dismiss(ticket).await?;
+                    }
+                    if !is_denial || ticket.is_some() || !self.node.will_remember(&asked).await {
+                        return Err(problem.into());
+                    }
+                    continue;
+                }
+            };
+            let wait = Wait { ms: terms.wait_ms.unwrap_or(wait.ms), ..wait };
+            let proposed = Instant::now();
+            let is_new = !is_repeat(&acquire);
+            let granted = match self.propose((call, acquire, wait), seen, &mut terms, turn).await? {
+                Err(failure) if was_new(&failure) => continue,
+                acquired => acquired.map_err(|failure| terms::error(failure, &terms))?,
+            };
+            // From the proposal on: no slow client or policy can raise the latency that others see.
+            let handed_over = granted.grant.ticket.map(|_| call.received + granted.waited);
+            if is_new {
+                self.latency.record(
+                    proposed.max(handed_over.unwrap_or(proposed)).elapsed(),
+                    Instant::now(),
+                );
+            }
+            return Ok(granted);
+        }
+        Err(send_again().into())
+    }
+
+    /// Runs the operations that the policies allow. A refusal is the result of its operation.
+    pub async fn batch(
+        &self,
+        call: Call,
+        mut operations: Vec<Operation>,
+    ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
+        let judged = self.may_have_policies()?;
+        let (mut verdicts, turns) = match judged {
+            true => self.judge(call, &mut operations, 0).await?,
+            false => (vec![Ok(Terms::default()); operations.len()], Vec::new()),
+        };
+        for (operation, verdict) in operations.iter().zip(&mut verdicts) {
+            if let (Operation::Renew(grant, Some(ttl_ms)), Ok(terms)) = (operation, verdict) {
+                self.rehearse_longer(call, grant, *ttl_ms);
+                *terms = self.terms_of(grant.token);
+            }
+        }
+        let timed = judged && !renews(&operations);
+        retain_allowed(&mut operations, &verdicts);
+        let proposed = Instant::now();
+        let AtRevision { value, revision } = self.node.batch(call, operations, turns).await?;
+        if timed && value.iter().any(|it| matches!(it, Ok(Operated::Granted(_)))) {
+            self.latency.record(proposed.elapsed(), Instant::now());
+        }
+        Ok(AtRevision { value: merge(verdicts, value, terms::name_cause), revision })
+    }
+
+    /// Writes the policies' terms into the acquires. Returns a verdict for each operation, and the
+    /// turns of their clients.
+    ///
+    /// | operation | the policies evaluate it as |
+    /// | --- | --- |
+    /// | a new acquire | an acquire |
+    /// | the repeat of a queued acquire | a waiter |
+    /// | a renewal, or the repeat of a granted acquire | a renewal |
+    /// | any other repeat, an acquire on a dead lease, a release | nothing: it gains no lock |
+    ///
+    /// All are judged before the first runs. So an allowed acquire counts as held for the later
+    /// ones of its client, and a release makes no room under a quota.
+    async fn judge(
+        &self,
+        call: Call,
+        operations: &mut [Operation],
+        wait_ms: u64,
+    ) -> Result<(Vec<Verdict<Terms>>, Vec<Turn>), ApiError> {
+        self.policies.sync().await?;
+        let is_batch = operations.len() > 1;
+        let mut verdicts = self.evaluate_renewals(call, operations).await?;
+        let candidates = self.select_candidates(call, operations, &mut verdicts).await;
+        let turns = self.take_turns(&candidates).await?;
+        self.evaluate_candidates(call, candidates, wait_ms, is_batch).await;
+        Ok((verdicts, turns))
+    }
+
+    /// Returns a verdict for each operation. One that extends no lease is allowed so far.
+    async fn evaluate_renewals(
+        &self,
+        call: Call,
+        operations: &[Operation],
+    ) -> Result<Vec<Verdict<Terms>>, ApiError> {
+        let mut renewals = self.renewals(call).await?;
+        let mut verdicts = Vec::with_capacity(operations.len());
+        for operation in operations {
+            let verdict = match (operation, &mut renewals) {
+                (Operation::Acquire(acquire), Some(renewals)) => renewals.repeat(acquire).await,
+                (Operation::Renew(grant, ttl), Some(renewals)) => renewals.grant(grant, *ttl).await,
+                _ => Ok(()),
+            };
+            verdicts.push(verdict.map(|()| Terms::default()));
+        }
+        Ok(verdicts)
+    }
+
+    /// Selects the new acquires and the repeats of waiters, and waits for their policies to compile.
+    async fn select_candidates<'a>(
+        &self,
+        call: Call,
+        operations: &'a mut [Operation],
+        verdicts: &'a mut [Verdict<Terms>],
+    ) -> Vec<Candidate<'a>> {
+        // A lease could expire while its renewal waits for the compiler.
+        let may_wait = !renews(operations);
+        let mut candidates = Vec::new();
+        for (operation, verdict) in operations.iter_mut().zip(verdicts) {
+            let Operation::Acquire(acquire) = operation else { continue };
+            if verdict.is_err() {
+                continue;
+            }
+            let resource = acquire.resource.as_str();
+            let chain = self.policies.engine.chain(resource, PolicyOperation::Acquire);
+            let mut candidate = Candidate { acquire, chain, verdict };
+            if !self.screen(&mut candidate) {
+                continue;
+            }
+            if may_wait && let Some(chain) = &candidate.chain {
+                wait_until_compiled(call, chain).await;
+            }
+            candidates.push(candidate);
+        }
+        candidates
+    }
+
+    /// Returns whether the policies must evaluate the acquire. Caps one that is not new, so that it
+    /// cannot gain a lock if the state changes before it is applied.
+    fn screen(&self, candidate: &mut Candidate<'_>) -> bool {
+        let acquire = &mut *candidate.acquire;
+        let Some(cap_ms) = self.unjudged_cap(acquire) else { return true };
+        acquire.ttl_cap_ms = candidate.chain.is_some().then_some(cap_ms);
+        let is_queued = self.node.ticket_of(acquire).is_some();
+        if !is_queued || candidate.chain.as_ref().is_none_or(Chain::is_empty) {
+            return false;
+        }
+        if self.waiting(acquire).is_none() {
+            // It must not take the waiter's place with content that no policy has seen.
+            let reused = problem::of(Failure::Refused(Refusal::RequestReused));
+            *candidate.verdict = Err(reused.into());
+            return false;
+        }
+        true
+    }
+
+    /// Takes the turn of each client and group whose count an enforced policy reads. Otherwise two
+    /// concurrent acquires would see the same count, and together exceed a quota.
+    async fn take_turns(&self, candidates: &[Candidate<'_>]) -> Result<Vec<Turn>, Failure> {
+        let mut counted = Vec::new();
+        for candidate in candidates {
+            let Some(chain) = &candidate.chain else { continue };
+            if is_repeat(candidate.acquire) {
+                continue;
+            }
+            for (who, is_enforced) in input::counted(chain, candidate.acquire) {
+                if is_enforced {
+                    counted.push(who);
+                }
+            }
+        }
+        let turns = tokio::time::timeout(TURN_WAIT, self.turns.take(&counted)).await;
+        turns.map_err(|_| Failure::Overloaded)
+    }
+
+    /// Runs the policies of each candidate in order, and writes its verdict.
+    async fn evaluate_candidates(
+        &self,
+        call: Call,
+        candidates: Vec<Candidate<'_>>,
+        wait_ms: u64,
+        is_batch: bool,
+    ) {
+        // The acquires allowed so far, which the node's counts do not include yet.
+        let mut allowed = HashMap::<Counted, u32>::new();
+        for Candidate { acquire, chain, verdict } in candidates {
+            let Some(chain) = chain else {
+                *allowed.entry(Counted::Client(acquire.owner.clone())).or_default() += 1;
+                continue;
+            };
+            if is_batch && !chain.is_empty() {
+                // Other requests of this thread wait for one chain at most.
+                tokio::task::yield_now().await;
+            }
+            if is_repeat(acquire) {
+                *verdict = self.again(call, chain, acquire, wait_ms).await;
+                // A waiter that a policy refuses or cuts short loses its place in the queue.
+                acquire.keep_place &= verdict.as_ref().is_ok_and(|terms| terms.wait_ms.is_none());
+                continue;
+            }
+            let mut counts_for: Vec<Counted> = Vec::new();
+            if is_batch {
+                counts_for.extend(input::counted(&chain, acquire).map(|(who, _)| who));
+            }
+            let earlier = |who| allowed.get(&who).copied().unwrap_or(0);
+            let question = self.of_acquire((call, &chain), acquire, wait_ms, earlier);
+            *verdict = self.terms(call, chain, question, acquire).await;
+            if verdict.is_ok() {
+                for who in counts_for {
+                    *allowed.entry(who).or_default() += 1;
+                }
+            }
+        }
+    }
+
+    /// The TTL cap for an acquire that is not new. Under it the core grants nothing new.
+    fn unjudged_cap(&self, acquire: &Acquire) -> Option<u64> {
+        if self.node.remembers(acquire) {
+            return Some(Acquire::REPEAT_ONLY);
+        }
+        self.ttl_ms(acquire).is_none().then_some(Acquire::DEAD_LEASE)
+    }
+}
+
+/// A chain that is still compiling afterwards refuses the acquire, whatever its failure mode.
+async fn wait_until_compiled(call: Call, chain: &Chain) {
+    if chain.is_compiling() {
+        let until = call.received + COMPILE_WAIT;
+        let until = call.deadline.map_or(until, |deadline| deadline.min(until));
+        let _ = tokio::time::timeout_at(until.into(), chain.compiled()).await;
+    }
+}
+
+/// Whether [`Evaluator::screen`] has capped the acquire as a repeat.
+fn is_repeat(acquire: &Acquire) -> bool {
+    acquire.ttl_cap_ms == Some(Acquire::REPEAT_ONLY)
+}
+
+fn renews(operations: &[Operation]) -> bool {
+    operations.iter().any(|operation| matches!(operation, Operation::Renew(..)))
+}

@@ -1,0 +1,173 @@
+//! What a policy is told about a request and the load.
+
+use super::Evaluator;
+use super::turns::Counted;
+use leasehold_convert::to_wire;
+use leasehold_core::command::{Acquire, Basis, Metadata, Mode};
+use leasehold_core::outcome::Grant;
+use leasehold_core::{Owner, ResourceName};
+use leasehold_node::{Call, Failure, group_of};
+use leasehold_policy_host::{Chain, Question};
+use leasehold_wire::api::{
+    PolicyFacts, PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyRequest,
+    PreviousGrant,
+};
+use std::time::Instant;
+
+impl Evaluator {
+    /// The TTL that an acquire asks for; `None` if its lease is not live.
+    pub(crate) fn ttl_ms(&self, acquire: &Acquire) -> Option<u64> {
+        match acquire.basis {
+            Basis::Single { ttl_ms, .. } => Some(ttl_ms),
+            Basis::Explicit { lease } => self.node.live_lease(lease).map(|(_, ttl_ms)| ttl_ms),
+        }
+    }
+
+    /// `earlier` tells how many allowed acquires the node does not know yet.
+    pub(crate) fn of_acquire(
+        &self,
+        (call, chain): (Call, &Chain),
+        acquire: &Acquire,
+        wait_ms: u64,
+        earlier: impl Fn(Counted) -> u32,
+    ) -> Question {
+        let Acquire { resource, owner, mode, metadata, .. } = acquire;
+        let mut input = self.gather(call, resource, owner, *mode, metadata.as_ref());
+        input.request.ttl_ms = self.ttl_ms(acquire).unwrap_or(0);
+        input.request.wait_ms = wait_ms;
+        input.request.priority = acquire.priority;
+        input.load.client_held += earlier(Counted::Client(owner.clone()));
+        let on_lease = matches!(acquire.basis, Basis::Explicit { .. });
+        let mut facts = PolicyFacts::default();
+        facts.holding =
+            acquire.holding.iter().map(|held| held.resource.as_str().to_owned()).collect();
+        facts.permits = acquire.permits;
+        Question {
+            facts,
+            address: acquire.address,
+            needs_ttl_ms: self.needs(on_lease.then_some(input.request.ttl_ms)),
+            counts: self.counts(chain, resource, owner, earlier),
+            ..input.into()
+        }
+    }
+
+    pub(crate) fn of_renewal(
+        &self,
+        (call, chain): (Call, &Chain),
+        grant: &Grant,
+        ttl_ms: u64,
+        new_ttl_ms: Option<u64>,
+    ) -> Question {
+        let Grant { resource, owner, mode, metadata, .. } = grant;
+        let mut input = self.gather(call, resource, owner, *mode, metadata.as_ref());
+        input.request.operation = PolicyOperation::Renew;
+        input.request.ttl_ms = new_ttl_ms.unwrap_or(ttl_ms);
+        let mut facts = PolicyFacts::default();
+        facts.held_ms = input.request.received_ms.saturating_sub(grant.granted_at_ms);
+        facts.permits = grant.permit.map(|permit| permit.permits);
+        Question {
+            facts,
+            address: grant.address,
+            needs_ttl_ms: self.needs(new_ttl_ms),
+            counts: self.counts(chain, resource, owner, |_| 0),
+            ..input.into()
+        }
+    }
+
+    /// Adds the previous grant from the history.
+    pub(crate) async fn add_previous(&self, question: &mut Question) -> Result<(), Failure> {
+        let resource = ResourceName::parse(&question.input.request.resource);
+        let resource = resource.map_err(|wrong| Failure::Internal(wrong.to_string()))?;
+        let record = self.node.previous_grant(resource).await?;
+        question.facts.previous = record.map(|record| {
+            PreviousGrant::new(to_wire::history::ended_word(record.how), record.ended_at_ms)
+        });
+        question.knows_previous = true;
+        Ok(())
+    }
+
+    /// No cap is below the shortest TTL.
+    fn needs(&self, ttl_ms: Option<u64>) -> Option<u64> {
+        ttl_ms.filter(|ttl_ms| *ttl_ms > self.node.limits().ttl_min_ms)
+    }
+
+    fn counts(
+        &self,
+        chain: &Chain,
+        resource: &ResourceName,
+        owner: &Owner,
+        earlier: impl Fn(Counted) -> u32,
+    ) -> Vec<(u32, u32)> {
+        let counts = chain.groupings().map(|(by, _)| {
+            let Some(group) = group_of(&*by, resource, owner) else { return (0, 0) };
+            let (held, queued) = self.node.group_load(&by, group);
+            (held + earlier(Counted::Group(group)), queued)
+        });
+        counts.collect()
+    }
+
+    fn gather(
+        &self,
+        call: Call,
+        resource: &ResourceName,
+        owner: &Owner,
+        mode: Mode,
+        metadata: Option<&Metadata>,
+    ) -> PolicyInput {
+        let now = Instant::now();
+        let age_ms = u64::try_from((now - call.received).as_millis()).unwrap_or(u64::MAX);
+        let anonymous = owner.principal.is_anonymous();
+        let load = self.node.load(resource, owner);
+        let holders = load.holders.iter().map(|holder| PolicyHolder {
+            client_id: holder.grant.owner.client.as_str().to_owned(),
+            held_ms: load.now_ms.saturating_sub(holder.grant.granted_at_ms),
+            remaining_ms: holder.expires_in_ms.unwrap_or(0),
+        });
+        let [p50_us, p99_us] = self.latency.percentiles(now);
+        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        PolicyInput {
+            request: PolicyRequest {
+                resource: resource.as_str().to_owned(),
+                domain: resource.domain().to_owned(),
+                client_id: owner.client.as_str().to_owned(),
+                principal: if anonymous { "" } else { owner.principal.as_str() }.to_owned(),
+                mode: to_wire::mode(mode),
+                metadata: metadata.map(to_wire::metadata).unwrap_or_default(),
+                received_ms: load.now_ms.saturating_sub(age_ms),
+                ..PolicyRequest::default()
+            },
+            load: PolicyLoad {
+                queue_depth: count(load.queue_depth),
+                resource_holders: holders.collect(),
+                client_held: load.client_held,
+                client_queued: load.client_queued,
+                node_inflight: count(load.proposals),
+                node_limit: count(load.proposals_max),
+                p50_us,
+                p99_us,
+                raft_lag: load.raft_lag,
+            },
+        }
+    }
+}
+
+/// Makes the question about a waiter look as if it came first of its kind. Its fellow waiters are left
+/// out, or each of them would be refused for the others.
+pub(crate) fn without_itself(question: &mut Question) {
+    let less = |(held, queued): (u32, u32)| (held.saturating_sub(u32::from(queued == 0)), 0);
+    let load = &mut question.input.load;
+    (load.client_held, load.client_queued) = less((load.client_held, load.client_queued));
+    load.queue_depth = load.queue_depth.saturating_sub(1);
+    question.counts.iter_mut().for_each(|counts| *counts = less(*counts));
+}
+
+/// Everybody that an acquire counts for, and whether an enforced binding reads that count.
+pub(crate) fn counted<'a>(
+    chain: &'a Chain,
+    acquire: &'a Acquire,
+) -> impl Iterator<Item = (Counted, bool)> {
+    let groups = chain.groupings().filter_map(|(by, enforced)| {
+        Some((Counted::Group(group_of(&*by, &acquire.resource, &acquire.owner)?), enforced))
+    });
+    groups.chain([(Counted::Client(acquire.owner.clone()), chain.enforces())])
+}

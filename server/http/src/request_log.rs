@@ -1,0 +1,200 @@
+//! Follows one request on one node, for the request log and for traces.
+//!
+//! Every request has a trace id. Only one that is logged or sampled allocates a record.
+
+use crate::answer::{Answer, FENCING_TOKEN};
+use crate::request::Request;
+use crate::request::head::{self, TRACE_STATE};
+use crate::router::{Body, Route};
+use crate::settings::Settings;
+use crate::trace_context::{self, TraceContext, TraceId};
+use actix_http::RequestHead;
+use actix_web::http::header::HeaderValue;
+use actix_web::web::Query;
+use leasehold_core::{ClientId, ResourceName};
+use leasehold_wire::api::Code;
+use leasehold_wire::api::parse::without_bom;
+use serde::Deserialize;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+/// Of a method or a path, which may be as long as a head.
+const TEXT_BYTES_MAX: usize = 256;
+
+/// Takes the record of each sampled request. It must not block.
+pub type SpanSink = Arc<dyn Fn(Box<SpanRecord>) + Send + Sync>;
+
+/// A request that has ended on this node.
+#[derive(Debug, Default)]
+pub struct SpanRecord {
+    /// The same on every node.
+    pub trace_id: u128,
+    /// Never 0.
+    pub span_id: u64,
+    /// The span of the client, or of the node that forwarded the request.
+    pub parent_id: Option<u64>,
+    /// The `tracestate` that came with the parent, or empty.
+    pub trace_state: String,
+    /// Since the Unix epoch.
+    pub start: Duration,
+    /// Until the head of the answer was ready.
+    pub duration: Duration,
+    /// The HTTP method.
+    pub method: String,
+    /// Without the query.
+    pub path: String,
+    /// The pattern that the path matched.
+    pub route: Option<&'static str>,
+    /// Whether another node sent the request.
+    pub forwarded: bool,
+    /// The client's address.
+    pub source: Option<IpAddr>,
+    /// If the request names a valid one.
+    pub resource: Option<ResourceName>,
+    /// If the request names a valid one.
+    pub client: Option<ClientId>,
+    /// The token in the answer.
+    pub token: Option<u64>,
+    /// Absent if the client hung up.
+    pub status: Option<u16>,
+    /// `ok`, `hung_up`, or the code of the problem.
+    pub outcome: &'static str,
+}
+
+/// Where the records go.
+pub(crate) struct Spans {
+    sink: Option<SpanSink>,
+    ratio: f64,
+    log: bool,
+}
+
+/// Reports when it is dropped, so also if the client hangs up.
+pub(crate) struct Span<'a> {
+    spans: &'a Spans,
+    received: Instant,
+    /// The parent for the leader's span.
+    pub(crate) context: TraceContext,
+    record: Option<Box<SpanRecord>>,
+}
+
+#[derive(Default, Deserialize)]
+struct Names {
+    resource: Option<String>,
+    client_id: Option<String>,
+}
+
+impl Spans {
+    pub(crate) fn new(sink: Option<SpanSink>, settings: &Settings) -> Self {
+        let ratio = if sink.is_some() { settings.trace_ratio } else { 0.0 };
+        Self { sink, ratio, log: settings.log_requests }
+    }
+
+    pub(crate) fn begin(
+        &self,
+        received: Instant,
+        head: &RequestHead,
+        route: Option<&Route>,
+        forwarded: bool,
+    ) -> Span<'_> {
+        let parent = head::trace_parent(head);
+        let mut context = parent.unwrap_or_else(|| TraceContext::root(self.ratio));
+        // A node that exports nothing passes the parent on: the leader's span would be an orphan.
+        let exported = context.sampled && self.sink.is_some();
+        if exported {
+            context.span = trace_context::span_id();
+        }
+        let record = ((exported || self.log) && !route.is_some_and(Route::is_ops)).then(|| {
+            let cut = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
+            let state: Vec<_> =
+                head.headers.get_all(TRACE_STATE).map(HeaderValue::as_bytes).collect();
+            Box::new(SpanRecord {
+                trace_id: context.trace.0,
+                span_id: context.span,
+                parent_id: parent.map(|parent| parent.span),
+                trace_state: parent.map(|_| trace_context::state(&state)).unwrap_or_default(),
+                start: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
+                method: cut(head.method.as_str()),
+                path: cut(&without_lease_id(head.uri.path())),
+                route: route.map(|route| route.path),
+                forwarded,
+                source: head.peer_addr.map(|peer| peer.ip()),
+                outcome: "hung_up",
+                ..SpanRecord::default()
+            })
+        });
+        Span { spans: self, received, context, record }
+    }
+}
+
+impl Span<'_> {
+    /// Notes who asks for what. Metadata and other fields of the body are never recorded.
+    pub(crate) fn describe(&mut self, request: &Request<'_>) {
+        let Some(record) = &mut self.record else { return };
+        let query = Query::<Names>::from_query(head::query(request.head));
+        let query = query.map(Query::into_inner).unwrap_or_default();
+        let body = match request.route.body {
+            Body::Single(_) | Body::Bulk(_) => {
+                serde_json::from_slice(without_bom(&request.body)).unwrap_or_default()
+            }
+            _ => Names::default(),
+        };
+        let (resource, client) =
+            (body.resource.or(query.resource), body.client_id.or(query.client_id));
+        record.resource = resource.and_then(|name| ResourceName::parse(&name).ok());
+        record.client = client.and_then(|name| ClientId::parse(&name).ok());
+        record.source = request.caller.source.map(|source| source.ip());
+    }
+
+    pub(crate) fn end(mut self, answer: &Answer, problem: Option<Code>) {
+        let Some(record) = &mut self.record else { return };
+        let token = answer.header(&FENCING_TOKEN);
+        record.token = token.and_then(|token| token.to_str().ok()?.parse().ok());
+        record.status = Some(answer.status.as_u16());
+        record.outcome = problem.map_or("ok", |code| code.as_str());
+    }
+}
+
+impl Drop for Span<'_> {
+    fn drop(&mut self) {
+        let Some(mut record) = self.record.take() else { return };
+        record.duration = self.received.elapsed();
+        if self.spans.log {
+            log(&record);
+        }
+        if let Some(sink) = self.spans.sink.as_ref().filter(|_| self.context.sampled) {
+            sink(record);
+        }
+    }
+}
+
+/// A path for logs and traces. Whoever knows the id of an anonymous lease can end it, and a secret
+/// may be typed in the place of its id.
+pub(crate) fn without_lease_id(path: &str) -> String {
+    let is_id = |part: &str| {
+        part.starts_with("lhs_")
+            || part.len() >= 32 && part.bytes().take(32).all(|byte| byte.is_ascii_hexdigit())
+    };
+    let parts = path
+        .split('/')
+        .map(|part| if is_id(part) { format!("{part:.8}..") } else { part.to_owned() });
+    parts.collect::<Vec<_>>().join("/")
+}
+
+fn log(record: &SpanRecord) {
+    tracing::info!(
+        target: "leasehold_http::requests",
+        trace = %TraceId(record.trace_id),
+        method = record.method,
+        path = record.path,
+        status = record.status,
+        outcome = record.outcome,
+        duration_ms = record.duration.as_micros() as f64 / 1_000.0,
+        resource = record.resource.as_ref().map(ResourceName::as_str),
+        client_id = record.client.as_ref().map(ClientId::as_str),
+        token = record.token,
+        source = record.source.map(tracing::field::display),
+        forwarded = record.forwarded,
+        "request"
+    );
+}

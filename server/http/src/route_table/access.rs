@@ -1,0 +1,130 @@
+//! The routes of credentials and sessions.
+
+use super::parameters::{cursor, limit, reason};
+use crate::app::Row;
+use crate::handlers::{access, credentials};
+use crate::router::{Class, Mark, Parameter, Route, Where};
+use leasehold_access::Permission;
+use leasehold_wire::api::{self, Code};
+use schemars::SchemaGenerator;
+use serde_json::{Value, json};
+
+/// An id is spelt like the name of a policy. A secret in its place is refused.
+fn credential_id() -> Value {
+    let mut id = api::schema::policy_name(&mut SchemaGenerator::default()).to_value();
+    id["not"] = json!({ "pattern": "^lhs_" });
+    id
+}
+
+pub(super) fn rows() -> Vec<Row> {
+    let id = Parameter::new(Where::Path, "id", "The id of the credential.", credential_id());
+    let person = Parameter::new(
+        Where::Query,
+        "principal",
+        "Such as `sso:lead@example.com`.",
+        json!({ "type": "string" }),
+    );
+    vec![
+        Route::new("GET /v1/whoami", "whoami", Permission::Read, Class::Read)
+            .here()
+            .scoped()
+            .mark(Mark::Diagnosis)
+            .about("Who am I", "The principal, role and scope that this node gives the caller.")
+            .gives::<api::Caller>()
+            .to(access::whoami),
+        Route::new("GET /v1/credentials", "credentials", Permission::Administer, Class::Read)
+            .mark(Mark::Paged)
+            .about(
+                "List credentials",
+                "Secrets are not included: the service stores only their hashes.",
+            )
+            .with([limit(), cursor()])
+            .gives::<api::Page<'_, api::Credential>>()
+            .to(credentials::list),
+        Route::new(
+            "POST /v1/credentials",
+            "create-credential",
+            Permission::Administer,
+            Class::Release,
+        )
+        .mark(Mark::NotWhileDraining)
+        .about(
+            "Create a credential",
+            "A new secret is shown only once, in this response. The action is audited.",
+        )
+        .takes::<api::CreateCredential>()
+        .gives::<api::CredentialCreated>()
+        .fails([(404, Code::NotFound), (409, Code::Conflict)])
+        .to(credentials::create),
+        Route::new(
+            "DELETE /v1/credentials/{id}",
+            "revoke-credential",
+            Permission::Administer,
+            Class::Release,
+        )
+        .mark(Mark::NotWhileDraining)
+        .about(
+            "Revoke a credential",
+            "Its waits, watches and sessions end. Its principal's grants run to their deadlines. \
+                 The action is audited.",
+        )
+        .with([id, reason("The reason, for the audit log.")])
+        .gives::<api::CredentialRevoked>()
+        .fails([(404, Code::NotFound), (409, Code::Conflict)])
+        .to(credentials::revoke),
+        Route::new(
+            "POST /v1/cluster/reopen",
+            "reopen-cluster",
+            Permission::Administer,
+            Class::Release,
+        )
+        .mark(Mark::NotWhileDraining)
+        .about(
+            "Stop enforcing authentication cluster-wide",
+            "Each member follows its own `--auth` again. The action is audited.",
+        )
+        .takes::<api::Reopen<'_>>()
+        .gives::<api::ClusterAccess>()
+        .fails([(409, Code::Conflict)])
+        .to(access::reopen),
+        Route::new("DELETE /v1/sessions", "end-sessions", Permission::Administer, Class::Release)
+            .mark(Mark::NotWhileDraining)
+            .about(
+                "Sign a person out",
+                "Ends the sessions of a principal that signed in through a JWT claim rule. The \
+                 action is audited.",
+            )
+            .with([person.required(), reason("The reason, for the audit log.")])
+            .gives::<api::Empty>()
+            .fails([(404, Code::NotFound), (409, Code::Conflict)])
+            .to(access::end_sessions),
+        Route::new("GET /v1/access", "access", Permission::Operate, Class::Read)
+            .here()
+            .about(
+                "List denials, and clients without a credential or TLS",
+                "Summed by source, from the memory of all nodes.",
+            )
+            .gives::<api::Access>()
+            .to(access::visitors),
+        Route::new("POST /v1/sign-in", "sign-in", Permission::Read, Class::Read)
+            .here()
+            .scoped()
+            .mark(Mark::Diagnosis)
+            .about(
+                "Begin a session",
+                "Sets the cookie that the dashboard's pages use. The API does not accept cookies.",
+            )
+            .gives::<api::Caller>()
+            .to(access::sign_in),
+        Route::new("POST /v1/sign-out", "sign-out", Permission::Read, Class::Release)
+            .revised(false)
+            .scoped()
+            .about(
+                "End the sessions",
+                "Ends all sessions of the caller's credential, on every node.",
+            )
+            .gives::<api::Caller>()
+            .fails([(409, Code::Conflict)])
+            .to(access::sign_out),
+    ]
+}

@@ -1,0 +1,153 @@
+//! The routes of the cluster.
+
+use crate::app::Row;
+use crate::handlers::{cluster, lift_hold};
+use crate::router::{Class, Mark, Route};
+use leasehold_access::Permission;
+use leasehold_wire::api::{self, Code};
+
+pub(super) fn rows() -> Vec<Row> {
+    vec![
+        Route::new("GET /v1/cluster", "cluster", Permission::Operate, Class::Read)
+            .here()
+            .mark(Mark::Diagnosis)
+            .about(
+                "Cluster status",
+                "The answering node asks all others at once; one that does not answer within a \
+                 second is `unreachable`. Needs no leader.",
+            )
+            .gives::<api::Cluster<'_>>()
+            .to(cluster::get),
+        Route::new(
+            "POST /v1/cluster/found",
+            "found-cluster",
+            Permission::Administer,
+            Class::Release,
+        )
+        .here()
+        .mark(Mark::Founding)
+        .about(
+            "Bootstrap a cluster",
+            "For nodes with `--node-id auto`, once. The answering node and all at the addresses \
+                 of its `--join` become voters. Refused unless each of them is reachable and \
+                 empty.",
+        )
+        .may_take::<api::Empty>()
+        .gives::<api::ClusterFounded>()
+        .fails([(409, Code::Conflict)])
+        .to(cluster::found),
+        Route::new(
+            "POST /v1/cluster/confirm-move",
+            "confirm-move",
+            Permission::Administer,
+            Class::Release,
+        )
+        .here()
+        .mark(Mark::Founding)
+        .about(
+            "Confirm a move of all nodes",
+            "For nodes with `--node-id auto` that all have new addresses, which their `--join` \
+                 lists. Refused while an original node is reachable at an old address. It cannot \
+                 see one that is stopped or in another network. The action is audited.",
+        )
+        .may_take::<api::Empty>()
+        .gives::<api::MoveConfirmed>()
+        .fails([(409, Code::Conflict)])
+        .to(cluster::confirm_move),
+        Route::new("POST /v1/cluster/add", "add-node", Permission::Administer, Class::Release)
+            .revised(false)
+            .about(
+                "Add a node",
+                "It has to be running at this address, empty, under an id that no node of this \
+                 cluster had before. It becomes a learner: it replicates the log and has no vote \
+                 yet. A node that is a member already stays what it is. The action is audited.",
+            )
+            .takes::<api::AddNode<'_>>()
+            .gives::<api::NodeChanged>()
+            .fails([(409, Code::Conflict)])
+            .to(cluster::add),
+        Route::new(
+            "POST /v1/cluster/promote",
+            "promote-node",
+            Permission::Administer,
+            Class::Release,
+        )
+        .revised(false)
+        .about(
+            "Promote a learner",
+            "Makes a learner a voter once it has caught up. It has no effect on a voter. The \
+             action is audited.",
+        )
+        .takes::<api::ChangeNode<'_>>()
+        .gives::<api::NodeChanged>()
+        .fails([(404, Code::NotFound), (409, Code::Conflict)])
+        .to(cluster::promote),
+        Route::new(
+            "POST /v1/cluster/remove",
+            "remove-node",
+            Permission::Administer,
+            Class::Release,
+        )
+        .revised(false)
+        .about(
+            "Remove a node",
+            "Any node can be removed, including the leader or an unreachable one, if a majority \
+                 of the remaining voters is reachable. The removed node stops. The action is \
+                 audited.",
+        )
+        .takes::<api::ChangeNode<'_>>()
+        .gives::<api::NodeChanged>()
+        .fails([(404, Code::NotFound), (409, Code::Conflict)])
+        .to(cluster::remove),
+        Route::new(
+            "POST /v1/cluster/transfer",
+            "transfer-leadership",
+            Permission::Operate,
+            Class::Release,
+        )
+        .revised(false)
+        .about(
+            "Transfer leadership",
+            "In-flight requests finish first, so it costs clients less than an election. The body \
+                 may be left out: the voter that has caught up furthest takes over. The action is \
+                 audited.",
+        )
+        .may_take::<api::TransferLeadership<'_>>()
+        .gives::<api::LeadershipTransferred>()
+        .fails([(404, Code::NotFound), (409, Code::Conflict)])
+        .to(cluster::transfer),
+        Route::new(
+            "POST /v1/cluster/lift-hold",
+            "lift-hold",
+            Permission::Administer,
+            Class::Release,
+        )
+        .revised(false)
+        .about(
+            "End a grant pause early",
+            "After a restore, or when the end of the log may be lost, nothing is granted until \
+                 every lock that is not on record has expired. Lift that only if all holders have \
+                 stopped, or a fence guards all that they write. The action is audited.",
+        )
+        .takes::<api::LiftHold<'_>>()
+        .gives::<api::HoldLifted>()
+        .to(lift_hold::post),
+        Route::new(
+            "POST /v1/cluster/token-jump",
+            "set-token-jump",
+            Permission::Administer,
+            Class::Release,
+        )
+        .mark(Mark::NotWhileDraining)
+        .about(
+            "Switch the token jump on or off",
+            "With the jump on, the first leader after a cold start raises the tokens by 1,000 for \
+             each millisecond since the last change. So nodes that return from an old copy of \
+             their data issue no token again. The action is audited.",
+        )
+        .takes::<api::SetTokenJump<'_>>()
+        .gives::<api::TokenJump>()
+        .fails([(409, Code::Conflict)])
+        .to(cluster::set_token_jump),
+    ]
+}

@@ -1,0 +1,76 @@
+//! The routes of leases.
+
+use super::parameters::{client_filter, client_id, consistency, cursor, lease_id, limit, reason};
+use crate::app::Row;
+use crate::handlers::leases;
+use crate::request::ignored;
+use crate::router::{Class, Mark, Route};
+use leasehold_access::Permission;
+use leasehold_wire::api::{self, Code};
+
+pub(super) fn rows() -> Vec<Row> {
+    vec![
+        Route::new("POST /v1/leases", "open-lease", Permission::Lock, Class::Acquire)
+            .scoped()
+            .about(
+                "Open a lease",
+                "Acquires can name it, and then one heartbeat keeps all their grants.",
+            )
+            .takes::<api::OpenLease<'_>>()
+            .gives::<api::LeaseOpened<'_>>()
+            .fails([(429, Code::Shed)])
+            .to(leases::open),
+        Route::new("POST /v1/leases/{id}/keep-alive", "keep-alive", Permission::Lock, Class::Renew)
+            .scoped()
+            .about("Renew a lease", "The body may be left out.")
+            .with([lease_id()])
+            .may_take::<api::KeepAlive<'_>>()
+            .gives::<api::KeptAlive<'_>>()
+            .fails([
+                (403, Code::PolicyDenied),
+                (404, Code::NotFound),
+                (409, Code::Conflict),
+                (410, Code::LeaseEnded),
+                (429, Code::Shed),
+            ])
+            .to(leases::keep_alive),
+        Route::new("POST /v1/leases/keep-alive", "keep-alive-many", Permission::Lock, Class::Renew)
+            .scoped()
+            .about(
+                "Renew many leases",
+                "Each has an outcome of its own, in the order of the request.",
+            )
+            .takes_bulk::<api::KeepAliveMany<'_>>()
+            .gives::<api::KeptAliveMany<'_>>()
+            .to(leases::keep_alive_many),
+        Route::new("GET /v1/leases/{id}", "lease", Permission::Lock, Class::Read)
+            .scoped()
+            .about("Get a lease", "Includes its grants and the resources that it waits for.")
+            .with([lease_id()])
+            .gives::<api::Lease<'_>>()
+            .fails([(404, Code::NotFound), (410, Code::LeaseEnded)])
+            .to(leases::get),
+        Route::new("GET /v1/leases", "leases", Permission::Operate, Class::Read)
+            .scoped()
+            .mark(Mark::Paged)
+            .about("List leases", "Lists the leases of all clients, for operators.")
+            .with([client_filter(), limit(), cursor(), consistency()])
+            .gives::<api::Page<'_, api::Lease<'_>>>()
+            .to(leases::list),
+        Route::new("DELETE /v1/leases/{id}", "end-lease", Permission::Lock, Class::Release)
+            .scoped()
+            .warns(ignored::client_beside_reason)
+            .about("End a lease", "Releases all its grants and cancels all its waits.")
+            .with([
+                lease_id(),
+                client_id("The client id. If given, it must match the lease's."),
+                reason(
+                    "Ends a lease of somebody else, as an operator. The reason is recorded in \
+                     the audit log.",
+                ),
+            ])
+            .gives::<api::LeaseEnded>()
+            .fails([(404, Code::NotFound), (410, Code::LeaseEnded)])
+            .to(leases::end),
+    ]
+}

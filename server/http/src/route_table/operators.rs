@@ -1,0 +1,135 @@
+//! The routes for operators.
+
+use super::parameters::{
+    binary, client_filter, consistency, cursor, domain, if_match, if_none_match, limit, name_part,
+    reason,
+};
+use crate::app::Row;
+use crate::handlers::{audit, backup, clients, domains, force_release};
+use crate::router::{Class, Gives, Mark, Parameter, Route};
+use leasehold_access::Permission;
+use leasehold_wire::api::schema::Schemas;
+use leasehold_wire::api::{self, Code};
+use serde_json::{Value, json};
+
+pub(super) fn rows() -> Vec<Row> {
+    vec![
+        Route::new("GET /v1/clients", "clients", Permission::Operate, Class::Read)
+            .scoped()
+            .mark(Mark::Paged)
+            .about(
+                "List clients",
+                "Lists the clients that have a lease, hold a lock or wait for one.",
+            )
+            .with([
+                client_filter(),
+                name_part("search", "Only those whose id contains this, ignoring case."),
+                limit(),
+                cursor(),
+                consistency(),
+            ])
+            .gives::<api::Page<'_, api::ClientSummary<'_>>>()
+            .to(clients::list),
+        Route::new("GET /v1/domains", "domains", Permission::Read, Class::Read)
+            .scoped()
+            .about(
+                "Get domain settings",
+                "Returns the settings of the named domain, or else a page of all domains that \
+                 have settings.",
+            )
+            .with([domain_name(), limit(), cursor()])
+            .gives_as(Gives::Json, one_or_all)
+            .header("ETag", false, "The version of the named domain's settings.")
+            .fails([(404, Code::NotFound)])
+            .to(domains::get),
+        Route::new("PUT /v1/domains", "set-domain", Permission::Administer, Class::Acquire)
+            .about(
+                "Set domain settings",
+                "An omitted setting returns to its default. The action is audited.",
+            )
+            .with([
+                domain_name().required(),
+                reason("The reason, for the audit log."),
+                if_match(),
+                if_none_match(),
+            ])
+            .takes::<api::SetDomain>()
+            .gives::<api::Domain<'_>>()
+            .header("ETag", true, "The new version.")
+            .fails([
+                (404, Code::NotFound),
+                (412, Code::PreconditionFailed),
+                (428, Code::PreconditionRequired),
+                (429, Code::Shed),
+            ])
+            .to(domains::put),
+        Route::new("DELETE /v1/domains", "reset-domain", Permission::Administer, Class::Acquire)
+            .about(
+                "Reset domain settings",
+                "The domain uses the defaults again. The action is audited.",
+            )
+            .with([domain_name().required(), reason("The reason, for the audit log."), if_match()])
+            .gives::<api::DomainReset<'_>>()
+            .fails([
+                (404, Code::NotFound),
+                (412, Code::PreconditionFailed),
+                (428, Code::PreconditionRequired),
+            ])
+            .to(domains::delete),
+        Route::new(
+            "POST /v1/lock/force-release",
+            "force-release",
+            Permission::Operate,
+            Class::Release,
+        )
+        .scoped()
+        .about(
+            "Force release a lock",
+            "`drain` lets it run to its deadline, so that nobody overlaps; `now` lets the next \
+                 client in at once, and then only fencing stops the old holder. The action is \
+                 audited.",
+        )
+        .takes::<api::ForceRelease<'_>>()
+        .gives::<api::ForceReleased>()
+        .fails([(409, Code::NotHolder), (409, Code::Conflict), (410, Code::GrantEnded)])
+        .to(force_release::post),
+        Route::new("GET /v1/backup", "backup", Permission::Operate, Class::Read)
+            .here()
+            .revised(true)
+            .about(
+                "Download a backup",
+                "Contains every write that any node acknowledged before this request. Checksums \
+                 and an end marker reveal a truncated file. Restore it with `leasehold restore`.",
+            )
+            .gives_as(Gives::File, binary)
+            .fails([(503, Code::Overloaded)])
+            .to(backup::get),
+        Route::new("POST /v1/backup/saved", "backup-saved", Permission::Operate, Class::Release)
+            .here()
+            .about(
+                "Report a saved backup",
+                "Sets `leasehold_last_backup_timestamp_seconds`. Only the caller knows whether a \
+                 download has reached its disk.",
+            )
+            .may_take::<api::Empty>()
+            .gives::<api::BackupSaved>()
+            .to(backup::saved),
+        Route::new("GET /v1/audit", "audit", Permission::Operate, Class::Read)
+            .scoped()
+            .mark(Mark::Paged)
+            .about("List audit records", "Newest first.")
+            .with([limit(), cursor()])
+            .gives::<api::Page<'_, api::AuditRecord<'_>>>()
+            .to(audit::list),
+    ]
+}
+
+fn domain_name() -> Parameter {
+    domain("Which domain.")
+}
+
+fn one_or_all(schemas: &mut Schemas) -> Value {
+    let one = schemas.answer::<api::Domain<'static>>();
+    let all = schemas.answer::<api::Page<'static, api::Domain<'static>>>();
+    json!({ "anyOf": [one, all] })
+}

@@ -1,0 +1,139 @@
+//! The routes of policies and their bindings.
+
+use super::parameters::{binary, cursor, if_match, if_none_match, limit, reason};
+use crate::app::Row;
+use crate::handlers::{bindings, policies};
+use crate::router::{Body, Class, Gives, Mark, Parameter, Route, Where};
+use leasehold_access::Permission;
+use leasehold_wire::api::{self, Code, schema};
+use schemars::SchemaGenerator;
+
+/// From a route that calls a policy.
+const CALL: [(u16, Code); 2] = [(422, Code::InvalidPolicy), (503, Code::PolicyUnavailable)];
+
+pub(super) fn rows() -> Vec<Row> {
+    let rehearse = |line, name| {
+        one(line, name, Permission::Operate, Class::Read)
+            .scoped()
+            .mark(Mark::NotWhileDraining)
+            .with([version()])
+            .fails(CALL)
+    };
+    let rebind = |line, name| {
+        Route { permission: Permission::Operate, ..change(line, name, Class::Release) }
+            .scoped()
+            .mark(Mark::NotWhileDraining)
+            .with([if_match()])
+            .fails([(412, Code::PreconditionFailed), (428, Code::PreconditionRequired)])
+    };
+    let tagged = |route: Route| {
+        route.gives::<api::Binding>().header("ETag", true, "The revision of the binding.")
+    };
+    vec![
+        list("GET /v1/policies", "policies", "List policies")
+            .gives::<api::Page<'_, api::Policy>>()
+            .to(policies::list),
+        list("GET /v1/ready-policies", "ready-policies", "List the built-in policies that are not stored yet")
+            .gives::<api::Page<'_, api::Policy>>()
+            .to(policies::list_ready),
+        one("GET /v1/policies/{name}", "policy", Permission::Read, Class::Read)
+            .scoped()
+            .about("Get a policy", "Its versions, and their state on each node. A built-in policy can be read, \
+                 tested and bound without an upload.")
+            .gives::<api::Policy>()
+            .to(policies::get),
+        change("POST /v1/policies/{name}/versions", "upload-policy", Class::Acquire)
+            .about(
+                "Upload a version of a policy",
+                "The body is a component, or a core module with the exports of the policy's WIT \
+                 world: at most 1 MiB, or 32 MiB with `--large-policies`. The same bytes again \
+                 give the same version. It has no effect until it is bound. A refusal names the \
+                 failed check in `reason`.",
+            )
+            .takes_as(Body::Wasm, binary)
+            .gives::<api::PolicyUploaded>()
+            .fails(CALL)
+            .to(policies::upload),
+        one("GET /v1/policies/{name}/versions/{version}", "download-policy", Permission::Operate, Class::Read)
+            .here()
+            .revised(true)
+            .mark(Mark::Paged)
+            .about("Download a version of a policy", "The file as it was uploaded.")
+            .with([version()])
+            .gives_as(Gives::File, binary)
+            .to(policies::download),
+        change("DELETE /v1/policies/{name}/versions/{version}", "delete-policy", Class::Acquire)
+            .about("Delete a version of a policy", "A version cannot be deleted while a binding uses it.")
+            .with([version()])
+            .gives::<api::PolicyDeleted>()
+            .to(policies::delete),
+        rehearse("POST /v1/policies/{name}/versions/{version}/test", "test-policy")
+            .about("Test a policy", "Nothing is locked or recorded.")
+            .takes::<api::TestPolicy>()
+            .gives::<api::PolicyTested>()
+            .to(policies::test),
+        rehearse("POST /v1/policies/{name}/versions/{version}/backtest", "backtest-policy")
+            .about(
+                "Back-test a policy",
+                "Shows which of the leader's recent verdicts it would have changed.",
+            )
+            .may_take::<api::Backtest>()
+            .gives::<api::Backtested>()
+            .fails([(409, Code::Conflict)])
+            .to(policies::backtest),
+        list("GET /v1/bindings", "bindings", "List bindings")
+            .gives::<api::Page<'_, api::Binding>>()
+            .to(bindings::list),
+        tagged(one("GET /v1/bindings/{name}", "binding", Permission::Read, Class::Read))
+            .scoped()
+            .about("Get a binding", "Includes its earlier revisions and the clients that it has refused.")
+            .to(bindings::get),
+        tagged(rebind("PUT /v1/bindings/{name}", "set-binding"))
+            .about(
+                "Bind a policy to resources",
+                "The policy checks the settings first. The change applies to the next request, and to those that wait.",
+            )
+            .with([if_none_match()])
+            .takes::<api::SetBinding>()
+            .fails(CALL)
+            .to(bindings::put),
+        rebind("DELETE /v1/bindings/{name}", "delete-binding")
+            .about("Delete a binding", "Its earlier revisions are deleted too.")
+            .gives::<api::BindingDeleted>()
+            .to(bindings::delete),
+        tagged(rebind("POST /v1/bindings/{name}/rollback", "rollback-binding"))
+            .about(
+                "Roll back a binding",
+                "One write that runs no policy, so it also works while the current one fails.",
+            )
+            .may_take::<api::Rollback>()
+            .to(bindings::rollback),
+    ]
+}
+
+fn list(line: &'static str, name: &'static str, summary: &'static str) -> Route {
+    Route::new(line, name, Permission::Read, Class::Read)
+        .scoped()
+        .mark(Mark::Paged)
+        .about(summary, "In the order of their names.")
+        .with([limit(), cursor()])
+}
+
+/// A route with a `{name}`.
+fn one(line: &'static str, name: &'static str, permission: Permission, class: Class) -> Route {
+    let schema = schema::policy_name(&mut SchemaGenerator::default()).to_value();
+    Route::new(line, name, permission, class)
+        .with([Parameter::new(Where::Path, "name", "Its name.", schema)])
+        .fails([(404, Code::NotFound)])
+}
+
+fn change(line: &'static str, name: &'static str, class: Class) -> Route {
+    one(line, name, Permission::Administer, class)
+        .with([reason("The reason, for the audit log.")])
+        .fails([(409, Code::Conflict), (429, Code::Shed)])
+}
+
+fn version() -> Parameter {
+    let schema = schema::serial(&mut SchemaGenerator::default()).to_value();
+    Parameter::new(Where::Path, "version", "Which version.", schema)
+}
