@@ -1,0 +1,82 @@
+//! The command versions, which let members of different releases share one log.
+
+use super::Command;
+use super::ending::LeftHow;
+use super::operator::{Action, Stage};
+
+impl Command {
+    /// The version that every cluster begins with.
+    pub const FIRST: u16 = 1;
+    /// Adds client addresses, last renewals, the token floor and [`Stage::Done`].
+    pub const SECOND: u16 = 2;
+    /// Adds the catalog, and shortens a single lease to its cap.
+    pub const THIRD: u16 = 3;
+    /// Adds [`Action::Hold`], [`Action::LiftHold`], [`Action::RefuseCatalog`], [`LeftHow::Denied`] and
+    /// the shares of domains.
+    pub const FOURTH: u16 = 4;
+    /// Adds [`Acquire::permits`](super::Acquire::permits).
+    pub const FIFTH: u16 = 5;
+    /// The highest version that this build applies.
+    pub const NEWEST: u16 = Self::FIFTH;
+
+    /// Drops display-only fields that are too new for `level`, so that a cluster keeps granting
+    /// during an upgrade.
+    pub fn fit_to_level(&mut self, level: u16) {
+        match self {
+            Self::Acquire(request) if level < Self::SECOND => request.address = None,
+            Self::OpenLease(request) if level < Self::SECOND => request.address = None,
+            Self::Leave { how: how @ LeftHow::Denied, .. } if level < Self::FOURTH => {
+                *how = LeftHow::TimedOut;
+            }
+            _ => {}
+        }
+    }
+
+    /// The lowest version that a node must support to apply this command.
+    ///
+    /// Changed fields or a changed effect make a new command. The old one keeps its effect, or two
+    /// releases would disagree about one log.
+    #[must_use]
+    pub fn version(&self) -> u16 {
+        match self {
+            Self::RaiseLevel { to } => *to,
+            Self::WriteCatalog(_) => Self::THIRD,
+            Self::Leave { how: LeftHow::Denied, .. } => Self::FOURTH,
+            Self::Administer(order) => match order.action {
+                Action::Hold { .. } | Action::LiftHold | Action::RefuseCatalog { .. } => {
+                    Self::FOURTH
+                }
+                Action::SetDomain { limits: Some(limits), .. } if limits.share.is_set() => {
+                    Self::FOURTH
+                }
+                Action::ChangeCatalog { .. } => Self::THIRD,
+                Action::ChangeCluster { stage: Stage::Done, .. } => Self::SECOND,
+                Action::ChangeCluster { .. }
+                | Action::ForceRelease { .. }
+                | Action::RevokeLease { .. }
+                | Action::SetDomain { .. } => Self::FIRST,
+            },
+            Self::RaiseTokenFloor { .. } | Self::NoteRenewals(_) => Self::SECOND,
+            Self::Acquire(request) if request.permits.is_some() => Self::FIFTH,
+            Self::Acquire(request) if request.address.is_some() => Self::SECOND,
+            Self::OpenLease(request) if request.address.is_some() => Self::SECOND,
+            Self::Acquire(_)
+            | Self::Release(_)
+            | Self::OpenLease(_)
+            | Self::Renew { .. }
+            | Self::EndLease { .. }
+            | Self::CancelWait { .. }
+            | Self::Expire { .. }
+            | Self::EndDrained { .. }
+            | Self::PassOn { .. }
+            | Self::Detach { .. }
+            | Self::Leave { .. }
+            | Self::Continue { .. }
+            | Self::Trim { .. }
+            | Self::Found { .. }
+            | Self::SetLimits(_)
+            | Self::ConfirmEnded { .. }
+            | Self::EndHold { .. } => Self::FIRST,
+        }
+    }
+}
