@@ -1,0 +1,80 @@
+//! Starts the HTTP server, within the limit of open files, and prints where it listens.
+
+use super::access::is_closed;
+use super::report::say;
+use crate::settings::{Raw, Settings, is_local};
+use leasehold_access::AccessSettings;
+use leasehold_core::Limits;
+use leasehold_http::{SURPLUS_CONNECTIONS, Server, Sockets, SpanSink};
+use leasehold_node::Node;
+use leasehold_wire::api::AuthMode;
+use prometheus::Registry;
+use std::sync::Arc;
+
+/// Starts the listeners and prints their addresses.
+pub(super) fn listen(
+    sockets: Sockets,
+    settings: &Settings,
+    node: &Node,
+    registry: Registry,
+    raw: &Raw,
+    spans: Option<SpanSink>,
+) -> Result<Server, leasehold_http::StartError> {
+    let raw = raw.clone();
+    let parts = leasehold_http::Parts {
+        settings: settings.http.clone(),
+        node: node.clone(),
+        registry,
+        list_settings: Arc::new(move |limits: &Limits| raw.effective(limits)),
+        spans,
+    };
+    let server = leasehold_http::start(sockets, parts)?;
+    let access = &settings.http.access;
+    let scheme = if access.tls.is_some() { "https" } else { "http" };
+    for address in server.addresses() {
+        say(&format!("leasehold {} listening on {scheme}://{address}", env!("CARGO_PKG_VERSION")));
+    }
+    if let Some(address) = server.ops_address() {
+        say(&format!("health and metrics on http://{address}"));
+    }
+    if let Some(address) = server.addresses().first() {
+        // Browsers refuse to open 0.0.0.0.
+        let local = address.ip().is_unspecified().then(|| format!("localhost:{}", address.port()));
+        say(&format!(
+            "dashboard at {scheme}://{}/ui/",
+            local.unwrap_or_else(|| address.to_string())
+        ));
+    }
+    let dir = &settings.node.dir;
+    say(&format!("data in {}", std::path::absolute(dir).as_ref().unwrap_or(dir).display()));
+    if access.is_open && !is_closed(node) {
+        tracing::warn!("{}", AccessSettings::OPEN);
+    } else if access.auth != AuthMode::Off
+        && access.tls.is_none()
+        && !server.addresses().iter().copied().all(is_local)
+    {
+        tracing::warn!(
+            "credentials cross the network in clear text: add --tls-cert, unless a proxy on this machine terminates TLS"
+        );
+    }
+    Ok(server)
+}
+
+/// Raises the limit of descriptors, and returns how many connections fit below it. Without a free
+/// descriptor the node could neither refuse a connection nor open its own files.
+pub(super) fn connections_possible(wanted: usize) -> usize {
+    /// Files, listeners, what the runtime itself needs, and connections that are being refused.
+    const OWN: usize = 128 + SURPLUS_CONNECTIONS;
+    let limit = leasehold_process::descriptors::raise_limit();
+    let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()) else { return wanted };
+    let possible = limit.saturating_sub(OWN).max(limit / 2);
+    if possible < wanted {
+        tracing::warn!(
+            limit,
+            needed = wanted.saturating_add(OWN),
+            "the open file limit (ulimit -n) allows fewer file descriptors than connections_max \
+             needs: connections beyond {possible} are refused"
+        );
+    }
+    possible.min(wanted)
+}

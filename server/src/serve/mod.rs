@@ -1,0 +1,190 @@
+//! `leasehold serve`: starts the parts in order, waits, and stops them in reverse.
+
+mod access;
+mod end;
+mod listen;
+mod open;
+mod report;
+
+use crate::args::ServeArgs;
+use crate::otlp::Exporter;
+use crate::settings::{Raw, Settings};
+use crate::{join, logging, platform, process_metrics, supervision};
+use clap::{ArgMatches, FromArgMatches as _};
+use end::End;
+use leasehold_core::Command;
+use leasehold_http::{Server, Sockets};
+use leasehold_node::{Metrics, Node};
+use leasehold_process::init::{reload_on_hangup, stop_signal};
+use leasehold_process::{exit, log, systemd};
+use leasehold_util::reload;
+use listen::{connections_possible, listen};
+use prometheus::Registry;
+use report::{complain, failed, say};
+use std::error::Error;
+use std::io::Write as _;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+/// Runs a node until a signal or a fault ends it.
+#[must_use]
+pub fn main(given: &ArgMatches) -> ExitCode {
+    main_knowing(given, Command::NEWEST, |_| {})
+}
+
+/// For upgrade tests: runs a node that claims the command version `commands`. Calls `started` once
+/// the node is a member.
+#[doc(hidden)]
+#[must_use]
+pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> ExitCode {
+    reload_on_hangup(reload::reload_all);
+    let args = ServeArgs::from_arg_matches(given).expect("the switches have defaults");
+    let raw = Raw::gather(given, &leasehold_process::settings::environment());
+    if args.print_config {
+        let _ = write!(std::io::stdout(), "{}", raw.print());
+    }
+    let mut settings = match raw.resolve() {
+        Ok(settings) => settings,
+        Err(mistakes) => {
+            // A misspelt variable may be the cause.
+            for name in raw.unknown_variables() {
+                complain(&format!(
+                    "the environment variable {name} is not a known setting and is ignored"
+                ));
+            }
+            mistakes.iter().for_each(|mistake| complain(mistake));
+            return ExitCode::from(exit::USAGE);
+        }
+    };
+    settings.node.commands = commands;
+    log::STDERR.set_max_bytes(settings.log_queue_bytes);
+    logging::start(settings.json_log);
+    if !raw.unknown_variables().is_empty() {
+        tracing::warn!(variables = ?raw.unknown_variables(), "these environment variables are not known settings and are ignored");
+    }
+    if args.print_config {
+        return ExitCode::SUCCESS;
+    }
+    if args.check_config {
+        return check_config(&settings);
+    }
+    leasehold_process::init::reap_orphans();
+    let cache_bytes = settings.node.cache_bytes;
+    let http_workers = settings.http.workers;
+    tracing::info!(cache_bytes, http_workers, "starting");
+    platform::warn_of_missing_limits();
+    leasehold_process::owner::keep_new_files_private(&settings.node.dir);
+    if cache_bytes < 32 << 20 {
+        leasehold_process::memory::avoid_huge_pages();
+    }
+    settings.http.connections_max = connections_possible(settings.http.connections_max);
+    match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("node").build() {
+        Ok(runtime) => {
+            runtime.block_on(serve(settings, &raw, started)).unwrap_or_else(|error| failed(&*error))
+        }
+        Err(error) => failed(&error),
+    }
+}
+
+fn check_config(settings: &Settings) -> ExitCode {
+    // A real start reports this when it opens the directory.
+    let dir = &settings.node.dir;
+    if dir.exists() && !dir.is_dir() {
+        complain(&format!("data_dir: {} is a file, not a directory", dir.display()));
+        return ExitCode::from(exit::USAGE);
+    }
+    say("the settings are valid");
+    ExitCode::SUCCESS
+}
+
+async fn serve(
+    mut settings: Settings,
+    raw: &Raw,
+    started: fn(Node),
+) -> Result<ExitCode, Box<dyn Error>> {
+    // Listen first: the kernel drops signals for which process 1 has no handler.
+    let mut stop = tokio::spawn(stop_signal());
+    let registry = Registry::new();
+    registry.register(Box::new(log::DROPPED.clone()))?;
+    process_metrics::register(&registry)?;
+    let metrics = Metrics::new(&registry)?;
+    // Bind first: the first message to a peer carries the HTTP address.
+    let sockets = Sockets::bind(&settings.http)?;
+    // Reading a large state takes seconds, and a failed liveness probe would restart the node.
+    let starting = sockets.answer_probes()?;
+    if settings.http_as_bound
+        && let Some(address) = sockets.addresses().first()
+    {
+        settings.node.http = address.to_string();
+    }
+
+    let opened = tokio::select! {
+        opened = open::open(&mut settings, metrics) => opened,
+        _ = &mut stop => return Ok(ExitCode::SUCCESS),
+    };
+    let opened = match opened {
+        Ok(opened) => opened,
+        Err(code) => return Ok(code),
+    };
+    let node = &opened.node;
+    let exporter = Exporter::start(settings.collector.as_ref(), node.id(), &registry)?;
+    if let Err(code) = opened.prepare(&mut settings) {
+        node.shutdown().await;
+        return Ok(code);
+    }
+
+    starting.end().await;
+    let spans = exporter.as_ref().map(|exporter| Arc::clone(&exporter.sink));
+    let server = match listen(sockets, &settings, node, registry, raw, spans) {
+        Ok(server) => server,
+        Err(error) => {
+            node.shutdown().await;
+            return Err(error.into());
+        }
+    };
+
+    let ended = tokio::select! {
+        end = take_part(&settings, node, &server, started) => Ok(end),
+        _ = stop => Ok(End::Signal),
+        () = access::peer_port_exposed(&settings, node) => Ok(End::Exposed),
+        removed = node.removed() => Ok(End::Removed(removed)),
+        outdated = node.outdated() => Ok(End::Outdated(outdated)),
+        part = server.broken() => Ok(End::Broken(part)),
+        fault = node.storage_failed() => Err(fault),
+    };
+    // systemd keeps showing the last status of a process that has ended.
+    let _ = systemd::set_status("");
+    match ended {
+        Ok(end) => Ok(end::shut_down(server, node, exporter, settings.drain, end.report()).await),
+        Err(fault) => Ok(end::stopped_by(&fault)),
+    }
+}
+
+/// Founds or joins the cluster and prints "ready". Returns only on failure.
+async fn take_part(settings: &Settings, node: &Node, server: &Server, started: fn(Node)) -> End {
+    let taken = tokio::select! {
+        taken = node.take_part(&settings.node) => taken,
+        refused = join::ask(settings, node) => return End::JoinRefused(refused),
+        never = async { supervision::until_ready(node).await; std::future::pending().await } => never,
+    };
+    if let Err(error) = taken {
+        return End::NotAMember(error);
+    }
+    started(node.clone());
+    let serving = async {
+        server.ready().await;
+        if settings.node.has_auto_id()
+            && let Some(what) = node.unready()
+        {
+            tracing::info!("waiting for {what}");
+            supervision::until_ready(node).await;
+        }
+        say(&format!("node {} is ready", node.id()));
+        supervision::report(node, server).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        never = serving => never,
+        error = node.gives_way(&settings.node) => End::NotAMember(error),
+    }
+}
