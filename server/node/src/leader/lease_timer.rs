@@ -1,30 +1,22 @@
-//! The timer task: it proposes expiries and other due commands, and does the periodic chores.
+//! The leader's timer: it measures outages, and ends the leases whose deadlines have passed.
 //!
-//! It also measures outages: time in which the process was frozen or could not commit.
+//! An outage is time in which the process was frozen or could not commit. The timer also drives the
+//! other periodic work, so that nothing is proposed before an outage has been counted.
 
-use crate::answer::Failure;
 use crate::cluster::confirm::Confirmer;
 use crate::cluster::replica::Replica;
 use crate::leader::batcher::Batcher;
-use crate::leader::hub::cell::{Committed, Resolution};
-use crate::leader::hub::due::{Due, PassOn};
+use crate::leader::chores::Chores;
+use crate::leader::due_commands::{AGAIN, DueCommands};
+use crate::leader::hub::cell::Resolution;
 use crate::leader::hub::{Hub, SILENT};
 use crate::leader::propose::Class;
+use crate::leader::retention::Trimmer;
 use crate::metrics::Metrics;
 use crate::runtime;
-use crate::runtime::record_clock::{ClockJump, JumpEffect};
-use crate::storage::history::{Filter, History};
-use crate::storage::log::LogStore;
-use crate::storage::reserve::Reserve;
-use crate::storage::state::StateMachine;
-use leasehold_core::command::LeftHow;
-use leasehold_core::outcome::{Outcome, Refusal};
 use leasehold_core::{Command, LeaseId};
-use openraft::async_runtime::WatchReceiver as _;
-use prometheus::IntGauge;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::oneshot;
 
 /// The lease timer wakes at least this often.
 const TICK: Duration = Duration::from_millis(100);
@@ -34,12 +26,8 @@ const LATE: Duration = TICK.saturating_mul(2);
 const EXPIRE_MAX: usize = 64;
 /// The most expiry steps per wake-up.
 const EXPIRE_PASS: usize = 2_000;
-/// The retry delay of a failed proposal.
-const AGAIN: Duration = Duration::from_millis(50);
 /// The interval of snapshot checks and gauge updates.
 const CHORES: Duration = Duration::from_secs(1);
-/// The bounds of the interval between trims.
-const FORGET: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(10);
 
 pub(crate) struct LeaseTimer {
     pub(crate) hub: Arc<Hub>,
@@ -47,19 +35,17 @@ pub(crate) struct LeaseTimer {
     pub(crate) confirmer: Confirmer,
     pub(crate) replica: Arc<Replica>,
     pub(crate) metrics: Metrics,
-    pub(crate) log: LogStore,
-    pub(crate) machine: StateMachine,
-    pub(crate) history: History,
-    pub(crate) reserve: Reserve,
-    pub(crate) snapshot_log_bytes: u64,
+    pub(crate) due_commands: DueCommands,
+    pub(crate) trimmer: Trimmer,
+    pub(crate) chores: Chores,
 }
 
 impl LeaseTimer {
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         let mut woke = runtime::now();
-        let (mut chores_at, mut forget_at) = (woke, woke);
+        let mut chores_at = woke;
+        let mut trim_at = woke;
         let mut confirmed_at = woke;
-        let mut logged_jump = None;
         while !self.replica.stopped.is_set() {
             let wake_at = self.next_wake(woke);
             tokio::select! {
@@ -76,8 +62,7 @@ impl LeaseTimer {
             woke = now;
             if now >= chores_at {
                 chores_at = now + CHORES;
-                self.watch_clock(&mut logged_jump);
-                self.do_chores().await;
+                self.chores.run().await;
             }
             let Some(term) = self.hub.term() else {
                 confirmed_at = now;
@@ -89,9 +74,9 @@ impl LeaseTimer {
             if !self.hub.memory().is_stalled(now) {
                 self.expire(term, now);
             }
-            self.do_due(term, now);
-            if now >= forget_at {
-                forget_at = now + self.forget_old(term).await;
+            self.due_commands.propose(term, now);
+            if now >= trim_at {
+                trim_at = now + self.trimmer.trim(term).await;
             }
         }
     }
@@ -156,165 +141,6 @@ impl LeaseTimer {
             }
         }
     }
-
-    fn do_due(&self, term: u64, now: Instant) {
-        loop {
-            let due = self.hub.memory().due.pop(now);
-            let Some(due) = due else { return };
-            let Some((class, command)) = self.command(due, term, now) else { continue };
-            match self.batcher.propose(class, command) {
-                Some(answer) => {
-                    let (hub, metrics) = (self.hub.clone(), self.metrics.clone());
-                    runtime::spawn(async move { settle(&hub, &metrics, due, term, answer.await) });
-                }
-                None => self.hub.add_due(term, now + AGAIN, due),
-            }
-        }
-    }
-
-    /// The command for a timer; `None` if it was postponed.
-    fn command(&self, due: Due, term: u64, now: Instant) -> Option<(Class, Command)> {
-        Some(match due {
-            Due::Leave { ticket, attachment } => (
-                Class::End,
-                Command::Leave { ticket, attachment, how: LeftHow::Disconnected, term },
-            ),
-            Due::Detach { ticket, attachment, .. } => {
-                (Class::End, Command::Detach { ticket, attachment, term })
-            }
-            Due::PassOn(PassOn { token, attachment, lease, single, .. }) => {
-                let mut memory = self.hub.memory();
-                if memory.is_renewing(lease) {
-                    memory.due.add(now + AGAIN, due);
-                    return None;
-                }
-                if single {
-                    memory.set_passing_on(lease, true);
-                }
-                (Class::End, Command::PassOn { token, attachment, term })
-            }
-            Due::EndDrained { token, outages } => {
-                let mut memory = self.hub.memory();
-                let added = memory.clock.outages().saturating_sub(outages);
-                if !added.is_zero() {
-                    let outages = memory.clock.outages();
-                    memory.due.add(
-                        now + added.min(Duration::from_secs(30)),
-                        Due::EndDrained { token, outages },
-                    );
-                    return None;
-                }
-                (Class::End, Command::EndDrained { token, term })
-            }
-            Due::EndHold => (Class::End, Command::EndHold { term }),
-            Due::Continue(lease) => (Class::Background, Command::Continue { lease }),
-        })
-    }
-
-    /// Runs on followers too, so that a new leader knows of a jump that came before its term.
-    fn watch_clock(&self, logged: &mut Option<JumpEffect>) {
-        let newest = self.replica.shared.table.read().at_ms();
-        runtime::record_clock().set_newest_stamp(newest);
-        let jump = runtime::record_clock().jump();
-        if let Some(ClockJump { by_ms, effect }) = jump
-            && *logged != Some(effect)
-        {
-            tracing::warn!(by_ms, ?effect, "the wall clock jumped: see `leasehold attention`");
-        }
-        *logged = jump.map(|jump| jump.effect);
-    }
-
-    fn limit_history(&self) {
-        // The table's lock keeps the limit and the index together.
-        let table = self.replica.shared.table.read();
-        let index = self.replica.shared.applied().map_or(0, |id| id.index);
-        self.history.keep_at_most(table.limits().history_max, index);
-    }
-
-    async fn do_chores(&self) {
-        self.limit_history();
-        self.update_gauges();
-        self.update_raft_gauges();
-        let since = self.machine.snapshot_index();
-        // A restart replays a byte of the log several times slower than it loads one of a snapshot.
-        let enough = (self.machine.snapshot_bytes() / 4).max(self.snapshot_log_bytes);
-        // A snapshot that does not fit would keep a copy of the table while it waits.
-        if !self.reserve.is_needed()
-            && self.log.bytes_since(since) >= enough
-            && let Err(fatal) = self.replica.raft.trigger().snapshot().await
-        {
-            tracing::warn!(error = %fatal, "a Raft snapshot could not be started");
-        }
-    }
-
-    fn update_gauges(&self) {
-        fn set(gauge: &IntGauge, value: impl TryInto<i64>) {
-            gauge.set(value.try_into().unwrap_or(i64::MAX));
-        }
-        let (metrics, shared) = (&self.metrics, &self.replica.shared);
-        let counts = shared.table.read().counts();
-        set(&metrics.command_level, shared.table.read().level());
-        set(&metrics.locks, counts.locks);
-        set(&metrics.grants, counts.grants);
-        set(&metrics.waiters, counts.tickets);
-        set(&metrics.leases, counts.leases);
-        set(&metrics.clients, counts.clients);
-        set(&metrics.remembered, counts.ended);
-        set(&metrics.metadata_bytes, counts.metadata_bytes);
-        set(&metrics.proposals, self.batcher.queued());
-        set(&metrics.log_queue_operations, self.log.queued());
-        set(&metrics.log_index, self.log.last_index().unwrap_or(0));
-        set(&metrics.applied_index, shared.applied().map_or(0, |id| id.index));
-        if !self.reserve.has_backlog() {
-            set(&metrics.history_durable_index, self.history.durable_index());
-        }
-        set(&metrics.snapshot_bytes, self.machine.snapshot_bytes());
-        set(&metrics.snapshot_index, self.machine.snapshot_index().unwrap_or(0));
-        set(&metrics.history_max_bytes, self.history.max_bytes().unwrap_or(0));
-        if let Ok(records) = self.history.len() {
-            set(&metrics.history_records, records);
-        }
-    }
-
-    fn update_raft_gauges(&self) {
-        let raft = self.replica.raft.metrics().borrow_watched().clone();
-        self.metrics.term.set(raft.current_term as i64);
-        let oldest = self.hub.oldest(&self.replica.shared.table.read());
-        let Some(oldest) = oldest else { return self.metrics.leader.clear() };
-        self.metrics.leader.set_gate(&self.batcher.status());
-        let newest = raft.last_log_index.unwrap_or(0);
-        let others = raft.replication.iter().flatten().filter(|(id, _)| **id != raft.id);
-        let lags = others.map(|(id, matched)| {
-            (id.to_string(), newest.saturating_sub(matched.map_or(0, |entry| entry.index)))
-        });
-        self.metrics.leader.set(oldest.ticket, oldest.grant, &lags.collect());
-    }
-
-    /// Trims ended requests and old records. Returns the delay until the next trim. Age never
-    /// counts from the newest stamp, which a wrong clock may have put in the future.
-    async fn forget_old(&self, term: u64) -> Duration {
-        let (limits, oldest) = {
-            let table = self.replica.shared.table.read();
-            (table.limits().clone(), table.oldest_ended_at_ms())
-        };
-        let ended_before_ms = runtime::record_clock().cutoff(limits.remember_ms);
-        let history_before_ms = runtime::record_clock().cutoff(limits.history_ms);
-        let requests = oldest.is_some_and(|oldest| oldest < ended_before_ms);
-        let records = self.has_records_before(history_before_ms).await;
-        if (requests || records) && self.hub.term() == Some(term) {
-            let trim = Command::Trim { ended_before_ms, history_before_ms };
-            self.batcher.propose(Class::Background, trim);
-        }
-        let age_ms = limits.remember_ms.min(limits.history_ms);
-        Duration::from_millis(age_ms / 16).clamp(*FORGET.start(), *FORGET.end())
-    }
-
-    async fn has_records_before(&self, ended_before_ms: u64) -> bool {
-        let history = self.history.clone();
-        let until = Filter::EndedUntil(ended_before_ms.saturating_sub(1));
-        let page = runtime::blocking(move || history.page(&until, None, 1)).await;
-        page.and_then(Result::ok).is_some_and(|page| !page.records.is_empty())
-    }
 }
 
 fn retry_expiry(hub: &Hub, leases: &[LeaseId], term: u64) {
@@ -324,31 +150,5 @@ fn retry_expiry(hub: &Hub, leases: &[LeaseId], term: u64) {
         for lease in leases {
             memory.clock.retry_expiry(*lease, again_at);
         }
-    }
-}
-
-fn settle(
-    hub: &Hub,
-    metrics: &Metrics,
-    due: Due,
-    term: u64,
-    answer: Result<Resolution, oneshot::error::RecvError>,
-) {
-    let now = runtime::now();
-    let outcome = match answer {
-        Ok(Resolution::Outcome(Committed { outcome, .. })) => outcome,
-        // Not in the log, or not known: try again as long as this term lasts.
-        Ok(Resolution::Failed(Failure::ShuttingDown)) => return,
-        _ => return hub.add_due(term, now + AGAIN, due),
-    };
-    match (due, outcome) {
-        (Due::Detach { ticket, attachment, window_ends }, Outcome::Done { .. }) => {
-            hub.add_due(term, window_ends, Due::Leave { ticket, attachment });
-        }
-        (Due::PassOn(_), Outcome::Done { .. }) => metrics.passed_on.inc(),
-        (Due::PassOn(PassOn { lease, single: true, .. }), Outcome::Refused(Refusal::Void)) => {
-            hub.memory().set_passing_on(lease, false);
-        }
-        _ => {}
     }
 }

@@ -1,8 +1,11 @@
 //! What only the leader does: proposals, lease deadlines, waiting requests.
 
 pub(crate) mod batcher;
+pub(crate) mod chores;
 pub(crate) mod command_level;
 pub(crate) mod debts;
+pub(crate) mod due_commands;
+pub(crate) mod gauges;
 pub(crate) mod groups;
 pub(crate) mod hub;
 pub(crate) mod leadership;
@@ -10,6 +13,7 @@ pub(crate) mod lease_timer;
 pub(crate) mod propose;
 pub(crate) mod quota;
 pub(crate) mod refusals;
+pub(crate) mod retention;
 pub(crate) mod stall;
 pub(crate) mod successor;
 pub(crate) mod takeover;

@@ -18,11 +18,15 @@ use crate::cluster::witness::Witnesses;
 use crate::config::NodeConfig;
 use crate::forwarded::Answers;
 use crate::leader::batcher::Batcher;
+use crate::leader::chores::Chores;
+use crate::leader::due_commands::DueCommands;
+use crate::leader::gauges::Gauges;
 use crate::leader::hub::Hub;
 use crate::leader::leadership::Leadership;
 use crate::leader::lease_timer::LeaseTimer;
 use crate::leader::quota::Quota;
 use crate::leader::refusals::Refusals;
+use crate::leader::retention::Trimmer;
 use crate::leader::stall::StallWatch;
 use crate::leader::takeover::Seed;
 use crate::membership::founding::Founding;
@@ -321,21 +325,54 @@ impl Node {
             seed: Seed { limits: config.limits.clone(), token_jump: config.token_jump },
             token_floor: config.token_floor,
         };
-        let timer = LeaseTimer {
+        self.spawn_vital("leadership", leadership.run());
+        self.spawn_vital("batcher", leader.batcher.clone().run());
+        self.spawn_vital("keeper", self.lease_timer(config, log, machine).run());
+    }
+
+    fn lease_timer(&self, config: &NodeConfig, log: LogStore, machine: StateMachine) -> LeaseTimer {
+        let Inner { replica, leader, metrics, history, .. } = &*self.inner;
+        let gauges = Gauges {
+            metrics: metrics.clone(),
+            hub: leader.hub.clone(),
+            batcher: leader.batcher.clone(),
+            replica: replica.clone(),
+            log: log.clone(),
+            machine: machine.clone(),
+            history: history.clone(),
+            reserve: leader.reserve.clone(),
+        };
+        let chores = Chores {
+            gauges,
+            replica: replica.clone(),
+            log,
+            machine,
+            history: history.clone(),
+            reserve: leader.reserve.clone(),
+            snapshot_log_bytes: config.snapshot_log_bytes,
+            logged_jump: None,
+        };
+        let due_commands = DueCommands {
+            hub: leader.hub.clone(),
+            batcher: leader.batcher.clone(),
+            metrics: metrics.clone(),
+        };
+        let trimmer = Trimmer {
+            hub: leader.hub.clone(),
+            batcher: leader.batcher.clone(),
+            replica: replica.clone(),
+            history: history.clone(),
+        };
+        LeaseTimer {
             replica: replica.clone(),
             hub: leader.hub.clone(),
             batcher: leader.batcher.clone(),
             confirmer: leader.confirmer.clone(),
             metrics: metrics.clone(),
-            history: history.clone(),
-            log,
-            machine,
-            reserve: leader.reserve.clone(),
-            snapshot_log_bytes: config.snapshot_log_bytes,
-        };
-        self.spawn_vital("leadership", leadership.run());
-        self.spawn_vital("batcher", leader.batcher.clone().run());
-        self.spawn_vital("keeper", timer.run());
+            due_commands,
+            trimmer,
+            chores,
+        }
     }
 
     /// Spawns a task whose early end stops the node: without it, expiries or responses would cease.

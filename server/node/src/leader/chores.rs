@@ -1,0 +1,65 @@
+//! What every node does once a second, whether it leads or not.
+
+use crate::cluster::replica::Replica;
+use crate::leader::gauges::Gauges;
+use crate::runtime;
+use crate::runtime::record_clock::{ClockJump, JumpEffect};
+use crate::storage::history::History;
+use crate::storage::log::LogStore;
+use crate::storage::reserve::Reserve;
+use crate::storage::state::StateMachine;
+use std::sync::Arc;
+
+pub(crate) struct Chores {
+    pub(crate) gauges: Gauges,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) log: LogStore,
+    pub(crate) machine: StateMachine,
+    pub(crate) history: History,
+    pub(crate) reserve: Reserve,
+    pub(crate) snapshot_log_bytes: u64,
+    /// The state of the wall clock's jump that the log has told of.
+    pub(crate) logged_jump: Option<JumpEffect>,
+}
+
+impl Chores {
+    pub(super) async fn run(&mut self) {
+        self.watch_clock();
+        self.limit_history();
+        self.gauges.update();
+        self.snapshot_if_due().await;
+    }
+
+    /// Runs on followers too, so that a new leader knows of a jump that came before its term.
+    fn watch_clock(&mut self) {
+        let newest = self.replica.shared.table.read().at_ms();
+        runtime::record_clock().set_newest_stamp(newest);
+        let jump = runtime::record_clock().jump();
+        if let Some(ClockJump { by_ms, effect }) = jump
+            && self.logged_jump != Some(effect)
+        {
+            tracing::warn!(by_ms, ?effect, "the wall clock jumped: see `leasehold attention`");
+        }
+        self.logged_jump = jump.map(|jump| jump.effect);
+    }
+
+    fn limit_history(&self) {
+        // The table's lock keeps the limit and the index together.
+        let table = self.replica.shared.table.read();
+        let index = self.replica.shared.applied().map_or(0, |id| id.index);
+        self.history.keep_at_most(table.limits().history_max, index);
+    }
+
+    async fn snapshot_if_due(&self) {
+        let since = self.machine.snapshot_index();
+        // A restart replays a byte of the log several times slower than it loads one of a snapshot.
+        let enough = (self.machine.snapshot_bytes() / 4).max(self.snapshot_log_bytes);
+        // A snapshot that does not fit would keep a copy of the table while it waits.
+        if !self.reserve.is_needed()
+            && self.log.bytes_since(since) >= enough
+            && let Err(fatal) = self.replica.raft.trigger().snapshot().await
+        {
+            tracing::warn!(error = %fatal, "a Raft snapshot could not be started");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Proposes the commands that the hub has scheduled, such as the end of a claim window.
+
+use crate::answer::Failure;
+use crate::leader::batcher::Batcher;
+use crate::leader::hub::Hub;
+use crate::leader::hub::cell::{Committed, Resolution};
+use crate::leader::hub::due::{Due, PassOn};
+use crate::leader::propose::Class;
+use crate::metrics::Metrics;
+use crate::runtime;
+use leasehold_core::Command;
+use leasehold_core::command::LeftHow;
+use leasehold_core::outcome::{Outcome, Refusal};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+
+/// The retry delay of a failed proposal.
+pub(super) const AGAIN: Duration = Duration::from_millis(50);
+
+pub(crate) struct DueCommands {
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) batcher: Arc<Batcher>,
+    pub(crate) metrics: Metrics,
+}
+
+impl DueCommands {
+    pub(super) fn propose(&self, term: u64, now: Instant) {
+        loop {
+            let due = self.hub.memory().due.pop(now);
+            let Some(due) = due else { return };
+            let Some((class, command)) = self.command(due, term, now) else { continue };
+            match self.batcher.propose(class, command) {
+                Some(answer) => {
+                    let hub = self.hub.clone();
+                    let metrics = self.metrics.clone();
+                    runtime::spawn(async move { settle(&hub, &metrics, due, term, answer.await) });
+                }
+                None => self.hub.add_due(term, now + AGAIN, due),
+            }
+        }
+    }
+
+    /// The command for a timer; `None` if it was postponed.
+    fn command(&self, due: Due, term: u64, now: Instant) -> Option<(Class, Command)> {
+        Some(match due {
+            Due::Leave { ticket, attachment } => (
+                Class::End,
+                Command::Leave { ticket, attachment, how: LeftHow::Disconnected, term },
+            ),
+            Due::Detach { ticket, attachment, .. } => {
+                (Class::End, Command::Detach { ticket, attachment, term })
+            }
+            Due::PassOn(PassOn { token, attachment, lease, single, .. }) => {
+                let mut memory = self.hub.memory();
+                if memory.is_renewing(lease) {
+                    memory.due.add(now + AGAIN, due);
+                    return None;
+                }
+                if single {
+                    memory.set_passing_on(lease, true);
+                }
+                (Class::End, Command::PassOn { token, attachment, term })
+            }
+            Due::EndDrained { token, outages } => {
+                let mut memory = self.hub.memory();
+                let added = memory.clock.outages().saturating_sub(outages);
+                if !added.is_zero() {
+                    let outages = memory.clock.outages();
+                    memory.due.add(
+                        now + added.min(Duration::from_secs(30)),
+                        Due::EndDrained { token, outages },
+                    );
+                    return None;
+                }
+                (Class::End, Command::EndDrained { token, term })
+            }
+            Due::EndHold => (Class::End, Command::EndHold { term }),
+            Due::Continue(lease) => (Class::Background, Command::Continue { lease }),
+        })
+    }
+}
+
+fn settle(
+    hub: &Hub,
+    metrics: &Metrics,
+    due: Due,
+    term: u64,
+    answer: Result<Resolution, oneshot::error::RecvError>,
+) {
+    let now = runtime::now();
+    let outcome = match answer {
+        Ok(Resolution::Outcome(Committed { outcome, .. })) => outcome,
+        // Not in the log, or not known: try again as long as this term lasts.
+        Ok(Resolution::Failed(Failure::ShuttingDown)) => return,
+        _ => return hub.add_due(term, now + AGAIN, due),
+    };
+    match (due, outcome) {
+        (Due::Detach { ticket, attachment, window_ends }, Outcome::Done { .. }) => {
+            hub.add_due(term, window_ends, Due::Leave { ticket, attachment });
+        }
+        (Due::PassOn(_), Outcome::Done { .. }) => metrics.passed_on.inc(),
+        (Due::PassOn(PassOn { lease, single: true, .. }), Outcome::Refused(Refusal::Void)) => {
+            hub.memory().set_passing_on(lease, false);
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,75 @@
+//! Copies the sizes of the state, the log and the queues into their gauges.
+
+use crate::cluster::replica::Replica;
+use crate::leader::batcher::Batcher;
+use crate::leader::hub::Hub;
+use crate::metrics::Metrics;
+use crate::storage::history::History;
+use crate::storage::log::LogStore;
+use crate::storage::reserve::Reserve;
+use crate::storage::state::StateMachine;
+use openraft::async_runtime::WatchReceiver as _;
+use prometheus::IntGauge;
+use std::sync::Arc;
+
+pub(crate) struct Gauges {
+    pub(crate) metrics: Metrics,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) batcher: Arc<Batcher>,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) log: LogStore,
+    pub(crate) machine: StateMachine,
+    pub(crate) history: History,
+    pub(crate) reserve: Reserve,
+}
+
+impl Gauges {
+    pub(super) fn update(&self) {
+        self.update_sizes();
+        self.update_raft();
+    }
+
+    fn update_sizes(&self) {
+        fn set(gauge: &IntGauge, value: impl TryInto<i64>) {
+            gauge.set(value.try_into().unwrap_or(i64::MAX));
+        }
+        let metrics = &self.metrics;
+        let shared = &self.replica.shared;
+        let counts = shared.table.read().counts();
+        set(&metrics.command_level, shared.table.read().level());
+        set(&metrics.locks, counts.locks);
+        set(&metrics.grants, counts.grants);
+        set(&metrics.waiters, counts.tickets);
+        set(&metrics.leases, counts.leases);
+        set(&metrics.clients, counts.clients);
+        set(&metrics.remembered, counts.ended);
+        set(&metrics.metadata_bytes, counts.metadata_bytes);
+        set(&metrics.proposals, self.batcher.queued());
+        set(&metrics.log_queue_operations, self.log.queued());
+        set(&metrics.log_index, self.log.last_index().unwrap_or(0));
+        set(&metrics.applied_index, shared.applied().map_or(0, |id| id.index));
+        if !self.reserve.has_backlog() {
+            set(&metrics.history_durable_index, self.history.durable_index());
+        }
+        set(&metrics.snapshot_bytes, self.machine.snapshot_bytes());
+        set(&metrics.snapshot_index, self.machine.snapshot_index().unwrap_or(0));
+        set(&metrics.history_max_bytes, self.history.max_bytes().unwrap_or(0));
+        if let Ok(records) = self.history.len() {
+            set(&metrics.history_records, records);
+        }
+    }
+
+    fn update_raft(&self) {
+        let raft = self.replica.raft.metrics().borrow_watched().clone();
+        self.metrics.term.set(raft.current_term as i64);
+        let oldest = self.hub.oldest(&self.replica.shared.table.read());
+        let Some(oldest) = oldest else { return self.metrics.leader.clear() };
+        self.metrics.leader.set_gate(&self.batcher.status());
+        let newest = raft.last_log_index.unwrap_or(0);
+        let others = raft.replication.iter().flatten().filter(|(id, _)| **id != raft.id);
+        let lags = others.map(|(id, matched)| {
+            (id.to_string(), newest.saturating_sub(matched.map_or(0, |entry| entry.index)))
+        });
+        self.metrics.leader.set(oldest.ticket, oldest.grant, &lags.collect());
+    }
+}

@@ -1,0 +1,50 @@
+//! Lets all members forget the requests and the history records that are too old.
+
+use crate::cluster::replica::Replica;
+use crate::leader::batcher::Batcher;
+use crate::leader::hub::Hub;
+use crate::leader::propose::Class;
+use crate::runtime;
+use crate::storage::history::{Filter, History};
+use leasehold_core::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The bounds of the interval between trims.
+const INTERVAL: std::ops::RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_secs(10);
+
+pub(crate) struct Trimmer {
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) batcher: Arc<Batcher>,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) history: History,
+}
+
+impl Trimmer {
+    /// Trims ended requests and old records. Returns the delay until the next trim. Age never
+    /// counts from the newest stamp, which a wrong clock may have put in the future.
+    pub(super) async fn trim(&self, term: u64) -> Duration {
+        let (limits, oldest) = {
+            let table = self.replica.shared.table.read();
+            (table.limits().clone(), table.oldest_ended_at_ms())
+        };
+        let ended_before_ms = runtime::record_clock().cutoff(limits.remember_ms);
+        let history_before_ms = runtime::record_clock().cutoff(limits.history_ms);
+        let requests = oldest.is_some_and(|oldest| oldest < ended_before_ms);
+        let records = self.has_records_before(history_before_ms).await;
+        if (requests || records) && self.hub.term() == Some(term) {
+            let trim = Command::Trim { ended_before_ms, history_before_ms };
+            self.batcher.propose(Class::Background, trim);
+        }
+        let age_ms = limits.remember_ms.min(limits.history_ms);
+        Duration::from_millis(age_ms / 16).clamp(*INTERVAL.start(), *INTERVAL.end())
+    }
+
+    async fn has_records_before(&self, ended_before_ms: u64) -> bool {
+        let history = self.history.clone();
+        let until = Filter::EndedUntil(ended_before_ms.saturating_sub(1));
+        let page = runtime::blocking(move || history.page(&until, None, 1)).await;
+        page.and_then(Result::ok).is_some_and(|page| !page.records.is_empty())
+    }
+}
