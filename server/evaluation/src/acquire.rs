@@ -1,23 +1,25 @@
 //! Judges and runs acquires, alone or in a batch.
 
-use super::turns::{Counted, Turn};
-use super::{Evaluator, Verdict, merge, retain_allowed, send_again, was_new};
+use super::count_locks::{CountLock, Counted};
+use super::waiter::{Allowed, Attempt};
+use super::{Evaluator, Verdict, merge, retain_allowed, send_again};
 use super::{input, terms};
 use leasehold_convert::{ApiError, problem};
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
+use leasehold_core::row::Ticket;
 use leasehold_node::{AtRevision, Call, Failure, Granted, Operated, Operation, Wait};
 use leasehold_policy_host::{Chain, Terms};
-use leasehold_wire::api::{Code, PolicyOperation};
+use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 /// How long an acquire waits for an enforced policy that is being compiled. A short compilation then
 /// refuses nobody, and a long one does not pile up requests.
 const COMPILE_WAIT: Duration = Duration::from_secs(2);
-/// How long an acquire waits behind others that count against the same quota. A turn lasts about one
+/// How long an acquire waits behind others that count against the same quota. Each takes about one
 /// commit, so a wait this long means overload.
-const TURN_WAIT: Duration = Duration::from_secs(2);
+const COUNT_LOCK_WAIT: Duration = Duration::from_secs(2);
 /// How often one acquire is evaluated before the client must send it again. Each further attempt
 /// takes a lost race for its request id, which is rare.
 const ATTEMPTS_MAX: usize = 3;
@@ -37,69 +39,88 @@ impl Evaluator {
         acquire: Acquire,
         wait: Wait,
     ) -> Result<Granted, ApiError> {
-        let seen = self.node.catalog_version();
+        let catalog_version = self.node.catalog_version();
         if self.may_have_policies()? {
             self.node.check_gate(call, &acquire)?;
             // Boxed, so that the future of an acquire without policies stays small.
-            return Box::pin(self.judged(call, acquire, wait)).await;
+            return Box::pin(self.evaluate_and_acquire(call, acquire, wait)).await;
         }
         if wait.ms == 0 {
-            return Ok(self.node.acquire_in_turn(call, acquire, wait, (), &mut ()).await?);
+            return Ok(self.node.acquire_reviewed(call, acquire, wait, (), &mut ()).await?);
         }
-        let mut terms = Terms::default();
-        let acquired = Box::pin(self.propose((call, acquire, wait), seen, &mut terms, ())).await?;
-        acquired.map_err(|failure| terms::error(failure, &terms))
+        // A policy may be bound while it waits.
+        let allowed = Allowed { acquire, wait, terms: Terms::default(), catalog_version };
+        match Box::pin(self.propose(call, allowed, ())).await? {
+            Attempt::Granted(granted) => Ok(granted),
+            Attempt::EvaluateAgain => Err(send_again().into()),
+        }
     }
 
-    /// A repeat whose id is forgotten before it is applied is judged again, as a new request.
-    pub(crate) async fn judged(
+    pub(crate) async fn evaluate_and_acquire(
         &self,
         call: Call,
         asked: Acquire,
         wait: Wait,
     ) -> Result<Granted, ApiError> {
         for _ in 0..ATTEMPTS_MAX {
-            let seen = self.node.catalog_version();
-            let ticket = self.waiting(&asked);
-            let mut operation = [Operation::Acquire(asked.clone())];
-            let (mut verdicts, mut turn) = self.judge(call, &mut operation, wait.ms).await?;
-            let ([Operation::Acquire(acquire)], Some(verdict)) = (operation, verdicts.pop()) else {
-                break;
-            };
-            let mut terms = match verdict {
-                Ok(terms) => terms,
-                Err(problem) => {
-                    turn.clear();
-                    // A denial is final, so it must not answer the repeat of a request in flight.
-                    // One with a token is that of a renewal.
-                    let is_denial = problem.code == Code::PolicyDenied && problem.token.is_none();
-                    if let Some(ticket) = ticket.as_ref().filter(|_| is_denial) {
-                        self.node.dismiss(ticket).await?;
-                    }
-                    if !is_denial || ticket.is_some() || !self.node.will_remember(&asked).await {
-                        return Err(problem.into());
-                    }
-                    continue;
-                }
-            };
-            let wait = Wait { ms: terms.wait_ms.unwrap_or(wait.ms), ..wait };
-            let proposed = Instant::now();
-            let is_new = !is_repeat(&acquire);
-            let granted = match self.propose((call, acquire, wait), seen, &mut terms, turn).await? {
-                Err(failure) if was_new(&failure) => continue,
-                acquired => acquired.map_err(|failure| terms::error(failure, &terms))?,
-            };
-            // From the proposal on: no slow client or policy can raise the latency that others see.
-            let handed_over = granted.grant.ticket.map(|_| call.received + granted.waited);
-            if is_new {
-                self.latency.record(
-                    proposed.max(handed_over.unwrap_or(proposed)).elapsed(),
-                    Instant::now(),
-                );
+            if let Attempt::Granted(granted) = self.attempt(call, &asked, wait).await? {
+                return Ok(granted);
             }
-            return Ok(granted);
         }
         Err(send_again().into())
+    }
+
+    async fn attempt(&self, call: Call, asked: &Acquire, wait: Wait) -> Result<Attempt, ApiError> {
+        let catalog_version = self.node.catalog_version();
+        let ticket = self.repeated_ticket(asked);
+        let mut operation = [Operation::Acquire(asked.clone())];
+        let (mut verdicts, count_locks) = self.judge(call, &mut operation, wait.ms).await?;
+        let ([Operation::Acquire(acquire)], Some(verdict)) = (operation, verdicts.pop()) else {
+            return Err(send_again().into());
+        };
+        let terms = match verdict {
+            Ok(terms) => terms,
+            Err(problem) => {
+                drop(count_locks);
+                return self.refuse(asked, ticket.as_deref(), problem).await;
+            }
+        };
+
+        let is_new = !is_repeat(&acquire);
+        let wait = Wait { ms: terms.wait_ms.unwrap_or(wait.ms), ..wait };
+        let proposed = Instant::now();
+        let allowed = Allowed { acquire, wait, terms, catalog_version };
+        let attempt = self.propose(call, allowed, count_locks).await?;
+        if is_new && let Attempt::Granted(granted) = &attempt {
+            self.record_latency(call, proposed, granted);
+        }
+        Ok(attempt)
+    }
+
+    /// `ticket` is that of the waiter which the acquire repeats.
+    async fn refuse(
+        &self,
+        asked: &Acquire,
+        ticket: Option<&Ticket>,
+        problem: Box<Problem<'static>>,
+    ) -> Result<Attempt, ApiError> {
+        // A problem with a token refuses only the renewal that a repeat of a grant would be.
+        let is_denial = problem.code == Code::PolicyDenied && problem.token.is_none();
+        if is_denial && let Some(ticket) = ticket {
+            self.node.dismiss(ticket).await?;
+        } else if is_denial && self.node.will_remember(asked).await {
+            // A denial is final, so it must not answer the repeat of a request that was in flight.
+            return Ok(Attempt::EvaluateAgain);
+        }
+        Err(problem.into())
+    }
+
+    /// It counts from the proposal, or from the end of the wait. So no slow client or policy can
+    /// raise the latency that others see.
+    fn record_latency(&self, call: Call, proposed: Instant, granted: &Granted) {
+        let has_waited = granted.grant.ticket.is_some();
+        let from = if has_waited { proposed.max(call.received + granted.waited) } else { proposed };
+        self.latency.record(from.elapsed(), Instant::now());
     }
 
     /// Runs the operations that the policies allow. A refusal is the result of its operation.
@@ -109,7 +130,7 @@ impl Evaluator {
         mut operations: Vec<Operation>,
     ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
         let judged = self.may_have_policies()?;
-        let (mut verdicts, turns) = match judged {
+        let (mut verdicts, count_locks) = match judged {
             true => self.judge(call, &mut operations, 0).await?,
             false => (vec![Ok(Terms::default()); operations.len()], Vec::new()),
         };
@@ -122,7 +143,7 @@ impl Evaluator {
         let timed = judged && !renews(&operations);
         retain_allowed(&mut operations, &verdicts);
         let proposed = Instant::now();
-        let AtRevision { value, revision } = self.node.batch(call, operations, turns).await?;
+        let AtRevision { value, revision } = self.node.batch(call, operations, count_locks).await?;
         if timed && value.iter().any(|it| matches!(it, Ok(Operated::Granted(_)))) {
             self.latency.record(proposed.elapsed(), Instant::now());
         }
@@ -130,7 +151,7 @@ impl Evaluator {
     }
 
     /// Writes the policies' terms into the acquires. Returns a verdict for each operation, and the
-    /// turns of their clients.
+    /// locks on the counts that they have read.
     ///
     /// | operation | the policies evaluate it as |
     /// | --- | --- |
@@ -146,14 +167,14 @@ impl Evaluator {
         call: Call,
         operations: &mut [Operation],
         wait_ms: u64,
-    ) -> Result<(Vec<Verdict<Terms>>, Vec<Turn>), ApiError> {
+    ) -> Result<(Vec<Verdict<Terms>>, Vec<CountLock>), ApiError> {
         self.policies.sync().await?;
         let is_batch = operations.len() > 1;
         let mut verdicts = self.evaluate_renewals(call, operations).await?;
         let candidates = self.select_candidates(call, operations, &mut verdicts).await;
-        let turns = self.take_turns(&candidates).await?;
+        let count_locks = self.lock_counts(&candidates).await?;
         self.evaluate_candidates(call, candidates, wait_ms, is_batch).await;
-        Ok((verdicts, turns))
+        Ok((verdicts, count_locks))
     }
 
     /// Returns a verdict for each operation. One that extends no lease is allowed so far.
@@ -214,7 +235,7 @@ impl Evaluator {
         if !is_queued || candidate.chain.as_ref().is_none_or(Chain::is_empty) {
             return false;
         }
-        if self.waiting(acquire).is_none() {
+        if self.repeated_ticket(acquire).is_none() {
             // It must not take the waiter's place with content that no policy has seen.
             let reused = problem::of(Failure::Refused(Refusal::RequestReused));
             *candidate.verdict = Err(reused.into());
@@ -223,9 +244,9 @@ impl Evaluator {
         true
     }
 
-    /// Takes the turn of each client and group whose count an enforced policy reads. Otherwise two
+    /// Locks each count of a client or group that an enforced policy reads. Otherwise two
     /// concurrent acquires would see the same count, and together exceed a quota.
-    async fn take_turns(&self, candidates: &[Candidate<'_>]) -> Result<Vec<Turn>, Failure> {
+    async fn lock_counts(&self, candidates: &[Candidate<'_>]) -> Result<Vec<CountLock>, Failure> {
         let mut counted = Vec::new();
         for candidate in candidates {
             let Some(chain) = &candidate.chain else { continue };
@@ -238,8 +259,9 @@ impl Evaluator {
                 }
             }
         }
-        let turns = tokio::time::timeout(TURN_WAIT, self.turns.take(&counted)).await;
-        turns.map_err(|_| Failure::Overloaded)
+        let count_locks =
+            tokio::time::timeout(COUNT_LOCK_WAIT, self.count_locks.take(&counted)).await;
+        count_locks.map_err(|_| Failure::Overloaded)
     }
 
     /// Runs the policies of each candidate in order, and writes its verdict.
@@ -262,7 +284,7 @@ impl Evaluator {
                 tokio::task::yield_now().await;
             }
             if is_repeat(acquire) {
-                *verdict = self.again(call, chain, acquire, wait_ms).await;
+                *verdict = self.evaluate_waiter(call, chain, acquire, wait_ms).await;
                 // A waiter that a policy refuses or cuts short loses its place in the queue.
                 acquire.keep_place &= verdict.as_ref().is_ok_and(|terms| terms.wait_ms.is_none());
                 continue;

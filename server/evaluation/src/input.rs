@@ -1,7 +1,7 @@
 //! What a policy is told about a request and the load.
 
 use super::Evaluator;
-use super::turns::Counted;
+use super::count_locks::Counted;
 use leasehold_convert::to_wire;
 use leasehold_core::command::{Acquire, Basis, Metadata, Mode};
 use leasehold_core::outcome::Grant;

@@ -8,15 +8,16 @@
 //! acquire came alone, in a batch or from another node. A waiter is evaluated again while it waits.
 
 mod acquire;
+mod count_locks;
 mod input;
 mod renew;
 mod store;
 mod terms;
-mod turns;
 mod waiter;
 
 pub use store::PolicyStore;
 
+use count_locks::CountLocks;
 use leasehold_convert::problem;
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
@@ -27,7 +28,6 @@ use leasehold_wire::api::Problem;
 use prometheus::{IntCounter, IntGauge, Registry};
 use std::sync::Arc;
 use std::time::Instant;
-use turns::Turns;
 
 /// A value, or the problem that the client gets instead.
 pub type Verdict<T = ()> = Result<T, Box<Problem<'static>>>;
@@ -37,7 +37,7 @@ pub type Verdict<T = ()> = Result<T, Box<Problem<'static>>>;
 pub struct Evaluator {
     node: Node,
     policies: Arc<PolicyStore>,
-    turns: Turns,
+    count_locks: CountLocks,
     latency: Latency,
     statistics: Arc<Statistics>,
     waiting: IntGauge,
@@ -56,7 +56,7 @@ impl Evaluator {
         Ok(Self {
             node,
             policies: Arc::clone(policies),
-            turns: Turns::default(),
+            count_locks: CountLocks::default(),
             latency: Latency::new(Instant::now()),
             statistics: Arc::clone(statistics),
             waiting: make

@@ -1,11 +1,13 @@
 //! Judges a request again while it waits: at each part of a long wait, and at each change of a binding.
 //!
 //! The hand-over of a lock runs no policy. A waiter that is refused leaves its queue by a command first.
+//! `verbs/acquire.rs` of the node tells what happens if a grant comes in between.
 
-use super::{Evaluator, Verdict, input};
+use super::{Evaluator, Verdict, input, terms, was_new};
+use leasehold_convert::ApiError;
 use leasehold_core::command::Acquire;
 use leasehold_core::row::Ticket;
-use leasehold_node::{Call, Failure, Granted, Stop, Wait, Warden};
+use leasehold_node::{Call, Failure, Granted, Wait, WaitEnd, WaitReviewer};
 use leasehold_policy_host::{Chain, Occasion, Terms};
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
@@ -13,9 +15,24 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// An acquire, and the terms on which one version of the catalog has allowed it.
+pub(crate) struct Allowed {
+    pub(crate) acquire: Acquire,
+    pub(crate) wait: Wait,
+    pub(crate) terms: Terms,
+    pub(crate) catalog_version: u64,
+}
+
+/// How an attempt at an acquire has ended, unless it was refused.
+pub(crate) enum Attempt {
+    Granted(Granted),
+    /// It was evaluated as a repeat and is new, or the other way round.
+    EvaluateAgain,
+}
+
 impl Evaluator {
     /// The ticket that this request repeats. The core refuses other content under the same id.
-    pub(crate) fn waiting(&self, acquire: &Acquire) -> Option<Arc<Ticket>> {
+    pub(crate) fn repeated_ticket(&self, acquire: &Acquire) -> Option<Arc<Ticket>> {
         self.node.ticket_of(acquire).filter(|ticket| {
             (&ticket.resource, ticket.mode, ticket.permits, &ticket.metadata)
                 == (&acquire.resource, acquire.mode, acquire.permits, &acquire.metadata)
@@ -23,7 +40,7 @@ impl Evaluator {
     }
 
     /// Of the terms only the wait counts: the ticket has its TTL cap and its priority already.
-    pub(crate) async fn again(
+    pub(crate) async fn evaluate_waiter(
         &self,
         call: Call,
         chain: Chain,
@@ -44,76 +61,105 @@ impl Evaluator {
         Ok(terms)
     }
 
-    /// Runs an acquire that was judged by the catalog's version `seen`, with the result `terms`. The
-    /// outer error is a refusal by a later version.
+    /// Gives an allowed acquire to the node, and evaluates it again if a binding changes while it waits.
     pub(crate) async fn propose(
         &self,
-        (call, acquire, wait): (Call, Acquire, Wait),
-        seen: u64,
-        terms: &mut Terms,
-        turn: impl Send,
-    ) -> Verdict<Result<Granted, Failure>> {
+        call: Call,
+        allowed: Allowed,
+        count_locks: impl Send,
+    ) -> Result<Attempt, ApiError> {
+        let Allowed { acquire, wait, mut terms, catalog_version } = allowed;
         let _waiting = (wait.ms > 0).then(|| GaugeGuard::new(&self.waiting));
         // The repeat of a granted request is no waiter.
-        if wait.ms == 0 || self.node.token_of(&acquire).is_some() {
-            return Ok(self.node.acquire_in_turn(call, acquire, wait, turn, &mut ()).await);
+        let may_wait = wait.ms > 0 && self.node.token_of(&acquire).is_none();
+        if !may_wait {
+            let acquired =
+                self.node.acquire_reviewed(call, acquire, wait, count_locks, &mut ()).await;
+            return conclude(acquired, &terms);
         }
-        let (asked, ends) = (acquire.clone(), call.received + Duration::from_millis(wait.ms));
-        let mut waiter =
-            Waiter { judge: self, asked, seen, terms, ends, shortened: false, refusal: None };
-        let acquired = self.node.acquire_in_turn(call, acquire, wait, turn, &mut waiter).await;
-        match (acquired, waiter.refusal) {
-            (Err(Failure::WaitTimeout(_) | Failure::Refused(_)), Some(refusal)) => Err(refusal),
-            (acquired, _) => Ok(acquired),
+
+        let mut waiter = Waiter {
+            evaluator: self,
+            asked: acquire.clone(),
+            catalog_version,
+            terms: &mut terms,
+            ends: call.received + Duration::from_millis(wait.ms),
+            is_shortened: false,
+            refusal: None,
+        };
+        let acquired =
+            self.node.acquire_reviewed(call, acquire, wait, count_locks, &mut waiter).await;
+        // After any other failure, the node does not know that the wait is over.
+        let has_ended = matches!(acquired, Err(Failure::WaitTimeout(_) | Failure::Refused(_)));
+        if has_ended && let Some(refusal) = waiter.refusal {
+            return Err(refusal.into());
         }
+        conclude(acquired, &terms)
     }
 }
 
+fn conclude(acquired: Result<Granted, Failure>, terms: &Terms) -> Result<Attempt, ApiError> {
+    match acquired {
+        Ok(granted) => Ok(Attempt::Granted(granted)),
+        Err(failure) if was_new(&failure) => Ok(Attempt::EvaluateAgain),
+        Err(failure) => Err(terms::error(failure, terms)),
+    }
+}
+
+/// Reviews one waiting request.
 struct Waiter<'a> {
-    judge: &'a Evaluator,
+    evaluator: &'a Evaluator,
     asked: Acquire,
-    /// The version of the catalog that has judged it.
-    seen: u64,
+    /// The newest version that has allowed it.
+    catalog_version: u64,
     terms: &'a mut Terms,
     ends: Instant,
     /// Whether a changed binding has set `ends`.
-    shortened: bool,
+    is_shortened: bool,
+    /// What the client is told if a review has ended the wait.
     refusal: Option<Box<Problem<'static>>>,
 }
 
-impl Warden for Waiter<'_> {
-    async fn alerted(&mut self) {
+impl WaitReviewer for Waiter<'_> {
+    async fn review_due(&mut self) {
         tokio::select! {
             biased;
-            Some(_) = self.judge.node.catalog_changed(self.seen) => {}
-            () = tokio::time::sleep_until(self.ends.into()), if self.shortened => {}
+            Some(_) = self.evaluator.node.catalog_changed(self.catalog_version) => {}
+            () = tokio::time::sleep_until(self.ends.into()), if self.is_shortened => {}
             else => pending().await,
         }
     }
 
-    async fn review(&mut self) -> Option<Stop> {
-        let Evaluator { node, policies, .. } = self.judge;
-        let before = std::mem::replace(&mut self.seen, node.catalog_version());
+    async fn review(&mut self) -> Option<WaitEnd> {
+        if let Err(refusal) = self.evaluate_if_changed().await {
+            let is_denial = refusal.code == Code::PolicyDenied;
+            self.refusal = Some(refusal);
+            return Some(if is_denial { WaitEnd::Denied } else { WaitEnd::NotEvaluated });
+        }
+        let is_over = self.is_shortened && self.ends <= Instant::now();
+        is_over.then_some(WaitEnd::TimedOut)
+    }
+}
+
+impl Waiter<'_> {
+    async fn evaluate_if_changed(&mut self) -> Verdict {
+        let Evaluator { node, policies, .. } = self.evaluator;
+        let before = std::mem::replace(&mut self.catalog_version, node.catalog_version());
         // If the catalog cannot be read now, the next part of the wait is refused.
         let _ = policies.sync().await;
         let chain = policies.engine.chain(self.asked.resource.as_str(), PolicyOperation::Acquire);
-        if let Some(chain) = chain.filter(|chain| chain.changed_since(before)) {
-            let call = Call::now();
-            let left_ms = self.ends.saturating_duration_since(call.received).as_millis() as u64;
-            match self.judge.again(call, chain, &self.asked, left_ms).await {
-                Ok(Terms { wait_ms: Some(wait_ms), wait_by, waited_ms, .. }) => {
-                    self.terms.waited_ms = waited_ms;
-                    self.ends = call.received + Duration::from_millis(wait_ms);
-                    self.shortened = true;
-                    (self.terms.wait_ms, self.terms.wait_by) = (Some(wait_ms), wait_by);
-                }
-                Ok(_) => {}
-                Err(refusal) => {
-                    let is_denial = self.refusal.insert(refusal).code == Code::PolicyDenied;
-                    return Some(if is_denial { Stop::Denied } else { Stop::Unjudged });
-                }
-            }
+        let Some(chain) = chain.filter(|chain| chain.changed_since(before)) else { return Ok(()) };
+
+        let call = Call::now();
+        let left_ms = self.ends.saturating_duration_since(call.received).as_millis() as u64;
+        let terms = self.evaluator.evaluate_waiter(call, chain, &self.asked, left_ms).await?;
+        if let Some(wait_ms) = terms.wait_ms {
+            self.ends = call.received + Duration::from_millis(wait_ms);
+            self.is_shortened = true;
+            self.terms.wait_ms = terms.wait_ms;
+            self.terms.wait_by = terms.wait_by;
+            self.terms.waited_ms = terms.waited_ms;
         }
-        (self.shortened && self.ends <= Instant::now()).then_some(Stop::TimedOut)
+        Ok(())
     }
 }

@@ -38,7 +38,7 @@ impl<T> Gate<T> {
         now: Instant,
     ) -> Result<Place, Refusal> {
         self.check(request, now)?;
-        self.wake_by(if request.patient { now + PATIENCE } else { now });
+        self.wake_by(if request.can_only_queue { now + PATIENCE } else { now });
         let ends_before =
             if request.after_ends { self.ends_cut + self.ends.len() as u64 } else { 0 };
         Ok(self.domains.push(request, work, ends_before, now))

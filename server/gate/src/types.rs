@@ -57,7 +57,7 @@ pub struct Request<'a> {
     pub after_ends: bool,
     /// It will wait for its lock anyway, so it waits briefly for a batch instead of starting one.
     /// Its own sync would delay the release that it waits for.
-    pub patient: bool,
+    pub can_only_queue: bool,
 }
 
 impl<'a> Request<'a> {
@@ -74,7 +74,7 @@ impl<'a> Request<'a> {
             deadline: None,
             exempt: false,
             after_ends: false,
-            patient: false,
+            can_only_queue: false,
         }
     }
 }

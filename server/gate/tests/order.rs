@@ -143,7 +143,7 @@ fn a_batch_is_bounded_in_bytes_but_takes_one_command_of_any_size() {
 #[test]
 fn a_patient_request_waits_for_company() {
     let mut bench = Bench::new(10, 10);
-    assert!(bench.offer(Request { patient: true, ..Request::of("a") }, 1));
+    assert!(bench.offer(Request { can_only_queue: true, ..Request::of("a") }, 1));
     assert_eq!(bench.gate.ready_at(), Some(bench.now + Duration::from_millis(1)));
     assert!(bench.push(Class::End, 2));
     assert_eq!(bench.gate.ready_at(), Some(bench.now));

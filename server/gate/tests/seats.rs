@@ -65,7 +65,7 @@ fn run(seed: u64) {
                         .then(|| now + Duration::from_millis(random.u64(0..900))),
                     exempt: random.u32(0..9) == 0,
                     after_ends: random.u32(0..9) == 0,
-                    patient: random.bool(),
+                    can_only_queue: random.bool(),
                 };
                 if let Ok(place) = gate.offer(&request, Command(number, 1), now) {
                     places.push(place);

@@ -68,7 +68,7 @@ pub use team::{Portion, Team, TeamQuota};
 pub use token_floor::TokenFloor;
 pub use token_jump::TokenJump;
 pub use types::Outdated;
-pub use verbs::acquire::{Stop, Warden};
+pub use verbs::acquire::{WaitEnd, WaitReviewer};
 pub use verbs::administer::{AuditEntry, ForceReleased, Operator};
 pub use verbs::batch::{Operated, Operation};
 pub use verbs::catalog::{CLOSED_KEY, CREDENTIAL_KEYS, CatalogAudit};

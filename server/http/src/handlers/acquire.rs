@@ -3,32 +3,81 @@
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::request::{Request, head, ignored};
-use leasehold_access::Caller;
+use leasehold_access::{Caller, Denied};
 use leasehold_convert::{ApiError, from_wire, to_wire};
-use leasehold_core::{Command, ResourceName};
-use leasehold_node::{Failure, Wait};
+use leasehold_core::command::Acquire;
+use leasehold_core::{ClientId, Command, ResourceName};
+use leasehold_node::{Failure, Granted, Wait};
 use leasehold_wire::api::{self, Code, Invalid};
 use std::sync::Arc;
 
+/// A valid acquire.
+struct Validated {
+    command: Acquire,
+    wait: Wait,
+    /// The parts of the request that have no effect, or a smaller one than was asked for.
+    warnings: Vec<String>,
+}
+
+/// What is needed of the command after the node has taken it.
+struct Asked {
+    resource: ResourceName,
+    client: ClientId,
+    keep_place: bool,
+}
+
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::Acquire<'_> = api::parse(&request.body)?;
-    request.caller.may_change(&shape.resource)?;
-    shape.holding.iter().try_for_each(|held| request.caller.may_read(&held.resource))?;
+    check_scope(&request.caller, &shape)?;
     let key = head::idempotency_key(request.head, shape.request_id.as_deref())?;
-    if shape.request_id.is_none() && key.is_none() {
-        app.node.check_gate_early(request.call, ResourceName::domain_of(&shape.resource))?;
+    shed_if_overloaded(app, request, &shape, key.as_deref())?;
+    let Validated { command, wait, warnings } = validate(app, request, shape, key.as_deref())?;
+    let asked = Asked::of(&command);
+
+    let mut acquired = acquire_while_permitted(app, request, &asked, command, wait).await;
+
+    hide_foreign_locks(&request.caller, &mut acquired);
+    count(app, request, &asked, &acquired);
+    answer::with_warnings(acquired.map(|granted| render(&granted)), warnings)
+}
+
+fn check_scope(caller: &Caller, shape: &api::Acquire<'_>) -> Result<(), Denied> {
+    caller.may_change(&shape.resource)?;
+    shape.holding.iter().try_for_each(|held| caller.may_read(&held.resource))
+}
+
+fn shed_if_overloaded(
+    app: &App,
+    request: &Request<'_>,
+    shape: &api::Acquire<'_>,
+    key: Option<&str>,
+) -> Result<(), Failure> {
+    // A repeat would lose its ticket or its grant if it were shed.
+    let may_be_repeat = shape.request_id.is_some() || key.is_some();
+    if may_be_repeat {
+        return Ok(());
     }
-    let mut shed_early = shape.shed_early;
-    let (command, mut wait_ms) =
-        from_wire::acquire(shape, key.as_deref(), &request.rules(&app.node))?;
+    app.node.check_gate_early(request.call, ResourceName::domain_of(&shape.resource))
+}
+
+fn validate(
+    app: &App,
+    request: &Request<'_>,
+    shape: api::Acquire<'_>,
+    key: Option<&str>,
+) -> Result<Validated, ApiError> {
+    let shed_early = shape.shed_early;
+    let (command, wait_ms) = from_wire::acquire(shape, key, &request.rules(&app.node))?;
     if command.permits.is_some() {
         check_semaphores(app, "permits")?;
     }
+
+    let mut wait = Wait { ms: wait_ms, shed_early };
     let mut warnings = ignored::in_acquire(&command);
     if shed_early && (command.keep_place || wait_ms == 0) {
-        warnings
-            .push("`shed_early` has no effect with `keep_place`, or without `wait_ms`".to_owned());
-        shed_early = false;
+        let warning = "`shed_early` has no effect with `keep_place`, or without `wait_ms`";
+        warnings.push(warning.to_owned());
+        wait.shed_early = false;
     }
     let max = app.settings.proxied_wait_ms_max;
     if wait_ms > max && head::is_proxied(request.head) {
@@ -36,39 +85,64 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
             "`wait_ms` {wait_ms} is shortened to {max}, because the request came through a proxy: \
              to wait longer, repeat the request with `request_id` and `keep_place`"
         ));
-        wait_ms = max;
+        wait.ms = max;
     }
-    let resource = command.resource.clone();
-    let client = command.owner.client.clone();
-    let keeps_place = command.keep_place;
-    let wait = Wait { ms: wait_ms, shed_early };
+    Ok(Validated { command, wait, warnings })
+}
+
+/// Evaluates the policies, and asks the node. If the credential is revoked during a wait, the
+/// acquire is dropped as if its client had hung up.
+async fn acquire_while_permitted(
+    app: &App,
+    request: &Request<'_>,
+    asked: &Asked,
+    command: Acquire,
+    wait: Wait,
+) -> Result<Granted, ApiError> {
     let acquiring = app.evaluator.acquire(app.teams.call(request), command, wait);
-    let mut acquired = if wait_ms > 0 && request.caller.is_revocable() {
-        // A token may run out meanwhile. The grant is its principal's.
-        let caller = request.caller.clone().without_expiry();
-        let permit =
-            |now: &Caller| now.may(request.route.permission).and(now.may_change(resource.as_str()));
-        tokio::select! {
-            biased;
-            acquired = acquiring => acquired,
-            why = Box::pin(Arc::clone(&app.access).ended(caller, permit)) => Err(why.into()),
-        }
-    } else {
-        acquiring.await
-    };
-    request.caller.hide_foreign(acquired.as_mut().err().and_then(|it| it.problem.cycle.as_mut()));
-    // A part of a longer wait ends without a refusal.
-    if let Err(error) = &acquired
-        && !(keeps_place && error.problem.code == Code::WaitTimeout)
-    {
-        app.statistics.note_refusal(&resource, &client, &error.problem);
+    let may_lose_permission = wait.ms > 0 && request.caller.is_revocable();
+    if !may_lose_permission {
+        return acquiring.await;
     }
-    let answered = acquired.map(|granted| {
-        app.statistics.granted(&granted, request.call.received.elapsed());
-        let answer = Answer::json(&to_wire::granted(&granted));
-        answer.with_token(to_wire::fencing_token(&granted.grant)).at(granted.revision)
-    });
-    answer::with_warnings(answered, warnings)
+    // Its JWT may expire meanwhile. That ends no wait, because the grant is its principal's.
+    let caller = request.caller.clone().without_expiry();
+    let permit = |now: &Caller| {
+        now.may(request.route.permission)?;
+        now.may_change(asked.resource.as_str())
+    };
+    tokio::select! {
+        biased;
+        acquired = acquiring => acquired,
+        why = Box::pin(Arc::clone(&app.access).ended(caller, permit)) => Err(why.into()),
+    }
+}
+
+/// The cycle of a deadlock may lead through locks outside of the caller's scope.
+fn hide_foreign_locks(caller: &Caller, acquired: &mut Result<Granted, ApiError>) {
+    if let Err(error) = acquired {
+        caller.hide_foreign(error.problem.cycle.as_mut());
+    }
+}
+
+fn count(app: &App, request: &Request<'_>, asked: &Asked, acquired: &Result<Granted, ApiError>) {
+    match acquired {
+        Ok(granted) => app.statistics.granted(granted, request.call.received.elapsed()),
+        // The end of one part of a longer wait is no refusal.
+        Err(error) if asked.keep_place && error.problem.code == Code::WaitTimeout => {}
+        Err(error) => app.statistics.note_refusal(&asked.resource, &asked.client, &error.problem),
+    }
+}
+
+fn render(granted: &Granted) -> Answer {
+    let answer = Answer::json(&to_wire::granted(granted));
+    answer.with_token(to_wire::fencing_token(&granted.grant)).at(granted.revision)
+}
+
+impl Asked {
+    fn of(command: &Acquire) -> Self {
+        let Acquire { resource, owner, keep_place, .. } = command;
+        Self { resource: resource.clone(), client: owner.client.clone(), keep_place: *keep_place }
+    }
 }
 
 /// During an upgrade, a request with permits is invalid, as it is for a leader of an earlier release.

@@ -94,12 +94,12 @@ impl Drop for Held {
 }
 
 /// A request's place in the gate. Dropping it withdraws the request, if that is still possible.
-pub(crate) struct Seat<'a> {
+pub(crate) struct Admission<'a> {
     batcher: &'a Batcher,
     place: Option<Place>,
 }
 
-impl Seat<'_> {
+impl Admission<'_> {
     /// Returns true if the request was still queued, and so will never be proposed.
     pub(crate) fn withdraw(&mut self) -> bool {
         self.place.take().and_then(|place| self.batcher.gate.lock().withdraw(&place)).is_some()
@@ -116,7 +116,7 @@ impl Seat<'_> {
     }
 }
 
-impl Drop for Seat<'_> {
+impl Drop for Admission<'_> {
     fn drop(&mut self) {
         self.withdraw();
     }
@@ -171,10 +171,13 @@ impl Batcher {
         &self,
         request: &Request<'_>,
         proposal: Proposal,
-    ) -> Result<Seat<'_>, Failure> {
+    ) -> Result<Admission<'_>, Failure> {
         let (now, proposal) = (proposal.queued, self.prepare(proposal)?);
         let queued = self.gate.lock().offer(request, proposal, now);
-        Ok(Seat { batcher: self, place: Some(queued.map_err(|refusal| self.refused(refusal))?) })
+        Ok(Admission {
+            batcher: self,
+            place: Some(queued.map_err(|refusal| self.refused(refusal))?),
+        })
     }
 
     /// Refuses what [`Batcher::offer`] would refuse now.

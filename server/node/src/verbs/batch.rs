@@ -7,7 +7,8 @@ use crate::leader::propose::{Class, Proposal};
 use crate::leader::quota::Demand;
 use crate::node::Node;
 use crate::runtime;
-use crate::verbs::acquire::{PendingAcquire, gate_request};
+use crate::verbs::admit::{Sent, gate_request};
+use crate::verbs::pending::PendingAcquire;
 use futures_util::future::join_all;
 use leasehold_core::Command;
 use leasehold_core::command::{Acquire, GrantRef};
@@ -64,7 +65,7 @@ enum Pending<'a> {
 
 impl Node {
     /// Runs operations in order, in as few log entries as possible. Each has its own result; the
-    /// outer error means that none was started. It drops `turn` as soon as [`Node::load`] counts
+    /// outer error means that none was started. It drops `until_counted` as soon as [`Node::load`] counts
     /// every acquire.
     ///
     /// One queue keeps the order of the acquires: that of the domain which most of them are of.
@@ -72,7 +73,7 @@ impl Node {
         &self,
         call: Call,
         operations: Vec<Operation>,
-        turn: impl Send,
+        until_counted: impl Send,
     ) -> Result<AtRevision<Vec<Result<Operated, Failure>>>, Failure> {
         self.inner.replica.check_open()?;
         let holding = operations.iter().flat_map(|operation| match operation {
@@ -89,8 +90,8 @@ impl Node {
         // There is one response: a client that leaves before it has received no grant.
         let mut undelivered = Vec::new();
         let domain = main_domain(&operations);
-        let (mut turn, last_acquire) =
-            (Some(turn), operations.iter().rposition(|it| matches!(it, Operation::Acquire(_))));
+        let mut until_counted = Some(until_counted);
+        let last_acquire = operations.iter().rposition(|it| matches!(it, Operation::Acquire(_)));
         for (index, operation) in operations.into_iter().enumerate() {
             if renewed.contains_key(&index) || late.contains_key(&index) {
                 continue;
@@ -128,7 +129,9 @@ impl Node {
                 }
             };
             pending.push(begun.unwrap_or_else(Pending::Failed));
-            drop(turn.take_if(|_| Some(index) >= last_acquire));
+            if Some(index) >= last_acquire {
+                drop(until_counted.take());
+            }
         }
         self.settle_all(call, &mut pending, &mut results, &mut undelivered).await;
         renewed.extend(self.renew_together(call, late).await);
@@ -208,7 +211,7 @@ impl Node {
         request.wait = false;
         self.check_confirmed_holding(&request).await?;
         self.check_storage_for(&request)?;
-        Ok(Pending::Acquire(self.queue_acquire(call, request, domain, None).await?))
+        Ok(Pending::Acquire(self.queue_acquire(call, request, domain, Sent::InBatch).await?))
     }
 
     /// A release goes first, unless it must stay `behind` the batch's acquires in that domain's queue.

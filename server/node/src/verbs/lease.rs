@@ -30,11 +30,11 @@ impl Node {
         let (lease, (reply, resolution)) = (request.lease, oneshot::channel());
         let asked = Request { deadline: call.deadline, ..Request::of(Request::NO_DOMAIN) };
         let proposal = Proposal::new(Command::OpenLease(request), ReplyTo::Once(reply));
-        let mut seat = self.batcher().offer(&asked, proposal)?;
+        let mut admission = self.batcher().offer(&asked, proposal)?;
         self.batcher().kick();
         let entry = await_commit(resolution, call.deadline).await;
         let entry =
-            entry.map_err(|it| if seat.withdraw() { Failure::DeadlinePassed } else { it })?;
+            entry.map_err(|it| if admission.withdraw() { Failure::DeadlinePassed } else { it })?;
         match entry.outcome {
             Outcome::LeaseOpened { ttl_ms } => {
                 let full = entry.handed + Duration::from_millis(ttl_ms);

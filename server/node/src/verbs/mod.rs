@@ -2,16 +2,19 @@
 
 pub(crate) mod acquire;
 pub(crate) mod administer;
+mod admit;
 pub(crate) mod batch;
 pub(crate) mod catalog;
 pub(crate) mod change_catalog;
 pub(crate) mod cluster;
 pub(crate) mod grants;
+mod holding;
 pub(crate) mod lease;
 pub(crate) mod lists;
 pub(crate) mod load;
 mod observe;
 pub(crate) mod oldest;
+mod pending;
 pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod renew;

@@ -1,0 +1,78 @@
+//! Lets the acquires of one client, or of one group that a binding counts, be evaluated one at a time.
+//!
+//! An acquire holds the mutex of a count from reading it until the node counts that acquire too.
+//! Otherwise concurrent requests would all see the same count, and all pass a quota.
+
+use leasehold_core::Owner;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, Hash};
+use std::sync::{Arc, Weak};
+use tokio::sync::OwnedMutexGuard;
+
+type CountMutex = tokio::sync::Mutex<()>;
+pub(crate) type CountLock = OwnedMutexGuard<()>;
+
+/// Those who are counted together.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Counted {
+    Client(Owner),
+    Group(u64),
+}
+
+/// The mutexes, by a keyed hash of their names.
+#[derive(Default)]
+pub(crate) struct CountLocks(Mutex<HashMap<u64, Weak<CountMutex>>>);
+
+impl CountLocks {
+    /// Locks the count of each owner. The order is fixed, so two batches cannot deadlock.
+    pub(crate) async fn take(&self, owners: &[impl Hash]) -> Vec<CountLock> {
+        let mut mutexes: Vec<_> = owners.iter().map(|owner| self.mutex(owner)).collect();
+        mutexes.sort_by_key(Arc::as_ptr);
+        mutexes.dedup_by(|a, b| Arc::ptr_eq(a, b));
+        let mut count_locks = Vec::with_capacity(mutexes.len());
+        for mutex in mutexes {
+            count_locks.push(mutex.lock_owned().await);
+        }
+        count_locks
+    }
+
+    fn mutex(&self, owner: &impl Hash) -> Arc<CountMutex> {
+        let mut mutexes = self.0.lock();
+        if mutexes.len() == mutexes.capacity() {
+            mutexes.retain(|_, mutex| mutex.strong_count() > 0);
+            let used = mutexes.len();
+            mutexes.reserve(used);
+        }
+        let key = mutexes.hasher().hash_one(owner);
+        let known = mutexes.entry(key).or_default();
+        let mutex = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&mutex);
+        mutex
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use leasehold_core::{ClientId, Principal};
+
+    fn owner(n: u32) -> Owner {
+        let client = ClientId::parse(&n.to_string()).expect("a name");
+        Owner { principal: Principal::parse("p").expect("a name"), client }
+    }
+
+    #[test]
+    fn a_locked_count_holds_up_its_own_client_only() {
+        let count_locks = CountLocks::default();
+        let is_free = |n| count_locks.take(&[&owner(n)]).now_or_never().is_some();
+        let taken =
+            count_locks.take(&[&owner(0), &owner(1), &owner(0)]).now_or_never().expect("free");
+        assert!((2..1_000).all(is_free));
+        assert!(count_locks.0.lock().len() < 20, "idle clients are forgotten");
+        assert!(!is_free(0) && !is_free(1));
+        drop(taken);
+        assert!(is_free(0) && is_free(1));
+    }
+}

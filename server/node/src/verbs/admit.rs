@@ -1,0 +1,136 @@
+//! Admits an acquire to the log, or refuses it from the leader's memory.
+//!
+//! Admission control is asked up to three times, so that a refused request costs little. Only the
+//! last call counts the request as in flight.
+//!
+//! 1. [`Node::check_gate_early`] runs before the request is validated.
+//! 2. [`Node::check_gate`] runs before its policies are evaluated, if it may have any.
+//! 3. [`Node::queue_acquire`] makes the final decision.
+
+use crate::answer::{Call, Failure, Wait};
+use crate::leader::hub::cell::{Acquirer, Cell, ReplyTo};
+use crate::leader::propose::Proposal;
+use crate::leader::quota::{Demand, QuotaCheck};
+use crate::node::Node;
+use crate::verbs::pending::PendingAcquire;
+use leasehold_core::command::Acquire;
+use leasehold_core::{Command, LockTable};
+use leasehold_gate::Request;
+use std::ops::Deref;
+use tokio::sync::oneshot;
+
+/// How the client has sent an acquire.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Sent {
+    Alone(Wait),
+    /// It does not wait, and earlier operations of its batch may free the lock.
+    InBatch,
+}
+
+impl Sent {
+    fn is_in_batch(self) -> bool {
+        matches!(self, Self::InBatch)
+    }
+
+    fn wait(self) -> Wait {
+        match self {
+            Self::Alone(wait) => wait,
+            Self::InBatch => Wait::default(),
+        }
+    }
+}
+
+impl Node {
+    /// While the gate sheds, refuses a request that cannot be a repeat, before any work is done for it.
+    pub fn check_gate_early(&self, call: Call, domain: &str) -> Result<(), Failure> {
+        self.batcher().check_known(domain, call.deadline)
+    }
+
+    /// Refuses what the gate would refuse now, so that no policy is asked about it.
+    pub fn check_gate(&self, call: Call, request: &Acquire) -> Result<(), Failure> {
+        let table = self.table();
+        let exempt = is_repeat(&table, request);
+        let asked = Request { exempt, ..gate_request(&table, request.resource.domain(), call) };
+        drop(table);
+        self.batcher().check(&asked)
+    }
+
+    /// Queues the command for `domain`, unless the table, the token floor, a quota or the gate refuses it.
+    pub(crate) async fn queue_acquire(
+        &self,
+        call: Call,
+        request: Acquire,
+        domain: &str,
+        sent: Sent,
+    ) -> Result<PendingAcquire<'_>, Failure> {
+        let mut asked = Request::of(domain);
+        let check = || {
+            let table = self.table();
+            asked = Request {
+                exempt: is_repeat(&table, &request),
+                can_only_queue: request.wait && table.is_held(&request.resource),
+                after_ends: sent.is_in_batch(),
+                ..gate_request(&table, domain, call)
+            };
+            self.check_from_memory(table, call, &request, sent)
+        };
+        let counted = self.count_in(call, check).await;
+        let counted = counted.map_err(|failure| self.add_retry(failure, &request, sent.wait()))?;
+
+        let cell = Cell::new(Some(counted));
+        let (answer, resolution) = oneshot::channel();
+        let has_request_id = request.request_id.is_some();
+        let reply = ReplyTo::Acquire(Acquirer { cell: cell.clone(), answer, has_request_id });
+        let proposal = Proposal::new(Command::Acquire(Box::new(request)), reply);
+        let admission = self.inner.leader.batcher.offer(&asked, proposal)?;
+        Ok(PendingAcquire { node: self, admission, cell, resolution, has_request_id })
+    }
+
+    /// A refusal promises nothing, so it needs no log entry, and contention costs the log nothing.
+    fn check_from_memory(
+        &self,
+        table: impl Deref<Target = LockTable>,
+        call: Call,
+        request: &Acquire,
+        sent: Sent,
+    ) -> Result<QuotaCheck, Failure> {
+        let leader = &self.inner.leader;
+        // An earlier operation of a batch may free the lock. A repeat may own it, or must learn that
+        // its grant ended.
+        let may_refuse_from_memory = !sent.is_in_batch() && !table.remembers(request);
+        if may_refuse_from_memory && let Some(refusal) = table.sure_refusal(request) {
+            drop(table);
+            return Err(self.explain(refusal));
+        }
+        leader.token_floor.check(&table)?;
+
+        let contender = may_refuse_from_memory.then_some(request);
+        let quota = leader.quota.try_count(&table, Demand::Grant(request), contender, call.team);
+        let may_shed_early = may_refuse_from_memory && request.wait && sent.wait().shed_early;
+        if may_shed_early && let QuotaCheck::Room(counted) = &quota {
+            self.shed_early(&table, (call, sent.wait()), request, counted.ahead)?;
+        }
+        Ok(quota)
+    }
+
+    /// A repeat of a live request needs no more disk space.
+    pub(crate) fn check_storage_for(&self, request: &Acquire) -> Result<(), Failure> {
+        let lives = |id| self.table().request(&request.owner, id).is_some();
+        if !self.inner.leader.reserve.refuses() || request.request_id.as_ref().is_some_and(lives) {
+            return Ok(());
+        }
+        self.check_storage()
+    }
+}
+
+/// Whether the request has a ticket or a grant already. It would lose that if it were refused.
+fn is_repeat(table: &LockTable, request: &Acquire) -> bool {
+    request.request_id.as_ref().is_some_and(|id| table.request(&request.owner, id).is_some())
+}
+
+/// A request of a domain, with the domain's settings.
+pub(crate) fn gate_request<'a>(table: &LockTable, domain: &'a str, call: Call) -> Request<'a> {
+    let share = table.domain(domain).map(|settings| settings.limits.share).unwrap_or_default();
+    let (strict, share) = (share.strict, share.weight.unwrap_or(1));
+    Request { share, strict, deadline: call.deadline, ..Request::of(domain) }
+}
