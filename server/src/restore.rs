@@ -132,8 +132,8 @@ pub(crate) fn recover_command() -> Command {
 /// Runs `leasehold restore`.
 pub fn restore(given: &ArgMatches) -> Result<(), Failure> {
     let args: RestoreArgs = parsed(given)?;
-    let RecoverSettings { dir, floor, hold_ms } = settings(&args.cluster)?;
-    let settings = RestoreSettings { file: args.file, dir, node: args.node_id, floor, hold_ms };
+    let RecoverSettings { dir, floor, pause_ms } = settings(&args.cluster)?;
+    let settings = RestoreSettings { file: args.file, dir, node: args.node_id, floor, pause_ms };
     let source = open(&settings.file)?;
     // A restore that is refused must not leave a note of its floor.
     act_in(&settings.dir, || backup::refuse_content(&settings.dir))?;
@@ -202,10 +202,10 @@ pub fn recover(given: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn settings(args: &NewCluster) -> Result<RecoverSettings, Failure> {
-    let hold = if args.no_wait { Some(Duration::ZERO) } else { args.wait };
+    let pause = if args.no_wait { Some(Duration::ZERO) } else { args.wait };
     let dir = args.data_dir.clone();
     data_dir::check(&dir).map_err(|why| Failure::Usage(format!("--data-dir {why}")))?;
-    Ok(RecoverSettings { dir, floor: floor(args)?, hold_ms: hold.map(ms) })
+    Ok(RecoverSettings { dir, floor: floor(args)?, pause_ms: pause.map(ms) })
 }
 
 fn floor(args: &NewCluster) -> Result<FloorChoice, Failure> {
@@ -262,7 +262,7 @@ fn render(report: &Restored) -> String {
     let waiters =
         counted(report.waiters_dropped, "waiter lost its place", "waiters lost their places");
     let dir = data_dir.display();
-    let held = match report.hold_ms {
+    let held = match report.pause_ms {
         0 => "locks are granted as soon as it starts".to_owned(),
         ms => format!(
             "nothing is granted in the first {} after it starts\n\

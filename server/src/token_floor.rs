@@ -7,16 +7,16 @@ use leasehold_process::exit;
 use std::time::Duration;
 
 /// Why the floor may be too low.
-pub(crate) struct Doubt {
+pub(crate) struct UnknownFloor {
     pub(crate) why: String,
     pub(crate) exit_code: u8,
 }
 
 /// Returns the floor, and any reason why it may be too low. An explicit floor always applies.
-pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<Doubt>) {
+pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<UnknownFloor>) {
     let ca_file = settings.fence_ca_file.as_deref();
     let seen = highest_token::read(&settings.fence_urls, ca_file, Duration::from_secs(10)).await;
-    let seen = seen.map(|(token, _)| token).map_err(|(failure, number)| Doubt {
+    let seen = seen.map(|(token, _)| token).map_err(|(failure, number)| UnknownFloor {
         why: format!("--fence-url number {number}: {}", failure.detail()),
         exit_code: failure.exit_code(),
     });
@@ -25,7 +25,10 @@ pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<Doubt>) {
             let why = format!(
                 "--token-floor {floor} is below {seen}, the highest token the storage has seen"
             );
-            (TokenFloor::at(floor).having_seen(seen), Some(Doubt { why, exit_code: exit::USAGE }))
+            (
+                TokenFloor::at(floor).having_seen(seen),
+                Some(UnknownFloor { why, exit_code: exit::USAGE }),
+            )
         }
         (Some(Floor::At(floor)), seen) => (TokenFloor::at(floor), seen.err()),
         (Some(Floor::Auto), Ok(seen)) => {
@@ -39,6 +42,6 @@ pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<Doubt>) {
             (TokenFloor::above(seen), None)
         }
         (None, Ok(seen)) => (TokenFloor::default().having_seen(seen), None),
-        (_, Err(doubt)) => (TokenFloor::default(), Some(doubt)),
+        (_, Err(unknown_floor)) => (TokenFloor::default(), Some(unknown_floor)),
     }
 }

@@ -71,7 +71,7 @@ pub struct Access {
     /// When the node's state was last known to be current, in milliseconds after `started`.
     current_at: AtomicI64,
     started: Instant,
-    has_level: AtomicBool,
+    allows_principals: AtomicBool,
     /// The caller without a credential, where none is required.
     pub anonymous: Caller,
     key_sets: Vec<KeySet>,
@@ -112,7 +112,7 @@ impl Access {
             credentials: RwLock::default(),
             current_at: AtomicI64::new(i64::MIN / 2),
             started: Instant::now(),
-            has_level: AtomicBool::new(false),
+            allows_principals: AtomicBool::new(false),
             anonymous: Caller::anonymous(),
             key_sets: settings.issuers.iter().map(open_keys).collect(),
             sso: settings.oidc.clone().map(Sso::new),

@@ -52,10 +52,10 @@ impl Access {
     }
 
     /// Members of an earlier release would refuse what a principal does with an anonymous grant.
-    pub fn check_level(&self) -> Result<(), Failure> {
-        if !self.has_level.load(Relaxed) {
-            self.node.check_level(Command::FOURTH)?;
-            self.has_level.store(true, Relaxed);
+    pub fn check_principals_allowed(&self) -> Result<(), Failure> {
+        if !self.allows_principals.load(Relaxed) {
+            self.node.check_command_version(Command::FOURTH)?;
+            self.allows_principals.store(true, Relaxed);
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Checks refusals in this order: a repeat of an ended or different request, the hold after a
+    /// Checks refusals in this order: a repeat of an ended or different request, the grant pause after a
     /// restore, the lease, capacity, the holders, queue bounds, deadlock.
     pub(crate) fn acquire(&mut self, request: &Acquire) -> Outcome {
         let fingerprint = fingerprint(request);
@@ -24,8 +24,8 @@ impl Step<'_> {
                 return outcome;
             }
         }
-        if self.state.head.hold_ms > 0 {
-            return Outcome::Refused(Refusal::OnHold { hold_ms: self.state.head.hold_ms });
+        if self.state.head.pause_ms > 0 {
+            return Outcome::Refused(Refusal::GrantsPaused { pause_ms: self.state.head.pause_ms });
         }
         let checked = self.check_basis(request).and_then(|()| self.check_capacity(request));
         if let Err(refusal) = checked {
@@ -74,7 +74,7 @@ impl Step<'_> {
     /// The TTL of a new single lease. The command keeps the TTL that was asked for, so a repeat
     /// matches whatever the cap is by then.
     fn single_ttl(&self, asked_ms: u64, request: &Acquire) -> u64 {
-        let shortens = self.state.head.level >= Command::THIRD;
+        let shortens = self.state.head.command_version >= Command::THIRD;
         match request.ttl_cap_ms {
             Some(cap_ms) if shortens && cap_ms >= self.state.limits.ttl_min_ms => {
                 asked_ms.min(cap_ms)

@@ -21,8 +21,8 @@ impl Step<'_> {
                     Err(refusal) => Outcome::Refused(refusal),
                 }
             }
-            Action::Hold { floor, ttl_ms } => self.hold(*floor, *ttl_ms),
-            Action::LiftHold => self.end_hold(),
+            Action::PauseGrants { floor, ttl_ms } => self.pause_grants(*floor, *ttl_ms),
+            Action::ResumeGrants => self.end_grant_pause(),
             Action::ChangeCluster { .. }
             | Action::ChangeCatalog { .. }
             | Action::RefuseCatalog { .. } => Outcome::Done { more: false },

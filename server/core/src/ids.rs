@@ -59,7 +59,7 @@ pub mod be_bytes {
     }
 }
 
-/// 128 bits, mostly random, drawn when a cluster is founded or restored. It keeps clusters apart.
+/// 128 bits, mostly random, drawn when a cluster is bootstrapped or restored. It keeps clusters apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId(#[serde(with = "be_bytes")] pub u128);
 

@@ -72,11 +72,11 @@ impl<'a> Step<'a> {
             Command::Trim { ended_before_ms, history_before_ms } => {
                 self.trim(*ended_before_ms, *history_before_ms)
             }
-            Command::Found { cluster, limits } => self.found(*cluster, limits),
+            Command::Bootstrap { cluster, limits } => self.bootstrap(*cluster, limits),
             Command::SetLimits(limits) => self.set_limits(limits),
             Command::ConfirmEnded { lease, tokens } => self.confirm_ended(*lease, tokens),
-            Command::RaiseLevel { to } => self.raise_level(*to),
-            Command::EndHold { .. } => self.end_hold(),
+            Command::RaiseCommandVersion { to } => self.raise_command_version(*to),
+            Command::EndGrantPause { .. } => self.end_grant_pause(),
             Command::RaiseTokenFloor { floor } => self.raise_token_floor(*floor),
             Command::WriteCatalog(write) => self.write_catalog(write),
             Command::NoteRenewals(renewals) => {
@@ -105,7 +105,7 @@ fn decided_in(command: &Command) -> Option<u64> {
         | Command::PassOn { term, .. }
         | Command::Detach { term, .. }
         | Command::Leave { term, .. }
-        | Command::EndHold { term } => Some(*term),
+        | Command::EndGrantPause { term } => Some(*term),
         _ => None,
     }
 }

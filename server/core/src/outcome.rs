@@ -240,9 +240,9 @@ pub enum Refusal {
         current: Option<Revision>,
     },
     /// The state was restored, and earlier grants may still be in use.
-    OnHold {
-        /// The whole hold from the leader's takeover, or the remainder by the leader's clock.
-        hold_ms: u64,
+    GrantsPaused {
+        /// The whole grant pause from the leader's takeover, or the remainder by the leader's clock.
+        pause_ms: u64,
     },
     /// The command was decided in another term, or its subject changed since.
     Void,

@@ -64,7 +64,7 @@ impl Step<'_> {
         self.note_loss(grant, how);
         self.end_request(&grant.owner, grant.request_id.as_ref(), Some(grant.token), how);
         // Members exchange records, and an older release cannot read lease metadata in them.
-        let with_lease = !grant.single && self.state.head.level >= Command::SECOND;
+        let with_lease = !grant.single && self.state.head.command_version >= Command::SECOND;
         let lease = with_lease.then(|| self.state.leases.get(&grant.lease)).flatten();
         let record = GrantRecord {
             grant: grant.clone(),

@@ -6,7 +6,7 @@
 //! - **Leases** end, with their grants and tickets.
 //! - **Revisions** jump first: watchers may have seen other changes under the next numbers.
 //! - **The cluster** gets a new id, which keeps it apart from the old one.
-//! - **A hold** blocks new grants while old ones may still be in use.
+//! - **A grant pause** blocks new grants while old ones may still be in use.
 //!
 //! This is a pure function of the state and [`Restore`], so every tool restores alike.
 //!
@@ -34,8 +34,8 @@ const JUMP_BY_AGE_MAX: u64 = 1 << 48;
 const JUMP_AGAIN: u64 = 1 << 36;
 /// No revision reaches this.
 const REVISION_LIMIT: u64 = 1 << 62;
-/// The longest hold, one year: above any TTL, and safe to add to a clock.
-const HOLD_MS_MAX: u64 = 366 * 24 * 3_600_000;
+/// The longest grant pause, one year: above any TTL, and safe to add to a clock.
+const PAUSE_MS_MAX: u64 = 366 * 24 * 3_600_000;
 /// Grants, tickets and leases that one step ends.
 const PIECE: usize = 4_096;
 
@@ -50,7 +50,7 @@ pub struct Restore {
     pub now_ms: u64,
     /// How long grants are blocked, at most a year. The default is the longest TTL of an open
     /// lease.
-    pub hold_ms: Option<u64>,
+    pub pause_ms: Option<u64>,
 }
 
 /// The token floor of an earlier restore.
@@ -94,7 +94,7 @@ pub enum RestoreError {
         /// By how much the wall clock is behind the state, in milliseconds.
         by_ms: u64,
     },
-    /// No hold was given, and there is no open lease to derive one from.
+    /// No grant pause was given, and there is no open lease to derive one from.
     NothingOpen,
     /// The revisions are used up.
     NoRevision,
@@ -164,15 +164,15 @@ impl LockTable {
 
     /// How long a leader blocks grants after its takeover.
     #[must_use]
-    pub fn hold_ms(&self) -> u64 {
-        self.state.head.hold_ms
+    pub fn pause_ms(&self) -> u64 {
+        self.state.head.pause_ms
     }
 
     /// Starts a restore. The caller must exhaust the returned iterator to complete it.
     ///
     /// Fails without changes if tokens could repeat or run out.
     pub fn restore(&mut self, restore: &Restore) -> Result<Restoring<'_>, RestoreError> {
-        let Restore { cluster, token_floor, now_ms, hold_ms } = *restore;
+        let Restore { cluster, token_floor, now_ms, pause_ms } = *restore;
         let counter = self.state.head.last_token;
         if token_floor < counter {
             return Err(RestoreError::FloorTooLow { floor: token_floor, counter });
@@ -180,9 +180,9 @@ impl LockTable {
         if token_floor > FLOOR_MAX.max(counter) {
             return Err(RestoreError::FloorTooHigh { floor: token_floor });
         }
-        // The hold of an earlier restore may not have ended.
-        let longest_ms = self.longest_ttl_ms().max(self.state.head.hold_ms);
-        if hold_ms.is_none() && longest_ms == 0 {
+        // The grant pause of an earlier restore may not have ended.
+        let longest_ms = self.longest_ttl_ms().max(self.state.head.pause_ms);
+        if pause_ms.is_none() && longest_ms == 0 {
             return Err(RestoreError::NothingOpen);
         }
         // Revisions rise with the floor, so a clock that is behind does not repeat them either.
@@ -194,7 +194,7 @@ impl LockTable {
         head.cluster = Some(cluster);
         head.last_token = token_floor;
         head.at_ms = head.at_ms.max(now_ms);
-        head.hold_ms = hold_ms.unwrap_or(longest_ms).min(HOLD_MS_MAX);
+        head.pause_ms = pause_ms.unwrap_or(longest_ms).min(PAUSE_MS_MAX);
         Ok(Restoring { table: self })
     }
 }
@@ -256,22 +256,22 @@ impl Step<'_> {
         Outcome::Done { more: false }
     }
 
-    pub(crate) fn hold(&mut self, floor: u64, ttl_ms: u64) -> Outcome {
+    pub(crate) fn pause_grants(&mut self, floor: u64, ttl_ms: u64) -> Outcome {
         // A lost grant may belong to a lease that is still open.
         let open = self.state.leases.iter().map(|(_, lease)| lease.longest_ttl_ms);
-        let hold_ms = open.fold(ttl_ms.min(self.state.limits.ttl_max_ms), u64::max);
+        let pause_ms = open.fold(ttl_ms.min(self.state.limits.ttl_max_ms), u64::max);
         let head = &mut self.state.head;
-        head.hold_ms = head.hold_ms.max(hold_ms.min(HOLD_MS_MAX));
+        head.pause_ms = head.pause_ms.max(pause_ms.min(PAUSE_MS_MAX));
         head.revision = head.revision.max((head.revision + JUMP).min(REVISION_LIMIT));
-        // A release would hand its lock to a waiter, hold or not.
+        // A release would hand its lock to a waiter, paused or not.
         while self.end_some_tickets(LeftHow::Disconnected) {}
         // A keep-alive names no grants, so it would also renew a client's belief in a lost one.
         while self.end_some_leases(|lease| !lease.single()) {}
         self.raise_token_floor(floor)
     }
 
-    pub(crate) fn end_hold(&mut self) -> Outcome {
-        match std::mem::take(&mut self.state.head.hold_ms) {
+    pub(crate) fn end_grant_pause(&mut self) -> Outcome {
+        match std::mem::take(&mut self.state.head.pause_ms) {
             0 => Outcome::Refused(Refusal::Void),
             _ => Outcome::Done { more: false },
         }

@@ -70,7 +70,7 @@ impl Row {
 /// The counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// The cluster's id, or `None` before founding.
+    /// The cluster's id, or `None` before the bootstrap.
     pub cluster: Option<ClusterId>,
     /// The number of the newest change.
     pub revision: u64,
@@ -83,10 +83,10 @@ pub struct Head {
     /// The largest wall clock seen, in milliseconds.
     pub at_ms: u64,
     /// The highest version of commands that the log may hold. See [`Command::version`].
-    pub level: u16,
+    pub command_version: u16,
     /// After a restore or a lost end of the log: how long a leader blocks grants after its
     /// takeover.
-    pub hold_ms: u64,
+    pub pause_ms: u64,
     /// Whether a request with permits was ever granted or queued. The history may then hold slots,
     /// so a backup needs [`Command::FIFTH`].
     #[serde(skip)]
@@ -102,8 +102,8 @@ impl Default for Head {
             last_ticket: 0,
             last_ended: 0,
             at_ms: 0,
-            level: Command::FIRST,
-            hold_ms: 0,
+            command_version: Command::FIRST,
+            pause_ms: 0,
             has_used_permits: false,
         }
     }

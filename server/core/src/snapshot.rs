@@ -62,8 +62,8 @@ impl Frozen {
 
     /// The highest version of commands that its log may hold.
     #[must_use]
-    pub fn level(&self) -> u16 {
-        self.0.head.level
+    pub fn command_version(&self) -> u16 {
+        self.0.head.command_version
     }
 
     /// Whether a domain has a share.

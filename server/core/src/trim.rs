@@ -1,4 +1,4 @@
-//! Retention, founding, limits and the command level. Each goes through the log, so that all nodes
+//! Retention, bootstrap, limits and the command version. Each goes through the log, so that all nodes
 //! change at the same entry.
 
 use crate::ids::ClusterId;
@@ -27,10 +27,10 @@ impl Step<'_> {
         Outcome::Done { more: old.len() == FORGET_MAX }
     }
 
-    /// Neither a repeat nor a second founder changes anything.
-    pub(crate) fn found(&mut self, cluster: ClusterId, limits: &Limits) -> Outcome {
+    /// Neither a repeat nor a second initial member changes anything.
+    pub(crate) fn bootstrap(&mut self, cluster: ClusterId, limits: &Limits) -> Outcome {
         match self.state.head.cluster {
-            Some(founded) if founded == cluster => Outcome::Done { more: false },
+            Some(bootstrapped) if bootstrapped == cluster => Outcome::Done { more: false },
             Some(_) => Outcome::Refused(Refusal::Void),
             None => {
                 self.state.head.cluster = Some(cluster);
@@ -49,11 +49,11 @@ impl Step<'_> {
         Outcome::Done { more: false }
     }
 
-    /// The level only rises, because earlier entries stay in the log.
+    /// The command version only rises, because earlier entries stay in the log.
     ///
     /// Source: etcd's cluster version, Kafka's metadata.version.
-    pub(crate) fn raise_level(&mut self, to: u16) -> Outcome {
-        self.state.head.level = self.state.head.level.max(to);
+    pub(crate) fn raise_command_version(&mut self, to: u16) -> Outcome {
+        self.state.head.command_version = self.state.head.command_version.max(to);
         Outcome::Done { more: false }
     }
 }

@@ -94,7 +94,7 @@ impl LockTable {
         self.state.head.revision
     }
 
-    /// The cluster's id, or `None` before founding.
+    /// The cluster's id, or `None` before the bootstrap.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.state.head.cluster
@@ -102,8 +102,8 @@ impl LockTable {
 
     /// The highest version of commands that the log may hold.
     #[must_use]
-    pub fn level(&self) -> u16 {
-        self.state.head.level
+    pub fn command_version(&self) -> u16 {
+        self.state.head.command_version
     }
 
     /// The newest token issued.
@@ -263,10 +263,10 @@ impl LockTable {
     #[must_use]
     pub fn sure_refusal(&self, request: &Acquire) -> Option<Refusal> {
         let (state, limits) = (&self.state, &self.state.limits);
-        if state.head.hold_ms > 0 {
+        if state.head.pause_ms > 0 {
             // A repeat must learn that the restore ended its grant.
-            let hold_ms = state.head.hold_ms;
-            return (!self.remembers(request)).then_some(Refusal::OnHold { hold_ms });
+            let pause_ms = state.head.pause_ms;
+            return (!self.remembers(request)).then_some(Refusal::GrantsPaused { pause_ms });
         }
         if request.ttl_cap_ms == Some(Acquire::REPEAT_ONLY) && !self.remembers(request) {
             return Some(Refusal::TtlAboveCap { cap_ms: Acquire::REPEAT_ONLY });

@@ -172,11 +172,11 @@ impl Drawer {
                 ended_before_ms: self.header.at_ms.saturating_sub(u64::from(seed.pick) % 2_000),
                 history_before_ms: u64::from(seed.flags % 2),
             },
-            96..97 if seed.pick.is_multiple_of(7) => Command::Found {
+            96..97 if seed.pick.is_multiple_of(7) => Command::Bootstrap {
                 cluster: ClusterId(1 + u128::from(seed.flags % 2)),
                 limits: Box::new(new_limits(seed, table.limits())),
             },
-            96..97 if seed.pick % 7 == 1 => Command::RaiseLevel { to: seed.flags % 4 },
+            96..97 if seed.pick % 7 == 1 => Command::RaiseCommandVersion { to: seed.flags % 4 },
             96..97 if seed.pick % 7 == 2 => {
                 Command::RaiseTokenFloor { floor: u64::from(seed.flags % 64) }
             }
@@ -184,7 +184,7 @@ impl Drawer {
             97..98 if seed.pick.is_multiple_of(5) => order(Action::RevokeLease { lease }),
             97..98 if seed.pick.is_multiple_of(11) => change_cluster(seed),
             97..98 => set_domain(seed, table),
-            98 if seed.who == 0 => Command::RaiseLevel { to: Command::THIRD },
+            98 if seed.who == 0 => Command::RaiseCommandVersion { to: Command::THIRD },
             98 => write_catalog(seed, table),
             _ => Command::ConfirmEnded {
                 lease,

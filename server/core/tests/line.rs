@@ -8,7 +8,7 @@
 //! cancel REQ by=A              detach TICKET N             leave TICKET N HOW
 //! expire ID ID ..              drained T                   passon T N
 //! trim ended=N history=N       limits k=N ..               domain D queue_max=N|none [share=N] [strict] [if=N|absent]
-//! confirm ID T,T               level N                     unhold
+//! confirm ID T,T               command version N                     unhold
 //! hold FLOOR TTL               lift
 //! floor N                      renewed ID:MS ID:MS ..
 //! write VERSION KEY:VALUE KEY .. [audit=TARGET]            a key alone is removed
@@ -94,7 +94,7 @@ pub(crate) fn restore(rest: &str, now_ms: u64) -> Restore {
         cluster: cluster(words.at(0)),
         token_floor: words.number("floor").expect("floor="),
         now_ms,
-        hold_ms: words.number("hold"),
+        pause_ms: words.number("hold"),
     }
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn parse(line: &str, term: u64, limits: &Limits) -> Command {
             ended_before_ms: words.number("ended").unwrap_or(0),
             history_before_ms: words.number("history").unwrap_or(0),
         },
-        "found" => Command::Found {
+        "found" => Command::Bootstrap {
             cluster: cluster(words.at(1)),
             limits: Box::new(changed(limits, &words.pairs)),
         },
@@ -160,9 +160,11 @@ pub(crate) fn parse(line: &str, term: u64, limits: &Limits) -> Command {
             change: cluster_change(words.at(1), words.at(2)),
             stage: if words.has("refused") { Stage::Refused } else { Stage::Begun },
         }),
-        "hold" => order(Action::Hold { floor: number(words.at(1)), ttl_ms: number(words.at(2)) }),
-        "lift" => order(Action::LiftHold),
-        "unhold" => Command::EndHold { term },
+        "hold" => {
+            order(Action::PauseGrants { floor: number(words.at(1)), ttl_ms: number(words.at(2)) })
+        }
+        "lift" => order(Action::ResumeGrants),
+        "unhold" => Command::EndGrantPause { term },
         "confirm" => Command::ConfirmEnded {
             lease: lease(words.at(1)),
             tokens: words.at(2).split(',').map(|token| Token(number(token))).collect(),
@@ -173,7 +175,7 @@ pub(crate) fn parse(line: &str, term: u64, limits: &Limits) -> Command {
             Command::NoteRenewals(pairs.map(|(id, at)| (lease(id), number(at))).collect())
         }
         "write" => Command::WriteCatalog(Box::new(write(&words))),
-        "level" => Command::RaiseLevel { to: number(words.at(1)) },
+        "level" => Command::RaiseCommandVersion { to: number(words.at(1)) },
         other => panic!("no such command: {other:?} in {line:?}"),
     }
 }

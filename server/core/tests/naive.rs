@@ -45,7 +45,7 @@ struct Ended {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Naive {
     cluster: Option<ClusterId>,
-    level: u16,
+    command_version: u16,
     limits: Limits,
     domains: BTreeMap<String, DomainSettings>,
     now_ms: u64,
@@ -68,11 +68,11 @@ pub(crate) struct Naive {
 
 impl Naive {
     pub(crate) fn new(limits: Limits) -> Self {
-        Self { limits, level: Command::FIRST, ..Self::default() }
+        Self { limits, command_version: Command::FIRST, ..Self::default() }
     }
 
-    pub(crate) fn level(&self) -> u16 {
-        self.level
+    pub(crate) fn command_version(&self) -> u16 {
+        self.command_version
     }
 
     pub(crate) fn apply(&mut self, header: Header, commands: &[Command]) -> Applied {
@@ -140,9 +140,9 @@ impl Naive {
                 }
                 DONE
             }
-            Command::Found { cluster, limits } => {
+            Command::Bootstrap { cluster, limits } => {
                 let mut fresh = false;
-                let founded = *self.cluster.get_or_insert_with(|| {
+                let bootstrapped = *self.cluster.get_or_insert_with(|| {
                     fresh = true;
                     *cluster
                 });
@@ -150,7 +150,7 @@ impl Naive {
                     self.limits = (**limits).clone();
                     self.emit(EventKind::LimitsChanged);
                 }
-                if founded == *cluster { DONE } else { Err(Refusal::Void) }
+                if bootstrapped == *cluster { DONE } else { Err(Refusal::Void) }
             }
             Command::SetLimits(limits) => {
                 if self.limits != **limits {
@@ -159,8 +159,8 @@ impl Naive {
                 }
                 DONE
             }
-            // Histories are not restored, so nothing is on hold.
-            Command::EndHold { .. } => Err(Refusal::Void),
+            // Histories are not restored, so nothing is paused.
+            Command::EndGrantPause { .. } => Err(Refusal::Void),
             Command::ConfirmEnded { lease, tokens } => {
                 self.living(*lease).map(|_| ()).and_then(|()| {
                     let lease = self.leases.get_mut(lease).ok_or(Refusal::LeaseUnknown)?;
@@ -177,8 +177,8 @@ impl Naive {
                 DONE
             }
             Command::WriteCatalog(write) => self.write_catalog(write),
-            Command::RaiseLevel { to } => {
-                self.level = self.level.max(*to);
+            Command::RaiseCommandVersion { to } => {
+                self.command_version = self.command_version.max(*to);
                 DONE
             }
         };

@@ -17,7 +17,7 @@ pub(crate) fn line(command: &Command, term: u64) -> String {
         | Command::PassOn { term, .. }
         | Command::Detach { term, .. }
         | Command::Leave { term, .. }
-        | Command::EndHold { term } => Some(*term),
+        | Command::EndGrantPause { term } => Some(*term),
         _ => None,
     };
     if let Some(decided) = decided.filter(|decided| *decided != term) {
@@ -53,11 +53,11 @@ fn body(command: &Command) -> String {
         Command::Trim { ended_before_ms, history_before_ms } => {
             format!("trim ended={ended_before_ms} history={history_before_ms}")
         }
-        Command::Found { cluster, limits } => {
+        Command::Bootstrap { cluster, limits } => {
             format!("found {cluster} {}", all_limits(limits))
         }
         Command::SetLimits(limits) => format!("limits {}", all_limits(limits)),
-        Command::EndHold { .. } => "unhold".to_owned(),
+        Command::EndGrantPause { .. } => "unhold".to_owned(),
         Command::ConfirmEnded { lease, tokens } => {
             let tokens: Vec<String> = tokens.iter().map(ToString::to_string).collect();
             format!("confirm {:x} {}", lease.0, tokens.join(","))
@@ -75,7 +75,7 @@ fn body(command: &Command) -> String {
             }
             text
         }
-        Command::RaiseLevel { to } => format!("level {to}"),
+        Command::RaiseCommandVersion { to } => format!("level {to}"),
         Command::RaiseTokenFloor { floor } => format!("floor {floor}"),
         Command::NoteRenewals(all) => all
             .iter()
@@ -128,8 +128,8 @@ pub(crate) fn action(action: &Action) -> String {
             format!("force {resource} {token} {when}")
         }
         Action::ChangeCatalog { action, target } => format!("catalog {action} {target}"),
-        Action::Hold { floor, ttl_ms } => format!("hold {floor} {ttl_ms}"),
-        Action::LiftHold => "lift".to_owned(),
+        Action::PauseGrants { floor, ttl_ms } => format!("hold {floor} {ttl_ms}"),
+        Action::ResumeGrants => "lift".to_owned(),
         Action::RefuseCatalog { .. } => "refuse".to_owned(),
         Action::RevokeLease { lease } => format!("revoke {:x}", lease.0),
         Action::SetDomain { domain, limits, expected } => {

@@ -64,7 +64,7 @@ fn why(refusal: &Refusal) -> String {
             "version is {}",
             current.map_or("none".to_owned(), |version| version.to_string())
         ),
-        Refusal::OnHold { hold_ms } => format!("on hold for {hold_ms}"),
+        Refusal::GrantsPaused { pause_ms } => format!("on hold for {pause_ms}"),
         Refusal::Void => "void".to_owned(),
     }
 }

@@ -129,8 +129,8 @@ impl Evaluator {
         call: Call,
         mut operations: Vec<Operation>,
     ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
-        let judged = self.may_have_policies()?;
-        let (mut verdicts, count_locks) = match judged {
+        let has_policies = self.may_have_policies()?;
+        let (mut verdicts, count_locks) = match has_policies {
             true => self.judge(call, &mut operations, 0).await?,
             false => (vec![Ok(Terms::default()); operations.len()], Vec::new()),
         };
@@ -140,7 +140,7 @@ impl Evaluator {
                 *terms = self.terms_of(grant.token);
             }
         }
-        let timed = judged && !renews(&operations);
+        let timed = has_policies && !renews(&operations);
         retain_allowed(&mut operations, &verdicts);
         let proposed = Instant::now();
         let AtRevision { value, revision } = self.node.batch(call, operations, count_locks).await?;

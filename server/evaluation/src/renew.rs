@@ -88,13 +88,13 @@ impl Evaluator {
             && self.policies.sync().await.is_ok()
             && self.policies.engine.judges_renewals();
         let until = || Instant::now() + BUDGET;
-        Ok(asked.then(|| Renewals { judge: self, call, until: until(), overdue: false }))
+        Ok(asked.then(|| Renewals { evaluator: self, call, until: until(), overdue: false }))
     }
 }
 
 /// Judges the renewals of one request. What the node will refuse anyway passes.
 pub(crate) struct Renewals<'a> {
-    judge: &'a Evaluator,
+    evaluator: &'a Evaluator,
     call: Call,
     until: Instant,
     /// Set after a step, so that the first is always taken.
@@ -103,7 +103,7 @@ pub(crate) struct Renewals<'a> {
 
 impl Renewals<'_> {
     pub(crate) async fn grant(&mut self, named: &GrantRef, new_ttl_ms: Option<u64>) -> Verdict {
-        match self.judge.node.live_grant(named.token) {
+        match self.evaluator.node.live_grant(named.token) {
             Some(grant) if grant.resource == named.resource && !grant.draining => {
                 // Renewing one grant renews its whole lease.
                 self.lease(&named.caller, grant.lease, new_ttl_ms.filter(|_| grant.single)).await
@@ -114,13 +114,13 @@ impl Renewals<'_> {
 
     /// A repeat of a granted acquire restarts the TTL, so it is a renewal too.
     pub(crate) async fn repeat(&mut self, acquire: &Acquire) -> Verdict {
-        let Some(token) = self.judge.node.token_of(acquire) else { return Ok(()) };
+        let Some(token) = self.evaluator.node.token_of(acquire) else { return Ok(()) };
         let caller = Caller { principal: acquire.owner.principal.clone(), client: None };
         self.grant(&GrantRef { resource: acquire.resource.clone(), token, caller }, None).await
     }
 
     async fn lease(&mut self, caller: &Caller, lease: LeaseId, new_ttl_ms: Option<u64>) -> Verdict {
-        let node = &self.judge.node;
+        let node = &self.evaluator.node;
         let live = node.live_lease(lease).filter(|(owner, _)| caller.is(owner));
         let Some((_, ttl_ms)) = live else { return Ok(()) };
         if self.overdue {
@@ -144,22 +144,22 @@ impl Renewals<'_> {
     }
 
     async fn one(&self, grant: &Grant, ttl_ms: u64, new_ttl_ms: Option<u64>) -> Verdict {
-        let (judge, host) = (self.judge, &self.judge.policies);
+        let (evaluator, host) = (self.evaluator, &self.evaluator.policies);
         let Some(chain) = host.engine.chain(grant.resource.as_str(), PolicyOperation::Renew) else {
             tokio::task::coop::consume_budget().await;
             return Ok(());
         };
         // Other requests of this thread wait for one chain at most.
         tokio::task::yield_now().await;
-        let question = judge.of_renewal((self.call, &chain), grant, ttl_ms, new_ttl_ms);
-        match timeout_at(self.until, judge.run(self.call, chain, question)).await {
+        let question = evaluator.of_renewal((self.call, &chain), grant, ttl_ms, new_ttl_ms);
+        match timeout_at(self.until, evaluator.run(self.call, chain, question)).await {
             Ok(judged) => judged.map(drop),
             Err(_) => self.pass_unjudged(),
         }
     }
 
     fn pass_unjudged(&self) -> Verdict {
-        self.judge.renewals_unjudged.inc();
+        self.evaluator.renewals_unjudged.inc();
         Ok(())
     }
 }

@@ -34,7 +34,7 @@ impl Evaluator {
                 let plain = PolicyVerdict { name, version, verdict };
                 // An earlier release would show the added lines as a part of the verdict.
                 match (set_cap || !notes.is_empty())
-                    && self.node.check_level(Command::FOURTH).is_ok()
+                    && self.node.check_command_version(Command::FOURTH).is_ok()
                 {
                     true => annotate(plain, &notes, set_cap, &mut room),
                     false => plain,

@@ -41,7 +41,7 @@ pub(crate) async fn ready_for_policies() -> Alone {
     let config = NodeConfig::new(1, alone.files.path().to_owned());
     alone.node.take_part(&config).await.expect("an empty directory is bootstrapped");
     let raised = async {
-        while alone.node.check_catalog_level().is_err() {
+        while alone.node.check_catalog_supported().is_err() {
             tokio::task::yield_now().await;
         }
     };

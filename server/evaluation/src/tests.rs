@@ -31,7 +31,7 @@ async fn other_keys_of_the_catalog_do_not_turn_the_policies_on() {
 #[tokio::test]
 async fn a_policy_is_told_the_request_and_the_load_as_they_are() {
     let alone = ready_for_policies().await;
-    let (judge, node, call) = (&alone.evaluator, &alone.node, Call::now());
+    let (evaluator, node, call) = (&alone.evaluator, &alone.node, Call::now());
     let json = |resource: &str, client: &str| {
         let rest = r#""ttl_ms":600000,"wait_ms":60000,"metadata":{"k":"v"}"#;
         format!(r#"{{"resource":"{resource}","client_id":"{client}",{rest}}}"#)
@@ -44,7 +44,8 @@ async fn a_policy_is_told_the_request_and_the_load_as_they_are() {
         from_wire::acquire(shape, None, &rules).expect("it is valid").0
     };
     let wait = leasehold_node::Wait { ms: 60_000, shed_early: false };
-    let acquire = |resource, client| judge.evaluate_and_acquire(call, ask(resource, client), wait);
+    let acquire =
+        |resource, client| evaluator.evaluate_and_acquire(call, ask(resource, client), wait);
     acquire("pay/x", "holder").await.expect("it is free");
     let mut waiter = Box::pin(acquire("pay/x", "a"));
     assert!((&mut waiter).now_or_never().is_none());
@@ -57,7 +58,7 @@ async fn a_policy_is_told_the_request_and_the_load_as_they_are() {
     alone.store.sync().await.expect("it is read");
     let chain = alone.store.engine.chain("pay/x", PolicyOperation::Acquire).expect("a chain");
     let PolicyInput { request: told, load } =
-        judge.of_acquire((call, &chain), &ask("pay/x", "a"), 60_000, |_| 0).input;
+        evaluator.of_acquire((call, &chain), &ask("pay/x", "a"), 60_000, |_| 0).input;
     let asked: PolicyRequest = serde_json::from_str(&json("pay/x", "a")).expect("a request");
     let received_ms = told.received_ms;
     assert_eq!(told, PolicyRequest { domain: "pay".into(), received_ms, ..asked });

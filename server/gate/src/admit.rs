@@ -6,8 +6,8 @@ use crate::types::{Budget, Class, Place, Refusal, Request};
 use crate::{Gate, STRETCH};
 use std::time::{Duration, Instant};
 
-/// How long a patient request waits for a batch to join.
-const PATIENCE: Duration = Duration::from_millis(1);
+/// How long a request that can only queue waits for a batch to join.
+const BATCH_WAIT: Duration = Duration::from_millis(1);
 /// A client that comes back sooner only adds to the overload.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(250);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
@@ -16,7 +16,7 @@ impl<T> Gate<T> {
     /// Queues a command that is not a request. Only its own kind can crowd it out.
     pub fn push(&mut self, class: Class, work: T, now: Instant) -> Result<(), Refusal> {
         let (queue, max) = match class {
-            Class::End => (&mut self.ends, 2 * self.settings.queue_max),
+            Class::Release => (&mut self.releases, 2 * self.settings.queue_max),
             Class::Background => (&mut self.background, self.settings.queue_max),
         };
         let queue_length = queue.len();
@@ -30,7 +30,7 @@ impl<T> Gate<T> {
         Ok(())
     }
 
-    /// Queues a request, if it gets a seat.
+    /// Queues a request, unless it is over the limit.
     pub fn offer(
         &mut self,
         request: &Request<'_>,
@@ -38,10 +38,10 @@ impl<T> Gate<T> {
         now: Instant,
     ) -> Result<Place, Refusal> {
         self.check(request, now)?;
-        self.wake_by(if request.can_only_queue { now + PATIENCE } else { now });
-        let ends_before =
-            if request.after_ends { self.ends_cut + self.ends.len() as u64 } else { 0 };
-        Ok(self.domains.push(request, work, ends_before, now))
+        self.wake_by(if request.can_only_queue { now + BATCH_WAIT } else { now });
+        let releases_before =
+            if request.after_releases { self.releases_cut + self.releases.len() as u64 } else { 0 };
+        Ok(self.domains.push(request, work, releases_before, now))
     }
 
     /// Refuses what [`Gate::offer`] would refuse now, so that no work is spent on it.
@@ -50,7 +50,7 @@ impl<T> Gate<T> {
         let standing = self.domains.standing(request.domain, Some(request.share));
         let beyond = if request.exempt { self.settings.batch_max } else { 0 };
         let is_full = self.domains.queued() >= 2 * self.settings.queue_max
-            || standing.seats >= self.room(standing, now) + beyond;
+            || standing.in_flight >= self.room(standing, now) + beyond;
         let budget = if is_full {
             self.limited_at = Some(now);
             self.budget_of(request.domain)
@@ -79,19 +79,19 @@ impl<T> Gate<T> {
         self.domains.withdraw(place)
     }
 
-    /// The seats that a domain may have: its share, or all that the others leave free. Lent seats
-    /// are not taken back. Their owner exceeds the limit until they are free.
+    /// The requests that a domain may have in flight: its share, or all that the others leave free.
+    /// Borrowed requests are not taken back. Their owner exceeds the limit until they are free.
     pub(crate) fn room(&self, standing: Standing, now: Instant) -> usize {
         let limit = self.limit(self.pace(standing.floods), now);
         let share = limit as f64 * standing.part;
-        if standing.is_calm && self.domains.has_neighbours() && self.is_limiting(now) {
-            // The seats of floods do not count against a calm domain.
-            let others = self.domains.calm_seats() - standing.seats;
+        if standing.is_non_flooding && self.domains.has_neighbours() && self.is_limiting(now) {
+            // The requests of floods do not count against a non-flooding domain.
+            let others = self.domains.non_flooding_in_flight() - standing.in_flight;
             return (STRETCH * limit).saturating_sub(others).max(share.ceil() as usize);
         }
-        // A flood may have a new domain in each request, so only a known one gets a seat for a fraction.
-        let share = if standing.is_calm { share.ceil() } else { share } as usize;
-        share.max(limit.saturating_sub(self.domains.seats() - standing.seats))
+        // A flood may have a new domain in each request, so only a known one has its share rounded up.
+        let share = if standing.is_non_flooding { share.ceil() } else { share } as usize;
+        share.max(limit.saturating_sub(self.domains.in_flight() - standing.in_flight))
     }
 
     pub(crate) fn budget_of(&self, domain: &str) -> Budget {
@@ -103,7 +103,7 @@ impl<T> Gate<T> {
         Refusal {
             budget,
             max: self.room(standing, now),
-            queue_length: self.ends.len() + self.ahead(standing),
+            queue_length: self.releases.len() + self.ahead(standing),
             retry_after: (self.applied_by(standing, now) - now)
                 .clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX),
             was_queued: false,

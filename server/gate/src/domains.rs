@@ -1,4 +1,4 @@
-//! The requests by domain: their seats, their turns, and which domains flood.
+//! The requests by domain: how many are in flight, their turns, and which domains flood.
 
 mod floods;
 
@@ -14,20 +14,20 @@ use std::time::{Duration, Instant};
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
 /// A domain is a neighbour for this long after its last request.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// Domains that are remembered without a seat.
+/// Domains that are remembered without a request in flight.
 const IDLE_MAX: usize = 256;
 const SHOWN_MAX: usize = 32;
 
-/// The seats of one batch, by domain.
-pub(crate) type Seats = Vec<(Arc<str>, usize)>;
+/// The requests of one batch, by domain.
+pub(crate) type InFlightByDomain = Vec<(Arc<str>, usize)>;
 
 #[derive(Debug)]
 pub(crate) struct Queued<T> {
     pub(crate) work: T,
     pub(crate) since: Instant,
     pub(crate) deadline: Option<Instant>,
-    /// The ends that must be cut before it.
-    pub(crate) ends_before: u64,
+    /// The releases that must be cut before it.
+    pub(crate) releases_before: u64,
     exempt: bool,
     number: u64,
 }
@@ -37,7 +37,7 @@ struct Domain<T> {
     name: Arc<str>,
     queue: VecDeque<Queued<T>>,
     /// Queued or in flight.
-    seats: usize,
+    in_flight: usize,
     share: u32,
     strict: bool,
     /// The requests that are left of its turn; `None` if it is not in line for one.
@@ -65,13 +65,13 @@ impl Demand {
 /// What a domain has, for the decision on its next request.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Standing {
-    pub(crate) seats: usize,
+    pub(crate) in_flight: usize,
     pub(crate) queued: usize,
-    /// Its part of the shares of all domains that have a seat, itself included.
+    /// Its part of the shares of all domains that have a request in flight, itself included.
     pub(crate) part: f64,
     pub(crate) floods: bool,
     /// It has asked before, and does not flood.
-    pub(crate) is_calm: bool,
+    pub(crate) is_non_flooding: bool,
 }
 
 /// What a cut does with the next request.
@@ -103,31 +103,31 @@ pub(crate) struct Domains<T> {
 #[derive(Debug, Default)]
 struct Totals {
     queued: usize,
-    seats: usize,
+    in_flight: usize,
     /// Those of floods among them.
-    flood_seats: usize,
-    /// The domains that have a seat, and their shares.
-    seated: usize,
+    flood_in_flight: usize,
+    /// The domains that have a request in flight, and their shares.
+    active: usize,
     shares: u64,
 }
 
 impl Totals {
-    fn set_seats<T>(&mut self, domain: &mut Domain<T>, seats: usize, share: u32) {
-        let (was, is) = (domain.seats > 0, seats > 0);
-        self.seats = self.seats + seats - domain.seats;
+    fn set_in_flight<T>(&mut self, domain: &mut Domain<T>, in_flight: usize, share: u32) {
+        let (was, is) = (domain.in_flight > 0, in_flight > 0);
+        self.in_flight = self.in_flight + in_flight - domain.in_flight;
         if domain.floods {
-            self.flood_seats = self.flood_seats + seats - domain.seats;
+            self.flood_in_flight = self.flood_in_flight + in_flight - domain.in_flight;
         }
-        self.seated = self.seated + usize::from(is) - usize::from(was);
+        self.active = self.active + usize::from(is) - usize::from(was);
         self.shares += u64::from(is) * u64::from(share);
         self.shares -= u64::from(was) * u64::from(domain.share);
-        (domain.seats, domain.share) = (seats, share);
+        (domain.in_flight, domain.share) = (in_flight, share);
     }
 
     fn remove<T>(&mut self, domain: &mut Domain<T>, index: usize) -> Option<T> {
         let queued = domain.queue.remove(index)?;
         self.queued -= 1;
-        self.set_seats(domain, domain.seats - 1, domain.share);
+        self.set_in_flight(domain, domain.in_flight - 1, domain.share);
         Some(queued.work)
     }
 }
@@ -152,15 +152,15 @@ impl<T> Domains<T> {
         self.totals.queued
     }
 
-    pub(crate) fn seats(&self) -> usize {
-        self.totals.seats
+    pub(crate) fn in_flight(&self) -> usize {
+        self.totals.in_flight
     }
 
-    pub(crate) fn calm_seats(&self) -> usize {
-        self.totals.seats - self.totals.flood_seats
+    pub(crate) fn non_flooding_in_flight(&self) -> usize {
+        self.totals.in_flight - self.totals.flood_in_flight
     }
 
-    /// Whether the log is overloaded while some domain is calm.
+    /// Whether the log is overloaded while some domain is not flooding.
     pub(crate) fn has_neighbours(&self) -> bool {
         self.has_neighbours
     }
@@ -190,21 +190,22 @@ impl<T> Domains<T> {
     pub(crate) fn standing(&self, name: &str, share: Option<u32>) -> Standing {
         let known = self.all.get(name);
         let had = known.map_or(1, |domain| domain.share);
-        let (seats, share) = (known.map_or(0, |domain| domain.seats), share.unwrap_or(had).max(1));
-        let others = self.totals.shares - u64::from(seats > 0) * u64::from(had);
+        let (in_flight, share) =
+            (known.map_or(0, |domain| domain.in_flight), share.unwrap_or(had).max(1));
+        let others = self.totals.shares - u64::from(in_flight > 0) * u64::from(had);
         Standing {
-            seats,
+            in_flight,
             queued: known.map_or(0, |domain| domain.queue.len()),
             part: f64::from(share) / (others as f64 + f64::from(share)),
-            // An onset may be a mere burst, and costs no seats.
+            // An onset may be a mere burst, and lowers no limit.
             floods: self.overloaded.is_some() && known.is_some_and(|domain| domain.floods),
-            is_calm: known.is_some_and(|domain| !domain.floods),
+            is_non_flooding: known.is_some_and(|domain| !domain.floods),
         }
     }
 
     /// Counts a request that was refused.
     pub(crate) fn count(&mut self, request: &Request<'_>, now: Instant) {
-        if self.all.len() < self.totals.seated + IDLE_MAX || self.all.contains_key(request.domain) {
+        if self.all.len() < self.totals.active + IDLE_MAX || self.all.contains_key(request.domain) {
             self.ask(request, now);
         } else {
             self.demand.since_review = self.demand.since_review.saturating_add(1);
@@ -216,7 +217,7 @@ impl<T> Domains<T> {
             let domain = Domain {
                 name: request.domain.into(),
                 queue: VecDeque::new(),
-                seats: 0,
+                in_flight: 0,
                 share: 1,
                 strict: false,
                 turn: None,
@@ -231,7 +232,7 @@ impl<T> Domains<T> {
             demand.since_review = demand.since_review.saturating_add(1);
         }
         (domain.seen, domain.strict) = (now, request.strict);
-        self.totals.set_seats(domain, domain.seats, request.share.max(1));
+        self.totals.set_in_flight(domain, domain.in_flight, request.share.max(1));
         (domain, &mut self.totals)
     }
 
@@ -239,15 +240,22 @@ impl<T> Domains<T> {
         &mut self,
         request: &Request<'_>,
         work: T,
-        ends_before: u64,
+        releases_before: u64,
         now: Instant,
     ) -> Place {
         self.numbered += 1;
         let (number, Request { deadline, exempt, .. }) = (self.numbered, *request);
         let (domain, totals) = self.ask(request, now);
-        domain.queue.push_back(Queued { work, since: now, deadline, ends_before, exempt, number });
+        domain.queue.push_back(Queued {
+            work,
+            since: now,
+            deadline,
+            releases_before,
+            exempt,
+            number,
+        });
         totals.queued += 1;
-        totals.set_seats(domain, domain.seats + 1, domain.share);
+        totals.set_in_flight(domain, domain.in_flight + 1, domain.share);
         let place = Place { domain: domain.name.clone(), number };
         if domain.turn.is_none() {
             domain.turn = Some(domain.share);
@@ -262,15 +270,15 @@ impl<T> Domains<T> {
         self.totals.remove(domain, index)
     }
 
-    /// Offers the requests to `pick` in turns, with whether their domain floods. Returns the seats
+    /// Offers the requests to `pick` in turns, with whether their domain floods. Returns the requests
     /// of those that it has taken.
     pub(crate) fn cut(
         &mut self,
         mut pick: impl FnMut(&Queued<T>, bool) -> Pick,
         taken: &mut Vec<T>,
         refused: &mut Vec<T>,
-    ) -> Seats {
-        let (mut seats, mut skipped) = (Seats::new(), Vec::new());
+    ) -> InFlightByDomain {
+        let (mut in_flight, mut skipped) = (InFlightByDomain::new(), Vec::new());
         'turns: while let Some(domain) = self.turns.front().and_then(|it| self.all.get_mut(it)) {
             while let (Some(next), Some(turn @ 1..)) = (domain.queue.front(), domain.turn) {
                 match pick(next, domain.floods) {
@@ -278,9 +286,9 @@ impl<T> Domains<T> {
                         taken.extend(domain.queue.pop_front().map(|queued| queued.work));
                         (self.totals.queued, domain.turn) =
                             (self.totals.queued - 1, Some(turn - 1));
-                        match seats.last_mut() {
+                        match in_flight.last_mut() {
                             Some((name, count)) if Arc::ptr_eq(name, &domain.name) => *count += 1,
-                            _ => seats.push((domain.name.clone(), 1)),
+                            _ => in_flight.push((domain.name.clone(), 1)),
                         }
                     }
                     Pick::Refuse => refused.extend(self.totals.remove(domain, 0)),
@@ -298,15 +306,15 @@ impl<T> Domains<T> {
             }
         }
         skipped.into_iter().rev().for_each(|name| self.turns.push_front(name));
-        seats
+        in_flight
     }
 
-    pub(crate) fn free(&mut self, seats: Seats) {
-        for (name, count) in seats {
-            let is_crowded = self.all.len() >= self.totals.seated + IDLE_MAX;
+    pub(crate) fn free(&mut self, in_flight: InFlightByDomain) {
+        for (name, count) in in_flight {
+            let is_crowded = self.all.len() >= self.totals.active + IDLE_MAX;
             let Some(domain) = self.all.get_mut(&name) else { continue };
-            self.totals.set_seats(domain, domain.seats - count, domain.share);
-            if is_crowded && domain.seats == 0 && domain.turn.is_none() {
+            self.totals.set_in_flight(domain, domain.in_flight - count, domain.share);
+            if is_crowded && domain.in_flight == 0 && domain.turn.is_none() {
                 self.all.remove(&name);
             }
         }
@@ -338,7 +346,7 @@ impl<T> Domains<T> {
     pub(crate) fn status(&self) -> Vec<DomainStatus> {
         let status = |domain: &Domain<T>| DomainStatus {
             domain: domain.name.clone(),
-            in_flight: domain.seats,
+            in_flight: domain.in_flight,
             demand: domain.demand.per_second,
             floods: domain.floods,
         };

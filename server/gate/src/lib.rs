@@ -6,13 +6,13 @@
 //! | --- | --- |
 //! | `cost` | how long a batch takes, and so how many requests fit into a time |
 //! | `domains` | whose turn it is, and which domains flood |
-//! | `admit` | whether a request gets a seat |
+//! | `admit` | whether a request is admitted |
 //! | `batch` | what the next batch holds |
 //! | `pipeline` | when it follows those in flight |
 //! | `holds` | how long a waiter will wait for a lock |
 //!
-//! A *request* is a command that asks for something new: an acquire, or a new lease. It has a *seat*
-//! from its admission until its batch is applied. The *limit* is the number of seats.
+//! A *request* is a command that asks for something new: an acquire, or a new lease. It is *in flight*
+//! from its admission until its batch is applied. The *limit* is how many may be in flight.
 
 mod admit;
 mod batch;
@@ -26,7 +26,7 @@ pub use holds::{Holds, Prediction};
 pub use types::*;
 
 use cost::{Cost, NeighbourClass, Pace};
-use domains::{Capacity, Domains, Seats};
+use domains::{Capacity, Domains, InFlightByDomain};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -45,9 +45,9 @@ pub struct Gate<T> {
     cost: Cost,
     /// What a batch takes beyond its cost. It is zero unless batches are pipelined.
     round_trip: Duration,
-    ends: VecDeque<T>,
-    /// The ends that have left their queue.
-    ends_cut: u64,
+    releases: VecDeque<T>,
+    /// The releases that have left their queue.
+    releases_cut: u64,
     background: VecDeque<T>,
     domains: Domains<T>,
     /// Oldest first.
@@ -63,7 +63,7 @@ pub struct Gate<T> {
     flood_credited_at: Instant,
     last: Settled,
     refused_at: Option<Instant>,
-    /// The last refusal for lack of a seat.
+    /// The last refusal at the limit.
     limited_at: Option<Instant>,
 }
 
@@ -73,7 +73,7 @@ struct Flight {
     number: u64,
     cut: Instant,
     size: f64,
-    seats: Seats,
+    in_flight: InFlightByDomain,
     /// The mean wait of its requests, in seconds.
     waited: f64,
     left_behind: bool,
@@ -102,8 +102,8 @@ impl<T> Gate<T> {
             settings: Settings { queue_max, batch_max, ..settings },
             cost: Cost::default(),
             round_trip: Duration::ZERO,
-            ends: VecDeque::new(),
-            ends_cut: 0,
+            releases: VecDeque::new(),
+            releases_cut: 0,
             background: VecDeque::new(),
             domains: Domains::new(now),
             flights: VecDeque::new(),
@@ -122,7 +122,7 @@ impl<T> Gate<T> {
     /// The commands that wait for a batch.
     #[must_use]
     pub fn queued(&self) -> usize {
-        self.ends.len() + self.background.len() + self.domains.queued()
+        self.releases.len() + self.background.len() + self.domains.queued()
     }
 
     /// The batches that are cut and not settled.
@@ -131,17 +131,21 @@ impl<T> Gate<T> {
         self.flights.len()
     }
 
-    /// The seats that are taken, and the limit.
+    /// The requests in flight, and the limit.
     #[must_use]
-    pub fn seats(&self, now: Instant) -> (usize, usize) {
-        (self.domains.seats(), self.limit(self.pace(false), now))
+    pub fn in_flight_and_limit(&self, now: Instant) -> (usize, usize) {
+        (self.domains.in_flight(), self.limit(self.pace(false), now))
     }
 
-    /// Empties the queues. Batches in flight keep their seats.
+    /// Empties the queues. Batches in flight stay there.
     pub fn drain(&mut self) -> Vec<T> {
         (self.ready_at, self.backlog) = (None, 0);
-        self.ends_cut += self.ends.len() as u64;
-        self.ends.drain(..).chain(self.background.drain(..)).chain(self.domains.drain()).collect()
+        self.releases_cut += self.releases.len() as u64;
+        self.releases
+            .drain(..)
+            .chain(self.background.drain(..))
+            .chain(self.domains.drain())
+            .collect()
     }
 
     /// What an operator sees.
@@ -153,7 +157,7 @@ impl<T> Gate<T> {
             Some(at) if is_recent(at) => State::Shedding,
             _ => State::Normal,
         };
-        let (in_flight, limit) = self.seats(now);
+        let (in_flight, limit) = self.in_flight_and_limit(now);
         let model = self.cost.trusted();
         Status {
             state,
@@ -180,14 +184,14 @@ impl<T> Gate<T> {
         let model = self.cost.trusted();
         Capacity {
             paced: self.pace(false).rate(),
-            short: Pace::new(model, &self.settings, Some(NeighbourClass::Calm)).rate(),
+            short: Pace::new(model, &self.settings, Some(NeighbourClass::NonFlooding)).rate(),
             peak: model.peak_rate(&self.settings),
         }
     }
 
     fn limit(&self, pace: Pace, now: Instant) -> usize {
-        let ceiling = self.settings.queue_max + (self.domains.seats() - self.domains.queued());
-        let measured = pace.seats(self.settings.delay_max, self.round_trip);
+        let ceiling = self.settings.queue_max + (self.domains.in_flight() - self.domains.queued());
+        let measured = pace.concurrency_limit(self.settings.delay_max, self.round_trip);
         let limit = if self.is_limiting(now) {
             measured
         } else if self.is_stalled(now) {
@@ -205,7 +209,7 @@ impl<T> Gate<T> {
 
     /// Whether the cost estimate is recent. Nothing would correct an old one that refuses all.
     fn is_measured(&self, now: Instant) -> bool {
-        self.domains.seats() > 0
+        self.domains.in_flight() > 0
             || !self.flights.is_empty()
             || now.saturating_duration_since(self.last.at) < cost::STALE_AFTER
     }

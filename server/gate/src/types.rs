@@ -30,11 +30,12 @@ pub trait Work {
     fn bytes(&self) -> usize;
 }
 
-/// The queue of a command that is not a request. Both go before all requests, and take no seat.
+/// The queue of a command that is not a request. Both go before all requests, and do not count
+/// against the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Class {
     /// What ends or keeps something, and an operator's actions.
-    End,
+    Release,
     /// Expiries and upkeep. A batch takes one beside other commands, so that a storm of expiries
     /// leaves room for live traffic.
     Background,
@@ -54,7 +55,7 @@ pub struct Request<'a> {
     /// It may exceed the limit by a batch: its client would lose what it has.
     pub exempt: bool,
     /// It must not pass an end that is queued already.
-    pub after_ends: bool,
+    pub after_releases: bool,
     /// It will wait for its lock anyway, so it waits briefly for a batch instead of starting one.
     /// Its own sync would delay the release that it waits for.
     pub can_only_queue: bool,
@@ -73,7 +74,7 @@ impl<'a> Request<'a> {
             strict: false,
             deadline: None,
             exempt: false,
-            after_ends: false,
+            after_releases: false,
             can_only_queue: false,
         }
     }
@@ -91,7 +92,7 @@ pub struct Place {
 pub struct Refusal {
     /// The budget that is used up.
     pub budget: Budget,
-    /// The seats that its domain may have now.
+    /// How many requests its domain may have in flight now.
     pub max: usize,
     /// The commands that wait before it.
     pub queue_length: usize,
@@ -128,9 +129,9 @@ pub struct Cut<T> {
 pub struct Status {
     /// Its state.
     pub state: State,
-    /// The number of seats.
+    /// How many requests may be in flight.
     pub limit: usize,
-    /// The seats that are taken.
+    /// The requests in flight.
     pub in_flight: usize,
     /// 1 while requests wait no longer than their batch takes; it falls as they wait longer.
     pub gradient: f64,
@@ -160,7 +161,7 @@ pub enum State {
 pub struct DomainStatus {
     /// Its name, or [`Request::NO_DOMAIN`].
     pub domain: Arc<str>,
-    /// Its seats.
+    /// Its requests in flight.
     pub in_flight: usize,
     /// Its requests a second, refused ones included.
     pub demand: f64,

@@ -103,14 +103,14 @@ fn what_cannot_end_in_time_is_not_begun_until_the_disk_is_back() {
     assert_eq!(fates.unserved(&(22.5..30.0)), 0.0);
 }
 
-/// Returns the calm domain's P99 alone and beside a flood, and the flood's part of the capacity.
+/// Returns the non-flooding domain's P99 alone and beside a flood, and the flood's part of the capacity.
 fn neighbours(disk: Disk, times: f64, strict: bool) -> (f64, f64, f64) {
     let (during, disk_at) = (3.0..60.0, |_| disk);
-    let mut calm = Load::steady("calm", 30.0, 0.0..60.0);
-    calm.request.strict = strict;
-    let alone = Model::new(&disk_at).run(std::slice::from_ref(&calm))[0].p99(&during);
+    let mut non_flooding = Load::steady("calm", 30.0, 0.0..60.0);
+    non_flooding.request.strict = strict;
+    let alone = Model::new(&disk_at).run(std::slice::from_ref(&non_flooding))[0].p99(&during);
     let flood = Load::steady("flood", times * disk.capacity(), 0.0..60.0);
-    let fates = Model::new(&disk_at).run(&[calm, flood]);
+    let fates = Model::new(&disk_at).run(&[non_flooding, flood]);
     assert_eq!(fates[0].unserved(&ALL), 0.0, "the calm domain is served in full");
     let figures = (alone, fates[0].p99(&during), fates[1].goodput(&during, 1.0) / disk.capacity());
     println!("{} s a sync, {times} times, strict {strict}: {figures:.3?}", disk.0);
@@ -118,7 +118,7 @@ fn neighbours(disk: Disk, times: f64, strict: bool) -> (f64, f64, f64) {
 }
 
 #[test]
-fn a_calm_domain_keeps_its_latency_and_the_flood_a_third() {
+fn a_non_flooding_domain_keeps_its_latency_and_the_flood_a_third() {
     for (disk, times) in [(HEALTHY, 1.2), (SPINNING, 1.2), (SLOW_DISK, 1.2), (SLOW_DISK, 10.0)] {
         let (alone, beside, flood) = neighbours(disk, times, false);
         assert!(beside <= (2.0 * alone).max(alone + 0.01) && flood >= 1.0 / 3.0);
@@ -160,10 +160,10 @@ fn a_large_neighbour_is_served_in_full_and_the_log_stays_busy() {
 
 #[test]
 fn a_busy_domain_is_not_held_back_once_the_log_can_serve_it() {
-    let calm = Load::steady("calm", 30.0, 0.0..20.0);
+    let non_flooding = Load::steady("calm", 30.0, 0.0..20.0);
     let flood = Load::steady("busy", 3.0 * SPINNING.capacity(), 0.0..8.0);
     let busy = Load::steady("busy", 0.65 * SPINNING.capacity(), 8.0..20.0);
-    let fates = Model::new(&|_| SPINNING).run(&[calm, flood, busy]);
+    let fates = Model::new(&|_| SPINNING).run(&[non_flooding, flood, busy]);
     assert!(fates[1].unserved(&ALL) > 0.0);
     assert_eq!(fates[2].unserved(&(10.0..20.0)), 0.0);
 }

@@ -7,7 +7,8 @@ use leasehold_gate::{Budget, Request};
 /// A domain, its share, and its requests a second.
 type Demand<'a> = (&'a str, u32, usize);
 
-/// Asks for five seconds with deadlines that have passed, so that no seat changes. Returns the floods.
+/// Asks for five seconds with deadlines that have passed, so that nothing is admitted. Returns the
+/// floods.
 fn floods(log: &mut Log, demands: &[Demand<'_>]) -> Vec<String> {
     for _ in 0..20 {
         for &(domain, share, rate) in demands {
@@ -36,7 +37,7 @@ fn a_domain_floods_above_its_share_of_what_smaller_ones_leave() {
 }
 
 #[test]
-fn beside_a_far_larger_domain_a_share_of_the_peak_rate_is_calm() {
+fn beside_a_far_larger_domain_a_share_of_the_peak_rate_is_no_flood() {
     // Half of the peak rate is 241, and chance may add 70.
     for (rate, wanted) in [(300, &["a"][..]), (320, &["a", "b"])] {
         let demands = [("a", 1, 4_000), ("b", 1, rate)];
@@ -45,9 +46,9 @@ fn beside_a_far_larger_domain_a_share_of_the_peak_rate_is_calm() {
 }
 
 #[test]
-fn short_batches_beside_a_calm_domain_are_trusted_only_within_a_factor_of_two() {
-    for (calm, wanted) in [(&[][..], 1), (&[("calm", 1, 4)], 0)] {
-        let demands = |rate| [&[("a", 1, rate)], calm].concat();
+fn short_batches_beside_a_non_flooding_domain_are_trusted_only_within_a_factor_of_two() {
+    for (non_flooding, wanted) in [(&[][..], 1), (&[("calm", 1, 4)], 0)] {
+        let demands = |rate| [&[("a", 1, rate)], non_flooding].concat();
         let mut log = Log::at_its_limit(DISK);
         // The capacity falls from 455 to 142.
         log.disk = Disk(0.060, 0.003);
@@ -61,16 +62,19 @@ fn short_batches_beside_a_calm_domain_are_trusted_only_within_a_factor_of_two() 
 }
 
 /// One batch with `calm` requests of a strict domain beside a flood. Returns the flood's part.
-fn beside_strict(log: &mut Log, calm: usize) -> usize {
-    assert_eq!(log.offer(Request { strict: true, ..Request::of("calm") }, calm), calm);
+fn beside_strict(log: &mut Log, non_flooding: usize) -> usize {
+    assert_eq!(
+        log.offer(Request { strict: true, ..Request::of("calm") }, non_flooding),
+        non_flooding
+    );
     // An early refusal must not change the settings of the domain.
     assert!(log.gate.check_known("calm", Some(log.now), log.now).is_err());
     log.offer(Request::of("a"), 100);
-    log.apply().0.saturating_sub(calm)
+    log.apply().0.saturating_sub(non_flooding)
 }
 
 #[test]
-fn beside_calm_domains_at_most_two_batches_in_a_row_are_probes() {
+fn beside_non_flooding_domains_at_most_two_batches_in_a_row_are_probes() {
     // The flood has credit for one and a half requests a batch, and a probe takes one.
     let mut log = Log::at_its_limit(DISK);
     let parts: Vec<_> = (0..120).map(|_| beside_strict(&mut log, 3)).collect();
@@ -93,15 +97,15 @@ fn the_log_rests_until_the_next_request_of_a_flood_is_due() {
 }
 
 #[test]
-fn a_flood_is_named_only_beside_a_calm_domain() {
-    for (calm, flood, budget) in [
+fn a_flood_is_named_only_beside_a_non_flooding_domain() {
+    for (non_flooding, flood, budget) in [
         ("calm", "a", Budget::Share("a".into())),
         (Request::NO_DOMAIN, "a", Budget::Limit),
         ("calm", Request::NO_DOMAIN, Budget::Limit),
     ] {
         let mut log = Log::on(DISK);
         for _ in 0..20 {
-            log.offer(Request::of(calm), 1);
+            log.offer(Request::of(non_flooding), 1);
             log.offer(Request::of(flood), 300);
             log.apply();
         }
@@ -109,7 +113,7 @@ fn a_flood_is_named_only_beside_a_calm_domain() {
         assert_eq!(log.refusal(Request::of(flood)).map(|it| it.budget), Some(budget));
         let domains = log.status().domains;
         let floods: Vec<_> = domains.iter().take(2).map(|it| (&*it.domain, it.floods)).collect();
-        assert_eq!(floods, [(flood, true), (calm, false)]);
+        assert_eq!(floods, [(flood, true), (non_flooding, false)]);
     }
 }
 
@@ -124,7 +128,7 @@ fn demand_counts_refusals_and_halves_in_a_quarter_of_a_second() {
 }
 
 #[test]
-fn only_so_many_domains_without_a_seat_are_remembered() {
+fn only_so_many_domains_without_a_request_are_remembered() {
     for is_served in [false, true] {
         let mut log = Log::new(Disk(0.0, 0.0));
         let now = log.now;

@@ -55,18 +55,18 @@ impl Log {
 
     pub(crate) fn end(&mut self, count: usize) {
         for _ in 0..count {
-            self.gate.push(Class::End, Command(0, 1), self.now).expect("there is room");
+            self.gate.push(Class::Release, Command(0, 1), self.now).expect("there is room");
         }
     }
 
-    /// Applies one batch. Returns its requests and its ends.
+    /// Applies one batch. Returns its requests and its releases.
     pub(crate) fn apply(&mut self) -> (usize, usize) {
         let cut = self.gate.cut(self.now);
         let requests = cut.commands.iter().filter(|command| command.0 == 1).count();
-        let ends = cut.commands.len() - requests;
-        self.pass(self.disk.0 + self.disk.1 * (1.4 * requests as f64 + 0.6 * ends as f64));
+        let releases = cut.commands.len() - requests;
+        self.pass(self.disk.0 + self.disk.1 * (1.4 * requests as f64 + 0.6 * releases as f64));
         self.gate.settle(cut.number, true, self.now);
-        (requests, ends)
+        (requests, releases)
     }
 
     pub(crate) fn serve(&mut self, requests: usize) {

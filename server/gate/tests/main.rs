@@ -1,15 +1,15 @@
 //! The gate in virtual time.
 
-mod calm;
 mod distance;
 mod experiments;
 mod floods;
 mod holds;
+mod in_flight;
 mod log;
 mod measured;
 mod model;
+mod non_flooding;
 mod order;
-mod seats;
 
 use std::time::Instant;
 

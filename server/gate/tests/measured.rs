@@ -117,7 +117,7 @@ fn the_limit_is_what_the_log_applies_within_the_delay_or_in_two_batches() {
 fn a_queue_far_above_the_limit_is_trimmed_to_it() {
     let mut log = Log::at_its_limit(DISK);
     let refused = log.gate.cut(log.now).refused;
-    assert_eq!((refused.len(), log.gate.seats(log.now)), (2_800 - 228, (228, 228)));
+    assert_eq!((refused.len(), log.gate.in_flight_and_limit(log.now)), (2_800 - 228, (228, 228)));
     assert!(refused.iter().all(|(_, refusal)| refusal.was_queued && refusal.max == 228));
 }
 
@@ -156,7 +156,7 @@ fn a_refusal_tells_the_queue_and_when_it_will_be_done() {
 }
 
 #[test]
-fn requests_and_ends_share_a_batch() {
+fn requests_and_releases_share_a_batch() {
     let mut log = Log::at_its_limit(DISK);
     log.apply();
     log.end(1_000);
@@ -206,7 +206,7 @@ fn a_request_that_its_batch_would_outlast_is_refused_at_the_cut() {
     log.pass(0.080);
     let cut = log.gate.cut(log.now);
     assert_eq!((cut.commands.len(), cut.refused.len()), (1, 1));
-    assert_eq!(cut.refused[0].1.max, log.gate.seats(log.now).1);
+    assert_eq!(cut.refused[0].1.max, log.gate.in_flight_and_limit(log.now).1);
 }
 
 #[test]

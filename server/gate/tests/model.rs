@@ -143,8 +143,10 @@ impl<'a> Model<'a> {
                 Event::Arrives(load, nth) => {
                     let Load { request, timeout, .. } = loads[load];
                     let deadline = timeout.map(|it| now + Duration::from_secs_f64(it));
-                    let is_full =
-                        self.rival.as_ref().is_some_and(|it| gate.seats(now).0 >= it.limit());
+                    let is_full = self
+                        .rival
+                        .as_ref()
+                        .is_some_and(|it| gate.in_flight_and_limit(now).0 >= it.limit());
                     let mut offer = || {
                         gate.offer(
                             &Request { deadline, ..request },
@@ -165,7 +167,9 @@ impl<'a> Model<'a> {
                         fates[load][nth].1 = Fate::RefusedLater;
                     }
                 }
-                Event::Release => gate.push(Class::End, Command(None), now).expect("it has room"),
+                Event::Release => {
+                    gate.push(Class::Release, Command(None), now).expect("it has room")
+                }
                 Event::Applied => {
                     let (number, cut, commands): (u64, f64, Vec<Command>) =
                         flights.pop_front().expect("one is");
@@ -177,7 +181,12 @@ impl<'a> Model<'a> {
                         events.push(Reverse((ns + nanos(0.000_3), Event::Release)));
                     }
                     if let Some(rival) = self.rival.as_mut().filter(|_| requests > 0) {
-                        rival.learn(requests, waits / requests as f64, at - cut, gate.seats(now).0);
+                        rival.learn(
+                            requests,
+                            waits / requests as f64,
+                            at - cut,
+                            gate.in_flight_and_limit(now).0,
+                        );
                     }
                     gate.settle(number, true, now);
                 }
@@ -207,7 +216,11 @@ impl<'a> Model<'a> {
                 }
             }
         }
-        assert_eq!((gate.seats(start).0, gate.queued()), (0, 0), "every seat is free at the end");
+        assert_eq!(
+            (gate.in_flight_and_limit(start).0, gate.queued()),
+            (0, 0),
+            "every seat is free at the end"
+        );
         fates.into_iter().map(Fates).collect()
     }
 }

@@ -41,18 +41,20 @@ impl Bench {
 }
 
 #[test]
-fn ends_and_expiries_go_before_requests() {
+fn releases_and_expiries_go_before_requests() {
     let mut bench = Bench::new(10, 10);
     assert!(bench.offer(Request::of("a"), 4) && bench.push(Class::Background, 3));
     assert!(
-        bench.push(Class::End, 1) && bench.offer(Request::of("a"), 5) && bench.push(Class::End, 2)
+        bench.push(Class::Release, 1)
+            && bench.offer(Request::of("a"), 5)
+            && bench.push(Class::Release, 2)
     );
     assert_eq!(bench.cut(), [1, 2, 3, 4, 5]);
     assert_eq!((bench.gate.queued(), bench.gate.ready_at()), (0, None));
 }
 
 #[test]
-fn storms_of_expiries_or_ends_leave_room_for_requests() {
+fn storms_of_expiries_or_releases_leave_room_for_requests() {
     let mut bench = Bench::new(100, 8);
     assert!((100..120).all(|number| bench.push(Class::Background, number)));
     assert!(bench.offer(Request::of("a"), 1));
@@ -61,17 +63,18 @@ fn storms_of_expiries_or_ends_leave_room_for_requests() {
 
     bench.gate.drain();
     assert!(
-        (100..120).all(|number| bench.push(Class::End, number)) && bench.offer(Request::of("a"), 1)
+        (100..120).all(|number| bench.push(Class::Release, number))
+            && bench.offer(Request::of("a"), 1)
     );
     assert_eq!(bench.cut(), [100, 101, 102, 103, 104, 105, 106, 1]);
 }
 
 #[test]
-fn a_request_that_follows_ends_waits_for_those_and_no_later_ones() {
+fn a_request_that_follows_releases_waits_for_those_and_no_later_ones() {
     let mut bench = Bench::new(100, 4);
-    assert!((1..=4).all(|number| bench.push(Class::End, number)));
-    assert!(bench.offer(Request { after_ends: true, ..Request::of("a") }, 9));
-    assert!((5..=8).all(|number| bench.push(Class::End, number)));
+    assert!((1..=4).all(|number| bench.push(Class::Release, number)));
+    assert!(bench.offer(Request { after_releases: true, ..Request::of("a") }, 9));
+    assert!((5..=8).all(|number| bench.push(Class::Release, number)));
     assert_eq!([bench.cut(), bench.cut()], [vec![1, 2, 3], vec![4, 5, 6, 9]]);
 }
 
@@ -86,7 +89,7 @@ fn exempt_requests_of_one_domain_leave_room_for_others() {
 #[test]
 fn bounds_of_any_size_work() {
     let mut bench = Bench::new(usize::MAX, usize::MAX);
-    assert!(bench.offer(Request::of("a"), 1) && bench.push(Class::End, 2));
+    assert!(bench.offer(Request::of("a"), 1) && bench.push(Class::Release, 2));
     assert_eq!(bench.gate.cut(bench.now).commands.len(), 2);
     bench.now += Duration::from_secs(60);
     assert!(bench.offer(Request::of("a"), 3));
@@ -116,7 +119,7 @@ fn a_full_queue_refuses_its_own_domain_and_every_queue_is_bounded() {
     assert_eq!(taken(&mut |number| bench.offer(Request::of("b"), number)), 2, "b has its share");
     let exempt = Request { exempt: true, ..Request::of("a") };
     assert_eq!(taken(&mut |number| bench.offer(exempt, number)), 2);
-    assert_eq!(taken(&mut |number| bench.push(Class::End, number)), 8);
+    assert_eq!(taken(&mut |number| bench.push(Class::Release, number)), 8);
     assert_eq!(taken(&mut |number| bench.push(Class::Background, number)), 4);
     assert_eq!(bench.gate.drain().len(), 20);
 }
@@ -135,17 +138,17 @@ fn a_flood_of_new_domains_stays_within_the_limit() {
 fn a_batch_is_bounded_in_bytes_but_takes_one_command_of_any_size() {
     let mut bench = Bench::new(10, 10);
     for (number, bytes) in [(1, 100 << 10), (2, 90 << 10), (3, 250 << 10), (4, 1)] {
-        bench.gate.push(Class::End, Command(number, bytes), bench.now).expect("there is room");
+        bench.gate.push(Class::Release, Command(number, bytes), bench.now).expect("there is room");
     }
     assert_eq!([bench.cut(), bench.cut(), bench.cut()], [vec![1, 2], vec![3], vec![4]]);
 }
 
 #[test]
-fn a_patient_request_waits_for_company() {
+fn a_request_that_can_only_queue_waits_for_company() {
     let mut bench = Bench::new(10, 10);
     assert!(bench.offer(Request { can_only_queue: true, ..Request::of("a") }, 1));
     assert_eq!(bench.gate.ready_at(), Some(bench.now + Duration::from_millis(1)));
-    assert!(bench.push(Class::End, 2));
+    assert!(bench.push(Class::Release, 2));
     assert_eq!(bench.gate.ready_at(), Some(bench.now));
     assert_eq!(bench.cut(), [2, 1]);
 }

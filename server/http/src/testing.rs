@@ -152,7 +152,7 @@ pub(crate) async fn alone_with(leaders: impl IntoIterator<Item = Leader>) -> Alo
     alone
 }
 
-/// Like [`alone_with`], before the cluster is founded.
+/// Like [`alone_with`], before the cluster is bootstrapped.
 pub(crate) async fn starting(leaders: impl IntoIterator<Item = Leader>) -> Alone {
     let files = tempfile::tempdir().expect("a directory");
     let registry = Registry::new();
@@ -175,7 +175,7 @@ pub(crate) async fn starting(leaders: impl IntoIterator<Item = Leader>) -> Alone
 pub(crate) async fn ready_for_policies() -> Alone {
     let alone = alone(Leader::Here).await;
     let raised = async {
-        while alone.app.node.check_catalog_level().is_err() {
+        while alone.app.node.check_catalog_supported().is_err() {
             tokio::task::yield_now().await;
         }
     };

@@ -250,11 +250,11 @@ pub enum Failure {
     /// The node cannot grant yet: its token floor is not in force.
     NotReady,
     /// Not every member of the cluster is new enough for it.
-    AboveLevel {
+    CommandVersionTooLow {
         /// The command version that the request needs.
         needs: u16,
         /// The version that is in force.
-        level: u16,
+        command_version: u16,
     },
     /// The gate did not take the command.
     Gate(Box<leasehold_gate::Refusal>),

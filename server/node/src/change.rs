@@ -255,8 +255,8 @@ fn audited(record: &AuditRecord) -> ChangeKind {
         | Action::ChangeCluster { .. }
         | Action::ChangeCatalog { .. }
         | Action::RefuseCatalog { .. }
-        | Action::Hold { .. }
-        | Action::LiftHold => (None, None, None),
+        | Action::PauseGrants { .. }
+        | Action::ResumeGrants => (None, None, None),
         Action::SetDomain { domain, .. } => (None, Some(domain.clone()), None),
     };
     ChangeKind::Audited {
@@ -280,8 +280,8 @@ pub fn action_name(action: &Action) -> &str {
         Action::SetDomain { limits: Some(_), .. } => "set_domain",
         Action::SetDomain { limits: None, .. } => "unset_domain",
         Action::ChangeCatalog { action, .. } | Action::RefuseCatalog { action, .. } => action,
-        Action::Hold { .. } => "hold",
-        Action::LiftHold => "lift_hold",
+        Action::PauseGrants { .. } => "hold",
+        Action::ResumeGrants => "lift_hold",
         Action::ChangeCluster { change, .. } => match change {
             ClusterChange::Add { .. } => "add_node",
             ClusterChange::Promote { .. } => "promote_node",

@@ -56,14 +56,14 @@ pub struct NodeConfig {
     /// The highest command version that the node advertises. Only upgrade tests change it.
     #[doc(hidden)]
     pub commands: u16,
-    /// While this node is a member, the cluster's command level does not rise above this.
+    /// While this node is a member, the cluster's command version does not rise above this.
     pub command_version_max: Option<u16>,
     /// Log entries from one digest of the state to the next, at which nodes compare; 0 for none.
     pub digest_every: u64,
     /// Above which token this node grants when it leads.
     pub token_floor: TokenFloor,
     /// Why that floor may be too low for a new cluster.
-    pub floor_doubt: Option<String>,
+    pub floor_unknown: Option<String>,
     /// The setting of a new cluster. An existing cluster keeps its own.
     pub token_jump: TokenJump,
     /// Grants and waiting requests that one client may have while this node leads, and as many
@@ -80,7 +80,7 @@ pub struct PeerConfig {
     pub advertise: String,
     /// The peer addresses of a new cluster's members, this node included. A node with data uses
     /// them as fallback addresses, or instead of the stored ones if all of them differ.
-    pub founders: BTreeMap<u64, String>,
+    pub initial_members: BTreeMap<u64, String>,
 }
 
 /// Raft's timing, in milliseconds. The values depend on each other, so a profile sets them.
@@ -176,7 +176,7 @@ impl NodeConfig {
     /// Larger caches make a node with the default history no faster.
     pub const CACHE_BYTES: usize = 176 << 20;
 
-    /// Such a node founds a cluster only on command, and is ready only while it has a vote.
+    /// Such a node bootstraps a cluster only on command, and is ready only while it has a vote.
     #[must_use]
     pub fn has_auto_id(&self) -> bool {
         self.id == Self::AUTO_ID
@@ -208,7 +208,7 @@ impl NodeConfig {
             command_version_max: None,
             digest_every: 16_384,
             token_floor: TokenFloor::default(),
-            floor_doubt: None,
+            floor_unknown: None,
             token_jump: TokenJump::On,
             client_grants_max: None,
         }

@@ -99,10 +99,10 @@ impl FloorWatch {
 
     /// Nothing is granted before the floor is in force.
     pub(crate) fn check(&self, table: &LockTable) -> Result<(), Failure> {
-        match (self.floor.pending(table), table.level()) {
+        match (self.floor.pending(table), table.command_version()) {
             (None, _) => Ok(()),
-            (_, level @ ..Command::SECOND) => {
-                Err(Failure::AboveLevel { needs: Command::SECOND, level })
+            (_, command_version @ ..Command::SECOND) => {
+                Err(Failure::CommandVersionTooLow { needs: Command::SECOND, command_version })
             }
             _ => Err(Failure::NotReady),
         }

@@ -160,7 +160,7 @@ async fn serve(
     }
 }
 
-/// Founds or joins the cluster and prints "ready". Returns only on failure.
+/// Bootstraps or joins the cluster and prints "ready". Returns only on failure.
 async fn take_part(settings: &Settings, node: &Node, server: &Server, started: fn(Node)) -> End {
     let taken = tokio::select! {
         taken = node.take_part(&settings.node) => taken,

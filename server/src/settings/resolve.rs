@@ -119,7 +119,7 @@ impl Reader<'_> {
             self.number("history_max_bytes", 1 << 20, node.history_max_bytes.insert(0));
         }
         if self.optional("command_version_max").is_some() {
-            // Credentials and the hold after a lost log need this version.
+            // Credentials and the grant pause after a lost log need this version.
             let min = u64::from(leasehold_core::Command::FOURTH);
             self.number("command_version_max", min, node.command_version_max.insert(0));
         }
@@ -243,15 +243,15 @@ impl Reader<'_> {
     }
 
     fn peers(&mut self, id: u64) -> Option<PeerConfig> {
-        let founders = self.founders();
-        let ours = founders.get(&id).cloned();
-        if !founders.is_empty() && id == NodeConfig::AUTO_ID {
+        let initial_members = self.initial_members();
+        let ours = initial_members.get(&id).cloned();
+        if !initial_members.is_empty() && id == NodeConfig::AUTO_ID {
             self.wrong(
                 "peers",
                 "with node_id auto, `peers` cannot be used: list the peer addresses in the `join` \
                  setting instead, without node ids",
             );
-        } else if !founders.is_empty() && ours.is_none() {
+        } else if !initial_members.is_empty() && ours.is_none() {
             self.wrong("peers", &format!("the list does not include this node (node {id})"));
         }
         let listen = self.list("peer_listen").into_iter().next().or_else(|| ours.clone())?;
@@ -260,7 +260,7 @@ impl Reader<'_> {
         }
         let advertise = self.optional("advertise_peer").or(ours).unwrap_or_else(|| listen.clone());
         self.check_advertised(&advertise);
-        Some(PeerConfig { listen, advertise, founders })
+        Some(PeerConfig { listen, advertise, initial_members })
     }
 
     /// Peers dial this address, so it cannot be a wildcard or port 0.
@@ -288,7 +288,7 @@ impl Reader<'_> {
                 "join",
                 "a node that joins a cluster needs an address for peer traffic: set peer_listen",
             ),
-            Some(peers) if !peers.founders.is_empty() => {
+            Some(peers) if !peers.initial_members.is_empty() => {
                 self.wrong(
                     "join",
                     "set either `join` (to join an existing cluster) or `peers` (to bootstrap a \
@@ -300,16 +300,16 @@ impl Reader<'_> {
         urls
     }
 
-    fn founders(&mut self) -> BTreeMap<u64, String> {
-        let mut founders = BTreeMap::new();
+    fn initial_members(&mut self) -> BTreeMap<u64, String> {
+        let mut initial_members = BTreeMap::new();
         for item in self.list("peers") {
             let parts = item.split_once('=').map(|(id, at)| (id.trim().parse(), at.trim()));
             match parts {
                 Some((Ok(id @ 1..=NODE_ID_MAX), address)) => {
-                    if founders.values().any(|known| known == address) {
+                    if initial_members.values().any(|known| known == address) {
                         self.wrong("peers", &format!("{address} is the address of two nodes"));
                     }
-                    if founders.insert(id, address.to_owned()).is_some() {
+                    if initial_members.insert(id, address.to_owned()).is_some() {
                         self.wrong("peers", &format!("node {id} is listed twice"));
                     }
                 }
@@ -317,7 +317,7 @@ impl Reader<'_> {
                     .wrong("peers", &format!("{item:?} is not ID=HOST:PORT, like 1=10.0.0.1:7071")),
             }
         }
-        founders
+        initial_members
     }
 
     fn http(&mut self, http: &mut leasehold_http::Settings) {

@@ -151,7 +151,7 @@ fn a_token_floor_that_cannot_work_is_refused() {
 }
 
 #[test]
-fn a_node_that_joins_is_reached_by_others_and_founds_nothing() {
+fn a_node_that_joins_is_reached_by_others_and_bootstraps_nothing() {
     let join = &["--join", "http://10.0.0.1:7070", "--join", "http://10.0.0.2:7070"][..];
     let listen = &["--peer-listen", "10.0.0.4:7071"][..];
     let settings = raw(&[join, listen].concat(), &[]).resolve().expect("no mistakes");
@@ -231,7 +231,7 @@ fn unusual_values_that_can_be_meant_are_read() {
 }
 
 #[test]
-fn an_automatic_id_needs_peer_addresses_to_join_and_takes_no_founders() {
+fn an_automatic_id_needs_peer_addresses_to_join_and_takes_no_initial_members() {
     for (line, mistake) in [
         ("--node-id auto", "node_id (flag): auto needs the peer address of every node"),
         ("--node-id auto --peer-listen 10.0.0.1:1 --join http://a", "and no URL"),

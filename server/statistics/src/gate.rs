@@ -5,7 +5,7 @@ use leasehold_gate::{DomainStatus, Request, State, Status};
 use leasehold_wire::api::{Gate, GateDomain, GatePoint, GateState, Time, Window};
 use std::collections::VecDeque;
 
-const HELD_BACK_MAX: usize = 4;
+const THROTTLED_MAX: usize = 4;
 
 /// Oldest first, on the recorder's clock.
 #[derive(Default)]
@@ -73,7 +73,7 @@ fn name(domain: &DomainStatus) -> Option<String> {
 }
 
 fn point(status: &Status) -> GatePoint {
-    let held_back = status.domains.iter().filter(|domain| domain.floods).filter_map(name);
+    let throttled = status.domains.iter().filter(|domain| domain.floods).filter_map(name);
     GatePoint {
         state: match status.state {
             State::Normal => GateState::Normal,
@@ -83,7 +83,7 @@ fn point(status: &Status) -> GatePoint {
         limit: status.limit as u64,
         in_flight: status.in_flight as u64,
         gradient: (status.gradient * 1e3).round() / 1e3,
-        held_back: held_back.take(HELD_BACK_MAX).collect(),
+        held_back: throttled.take(THROTTLED_MAX).collect(),
     }
 }
 

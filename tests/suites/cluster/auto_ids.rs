@@ -1,4 +1,4 @@
-//! Nodes with `--node-id auto`: they are founded on command, and an emptied one joins as a learner.
+//! Nodes with `--node-id auto`: they are bootstrapped on command, and an emptied one joins as a learner.
 
 use std::process::Output;
 
@@ -120,7 +120,7 @@ impl Pods {
 }
 
 #[test]
-fn only_the_command_founds_a_cluster_and_only_of_nodes_that_all_answer() {
+fn only_the_command_bootstraps_a_cluster_and_only_of_nodes_that_all_answer() {
     let mut pods = Pods::begin(3);
     (0..3).for_each(|at| pods.until_it_waits_for(at, "leasehold cluster init"));
     pods.fails(0, "health", "leasehold cluster init");
@@ -306,7 +306,7 @@ fn a_node_with_a_number_is_replaced_by_the_learner_that_the_operator_names() {
 }
 
 #[test]
-fn founders_must_agree_on_a_floor_that_is_certain_and_a_replacement_need_not_know_one() {
+fn initial_members_must_agree_on_a_floor_that_is_certain_and_a_replacement_need_not_know_one() {
     let mut pods = Pods::begin(3);
     let restart_with = |pods: &mut Pods, at: usize, flag: &str, value: &str| {
         pods.nodes[at].set_flag(flag, value);

@@ -1,4 +1,4 @@
-//! Founding a cluster, and refusing nodes that are not members.
+//! Bootstrap a cluster, and refusing nodes that are not members.
 
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
@@ -27,7 +27,7 @@ fn a_node_that_lost_its_data_never_comes_back_under_its_id() {
 }
 
 #[test]
-fn an_empty_node_founds_nothing_beside_a_cluster() {
+fn an_empty_node_bootstraps_nothing_beside_a_cluster() {
     let cluster = nodes().start(3);
     let refused = cluster.stranger(4).try_start().expect_err("it is no member");
     assert!(refused.output.contains("is empty and not a member"), "{}", refused.output);
@@ -41,8 +41,8 @@ fn a_directory_of_another_node_is_refused() {
     assert!(refused.output.contains("has the files of node 1"), "{}", refused.output);
 }
 
-/// The founders of a cluster of two, not started.
-fn two_founders() -> [Builder; 2] {
+/// The initial members of a cluster of two, not started.
+fn two_initial_members() -> [Builder; 2] {
     let ports = free_ports(2);
     let peers = format!("1={},2={}", ports[0], ports[1]);
     [1, 2].map(|id| {
@@ -59,7 +59,7 @@ fn waits_for(client: &mut Client) -> String {
 
 #[test]
 fn a_node_that_waits_for_others_answers_probes_and_says_what_it_waits_for() {
-    let [first, second] = two_founders();
+    let [first, second] = two_initial_members();
     let mut first = first.begin();
     let mut client = first.client();
     assert_eq!(client.get("/livez").status, 200);
@@ -101,7 +101,7 @@ fn a_node_that_waits_for_others_answers_probes_and_says_what_it_waits_for() {
 
 #[test]
 fn a_node_that_waits_stops_when_it_is_asked_to() {
-    let [first, _] = two_founders();
+    let [first, _] = two_initial_members();
     let mut first = first.begin();
     first.begin_stop();
     let status = first.finish_stop(Duration::from_secs(60));
@@ -109,7 +109,7 @@ fn a_node_that_waits_stops_when_it_is_asked_to() {
 }
 
 #[test]
-fn a_founder_warns_if_its_own_name_is_a_loopback_address() {
+fn an_initial_member_warns_if_its_own_name_is_a_loopback_address() {
     let dir = tempfile::tempdir().expect("a directory");
     let ports = free_ports(2);
     let peers = format!("1={}.test:{},2={}", ports[0].ip(), ports[0].port(), ports[1]);
@@ -139,7 +139,7 @@ fn the_status_for_systemd_follows_the_quorum_and_the_watchdog_does_not() {
             }
         });
     };
-    let [first, second] = two_founders();
+    let [first, second] = two_initial_members();
     let mut second = second.begin();
     let first = first.env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", Path::new("1000000"));
     let _first = first.begin();

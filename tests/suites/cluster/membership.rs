@@ -79,7 +79,7 @@ fn one_node_grows_into_three_by_the_wish_of_the_new_ones() {
     }
     let refused = client.post("/v1/acquire-lock", &ask("s", "a", 1_000));
     refused.problem(400, "invalid_request");
-    // The cluster survives without its founder.
+    // The cluster survives without its initial member.
     let mut first = first;
     first.kill9();
     let mut others = Roaming::new(grown.iter().map(Server::addr).collect::<Vec<_>>());

@@ -38,7 +38,8 @@ impl Site {
             nodes = nodes.flag("--cluster-key-file", key.display());
         }
         let cluster = nodes.start(3);
-        let address = |founder: &str| founder.split_once('=').expect("ID=ADDRESS").1.to_owned();
+        let address =
+            |initial_member: &str| initial_member.split_once('=').expect("ID=ADDRESS").1.to_owned();
         let peers = cluster.peers().split(',').map(address).collect();
         let listens = free_ports(3).iter().map(ToString::to_string).collect();
         let mut site = Self { cluster, naming, peers, listens, _key: dir };
@@ -53,10 +54,10 @@ impl Site {
     }
 
     fn set_flags(&mut self) {
-        let founders = (1..).zip(&self.peers).map(|(id, address)| format!("{id}={address}"));
+        let initial_members = (1..).zip(&self.peers).map(|(id, address)| format!("{id}={address}"));
         let urls = self.listens.iter().map(|address| format!("http://{address}"));
-        let (founders, join): (Vec<String>, Vec<String>) = match self.naming {
-            Naming::Peers => (founders.collect(), Vec::new()),
+        let (initial_members, join): (Vec<String>, Vec<String>) = match self.naming {
+            Naming::Peers => (initial_members.collect(), Vec::new()),
             Naming::JoinByUrl => (Vec::new(), urls.collect()),
             Naming::JoinByPeerAddress | Naming::AutomaticIds => (Vec::new(), self.peers.clone()),
         };
@@ -64,7 +65,7 @@ impl Site {
             let node = self.cluster.node_mut(id);
             node.set_flag("--listen", &self.listens[id as usize - 1]);
             node.set_flag("--peer-listen", &self.peers[id as usize - 1]);
-            node.set_flag("--peers", founders.join(","));
+            node.set_flag("--peers", initial_members.join(","));
             node.set_flag("--join", join.join(","));
             if self.naming == Naming::AutomaticIds {
                 node.set_flag("--node-id", "auto");

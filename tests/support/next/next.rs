@@ -45,7 +45,7 @@ async fn propose(node: Node) {
         tokio::time::sleep(Duration::from_millis(20)).await;
         let says = match node.propose_version(NEXT).await {
             Ok(()) => "a newer command was applied",
-            Err(Failure::AboveLevel { .. }) => "a newer command was held back",
+            Err(Failure::CommandVersionTooLow { .. }) => "a newer command was held back",
             // It does not lead, or is stopping.
             Err(_) => continue,
         };

@@ -45,9 +45,9 @@ pub(super) fn charts(gate: &Gate, zone: &Zone) -> String {
         let (kind, unit, window) = (Kind::Lines, Unit::Plain, &gate.window);
         Chart { id, title, note, kind, unit, window, zone, series, empty: "No data yet" }.draw()
     };
-    let seats =
+    let lines =
         vec![series("Limit", |it| it.limit as f64), series("In flight", |it| it.in_flight as f64)];
     let gradient = vec![series("Relative speed", |it| it.gradient)];
-    chart("seats", "Limit and in flight", "Acquires", seats)
+    chart("seats", "Limit and in flight", "Acquires", lines)
         + &chart("gradient", "Relative speed", "Below 1, acquires queue", gradient)
 }

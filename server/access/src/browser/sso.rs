@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 const COOKIE: &str = "-sso";
 /// Time for a password and a second factor.
 const SIGN_IN_WITHIN_MS: u64 = 10 * 60_000;
-/// Each holds a seat for pages while it waits for the provider, and the other pages need theirs.
+/// Each counts as a page while it waits for the provider, and the other pages need room too.
 /// One source gets half of them.
 const AT_ONCE_MAX: usize = 8;
 /// A longer return address would not fit into the cookie.
@@ -35,21 +35,21 @@ const KEYS_CHECKED_EVERY: Duration = Duration::from_millis(200);
 pub(crate) struct Sso {
     provider: Provider,
     /// The source of each sign-in that waits for the provider.
-    seats: Mutex<Vec<Option<IpAddr>>>,
+    in_flight: Mutex<Vec<Option<IpAddr>>>,
     /// The states of the last sign-ins. The provider refuses a used code at any other node.
     finished: Mutex<VecDeque<String>>,
 }
 
-struct Seat<'a> {
+struct InFlight<'a> {
     sso: &'a Sso,
     source: Option<IpAddr>,
 }
 
-impl Drop for Seat<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        let mut seats = self.sso.seats.lock();
-        if let Some(at) = seats.iter().position(|other| *other == self.source) {
-            seats.swap_remove(at);
+        let mut in_flight = self.sso.in_flight.lock();
+        if let Some(at) = in_flight.iter().position(|other| *other == self.source) {
+            in_flight.swap_remove(at);
         }
     }
 }
@@ -75,7 +75,7 @@ impl Sso {
     pub(crate) fn new(settings: Oidc) -> Self {
         Self {
             provider: Provider::new(settings),
-            seats: Mutex::default(),
+            in_flight: Mutex::default(),
             finished: Mutex::default(),
         }
     }
@@ -112,7 +112,7 @@ impl Access {
         browser: &Browser,
         next: &str,
     ) -> Result<Onward, Denied> {
-        let (sso, _seat) = self.sso_seat(source)?;
+        let (sso, _in_flight) = self.enter_sso(source)?;
         let redirect_url = RedirectUrl::new(self.redirect_url(browser).unwrap_or_default())
             .map_err(|_| {
                 refuse(
@@ -139,7 +139,7 @@ impl Access {
         state: &str,
         answer: Result<&str, &str>,
     ) -> Result<Onward, Denied> {
-        let (sso, _seat) = self.sso_seat(source)?;
+        let (sso, _in_flight) = self.enter_sso(source)?;
         let Begun { challenge, next, .. } = self.begun(browser, state)?;
         let code = answer.map_err(|error| {
             let cure = "Check --oidc-scopes, and that the provider lets you use this application";
@@ -162,20 +162,20 @@ impl Access {
         Ok(Onward { to: next, cookies: vec![session, self.cookie(COOKIE).remove()] })
     }
 
-    fn sso_seat(&self, source: Option<IpAddr>) -> Result<(&Sso, Seat<'_>), Denied> {
+    fn enter_sso(&self, source: Option<IpAddr>) -> Result<(&Sso, InFlight<'_>), Denied> {
         let sso = self.sso.as_ref().ok_or_else(|| {
             refuse("single sign-on is not configured: this node has no --oidc-issuer")
         })?;
-        let mut seats = sso.seats.lock();
-        let own = seats.iter().filter(|other| **other == source).count();
-        if seats.len() >= AT_ONCE_MAX || own >= AT_ONCE_MAX / 2 {
+        let mut in_flight = sso.in_flight.lock();
+        let own = in_flight.iter().filter(|other| **other == source).count();
+        if in_flight.len() >= AT_ONCE_MAX || own >= AT_ONCE_MAX / 2 {
             return Err(unusable(format!(
                 "{} other sign-ins are already waiting for its response",
-                seats.len()
+                in_flight.len()
             )));
         }
-        seats.push(source);
-        Ok((sso, Seat { sso, source }))
+        in_flight.push(source);
+        Ok((sso, InFlight { sso, source }))
     }
 
     /// Only the browser that began a sign-in can finish it.

@@ -35,7 +35,7 @@ impl Access {
         let is_of_further_issuer =
             stored.credential.issuer.as_deref().is_some_and(|it| Some(it) != settings.jwt_issuer());
         if is_of_further_issuer || wanted.replace.is_some() || !wanted.claims.is_empty() {
-            self.node.check_level(Command::FIFTH)?;
+            self.node.check_command_version(Command::FIFTH)?;
         }
         let mut credential = stored.credential.clone();
         let audit = audit(caller.operator(reason), action, &credential);

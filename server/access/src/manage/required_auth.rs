@@ -59,7 +59,7 @@ impl Access {
     pub async fn close_if_due(&self) -> Result<(), ApiError> {
         let seen = self.credentials();
         let may_change = self.settings.auth == AuthMode::Required || seen.reopened_ms.is_some();
-        if seen.is_closed || !may_change || self.check_level().is_err() {
+        if seen.is_closed || !may_change || self.check_principals_allowed().is_err() {
             return Ok(());
         }
         let modes: Vec<_> = self.members().await.into_iter().map(|it| Some(it?.auth)).collect();

@@ -1,7 +1,7 @@
 //! A fence over any storage of rows.
 
 use super::counts::Counts;
-use super::lanes::{Aim, Call, Job, Lanes, Next, Pass, Seat, Wait, slow};
+use super::lanes::{Aim, Call, Job, LaneUser, Lanes, Next, Pass, Wait, slow};
 use super::options::{Options, Stats};
 use super::refused::{Refused, StorageFault};
 use super::row::{self, Row};
@@ -87,12 +87,12 @@ impl<S: Store> Engine<S> {
         aim: Aim,
     ) -> Result<(Pass, Option<u64>), Refused> {
         row::check(resource, token)?;
-        let seat = self.lanes.seat(resource)?;
-        if !seat.is_loaded() {
-            seat.loaded(self.store.load(resource).await.map_err(Refused::Storage)?);
+        let user = self.lanes.enter(resource)?;
+        if !user.is_loaded() {
+            user.loaded(self.store.load(resource).await.map_err(Refused::Storage)?);
         }
         let mut call = Call::new(token, aim);
-        let notify = seat.changed();
+        let notify = user.changed();
         // Starts at the first wait, so that a slow disk does not use up `wait_max`.
         let mut since = None;
         loop {
@@ -101,7 +101,7 @@ impl<S: Store> Engine<S> {
             if let Some(fault) = self.store.failed() {
                 return Err(Refused::Storage(fault));
             }
-            match seat.look(&mut call)? {
+            match user.look(&mut call)? {
                 Next::Done(pass, mark) => {
                     mark.into_iter().for_each(|job| self.store.submit(job));
                     return Ok((pass, call.before.unwrap_or(Some(token))));
@@ -116,7 +116,7 @@ impl<S: Store> Engine<S> {
                 }
                 Next::Wait(wait) => {
                     let since = *since.get_or_insert_with(Instant::now);
-                    self.wait(&seat, &call, wait, since, changed).await?;
+                    self.wait(&user, &call, wait, since, changed).await?;
                 }
             }
         }
@@ -125,7 +125,7 @@ impl<S: Store> Engine<S> {
     /// Waits for a change in the lane or for a deadline.
     async fn wait(
         &self,
-        seat: &Seat,
+        user: &LaneUser,
         call: &Call,
         wait: Wait,
         since: Instant,
@@ -138,7 +138,7 @@ impl<S: Store> Engine<S> {
         let deadline = since.checked_add(patience);
         let hold = if let Wait::Hold(until) = wait { Some(until) } else { None };
         if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
-            return Err(seat.too_long(call, wait));
+            return Err(user.too_long(call, wait));
         }
         match deadline.into_iter().chain(hold).min() {
             // The next iteration detects a timeout.

@@ -51,7 +51,7 @@ struct LaneTable {
 #[derive(Debug, Default)]
 struct Lane {
     /// Reference count: calls, passes and pending changes.
-    seats: usize,
+    users: usize,
     /// The last durable row; `None` until loaded.
     row: Option<Row>,
     /// Passes, by token.
@@ -123,8 +123,8 @@ impl Lanes {
         &self.counts
     }
 
-    /// A seat in the lane of a resource.
-    pub(super) fn seat(self: &Arc<Self>, resource: &str) -> Result<Seat, Refused> {
+    /// Enters the lane of a resource.
+    pub(super) fn enter(self: &Arc<Self>, resource: &str) -> Result<LaneUser, Refused> {
         let mut state = self.state.lock();
         if state.closed {
             return Err(closed());
@@ -134,9 +134,9 @@ impl Lanes {
             None => Arc::from(resource),
         };
         let lane = state.lanes.entry(Arc::clone(&resource)).or_default();
-        lane.seats += 1;
+        lane.users += 1;
         let changed = Arc::clone(&lane.changed);
-        Ok(Seat { lanes: Arc::clone(self), resource, changed })
+        Ok(LaneUser { lanes: Arc::clone(self), resource, changed })
     }
 
     /// T_max of a lane, where it is in memory.
@@ -190,24 +190,24 @@ impl LaneTable {
 
 /// A counted reference to a lane.
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct LaneUser {
     lanes: Arc<Lanes>,
     resource: Arc<str>,
     changed: Arc<Notify>,
 }
 
-impl Seat {
+impl LaneUser {
     pub(super) fn changed(&self) -> Arc<Notify> {
         Arc::clone(&self.changed)
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut Lane) -> T) -> T {
         let mut state = self.lanes.state.lock();
-        // A seat keeps its lane, so there always is one.
+        // A user keeps its lane, so there always is one.
         change(state.lanes.entry(Arc::clone(&self.resource)).or_default())
     }
 
-    /// The caller must have incremented `seats`.
+    /// The caller must have incremented `users`.
     fn copied(&self) -> Self {
         let (lanes, changed) = (Arc::clone(&self.lanes), Arc::clone(&self.changed));
         Self { lanes, resource: Arc::clone(&self.resource), changed }
@@ -244,17 +244,17 @@ impl Seat {
                 let older = !change.clear;
                 self.permit(call, if older { Queue::Older } else { Queue::Record })?;
                 lane.pending.push(change.token);
-                lane.seats += 1;
+                lane.users += 1;
                 let (answer, reply) = oneshot::channel();
-                Ok(Next::Store(Job { seat: self.copied(), change, answer: Some(answer) }, reply))
+                Ok(Next::Store(Job { user: self.copied(), change, answer: Some(answer) }, reply))
             }
             Step::Enter { mark } => {
                 *lane.in_flight.entry(call.token).or_default() += 1;
-                lane.seats += 1 + usize::from(mark);
+                lane.users += 1 + usize::from(mark);
                 state.passes += 1;
                 let change = Change { token: call.token, clear: true, use_up: false };
-                let job = mark.then(|| Job { seat: self.copied(), change, answer: None });
-                Ok(Next::Done(Pass { seat: self.copied(), token: call.token }, job))
+                let job = mark.then(|| Job { user: self.copied(), change, answer: None });
+                Ok(Next::Done(Pass { user: self.copied(), token: call.token }, job))
             }
         }
     }
@@ -291,12 +291,12 @@ pub(super) fn slow() -> Refused {
     Refused::Storage(StorageFault::plain("the storage of the fence did not answer in time"))
 }
 
-impl Drop for Seat {
+impl Drop for LaneUser {
     fn drop(&mut self) {
         let mut state = self.lanes.state.lock();
         if let Some(lane) = state.lanes.get_mut(&self.resource) {
-            lane.seats -= 1;
-            if lane.seats == 0 {
+            lane.users -= 1;
+            if lane.users == 0 {
                 state.lanes.remove(&self.resource);
             }
         }
@@ -351,7 +351,7 @@ impl Lane {
 /// A pending change. It updates its lane even if the call is gone. Dropping it fails the call.
 #[derive(Debug)]
 pub(super) struct Job {
-    seat: Seat,
+    user: LaneUser,
     pub(super) change: Change,
     answer: Option<oneshot::Sender<StoreReply>>,
 }
@@ -361,7 +361,7 @@ pub(super) type Outcome = Result<Result<(Row, Row), (Rejection, Row)>, StorageFa
 
 impl Job {
     pub(super) fn resource(&self) -> &Arc<str> {
-        &self.seat.resource
+        &self.user.resource
     }
 
     /// The change is durable, or will never be made.
@@ -376,7 +376,7 @@ impl Job {
             Err(_) => None,
         };
         let answer = self.answer.take();
-        self.seat.with(|lane| {
+        self.user.with(|lane| {
             learned.into_iter().for_each(|row| lane.learn(row));
             if answer.is_some()
                 && let Some(at) = lane.pending.iter().position(|pending| *pending == token)
@@ -387,7 +387,7 @@ impl Job {
         });
         let reply = match outcome {
             Ok(Ok((before, _))) => Ok(before),
-            Ok(Err((rejection, _))) => Err(rejection.refused(&self.seat.resource, token)),
+            Ok(Err((rejection, _))) => Err(rejection.refused(&self.user.resource, token)),
             Err(fault) => Err(Refused::Storage(fault)),
         };
         // The caller may be gone.
@@ -411,7 +411,7 @@ impl Drop for Job {
 #[derive(Debug)]
 #[must_use = "the write counts as over once this is dropped"]
 pub struct Pass {
-    seat: Seat,
+    user: LaneUser,
     token: u64,
 }
 
@@ -419,7 +419,7 @@ impl Pass {
     /// The resource of the write.
     #[must_use]
     pub fn resource(&self) -> &str {
-        &self.seat.resource
+        &self.user.resource
     }
 
     /// The token that it is written under.
@@ -431,9 +431,9 @@ impl Pass {
 
 impl Drop for Pass {
     fn drop(&mut self) {
-        let mut state = self.seat.lanes.state.lock();
+        let mut state = self.user.lanes.state.lock();
         state.passes -= 1;
-        let Some(lane) = state.lanes.get_mut(&self.seat.resource) else { return };
+        let Some(lane) = state.lanes.get_mut(&self.user.resource) else { return };
         if let Some(count) = lane.in_flight.get_mut(&self.token) {
             *count -= 1;
             if *count == 0 {

@@ -44,8 +44,8 @@ fn membership(error: &MembershipError) -> Problem<'static> {
         E::NotEmpty { .. } => conflict("not_empty"),
         E::IdRetired { .. } => conflict("id_retired").with_field("id"),
         E::IdTaken { .. } => conflict("id_taken").with_field("id"),
-        E::Founded { .. } => conflict("founded"),
-        E::NoFounder { .. } => conflict("no_founder"),
+        E::Bootstrapped { .. } => conflict("founded"),
+        E::CannotBootstrap { .. } => conflict("no_founder"),
         E::NoMove { .. } => conflict("no_move"),
         E::OriginalAnswers { .. } => conflict("original_answers"),
         E::Advertises { .. } => conflict("advertises").with_field("peer_addr"),
@@ -80,7 +80,7 @@ fn transfer(error: &TransferError) -> Problem<'static> {
 }
 
 /// The target of a transfer can run fewer policies than the leader.
-pub fn unfit(id: u64, why: &str) -> Problem<'static> {
+pub fn lacks_policy(id: u64, why: &str) -> Problem<'static> {
     let detail = format!("node {id} cannot run every policy that the leader runs: {why}");
     conflict("policy", &detail).with_field("to")
 }
@@ -115,8 +115,8 @@ mod tests {
             (E::NotEmpty { address: address(), id }, "not_empty", None),
             (E::IdRetired { id }, "id_retired", Some("id")),
             (E::IdTaken { id, address: address() }, "id_taken", Some("id")),
-            (E::Founded { address: address() }, "founded", None),
-            (E::NoFounder { why: cause() }, "no_founder", None),
+            (E::Bootstrapped { address: address() }, "founded", None),
+            (E::CannotBootstrap { why: cause() }, "no_founder", None),
             (E::NoMove { why: cause() }, "no_move", None),
             (E::OriginalAnswers { address: address(), sign: cause() }, "original_answers", None),
             (

@@ -76,12 +76,12 @@ fn unspread(failure: Failure) -> Problem<'static> {
             Code::NotReady,
             "the node is not ready to grant locks yet: its token floor is not in force",
         ),
-        Failure::AboveLevel { needs, level } => Problem::new(
+        Failure::CommandVersionTooLow { needs, command_version } => Problem::new(
             503,
             Code::NotReady,
             format!(
                 "this request needs command version {needs} (the format of Raft log entries), \
-                     but the cluster is at {level} until all of its members are upgraded and run \
+                     but the cluster is at {command_version} until all of its members are upgraded and run \
                      without --command-version-max"
             ),
         )
@@ -179,11 +179,11 @@ fn refused(refusal: Refusal) -> Problem<'static> {
             Code::NotFound,
             "no such acquire request is waiting for a lock: its wait has ended, or never began",
         ),
-        Refusal::OnHold { hold_ms } => {
+        Refusal::GrantsPaused { pause_ms } => {
             let detail = "the service was restored from a backup, or may have lost the end of its \
                 Raft log; grants are paused until all earlier leases must have expired, unless an \
                 operator runs `leasehold cluster lift-hold`";
-            Problem::new(503, Code::NotReady, detail).with_retry_after_ms(hold_ms.max(50))
+            Problem::new(503, Code::NotReady, detail).with_retry_after_ms(pause_ms.max(50))
         }
         // The term changed before the command was applied, so it had no effect.
         Refusal::Void => no_leader("the leader changed; nothing was done"),
@@ -284,7 +284,7 @@ fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
         ),
         Bound::CatalogKeys => ("capacity", "chunks of policies and bindings are stored", None),
         Bound::CatalogBytes => ("capacity", "bytes of policies and bindings are stored", None),
-        // No wait helps: an operator has to found a new cluster.
+        // No wait helps: an operator has to bootstrap a new cluster.
         Bound::Tokens => (
             "capacity",
             "fencing tokens have been issued, and the token counter cannot go higher",

@@ -74,7 +74,12 @@ fn what_the_node_cannot_decide() {
     check(Failure::ShuttingDown, 503, Code::ShuttingDown, soon);
     let later = "{retry_after_ms:5000}";
     check(Failure::StorageFull, 503, Code::StorageFull, later);
-    check(Failure::AboveLevel { needs: 2, level: 1 }, 503, Code::NotReady, later);
+    check(
+        Failure::CommandVersionTooLow { needs: 2, command_version: 1 },
+        503,
+        Code::NotReady,
+        later,
+    );
     check(Failure::DeadlinePassed, 503, Code::Overloaded, "{reason:timeout,retry_after_ms:250}");
     check(Failure::AnswerTooLarge, 400, Code::InvalidRequest, "{field:limit}");
     check(Failure::Internal("disk".into()), 500, Code::Internal, "{}");
@@ -241,7 +246,7 @@ fn a_request_that_does_not_fit() {
         (Refusal::NotOwner, 403, Code::Forbidden, "{field:lease_id}"),
         (Refusal::RequestReused, 422, Code::RequestIdReused, "{field:request_id}"),
         (Refusal::NotWaiting, 404, Code::NotFound, "{}"),
-        (Refusal::OnHold { hold_ms: 900 }, 503, Code::NotReady, "{retry_after_ms:900}"),
+        (Refusal::GrantsPaused { pause_ms: 900 }, 503, Code::NotReady, "{retry_after_ms:900}"),
         (Refusal::Void, 503, Code::NoLeader, "{retry_after_ms:250}"),
     ];
     for (refusal, status, code, expected) in refusals {

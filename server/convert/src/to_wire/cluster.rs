@@ -40,7 +40,7 @@ fn node(view: &NodeView) -> api::ClusterNode<'_> {
     shape.clock_ahead_ms = view.clock_ahead_ms;
     shape.waits_for = status.and_then(|status| status.waits_for.as_deref()).map(Into::into);
     shape.unreachable = view.unreachable.as_deref().map(Into::into);
-    shape.unfit = view.unfit.map(Into::into);
+    shape.unfit = view.unhealthy.map(Into::into);
     shape
 }
 

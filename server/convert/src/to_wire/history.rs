@@ -165,7 +165,7 @@ pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
         Action::ChangeCatalog { target, .. } | Action::RefuseCatalog { target, .. } => {
             (owned(target), None)
         }
-        Action::Hold { .. } | Action::LiftHold => ("cluster".into(), None),
+        Action::PauseGrants { .. } | Action::ResumeGrants => ("cluster".into(), None),
         Action::ChangeCluster { change, .. } => (changed_node(*change).into(), None),
     };
     api::AuditRecord {

@@ -72,8 +72,9 @@ pub struct Acquire {
     pub priority: u8,
     /// The longest TTL that the policies allow on this grant, in milliseconds.
     ///
-    /// From level 3 on, a single lease is shortened to it unless it is below the shortest TTL. Any
-    /// other lease above it is refused. With [`Self::REPEAT_ONLY`], only a repeat succeeds.
+    /// From command version 3 on, a single lease is shortened to it unless it is below the shortest
+    /// TTL. Any other lease above it is refused. With [`Self::REPEAT_ONLY`], only a repeat
+    /// succeeds.
     pub ttl_cap_ms: Option<u64>,
     /// The verdicts of the policies.
     pub policies: Option<Arc<[PolicyVerdict]>>,

@@ -125,8 +125,8 @@ pub enum Command {
     },
     /// Replaces the limits.
     SetLimits(Box<Limits>),
-    /// Founds the cluster, once.
-    Found {
+    /// Bootstraps the cluster, once.
+    Bootstrap {
         /// The cluster's id.
         cluster: ClusterId,
         /// The limits that it starts with.
@@ -140,12 +140,12 @@ pub enum Command {
         tokens: Vec<Token>,
     },
     /// Allows commands up to a version that every member supports.
-    RaiseLevel {
-        /// The new level. The level never falls.
+    RaiseCommandVersion {
+        /// The new command version. The command version never falls.
         to: u16,
     },
-    /// Ends a hold: by the leader's clock, every earlier grant has expired.
-    EndHold {
+    /// Ends a grant pause: by the leader's clock, every earlier grant has expired.
+    EndGrantPause {
         /// The term of the decision.
         term: u64,
     },

@@ -71,14 +71,14 @@ pub enum Action {
         target: Arc<str>,
     },
     /// Makes going on safe after the end of the log may have been lost; see [`crate::restore`].
-    Hold {
+    PauseGrants {
         /// Every new token is above this.
         floor: u64,
         /// The longest TTL that the lost entries may have granted, in milliseconds.
         ttl_ms: u64,
     },
-    /// Ends a hold early.
-    LiftHold,
+    /// Ends a grant pause early.
+    ResumeGrants,
     /// Records a change of the catalog that was refused.
     RefuseCatalog {
         /// The name of the action in the API.

@@ -10,7 +10,7 @@ pub struct PolicyVerdict {
     pub name: Arc<str>,
     /// The policy's version.
     pub version: Arc<str>,
-    /// `allow`, `adjust`, ... From level 4 on, lines may follow: see [`Self::annotated`].
+    /// `allow`, `adjust`, ... From command version 4 on, lines may follow: see [`Self::annotated`].
     pub verdict: Arc<str>,
 }
 

@@ -11,8 +11,8 @@ impl Command {
     pub const SECOND: u16 = 2;
     /// Adds the catalog, and shortens a single lease to its cap.
     pub const THIRD: u16 = 3;
-    /// Adds [`Action::Hold`], [`Action::LiftHold`], [`Action::RefuseCatalog`], [`LeftHow::Denied`] and
-    /// the shares of domains.
+    /// Adds [`Action::PauseGrants`], [`Action::ResumeGrants`], [`Action::RefuseCatalog`],
+    /// [`LeftHow::Denied`] and the shares of domains.
     pub const FOURTH: u16 = 4;
     /// Adds [`Acquire::permits`](super::Acquire::permits).
     pub const FIFTH: u16 = 5;
@@ -21,11 +21,11 @@ impl Command {
 
     /// Drops display-only fields that are too new for `level`, so that a cluster keeps granting
     /// during an upgrade.
-    pub fn fit_to_level(&mut self, level: u16) {
+    pub fn fit_to_version(&mut self, command_version: u16) {
         match self {
-            Self::Acquire(request) if level < Self::SECOND => request.address = None,
-            Self::OpenLease(request) if level < Self::SECOND => request.address = None,
-            Self::Leave { how: how @ LeftHow::Denied, .. } if level < Self::FOURTH => {
+            Self::Acquire(request) if command_version < Self::SECOND => request.address = None,
+            Self::OpenLease(request) if command_version < Self::SECOND => request.address = None,
+            Self::Leave { how: how @ LeftHow::Denied, .. } if command_version < Self::FOURTH => {
                 *how = LeftHow::TimedOut;
             }
             _ => {}
@@ -39,13 +39,13 @@ impl Command {
     #[must_use]
     pub fn version(&self) -> u16 {
         match self {
-            Self::RaiseLevel { to } => *to,
+            Self::RaiseCommandVersion { to } => *to,
             Self::WriteCatalog(_) => Self::THIRD,
             Self::Leave { how: LeftHow::Denied, .. } => Self::FOURTH,
             Self::Administer(order) => match order.action {
-                Action::Hold { .. } | Action::LiftHold | Action::RefuseCatalog { .. } => {
-                    Self::FOURTH
-                }
+                Action::PauseGrants { .. }
+                | Action::ResumeGrants
+                | Action::RefuseCatalog { .. } => Self::FOURTH,
                 Action::SetDomain { limits: Some(limits), .. } if limits.share.is_set() => {
                     Self::FOURTH
                 }
@@ -73,10 +73,10 @@ impl Command {
             | Self::Leave { .. }
             | Self::Continue { .. }
             | Self::Trim { .. }
-            | Self::Found { .. }
+            | Self::Bootstrap { .. }
             | Self::SetLimits(_)
             | Self::ConfirmEnded { .. }
-            | Self::EndHold { .. } => Self::FIRST,
+            | Self::EndGrantPause { .. } => Self::FIRST,
         }
     }
 }

@@ -128,7 +128,7 @@ impl Naive {
                 self.check_new_lease(lease, ttl_ms)?;
                 room(Bound::Leases, self.leases.len() as u64, limits.leases_max)?;
                 // The least that it can be shortened to.
-                if self.level >= 3 { limits.ttl_min_ms.max(1) } else { ttl_ms }
+                if self.command_version >= 3 { limits.ttl_min_ms.max(1) } else { ttl_ms }
             }
             Basis::Explicit { lease: id } => {
                 let lease = self.living(id)?;

@@ -17,7 +17,7 @@ impl Naive {
     pub(super) fn grant_ended(&mut self, grant: &Arc<Grant>, how: EndedHow) {
         self.grants.retain(|one| one.token != grant.token);
         let lease = self.leases.get_mut(&grant.lease).expect("a grant stands on a lease");
-        let lease_metadata = lease.metadata.clone().filter(|_| self.level >= 2);
+        let lease_metadata = lease.metadata.clone().filter(|_| self.command_version >= 2);
         if lease.single {
             self.leases.remove(&grant.lease);
         } else if lease.ending.is_none() && matches!(how, EndedHow::Forced | EndedHow::PassedOn) {
@@ -237,7 +237,9 @@ impl Naive {
                 self.set_domain(domain, *limits, *expected)
             }
             Action::ChangeCluster { .. } | Action::ChangeCatalog { .. } => DONE,
-            Action::Hold { .. } | Action::LiftHold => unreachable!("histories have no hold"),
+            Action::PauseGrants { .. } | Action::ResumeGrants => {
+                unreachable!("histories have no hold")
+            }
             Action::RefuseCatalog { .. } => unreachable!("histories refuse no change"),
         };
         let result = match &done {

@@ -30,7 +30,7 @@ impl PolicyStore {
     }
 
     /// Hands over whenever this node leads and another can do better. It never returns.
-    pub(crate) async fn keep_fit(&self) {
+    pub(crate) async fn keep_able_leader(&self) {
         let mut seen_before = false;
         loop {
             tokio::time::sleep(LOOK_AGAIN).await;
@@ -82,7 +82,7 @@ impl PolicyStore {
         let other = best(&voters, &own).filter(|_| to.is_none());
         other
             .map(|(voter, _)| Some(voter.id))
-            .ok_or_else(|| problem::cluster::unfit(id, why).into())
+            .ok_or_else(|| problem::cluster::lacks_policy(id, why).into())
     }
 
     fn own_lacks(&self) -> Lacks {
@@ -118,7 +118,7 @@ fn best<'a>(voters: &'a [(NodeView, Lacks)], own: &Lacks) -> Option<&'a (NodeVie
     let able = voters.iter().filter(|(voter, lacks)| {
         let serves =
             voter.status.as_ref().is_some_and(|it| it.waits_for.is_none() && !it.storage_full);
-        serves && voter.unfit.is_none() && beyond(lacks, own).is_none()
+        serves && voter.unhealthy.is_none() && beyond(lacks, own).is_none()
     });
     able.min_by_key(|(voter, lacks)| (lacks.len(), Reverse(voter.log_index)))
 }
@@ -144,7 +144,7 @@ mod tests {
             voter(3, Some(NodeStatus { storage_full: true, ..well.clone() }), ""),
             voter(4, Some(NodeStatus { waits_for: Some("its log".into()), ..well.clone() }), ""),
             voter(5, None, ""),
-            (NodeView { id: 9, unfit: Some("its disk hangs"), ..view.clone() }, lacks("")),
+            (NodeView { id: 9, unhealthy: Some("its disk hangs"), ..view.clone() }, lacks("")),
             voter(6, Some(well.clone()), "c"),
         ];
         assert_eq!(strictly_best(&voters, &own), None);

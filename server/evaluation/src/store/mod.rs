@@ -83,7 +83,7 @@ impl PolicyStore {
     pub async fn run(self: &Arc<Self>) {
         tokio::select! {
             () = self.follow() => {}
-            () = self.keep_fit() => {}
+            () = self.keep_able_leader() => {}
         }
     }
 
@@ -209,7 +209,7 @@ impl PolicyStore {
         self: &Arc<Self>,
         bytes: Bytes,
     ) -> Result<Result<Arc<Policy>, Rejection>, ApiError> {
-        self.node.check_catalog_level()?;
+        self.node.check_catalog_supported()?;
         let (host, pass) = (Arc::clone(self), self.uploads.enter().await?);
         pass.run(move || host.engine.load(&bytes)).await
     }

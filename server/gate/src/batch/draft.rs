@@ -12,7 +12,7 @@ const BYTES_MAX: usize = 192 << 10;
 #[derive(Default)]
 pub(super) struct Limits {
     pub(super) commands: usize,
-    pub(super) ends: usize,
+    pub(super) releases: usize,
     pub(super) requests: usize,
     /// These count as `requests` too.
     pub(super) flood_requests: usize,
@@ -22,7 +22,7 @@ pub(super) struct Limits {
 pub(super) struct Draft {
     pub(super) limits: Limits,
     bytes: usize,
-    /// Ends and background commands.
+    /// Releases and background commands.
     pub(super) others: usize,
     pub(super) requests: usize,
     pub(super) flood_requests: usize,

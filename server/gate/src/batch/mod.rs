@@ -1,6 +1,6 @@
 //! Cuts batches from the queues.
 //!
-//! A batch takes *ends* (releases and cancellations) first, because they free locks. Background
+//! A batch takes *releases* first, with cancellations, because they free locks. Background
 //! commands such as expiries follow, and then requests, by weighted round robin over the domains.
 
 mod draft;
@@ -8,7 +8,7 @@ mod settle;
 mod sizing;
 
 use crate::cost::{STALE_AFTER, size};
-use crate::domains::{Pick, Queued, Seats, Standing};
+use crate::domains::{InFlightByDomain, Pick, Queued, Standing};
 use crate::types::{Budget, Cut, Refusal, Work};
 use crate::{Flight, Gate};
 use draft::Draft;
@@ -34,20 +34,20 @@ impl<T: Work> Gate<T> {
 
         let is_probe = self.is_probe_due();
         let mut draft = Draft::new(self.batch_limits(is_probe, now));
-        let mut commands = self.take_ends_and_background(&mut draft);
+        let mut commands = self.take_releases_and_background(&mut draft);
         if is_probe {
             // A probe takes a flood's request only if it could otherwise be empty.
             let needed = usize::from(commands.is_empty());
             draft.limits.flood_requests = draft.limits.flood_requests.min(needed);
         }
         let mut late = Vec::new();
-        let seats = self.take_requests(&mut draft, &mut commands, &mut late, now);
+        let in_flight = self.take_requests(&mut draft, &mut commands, &mut late, now);
         self.spend_flood_credit(draft.flood_requests);
         refused.extend(self.refuse_late(late, now));
 
         self.ready_at = self.next_cut_at(&draft, now);
         if !commands.is_empty() {
-            self.start_flight(&draft, seats, is_probe, now);
+            self.start_flight(&draft, in_flight, is_probe, now);
         }
         Cut { number: self.batches, commands, refused }
     }
@@ -74,13 +74,13 @@ impl<T: Work> Gate<T> {
         refused
     }
 
-    fn take_ends_and_background(&mut self, draft: &mut Draft) -> Vec<T> {
+    fn take_releases_and_background(&mut self, draft: &mut Draft) -> Vec<T> {
         let clients_wait = self.queued() > self.background.len();
         let background_max = if clients_wait { 1 } else { BACKGROUND_MAX };
-        // Background commands get their room first, so that ends cannot starve them.
+        // Background commands get their room first, so that releases cannot starve them.
         let background = draft.take_from(&mut self.background, background_max);
-        let mut commands = draft.take_from(&mut self.ends, draft.limits.ends);
-        self.ends_cut += commands.len() as u64;
+        let mut commands = draft.take_from(&mut self.releases, draft.limits.releases);
+        self.releases_cut += commands.len() as u64;
         commands.extend(background);
         commands
     }
@@ -92,13 +92,13 @@ impl<T: Work> Gate<T> {
         commands: &mut Vec<T>,
         late: &mut Vec<T>,
         now: Instant,
-    ) -> Seats {
+    ) -> InFlightByDomain {
         let applied_at = now + self.expected_time(draft, now);
-        let ends_cut = self.ends_cut;
+        let releases_cut = self.releases_cut;
         let pick = |request: &Queued<T>, is_flood: bool| {
             if request.deadline.is_some_and(|deadline| deadline <= applied_at) {
                 Pick::Refuse
-            } else if request.ends_before > ends_cut {
+            } else if request.releases_before > releases_cut {
                 // It must follow an end that is still queued.
                 Pick::Skip
             } else {
@@ -143,14 +143,20 @@ impl<T: Work> Gate<T> {
         Some(now + Duration::from_secs_f64(rest.clamp(REST_SECONDS_MIN, REST_SECONDS_MAX)))
     }
 
-    fn start_flight(&mut self, draft: &Draft, seats: Seats, is_probe: bool, now: Instant) {
+    fn start_flight(
+        &mut self,
+        draft: &Draft,
+        in_flight: InFlightByDomain,
+        is_probe: bool,
+        now: Instant,
+    ) {
         self.batches += 1;
         self.probes = if is_probe { self.probes + 1 } else { 0 };
         self.flights.push_back(Flight {
             number: self.batches,
             cut: now,
             size: size(draft.requests, draft.others),
-            seats,
+            in_flight,
             waited: draft.mean_wait_seconds(),
             left_behind: self.domains.queued() > 0,
             is_probe,

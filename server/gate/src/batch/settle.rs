@@ -8,12 +8,12 @@ use std::time::Instant;
 const BATCHES_WITHOUT_BACKLOG: f64 = 2.0;
 
 impl<T: Work> Gate<T> {
-    /// Frees the seats of a batch. Only one that was `applied` says how fast the log is.
+    /// Ends the flight of a batch. Only one that was `applied` says how fast the log is.
     pub fn settle(&mut self, number: u64, applied: bool, now: Instant) {
         let index = self.flights.iter().position(|flight| flight.number == number);
         let Some(mut flight) = index.and_then(|index| self.flights.remove(index)) else { return };
-        let seats = std::mem::take(&mut flight.seats);
-        self.domains.free(seats);
+        let in_flight = std::mem::take(&mut flight.in_flight);
+        self.domains.free(in_flight);
         if applied && let Some(took) = self.own_seconds(&flight, now) {
             self.learn(&flight, took, now);
         }

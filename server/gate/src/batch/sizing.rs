@@ -5,14 +5,14 @@ use crate::cost::{COMMANDS_PER_REQUEST, NeighbourClass, Pace};
 use crate::{Gate, STRETCH};
 use std::time::Instant;
 
-/// The first probe may still carry the ends of a large batch. The second does not, so a third would
+/// The first probe may still carry the releases of a large batch. The second does not, so a third would
 /// teach nothing.
 const PROBES_MAX: u32 = 2;
 /// So many requests at once may be chance, and never count as the start of a flood.
 const HARMLESS_BURST: usize = 8;
 /// A quarter of a batch is reserved for requests, or a flood of releases would starve them.
 const RESERVE_DIVISOR: usize = 4;
-/// At the limit, requests and their ends get half each. Otherwise full batches of each kind would
+/// At the limit, requests and their releases get half each. Otherwise full batches of each kind would
 /// alternate, and some requests would wait twice as long.
 const RESERVE_DIVISOR_AT_LIMIT: usize = 2;
 
@@ -20,8 +20,9 @@ impl<T> Gate<T> {
     /// Marks new floods. The periodic review would find one only after its first long batches.
     pub(super) fn notice_onset(&mut self, now: Instant) {
         let model = self.cost.trusted();
-        let beside_calm = Pace::new(model, &self.settings, Some(NeighbourClass::Calm)).allowed;
-        let harmless = (beside_calm.min(model.largest) as usize).max(HARMLESS_BURST);
+        let beside_non_flooding =
+            Pace::new(model, &self.settings, Some(NeighbourClass::NonFlooding)).allowed;
+        let harmless = (beside_non_flooding.min(model.largest) as usize).max(HARMLESS_BURST);
         self.domains.notice_onset(harmless, self.pace(false).rate(), now);
     }
 
@@ -39,19 +40,19 @@ impl<T> Gate<T> {
         let has_just_refused = self.limited_at.is_some_and(|at| at >= self.last.cut);
         let is_at_limit = has_just_refused && self.is_limiting(now);
 
-        // Beside calm domains, a probe leaves out only the floods.
+        // Beside non-flooding domains, a probe leaves out only the floods.
         let is_single = is_probe && self.domains.beside().is_none();
         let commands = if is_single { 1 } else { self.settings.batch_max };
 
         let divisor = if is_at_limit { RESERVE_DIVISOR_AT_LIMIT } else { RESERVE_DIVISOR };
         let reserved = self.domains.queued().min(commands / divisor);
-        let ends_in_budget = (COMMANDS_PER_REQUEST * pace.allowed) as usize;
-        let ends = ends_in_budget.saturating_mul(stretch).clamp(1, commands - reserved);
+        let releases_in_budget = (COMMANDS_PER_REQUEST * pace.allowed) as usize;
+        let releases = releases_in_budget.saturating_mul(stretch).clamp(1, commands - reserved);
 
         let requests_in_budget = if is_at_limit { pace.requests } else { pace.allowed };
         let requests = (requests_in_budget as usize).max(1);
         let flood_requests = self.earn_flood_credit(now).min(requests);
-        Limits { commands, ends, requests: requests.saturating_mul(stretch), flood_requests }
+        Limits { commands, releases, requests: requests.saturating_mul(stretch), flood_requests }
     }
 
     /// Fills the floods' token bucket at their rate, and returns the whole requests in it.

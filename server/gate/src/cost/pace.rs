@@ -23,19 +23,19 @@ const DELAY_SHARE_MAX: f64 = 0.4;
 const SLOW_DISK_FIXED_COSTS: f64 = 10.0;
 /// Even then, one whole batch must fit into this share of `delay_max`.
 const SLOW_DISK_DELAY_SHARE: f64 = 0.8;
-/// A flood's budget beside calm domains. Their latency stays below twice its usual value.
-const BESIDE_CALM_FIXED_COSTS: f64 = 0.75;
+/// A flood's budget beside non-flooding domains. Their latency stays below twice its usual value.
+const BESIDE_NON_FLOODING_FIXED_COSTS: f64 = 0.75;
 /// On a very fast disk, a smaller budget would slow the flood for a gain that nobody notices.
-const BESIDE_CALM_SECONDS_MIN: f64 = 0.003;
+const BESIDE_NON_FLOODING_SECONDS_MIN: f64 = 0.003;
 /// A flood's budget beside a strict domain, whose latency should hardly change.
 const BESIDE_STRICT_FIXED_COSTS: f64 = 0.15;
 /// The limit covers at least the batch in flight and the next, or the log would idle between them.
-const BATCHES_SEATED: f64 = 2.0;
+const BATCHES_IN_FLIGHT: f64 = 2.0;
 
 /// The most demanding domain that shares the log with a flood.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum NeighbourClass {
-    Calm,
+    NonFlooding,
     Strict,
 }
 
@@ -65,9 +65,9 @@ impl Pace {
         let full = full_budget(fixed, settings.delay_max).max(per_request);
         let budget = match neighbour {
             None => full,
-            Some(NeighbourClass::Calm) => {
-                (BESIDE_CALM_FIXED_COSTS * fixed).max(BESIDE_CALM_SECONDS_MIN).min(full)
-            }
+            Some(NeighbourClass::NonFlooding) => (BESIDE_NON_FLOODING_FIXED_COSTS * fixed)
+                .max(BESIDE_NON_FLOODING_SECONDS_MIN)
+                .min(full),
             Some(NeighbourClass::Strict) => BESIDE_STRICT_FIXED_COSTS * fixed,
         };
 
@@ -82,9 +82,9 @@ impl Pace {
         self.requests / self.seconds
     }
 
-    /// With this many seats taken, a new request takes `delay`.
-    pub(crate) fn seats(self, delay: Duration, round_trip: Duration) -> usize {
-        let delay_min = BATCHES_SEATED * self.seconds + round_trip.as_secs_f64();
+    /// With this many in flight, a new request takes `delay`.
+    pub(crate) fn concurrency_limit(self, delay: Duration, round_trip: Duration) -> usize {
+        let delay_min = BATCHES_IN_FLIGHT * self.seconds + round_trip.as_secs_f64();
         (self.rate() * delay.as_secs_f64().max(delay_min)).ceil() as usize
     }
 }

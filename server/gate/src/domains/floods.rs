@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 const RELIEF: f64 = 0.8;
 /// If the neighbours ask for more of the capacity, short batches would leave a flood less than a
 /// third. The domains then only take turns.
-const CALM_MAX: f64 = 0.25;
+const NON_FLOODING_MAX: f64 = 0.25;
 /// Where short batches keep this part of the capacity, they are used however much the neighbours ask.
 const SHORT_IS_CHEAP: f64 = 0.7;
 /// Random arrivals seldom make a measured rate too high by more than this many of its square roots.
@@ -26,7 +26,7 @@ const ONSET_LASTS: Duration = Duration::from_millis(1_500);
 pub(crate) struct Capacity {
     /// In batches that fit the delay.
     pub(crate) paced: f64,
-    /// In the short batches that a flood gets beside calm domains.
+    /// In the short batches that a flood gets beside non-flooding domains.
     pub(crate) short: f64,
     /// In the largest batches.
     pub(crate) peak: f64,
@@ -43,7 +43,7 @@ impl<T> Domain<T> {
         is_neighbour.then_some(if self.strict {
             NeighbourClass::Strict
         } else {
-            NeighbourClass::Calm
+            NeighbourClass::NonFlooding
         })
     }
 }
@@ -61,9 +61,9 @@ impl<T> Domains<T> {
         self.all.retain(|_, domain| {
             domain.demand.review(seconds);
             domain.floods = false;
-            domain.seats > 0 || domain.turn.is_some() || now < domain.seen + IDLE_AFTER
+            domain.in_flight > 0 || domain.turn.is_some() || now < domain.seen + IDLE_AFTER
         });
-        self.totals.flood_seats = 0;
+        self.totals.flood_in_flight = 0;
         let demand = self.demand.per_second;
         let capacity = rates.paced;
         // Beside a flood all batches are short, and say less about the capacity than the long ones did.
@@ -88,25 +88,26 @@ impl<T> Domains<T> {
         let greatest = domains.last().map_or(0.0, |domain| domain.demand_by_share());
         let mut shares: f64 = domains.iter().map(|domain| f64::from(domain.share)).sum();
         let peak_by_share = capacity.peak / shares;
-        let mut calm = 0.0;
+        let mut non_flooding = 0.0;
         for domain in domains {
             let rate = domain.demand.per_second;
-            let fits = domain.demand_by_share() <= (RELIEF * capacity.paced - calm) / shares;
+            let fits =
+                domain.demand_by_share() <= (RELIEF * capacity.paced - non_flooding) / shares;
             // Beside one that asks for far more, a domain has the benefit of every doubt.
             let is_modest = 2.0 * domain.demand_by_share() <= greatest
                 && rate - CHANCE * rate.sqrt() <= peak_by_share * f64::from(domain.share)
-                && calm + rate <= RELIEF * capacity.peak;
+                && non_flooding + rate <= RELIEF * capacity.peak;
             domain.floods = !fits && !is_modest;
             if domain.floods {
-                self.totals.flood_seats += domain.seats;
+                self.totals.flood_in_flight += domain.in_flight;
             } else {
-                calm += rate;
+                non_flooding += rate;
                 shares -= f64::from(domain.share);
             }
         }
         let beside = self.all.values().filter_map(Domain::as_neighbour).max();
-        let is_affordable =
-            calm <= CALM_MAX * capacity.paced || capacity.short >= SHORT_IS_CHEAP * capacity.paced;
+        let is_affordable = non_flooding <= NON_FLOODING_MAX * capacity.paced
+            || capacity.short >= SHORT_IS_CHEAP * capacity.paced;
         self.has_neighbours = beside.is_some();
         self.beside = beside.filter(|it| *it == NeighbourClass::Strict || is_affordable);
     }
@@ -145,7 +146,7 @@ impl<T> Domains<T> {
         self.has_neighbours = self.beside.is_some();
         if let Some(domain) = self.all.get_mut(&name) {
             domain.floods = self.has_neighbours;
-            self.totals.flood_seats = if domain.floods { domain.seats } else { 0 };
+            self.totals.flood_in_flight = if domain.floods { domain.in_flight } else { 0 };
         }
         self.onset = self.has_neighbours.then_some((name, began));
     }

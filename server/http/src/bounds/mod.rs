@@ -106,7 +106,7 @@ impl Bounds {
         // Never answer from a state that has not caught up with the log. A page reads none itself.
         if !route.is_ops()
             && !route.is_dashboard()
-            && !route.is(Mark::Founding)
+            && !route.is(Mark::BeforeBootstrap)
             && (!route.is(Mark::Diagnosis) || self.node.is_empty())
             && let Some(what) = self.node.waits_for()
         {

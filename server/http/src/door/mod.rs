@@ -134,18 +134,20 @@ async fn handle(
     request: &Request<'_>,
     may_forward: bool,
 ) -> Answered {
-    let mut doubt = false;
+    let mut may_have_run = false;
     if may_forward && !app.forwarder.leads() {
         // Boxed, because its size would be copied with every request.
         match Box::pin(forward::to_leader(&*app.forwarder, &app.metrics, &app.bounds, request))
             .await?
         {
             Relayed::Answered(answer) => return Ok(answer),
-            Relayed::Here { doubt: earlier } => doubt = earlier,
+            Relayed::Here { may_have_run: earlier } => may_have_run = earlier,
         }
     }
     let answered = deadline::keep(request, handler.handle(app, request)).await;
-    answered.map_err(|error| if doubt { forward::keep_doubt(request, error) } else { error })
+    answered.map_err(|error| {
+        if may_have_run { forward::keep_outcome_unknown(request, error) } else { error }
+    })
 }
 
 /// The `render` of an origin that is not a browser.
@@ -227,7 +229,7 @@ fn authenticate(
         "all resources".to_owned()
     })?;
     if route.permission == Permission::Lock && !caller.principal.is_anonymous() {
-        access.check_level()?;
+        access.check_principals_allowed()?;
     }
     Ok(caller)
 }

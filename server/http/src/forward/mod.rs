@@ -95,10 +95,10 @@ pub(crate) async fn await_election(forwarder: &dyn Forwarder, call: Call) {
 /// The result of forwarding.
 pub(crate) enum Relayed {
     Answered(Answer),
-    /// This node has become the leader, or knows none, which its handler reports. With `doubt`, an
-    /// earlier attempt may have taken effect.
+    /// This node has become the leader, or knows none, which its handler reports. With
+    /// `may_have_run`, an earlier attempt may have taken effect.
     Here {
-        doubt: bool,
+        may_have_run: bool,
     },
 }
 
@@ -110,7 +110,9 @@ pub(crate) async fn to_leader(
     request: &Request<'_>,
 ) -> Result<Relayed, ApiError> {
     await_election(forwarder, request.call).await;
-    let Some(leader) = forwarder.other_leader() else { return Ok(Relayed::Here { doubt: false }) };
+    let Some(leader) = forwarder.other_leader() else {
+        return Ok(Relayed::Here { may_have_run: false });
+    };
     let mut counted = metrics.count_forward();
     let stopped = async {
         bounds.draining().await;
@@ -139,7 +141,7 @@ async fn send(
     let unknown = || Failure::OutcomeUnknown { request_id: None };
     let priority = if request.class().goes_first() { Priority::First } else { Priority::Ordinary };
     // Set once an attempt may have taken effect.
-    let mut doubt_ends: Option<Instant> = None;
+    let mut retry_until: Option<Instant> = None;
     loop {
         let result = forwarder.forward(forwarded(request), priority).await;
         if matches!(result, Err(Failure::NoLeader)) {
@@ -147,18 +149,18 @@ async fn send(
         }
         match result {
             // These say nothing about the earlier attempt.
-            Ok(answer) if doubt_ends.is_some() && matches!(answer.status, 429 | 503) => {}
+            Ok(answer) if retry_until.is_some() && matches!(answer.status, 429 | 503) => {}
             Ok(ForwardedAnswer { status, headers, body }) => {
                 let answer = Answer::of_parts(status, &headers, body);
                 return Ok(Relayed::Answered(answer.led_by(Some(leader))));
             }
             Err(Failure::OutcomeUnknown { .. }) if is_safe_to_repeat(request) => {
-                doubt_ends = Some(Instant::now() + patience(request));
+                retry_until = Some(Instant::now() + patience(request));
             }
             Err(failure @ Failure::OutcomeUnknown { .. }) => return Err(failure),
-            Err(_) if doubt_ends.is_some() => {}
+            Err(_) if retry_until.is_some() => {}
             // Nothing was sent, and the leader may have changed.
-            Err(_) if forwarder.leads() => return Ok(Relayed::Here { doubt: false }),
+            Err(_) if forwarder.leads() => return Ok(Relayed::Here { may_have_run: false }),
             Err(failure) => match forwarder.leader().filter(|now| *now != leader) {
                 Some(now) => {
                     leader = now;
@@ -167,13 +169,13 @@ async fn send(
                 None => return Err(failure),
             },
         }
-        let left = doubt_ends.map(|ends| ends.saturating_duration_since(Instant::now()));
+        let left = retry_until.map(|ends| ends.saturating_duration_since(Instant::now()));
         let left = left.filter(|left| !left.is_zero()).ok_or_else(unknown)?;
         if !forwarder.led_again(leader, left).await {
             return Err(unknown());
         }
         if forwarder.leads() {
-            return Ok(Relayed::Here { doubt: true });
+            return Ok(Relayed::Here { may_have_run: true });
         }
         leader = forwarder.leader().unwrap_or(leader);
     }
@@ -193,7 +195,7 @@ fn is_safe_to_repeat(request: &Request<'_>) -> bool {
 }
 
 /// Turns a 429 or a 503 into an unknown outcome, because an earlier attempt may have taken effect.
-pub(crate) fn keep_doubt(request: &Request<'_>, error: ApiError) -> ApiError {
+pub(crate) fn keep_outcome_unknown(request: &Request<'_>, error: ApiError) -> ApiError {
     if matches!(error.problem.status, 429 | 503) {
         return unanswered(request, Failure::OutcomeUnknown { request_id: None });
     }

@@ -148,8 +148,10 @@ impl Asked {
 /// During an upgrade, a request with permits is invalid, as it is for a leader of an earlier release.
 /// A new cluster is at the first version for a moment, so there the client is told to retry.
 pub(super) fn check_semaphores(app: &App, field: &str) -> Result<(), ApiError> {
-    match app.node.check_level(Command::FIFTH) {
-        Err(Failure::AboveLevel { level, .. }) if level > Command::FIRST => {
+    match app.node.check_command_version(Command::FIFTH) {
+        Err(Failure::CommandVersionTooLow { command_version, .. })
+            if command_version > Command::FIRST =>
+        {
             let problem = "cannot be used yet: semaphores need every node of the cluster upgraded, \
                            and running without --command-version-max";
             Err(Invalid::field(field.to_owned(), problem, "a request without `permits`").into())

@@ -101,7 +101,7 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     if wanted.except.as_ref().is_some_and(|it| !it.is_empty())
         || wanted.count_by.is_some_and(|it| !it.is_service())
     {
-        app.node.check_level(Command::FOURTH)?;
+        app.node.check_command_version(Command::FOURTH)?;
     }
     let patterns = [&wanted.pattern].into_iter().chain(wanted.except.iter().flatten());
     let doubt = api::pattern::doubt_of_settings(&wanted.policy, &wanted.settings);

@@ -21,14 +21,14 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     report.access = Some(access);
     report.token_jump = Some(app.node.token_jump() == TokenJump::On);
     report.command_version = Some(app.node.command_version());
-    report.grant_pause_ms = Some(app.node.stats_in_memory().hold_ms).filter(|ms| *ms > 0);
+    report.grant_pause_ms = Some(app.node.stats_in_memory().pause_ms).filter(|ms| *ms > 0);
     Ok(Answer::json(&report).no_store())
 }
 
 /// `POST /v1/cluster/found`. There is no audit yet to write to.
-pub(crate) async fn found(app: &App, request: &Request<'_>) -> Answered {
+pub(crate) async fn bootstrap(app: &App, request: &Request<'_>) -> Answered {
     request.body_or_default::<api::Empty>()?;
-    let voters = app.node.found().await?;
+    let voters = app.node.bootstrap().await?;
     tracing::info!(?voters, by = %request.caller.principal, "the cluster was bootstrapped");
     Ok(Answer::json(&api::ClusterFounded { voters }).no_store())
 }

@@ -9,6 +9,6 @@ use leasehold_wire::api;
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::LiftHold<'_> = api::parse(&request.body)?;
     let operator = request.caller.operator(from_wire::reason_or_none(Some(&shape.reason))?);
-    let lifted = app.node.lift_hold(request.call, operator).await?;
+    let lifted = app.node.resume_grants(request.call, operator).await?;
     Ok(Answer::json(&api::HoldLifted { lifted }).no_store())
 }

@@ -191,7 +191,7 @@ fn refusals() -> Vec<(Failure, &'static [&'static str])> {
         (Refusal::Draining, &["renew-lock"]),
         (ended, &["acquire-lock", "release-lock"]),
         (Refusal::RequestReused, &["acquire-lock"]),
-        (Refusal::OnHold { hold_ms: 1 }, &["acquire-lock"]),
+        (Refusal::GrantsPaused { pause_ms: 1 }, &["acquire-lock"]),
         (Refusal::NotWaiting, &["cancel-wait"]),
         (
             Refusal::VersionDiffers { current: None },

@@ -25,7 +25,7 @@ pub(super) fn rows() -> Vec<Row> {
             Class::Release,
         )
         .here()
-        .mark(Mark::Founding)
+        .mark(Mark::BeforeBootstrap)
         .about(
             "Bootstrap a cluster",
             "For nodes with `--node-id auto`, once. The answering node and all at the addresses \
@@ -35,7 +35,7 @@ pub(super) fn rows() -> Vec<Row> {
         .may_take::<api::Empty>()
         .gives::<api::ClusterFounded>()
         .fails([(409, Code::Conflict)])
-        .to(cluster::found),
+        .to(cluster::bootstrap),
         Route::new(
             "POST /v1/cluster/confirm-move",
             "confirm-move",
@@ -43,7 +43,7 @@ pub(super) fn rows() -> Vec<Row> {
             Class::Release,
         )
         .here()
-        .mark(Mark::Founding)
+        .mark(Mark::BeforeBootstrap)
         .about(
             "Confirm a move of all nodes",
             "For nodes with `--node-id auto` that all have new addresses, which their `--join` \

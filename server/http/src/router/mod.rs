@@ -70,7 +70,7 @@ pub(crate) enum Mark {
     /// It explains why a member that has restarted finds no leader, so it needs none.
     Diagnosis,
     /// It is served before the node has a cluster, or has found it again.
-    Founding,
+    BeforeBootstrap,
 }
 
 /// The size limit and the fields of the body.

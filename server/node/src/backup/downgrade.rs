@@ -16,10 +16,10 @@ use leasehold_core::row::Row;
 use leasehold_core::{Command, Frozen};
 use std::sync::Arc;
 
-/// The level of a backup of `state`, if possible one that the `first_release` can read.
-pub(super) fn level(state: &Frozen, first_release: bool) -> u16 {
-    let needed = if state.head().has_used_permits || state.level() > Command::FIFTH {
-        state.level()
+/// The command version of a backup of `state`, if possible one that the `first_release` can read.
+pub(super) fn command_version(state: &Frozen, first_release: bool) -> u16 {
+    let needed = if state.head().has_used_permits || state.command_version() > Command::FIFTH {
+        state.command_version()
     } else if state.has_shares() || has_new_binding(state.catalog()) {
         Command::FOURTH
     } else if first_release && state.catalog().version() == 0 {
@@ -27,7 +27,7 @@ pub(super) fn level(state: &Frozen, first_release: bool) -> u16 {
     } else {
         Command::THIRD
     };
-    needed.min(state.level())
+    needed.min(state.command_version())
 }
 
 /// An earlier release would ignore these fields, and enforce another rule. They are left out of the
@@ -47,16 +47,16 @@ fn drop_notes(verdicts: &mut Option<Arc<[PolicyVerdict]>>) {
     }
 }
 
-pub(super) fn row(mut row: Row, level: u16) -> Row {
+pub(super) fn row(mut row: Row, command_version: u16) -> Row {
     match &mut row {
-        _ if level >= Command::FOURTH => {}
+        _ if command_version >= Command::FOURTH => {}
         Row::Grant(grant) => drop_notes(&mut Arc::make_mut(grant).policies),
         Row::Ticket(ticket) => drop_notes(&mut Arc::make_mut(ticket).policies),
         _ => {}
     }
     match &mut row {
-        Row::Head(head) => head.level = level,
-        _ if level > Command::FIRST => {}
+        Row::Head(head) => head.command_version = command_version,
+        _ if command_version > Command::FIRST => {}
         Row::Lease(lease) => lease.address = None,
         Row::Grant(grant) => Arc::make_mut(grant).address = None,
         Row::Ticket(ticket) => Arc::make_mut(ticket).address = None,
@@ -65,11 +65,11 @@ pub(super) fn row(mut row: Row, level: u16) -> Row {
     row
 }
 
-pub(super) fn history(parcel: &mut Parcel, level: u16) -> Result<(), DecodeError> {
-    if level >= Command::FOURTH {
+pub(super) fn history(parcel: &mut Parcel, command_version: u16) -> Result<(), DecodeError> {
+    if command_version >= Command::FOURTH {
         return Ok(());
     }
-    let is_first = level == Command::FIRST;
+    let is_first = command_version == Command::FIRST;
     for bytes in &mut parcel.records {
         let mut record = codec::decode_record(&std::mem::take(bytes))?;
         let grant = Arc::make_mut(&mut record.grant);
@@ -97,8 +97,8 @@ pub(super) fn history(parcel: &mut Parcel, level: u16) -> Result<(), DecodeError
             Action::ChangeCluster { stage: stage @ Stage::Done, .. } if is_first => {
                 *stage = Stage::Begun;
             }
-            Action::Hold { .. }
-            | Action::LiftHold
+            Action::PauseGrants { .. }
+            | Action::ResumeGrants
             | Action::ChangeCatalog { .. }
             | Action::RefuseCatalog { .. }
                 if is_first =>
@@ -109,9 +109,9 @@ pub(super) fn history(parcel: &mut Parcel, level: u16) -> Result<(), DecodeError
                 let (action, target) = (Arc::clone(action), Arc::clone(target));
                 record.order.action = Action::ChangeCatalog { action, target };
             }
-            hold @ (Action::Hold { .. } | Action::LiftHold) => {
-                let action = action_name(hold).into();
-                *hold = Action::ChangeCatalog { action, target: "cluster".into() };
+            pause @ (Action::PauseGrants { .. } | Action::ResumeGrants) => {
+                let action = action_name(pause).into();
+                *pause = Action::ChangeCatalog { action, target: "cluster".into() };
             }
             _ => {}
         }

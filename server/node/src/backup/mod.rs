@@ -13,7 +13,7 @@
 //!
 //! | kind | content | how many |
 //! | --- | --- | --- |
-//! | 1 | head: cluster, revision, newest token, log id, time, node, release, command level | 1 |
+//! | 1 | head: cluster, revision, newest token, log id, time, node, release, command version | 1 |
 //! | 2 | a chunk of the state, as a snapshot has it, 256 KiB at most | 1 or more |
 //! | 3 | a piece of the history: ended grants, audit records, changes | 1 or more |
 //! | 4 | end: counts, the digest of the state, CRC-32 of all bytes before this frame | 1 |

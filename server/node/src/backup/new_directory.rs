@@ -58,7 +58,7 @@ pub struct Restored {
     #[serde(serialize_with = "as_text")]
     pub revision: u64,
     /// How long the node grants nothing after its start, in milliseconds.
-    pub hold_ms: u64,
+    pub pause_ms: u64,
     /// Grants that were live and have ended.
     pub grants_ended: usize,
     /// Leases that were open and have ended.
@@ -149,7 +149,7 @@ impl FloorChoice {
     pub(super) fn plan(
         self,
         table: &LockTable,
-        hold_ms: Option<u64>,
+        pause_ms: Option<u64>,
         note: Option<&Path>,
     ) -> Result<(Restore, Vec<String>), RestoreFailed> {
         let now_ms = runtime::system_clock_ms();
@@ -176,7 +176,7 @@ impl FloorChoice {
             }
         };
         let cluster = TokenJump::of(table).new_cluster_id();
-        let restore = Restore { cluster, token_floor, now_ms, hold_ms };
+        let restore = Restore { cluster, token_floor, now_ms, pause_ms };
         table.clone().restore(&restore)?;
 
         let Some(note) = note else { return Ok((restore, vec![NO_NOTE.to_owned()])) };
@@ -288,7 +288,7 @@ impl NewDirectory<'_> {
             last_token,
             revision_before: before,
             revision: table.revision(),
-            hold_ms: table.hold_ms(),
+            pause_ms: table.pause_ms(),
             grants_ended: counts.grants,
             leases_ended: counts.leases,
             waiters_dropped: counts.tickets,

@@ -129,8 +129,8 @@ impl<R: Read> Reader<R> {
             }
         };
         let knows = Command::NEWEST;
-        if head.level > knows {
-            return Err(Outdated { needs: head.level, knows }.into());
+        if head.command_version > knows {
+            return Err(Outdated { needs: head.command_version, knows }.into());
         }
         let (joiner, counted) = Default::default();
         Ok(Self { head, frames, joiner, counted, end: None, last: false })

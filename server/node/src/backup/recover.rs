@@ -27,7 +27,7 @@ pub struct RecoverSettings {
     /// The token floor.
     pub floor: FloorChoice,
     /// How long to grant nothing, in milliseconds. The default is the longest TTL of an open lease.
-    pub hold_ms: Option<u64>,
+    pub pause_ms: Option<u64>,
 }
 
 /// Starts a new single-node cluster from a node's data, and keeps the old files. Blocks.
@@ -40,7 +40,7 @@ pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     if !data_files().iter().any(|file| dir.join(file).exists()) {
         return Err(nothing());
     }
-    let hold = directory::take(dir)?;
+    let dir_lock = directory::take(dir)?;
     let salvage = Salvage::read(dir)?;
     // Without log and watermark, a snapshot does not tell which of its members this node is.
     let node = salvage.node.or((!salvage.losses.is_empty()).then_some(1)).ok_or_else(nothing)?;
@@ -49,7 +49,7 @@ pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     let made = make(settings, &making, node, salvage);
     let restored = made.inspect_err(|_| drop(fs::remove_dir_all(&making)))?;
     let kept = swap(dir, &making, restored.token_floor)?;
-    drop(hold);
+    drop(dir_lock);
     Ok(Restored { data_dir: dir.clone(), files_before: Some(kept), ..restored })
 }
 
@@ -93,13 +93,14 @@ fn make(
     history.flush(upto)?;
 
     let marks = marks.unwrap_or_default();
-    let marked = marks.end.last.max(marks.end.doubt.and_then(|doubt| doubt.upto));
+    let marked =
+        marks.end.last.max(marks.end.possible_loss.and_then(|possible_loss| possible_loss.upto));
     let index = recorded.map_or(0, |it| it.upto).max(marked.map_or(0, |id| id.index)).max(upto);
     if index == 0 && last.is_none() && losses.is_empty() {
         return Err(RestoreFailed::Nothing { path: dir.clone() });
     }
-    let mut hold_ms = settings.hold_ms;
-    if is_cut || index > upto || marks.end.doubt.is_some() {
+    let mut pause_ms = settings.pause_ms;
+    if is_cut || index > upto || marks.end.possible_loss.is_some() {
         losses.push(format!(
             "the Raft log after entry {upto} is lost, including any tokens issued and any changes \
              to policies, domains and limits in that part: check those settings, or restore a \
@@ -107,13 +108,13 @@ fn make(
         ));
         // The watermark still bounds what the lost entries have granted.
         table.apply(Header { term, at_ms: 0 }, &[Command::RaiseTokenFloor { floor: marks.token }]);
-        let longest_ms = table.longest_ttl_ms().max(table.hold_ms()).max(marks.recent_ttl_ms());
-        hold_ms = hold_ms.or(Some(longest_ms).filter(|ms| *ms > 0));
+        let longest_ms = table.longest_ttl_ms().max(table.pause_ms()).max(marks.recent_ttl_ms());
+        pause_ms = pause_ms.or(Some(longest_ms).filter(|ms| *ms > 0));
     }
     let note = floor_note::inside(dir);
-    let (restore, warnings) = settings.floor.plan(&table, hold_ms, Some(note.as_path()))?;
+    let (restore, warnings) = settings.floor.plan(&table, pause_ms, Some(note.as_path()))?;
     losses.extend(warnings);
-    losses.extend(super::restore::short_pause_warning(&table, hold_ms));
+    losses.extend(super::restore::short_pause_warning(&table, pause_ms));
     let vote = log.and_then(|log| log.contents.vote);
     let term = vote.map_or(0, |vote| vote.leader_id.term).max(term);
     let new_directory = NewDirectory { dir: making, node, term, index, history };

@@ -28,7 +28,7 @@ pub struct RestoreSettings {
     /// The token floor.
     pub floor: FloorChoice,
     /// How long to grant nothing, in milliseconds. The default is the longest TTL in the backup.
-    pub hold_ms: Option<u64>,
+    pub pause_ms: Option<u64>,
 }
 
 /// Creates the data directory of a single node from a backup. Blocks.
@@ -61,7 +61,7 @@ impl std::fmt::Debug for PlannedRestore<'_> {
 impl<'a> PlannedRestore<'a> {
     /// Reads the state, chooses the token floor and notes it beside the backup.
     pub fn read(settings: &'a RestoreSettings, backup: File) -> Result<Self, RestoreFailed> {
-        let RestoreSettings { file, floor, hold_ms, .. } = settings;
+        let RestoreSettings { file, floor, pause_ms, .. } = settings;
         let unusable = |cause| refused(settings, cause);
         let is_file = file.as_os_str() != "-" && backup.metadata().is_ok_and(|it| it.is_file());
         let mut backup = BufReader::with_capacity(1 << 20, backup);
@@ -77,8 +77,8 @@ impl<'a> PlannedRestore<'a> {
             check_digest(&table, digest).map_err(unusable)?;
         }
         let note = is_file.then(|| floor_note::beside(file));
-        let (restore, mut warnings) = floor.plan(&table, *hold_ms, note.as_deref())?;
-        warnings.extend(short_pause_warning(&table, *hold_ms));
+        let (restore, mut warnings) = floor.plan(&table, *pause_ms, note.as_deref())?;
+        warnings.extend(short_pause_warning(&table, *pause_ms));
         warnings.extend(access_warnings(&table));
         Ok(Self { settings, reader, table, next, restore, warnings })
     }
@@ -89,12 +89,12 @@ impl<'a> PlannedRestore<'a> {
         let dir = &settings.dir;
         refuse_content(dir)?;
         let made = !dir.exists();
-        let hold = directory::take(dir)?;
+        let dir_lock = directory::take(dir)?;
         let restored = self.fill();
         if restored.is_err() {
             clear(dir, made);
         }
-        drop(hold);
+        drop(dir_lock);
         restored
     }
 

@@ -36,7 +36,8 @@ impl Salvage {
         let is_whole = log.is_some();
         let log =
             log.or_else(|| Found::salvage(Arc::new(File::open(dir.join(log::FILE)).ok()?)).ok());
-        log.as_ref().map_or(Ok(()), |log| log_file::check_level(dir, log, Command::NEWEST))?;
+        log.as_ref()
+            .map_or(Ok(()), |log| log_file::check_command_version(dir, log, Command::NEWEST))?;
         let marks = watermark::read(dir);
         let node = log.as_ref().and_then(|log| log.contents.node);
         let state = usable(StateFile::read(dir, node, Command::NEWEST), &mut losses)?;

@@ -89,7 +89,7 @@ fn settings(file: &Path, dir: &Path) -> RestoreSettings {
         dir: dir.to_owned(),
         node: 1,
         floor: FloorChoice::Auto { seen: 0 },
-        hold_ms: Some(0),
+        pause_ms: Some(0),
     }
 }
 
@@ -156,7 +156,7 @@ async fn what_is_restored_holds_nothing_and_issues_no_token_twice() {
 
     let restored = restore(&settings(&file, &dir)).expect("the directory is new");
     assert!(restored.token_floor >= newest + JUMP);
-    assert_eq!((restored.grants_ended, restored.hold_ms), (13, 0));
+    assert_eq!((restored.grants_ended, restored.pause_ms), (13, 0));
 
     let started_ms = later_ms().await;
     let node = start(&dir).await;
@@ -203,9 +203,9 @@ async fn nothing_is_granted_while_an_old_grant_may_be_valid() {
     stop(node).await;
 
     let dir = home.path().join("second");
-    let held = RestoreSettings { hold_ms: None, ..settings(&file, &dir) };
-    assert_eq!(restore(&held).expect("the directory is new").hold_ms, 700);
-    // A new leader restarts the hold: it cannot know how much has elapsed.
+    let held = RestoreSettings { pause_ms: None, ..settings(&file, &dir) };
+    assert_eq!(restore(&held).expect("the directory is new").pause_ms, 700);
+    // A new leader restarts the grant pause: it cannot know how much has elapsed.
     let node = start(&dir).await;
     take(&node, "c", 60_000).await.expect_err("the hold has begun");
     stop(node).await;
@@ -215,18 +215,18 @@ async fn nothing_is_granted_while_an_old_grant_may_be_valid() {
     loop {
         match take(&node, "c", 60_000).await {
             Ok(_) => break,
-            Err(Failure::Refused(Refusal::OnHold { hold_ms })) => {
-                assert!(hold_ms <= 700);
+            Err(Failure::Refused(Refusal::GrantsPaused { pause_ms })) => {
+                assert!(pause_ms <= 700);
                 refused += 1;
-                let ms = std::time::Duration::from_millis(hold_ms.max(1));
+                let ms = std::time::Duration::from_millis(pause_ms.max(1));
                 crate::runtime::sleep(ms).await;
             }
             Err(other) => panic!("{other:?}"),
         }
     }
-    // The hold began with the takeover, after `before`.
+    // The grant pause began with the takeover, after `before`.
     assert!(crate::runtime::since(before).as_millis() >= 700 && refused > 0);
-    // The end of the hold is in the log, so a restart does not repeat it.
+    // The end of the grant pause is in the log, so a restart does not repeat it.
     stop(node).await;
     let node = start(&dir).await;
     take(&node, "d", 60_000).await.expect("the hold is over");
@@ -251,7 +251,7 @@ async fn who_joins_what_was_restored_claims_no_more_than_it() {
 
     let config = cluster.newcomer();
     let (id, new) = (config.id, peers::open(&config).await);
-    let (first, address) = (&cluster.nodes[&1], cluster.founders[&id].clone());
+    let (first, address) = (&cluster.nodes[&1], cluster.initial_members[&id].clone());
     // The restored node first commits its own address.
     let adding = async {
         while let Err(why) = first.add_learner(id, &address).await {
@@ -319,7 +319,7 @@ async fn a_file_that_is_not_as_it_was_written_is_refused() {
     assert!(error.to_string().contains("format 2"), "{error}");
     let mut later = frames(&bytes);
     let mut head = crate::codec::decode_backup_head(&later[0].1).expect("a head");
-    head.level = leasehold_core::Command::NEWEST + 1;
+    head.command_version = leasehold_core::Command::NEWEST + 1;
     later[0].1.clear();
     crate::codec::encode_backup_head(&head, &mut later[0].1);
     // The frames after such a head may be unreadable.
@@ -453,7 +453,7 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
     let wanted = RecoverSettings {
         dir: dir.to_owned(),
         floor: FloorChoice::At(newest - 1),
-        hold_ms: Some(0),
+        pause_ms: Some(0),
     };
     recover(&wanted).expect_err("the floor is too low");
     assert_eq!(fs::read(dir.join("log.wal")).expect("readable"), before);
@@ -483,13 +483,13 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
     }
     stop(node).await;
     until_closed(&newer).await;
-    let refused = recover(&RecoverSettings { dir: newer, floor: auto, hold_ms: None });
+    let refused = recover(&RecoverSettings { dir: newer, floor: auto, pause_ms: None });
     let refused = refused.expect_err("a later release wrote it").to_string();
     assert!(refused.contains("Start a newer release"), "{refused}");
 
     let empty = home.path().join("empty");
     fs::create_dir(&empty).expect("a directory");
-    let nothing = RecoverSettings { dir: empty, floor: auto, hold_ms: None };
+    let nothing = RecoverSettings { dir: empty, floor: auto, pause_ms: None };
     let refused = recover(&nothing).expect_err("there is nothing");
     assert!(matches!(refused, RestoreFailed::Nothing { .. }), "{refused}");
 }
@@ -554,7 +554,7 @@ async fn a_repeat_gets_the_outcome_of_the_original() {
     fs::write(&file, bytes_of(&node).await).expect("writable");
     stop(node).await;
     let dir = home.path().join("second");
-    restore(&RestoreSettings { hold_ms: None, ..settings(&file, &dir) }).expect("new");
+    restore(&RestoreSettings { pause_ms: None, ..settings(&file, &dir) }).expect("new");
     let node = start(&dir).await;
     match node.acquire(Call::now(), request, 0).await {
         Err(Failure::Refused(Refusal::RequestEnded { token: had, how, .. })) => {

@@ -61,8 +61,8 @@ impl Node {
             (table.freeze(), self.inner.shared.applied())
         };
         let revision = frozen.revision();
-        let level = downgrade::level(&frozen, first_release);
-        let for_first_release = first_release && level == Command::FIRST;
+        let command_version = downgrade::command_version(&frozen, first_release);
+        let for_first_release = first_release && command_version == Command::FIRST;
         let head = BackupHead {
             cluster: frozen.head().cluster,
             revision,
@@ -72,7 +72,7 @@ impl Node {
             taken_at_ms: runtime::wall_clock_ms(),
             node: self.inner.replica.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            level,
+            command_version,
         };
         let (sender, frames) = mpsc::channel(WAITING);
         let history = self.inner.history.clone();
@@ -118,21 +118,21 @@ fn write(
     send(start)?;
     send(whole(framer.frame(HEAD, |out| codec::encode_backup_head(head, out)))?)?;
     let mut end = BackupEnd::default();
-    let state = || frozen.rows().map(|row| downgrade::row(row, head.level));
+    let state = || frozen.rows().map(|row| downgrade::row(row, head.command_version));
     let mut cutter = Cutter::new(state());
     for chunk in &mut cutter {
         end.state.chunks += 1;
         send(whole(framer.frame(STATE, |out| out.extend_from_slice(&chunk)))?)?;
     }
     let (rows, bytes, digest) = (cutter.count, cutter.bytes, digest_of(state()));
-    end.state = Totals { rows, bytes, digest, level: head.level, ..end.state };
+    end.state = Totals { rows, bytes, digest, command_version: head.command_version, ..end.state };
     // Parcels are read from the file only.
     history.flush(head.index)?;
     let mut outgoing = history.everything(frozen.head());
     while !outgoing.is_done() {
         let mut piece = outgoing.next()?;
-        if head.level < frozen.level() {
-            let downgraded = downgrade::history(&mut piece, head.level);
+        if head.command_version < frozen.command_version() {
+            let downgraded = downgrade::history(&mut piece, head.command_version);
             downgraded.map_err(|cause| Stopped::Failed(cause.to_string()))?;
         }
         end.pieces += 1;

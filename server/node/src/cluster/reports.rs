@@ -53,7 +53,7 @@ impl Collector {
             lines.clone()
         };
         // An older member would take the question for a violation of the protocol.
-        let understood = replica.shared.table.read().level() >= Command::THIRD;
+        let understood = replica.shared.table.read().command_version() >= Command::THIRD;
         let request = &codec::encode_report_request(topic as u8, &question);
         let others = lines.into_iter().map(|(id, (_, line))| async move {
             (id, if understood { line.ask(request.clone()).await } else { None })

@@ -23,7 +23,7 @@ pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 /// The cluster as one of its nodes sees it.
 #[derive(Debug, Clone)]
 pub struct ClusterView {
-    /// The cluster id; `None` before it is founded.
+    /// The cluster id; `None` before it is bootstrapped.
     pub cluster: Option<ClusterId>,
     /// The leader, according to the reachable nodes.
     pub leader: Option<u64>,
@@ -61,7 +61,7 @@ pub struct NodeView {
     /// Why it did not answer.
     pub unreachable: Option<String>,
     /// Why it could not help to form a quorum, although it answers.
-    pub unfit: Option<&'static str>,
+    pub unhealthy: Option<&'static str>,
 }
 
 /// The role of a member.
@@ -101,7 +101,7 @@ pub(super) type Lines<T = PeerClient> = BTreeMap<u64, (Member, T)>;
 pub(crate) struct Survey {
     replica: Arc<Replica>,
     connections: Mutex<Connections>,
-    unfit: parking_lot::Mutex<Vec<(u64, &'static str)>>,
+    unhealthy: parking_lot::Mutex<Vec<(u64, &'static str)>>,
     /// For those who cannot wait for a round.
     latest: parking_lot::Mutex<Arc<Round>>,
 }
@@ -117,7 +117,7 @@ impl Survey {
         Self {
             replica,
             connections: Mutex::default(),
-            unfit: Default::default(),
+            unhealthy: Default::default(),
             latest: Default::default(),
         }
     }
@@ -127,9 +127,9 @@ impl Survey {
         Arc::clone(&self.latest.lock())
     }
 
-    /// The other voters that were unfit for a quorum in the last round, and why.
-    pub(crate) fn unfit(&self) -> Vec<(u64, &'static str)> {
-        self.unfit.lock().clone()
+    /// The other voters that were unhealthy in the last round, and why.
+    pub(crate) fn unhealthy(&self) -> Vec<(u64, &'static str)> {
+        self.unhealthy.lock().clone()
     }
 
     fn has_leader(&self, round: &Round) -> bool {
@@ -157,8 +157,9 @@ impl Survey {
             self.replica.identity.note_hearsay(reached);
         }
         let (voters, has_leader) = (round.iter().filter(|it| it.1.voter), self.has_leader(&round));
-        *self.unfit.lock() =
-            voters.filter_map(|(id, one)| Some((*id, one.report()?.unfit(has_leader)?))).collect();
+        *self.unhealthy.lock() = voters
+            .filter_map(|(id, one)| Some((*id, one.report()?.unhealthy(has_leader)?)))
+            .collect();
         *self.latest.lock() = Arc::clone(&round);
         connections.last = Some((began, Arc::clone(&round)));
         round
@@ -270,6 +271,6 @@ fn view(
         status: status.ok().cloned(),
         clock_ahead_ms: None,
         unreachable: status.err().cloned(),
-        unfit: report.ok().and_then(|report| report.unfit(has_leader)),
+        unhealthy: report.ok().and_then(|report| report.unhealthy(has_leader)),
     }
 }

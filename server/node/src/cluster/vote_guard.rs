@@ -6,17 +6,17 @@
 //! - **V1** It first asks the other voters, and adopts their term without a vote in it.
 //! - **V2** It supports no candidate, itself included, whose log is behind that of a voter that
 //!   answers and could lead.
-//! - **V3** In doubt, it supports only a candidate whose log covers all that it may have
+//! - **V3** With a possible loss, it supports only a candidate whose log covers all that it may have
 //!   acknowledged. If that is not known, it abstains. Its last leader knows, unless that one has
 //!   restarted too.
 //! - **V4** Once all voters answer, the longest log is all there is. A committed entry can be
-//!   missing from it only if a quorum is in doubt beyond it. Then every voter owes a hold before
-//!   any of them gives in, so that whoever leads puts it in force.
+//!   missing from it only if a quorum may have lost entries beyond it. Then every voter owes a
+//!   grant pause before any of them gives in, so that whoever leads puts it in force.
 //!
 //! Source: "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 
 use crate::codec::{Marks, Report};
-use crate::log_end::{Doubt, Hold, LogEnd};
+use crate::log_end::{GrantPause, LogEnd, PossibleLoss};
 use crate::runtime;
 use crate::status::RaftState;
 use crate::storage::fatal::Fatal;
@@ -100,7 +100,7 @@ impl VoteGuard {
             confirming: Mutex::default(),
         };
         let end = guard.log_end();
-        if let Some(Doubt { upto, .. }) = end.doubt {
+        if let Some(PossibleLoss { upto, .. }) = end.possible_loss {
             tracing::warn!(
                 last = end.last.map(|id| id.index),
                 acknowledged = upto.map(|id| id.index),
@@ -166,9 +166,15 @@ impl VoteGuard {
         let others: Vec<_> = voters.values().map(|report| Some((*report)?.health?.log)).collect();
         if !self.raft.is_leader() && answers().all(|(_, it)| it.state != RaftState::Leader) {
             let mut healths = voters.values().filter_map(|report| (*report)?.health);
-            match (self.log_end().doubt, healths.find(|it| it.led_term >= self.first_term.max(1))) {
-                (Some(doubt @ Doubt { upto: None, has_vote: true, .. }), Some(leader)) => {
-                    self.bound(doubt, leader.log.last).await;
+            match (
+                self.log_end().possible_loss,
+                healths.find(|it| it.led_term >= self.first_term.max(1)),
+            ) {
+                (
+                    Some(possible_loss @ PossibleLoss { upto: None, has_vote: true, .. }),
+                    Some(leader),
+                ) => {
+                    self.bound(possible_loss, leader.log.last).await;
                 }
                 _ => self.settle(&others).await,
             }
@@ -201,8 +207,8 @@ impl VoteGuard {
         if end.last < Some(target) {
             return;
         }
-        if end.doubt.is_some() {
-            self.save(|marks| marks.end.doubt = None).await;
+        if end.possible_loss.is_some() {
+            self.save(|marks| marks.end.possible_loss = None).await;
             tracing::info!("the log has every entry that the leader has committed");
         }
         self.take(Stance::Confirmed);
@@ -212,13 +218,14 @@ impl VoteGuard {
     async fn settle(&self, others: &[Option<LogEnd>]) {
         let Some(others) = others.iter().copied().collect::<Option<Vec<_>>>() else { return };
         let own = self.log_end();
-        let (longest, hold) = loss(&[&others[..], &[own]].concat());
-        // Only a voter in doubt begins: it may yet learn more from its last leader.
-        let is_owed = own.doubt.is_some() || others.iter().any(|end| end.owed.floor >= hold.floor);
-        if is_owed && own.owed.floor < hold.floor {
+        let (longest, pause) = loss(&[&others[..], &[own]].concat());
+        // Only a voter with a possible loss begins: it may yet learn more from its last leader.
+        let is_owed =
+            own.possible_loss.is_some() || others.iter().any(|end| end.owed.floor >= pause.floor);
+        if is_owed && own.owed.floor < pause.floor {
             tracing::warn!(
-                floor = hold.floor,
-                ttl_ms = hold.ttl_ms,
+                floor = pause.floor,
+                ttl_ms = pause.ttl_ms,
                 "no voter has the end of the log, which may have held acknowledged grants: to be \
                  safe, new tokens start above a raised token floor, and grants are paused for the \
                  longest recent TTL"
@@ -228,17 +235,21 @@ impl VoteGuard {
             let Some(Ok(())) = runtime::blocking(move || history.rewind(upto)).await else {
                 return;
             };
-            self.save(move |marks| marks.end.owed = hold).await;
+            self.save(move |marks| marks.end.owed = pause).await;
         }
-        if let Some(doubt) = own.doubt.filter(|doubt| !doubt.is_covered_by(longest))
-            && others.iter().chain([&self.log_end()]).all(|end| end.owed.floor >= hold.floor)
+        if let Some(possible_loss) =
+            own.possible_loss.filter(|possible_loss| !possible_loss.is_covered_by(longest))
+            && others.iter().chain([&self.log_end()]).all(|end| end.owed.floor >= pause.floor)
         {
-            self.bound(doubt, longest).await;
+            self.bound(possible_loss, longest).await;
         }
     }
 
-    async fn bound(&self, doubt: Doubt, upto: Option<LogId>) {
-        self.save(move |marks| marks.end.doubt = Some(Doubt { upto, ..doubt })).await;
+    async fn bound(&self, possible_loss: PossibleLoss, upto: Option<LogId>) {
+        self.save(move |marks| {
+            marks.end.possible_loss = Some(PossibleLoss { upto, ..possible_loss })
+        })
+        .await;
     }
 
     fn take(&self, stance: Stance) {
@@ -271,21 +282,32 @@ pub(crate) async fn force_vote(raft: &crate::Raft, term: u64, voted_for: u64) {
     }
 }
 
-/// The longest log of all voters, and the hold that covers what it may lack.
-fn loss(voters: &[LogEnd]) -> (Option<LogId>, Hold) {
+/// The longest log of all voters, and the grant pause that covers what it may lack.
+fn loss(voters: &[LogEnd]) -> (Option<LogId>, GrantPause) {
     let longest = voters.iter().filter_map(|end| end.last).max();
-    let beyond = voters.iter().filter_map(|end| end.doubt).filter(|it| !it.is_covered_by(longest));
+    let beyond =
+        voters.iter().filter_map(|end| end.possible_loss).filter(|it| !it.is_covered_by(longest));
     let is_quorum = beyond.clone().count() > voters.len() / 2;
-    (longest, beyond.filter(|_| is_quorum).map(|doubt| doubt.cost).fold(Hold::default(), Hold::max))
+    (
+        longest,
+        beyond
+            .filter(|_| is_quorum)
+            .map(|possible_loss| possible_loss.cost)
+            .fold(GrantPause::default(), GrantPause::max),
+    )
 }
 
 /// V2 and V3.
 fn stance(own: LogEnd, others: &[Option<LogEnd>]) -> Stance {
-    let could_lead = |end: &&LogEnd| end.doubt.is_none_or(|doubt| doubt.is_covered_by(end.last));
+    let could_lead = |end: &&LogEnd| {
+        end.possible_loss.is_none_or(|possible_loss| possible_loss.is_covered_by(end.last))
+    };
     let longest = others.iter().flatten().filter(could_lead).filter_map(|end| end.last).max();
-    match own.doubt {
-        Some(Doubt { upto: None, .. }) => Stance::Abstains,
-        doubt => Stance::From(longest.max(doubt.and_then(|doubt| doubt.upto))),
+    match own.possible_loss {
+        Some(PossibleLoss { upto: None, .. }) => Stance::Abstains,
+        possible_loss => {
+            Stance::From(longest.max(possible_loss.and_then(|possible_loss| possible_loss.upto)))
+        }
     }
 }
 
@@ -298,10 +320,14 @@ mod tests {
         LogEnd { last: Some(log_id(2, last)), ..LogEnd::default() }
     }
 
-    fn doubtful(last: u64, upto: Option<u64>) -> LogEnd {
-        let cost = Hold { floor: 1_000 + last, ttl_ms: 100 - last };
+    fn with_loss(last: u64, upto: Option<u64>) -> LogEnd {
+        let cost = GrantPause { floor: 1_000 + last, ttl_ms: 100 - last };
         LogEnd {
-            doubt: Some(Doubt { upto: upto.map(|it| log_id(2, it)), has_vote: true, cost }),
+            possible_loss: Some(PossibleLoss {
+                upto: upto.map(|it| log_id(2, it)),
+                has_vote: true,
+                cost,
+            }),
             ..whole(last)
         }
     }
@@ -315,25 +341,28 @@ mod tests {
     fn a_voter_supports_no_log_that_lacks_what_it_or_a_witness_may_have_acknowledged() {
         assert_eq!(least(whole(5), &[None, None]), Some(0), "Raft compares with its own");
         assert_eq!(least(whole(5), &[Some(whole(5)), Some(whole(9))]), Some(9));
-        assert_eq!(least(doubtful(5, Some(7)), &[Some(whole(6)), None]), Some(7));
-        assert_eq!(least(doubtful(5, None), &[Some(whole(19)), None]), None);
-        assert!(stance(doubtful(5, Some(7)), &[]).supports(Some(log_id(3, 6))), "a later term");
+        assert_eq!(least(with_loss(5, Some(7)), &[Some(whole(6)), None]), Some(7));
+        assert_eq!(least(with_loss(5, None), &[Some(whole(19)), None]), None);
+        assert!(stance(with_loss(5, Some(7)), &[]).supports(Some(log_id(3, 6))), "a later term");
     }
 
     #[test]
     fn a_longer_log_that_cannot_lead_blocks_no_election() {
-        assert_eq!(least(whole(5), &[Some(whole(5)), Some(doubtful(9, None)), None]), Some(5));
-        assert_eq!(least(whole(5), &[Some(doubtful(9, Some(9))), None]), Some(9));
+        assert_eq!(least(whole(5), &[Some(whole(5)), Some(with_loss(9, None)), None]), Some(5));
+        assert_eq!(least(whole(5), &[Some(with_loss(9, Some(9))), None]), Some(9));
     }
 
     #[test]
-    fn only_a_quorum_in_doubt_beyond_the_longest_log_costs_a_hold() {
-        let hold = |voters: &[LogEnd]| loss(voters).1;
-        assert_eq!(hold(&[doubtful(5, None), whole(5), whole(4)]), Hold::default());
-        assert_eq!(hold(&[doubtful(5, Some(7)), doubtful(6, Some(7)), whole(7)]), Hold::default());
-        assert_eq!(hold(&[doubtful(5, None), whole(5)]), Hold::default());
-        let both = Hold { floor: 1_006, ttl_ms: 95 };
-        assert_eq!(hold(&[doubtful(5, Some(7)), doubtful(6, None), whole(6)]), both);
-        assert_eq!(hold(&[doubtful(5, None)]), Hold { floor: 1_005, ttl_ms: 95 });
+    fn only_a_quorum_with_a_possible_loss_beyond_the_longest_log_costs_a_grant_pause() {
+        let pause = |voters: &[LogEnd]| loss(voters).1;
+        assert_eq!(pause(&[with_loss(5, None), whole(5), whole(4)]), GrantPause::default());
+        assert_eq!(
+            pause(&[with_loss(5, Some(7)), with_loss(6, Some(7)), whole(7)]),
+            GrantPause::default()
+        );
+        assert_eq!(pause(&[with_loss(5, None), whole(5)]), GrantPause::default());
+        let both = GrantPause { floor: 1_006, ttl_ms: 95 };
+        assert_eq!(pause(&[with_loss(5, Some(7)), with_loss(6, None), whole(6)]), both);
+        assert_eq!(pause(&[with_loss(5, None)]), GrantPause { floor: 1_005, ttl_ms: 95 });
     }
 }

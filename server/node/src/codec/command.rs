@@ -62,10 +62,10 @@ fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
         | Command::Continue { .. }
         | Command::Trim { .. }
         | Command::SetLimits(_)
-        | Command::Found { .. }
+        | Command::Bootstrap { .. }
         | Command::ConfirmEnded { .. }
-        | Command::RaiseLevel { .. }
-        | Command::EndHold { .. } => write(command, out),
+        | Command::RaiseCommandVersion { .. }
+        | Command::EndGrantPause { .. } => write(command, out),
     };
     written.expect("no output is bounded, and every skipped variant has a tag")
 }

@@ -60,7 +60,7 @@ pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
 /// Decodes an entry unless its command version exceeds `knows`.
 pub(crate) fn decode_known_entry(bytes: &[u8], knows: u16) -> Result<Entry, DecodeError> {
     let (needs, mut reader) = open(bytes)?;
-    super::check_level(ENTRY, needs, knows)?;
+    super::check_command_version(ENTRY, needs, knows)?;
     let log_id = log_id_in(reader.read()?);
     let payload = read_payload(&mut reader)?;
     reader.end()?;

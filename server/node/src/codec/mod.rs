@@ -132,7 +132,7 @@ pub(crate) fn versioned(format: Format, bytes: &[u8]) -> Result<&[u8], DecodeErr
 }
 
 /// Refuses a command version above `knows`.
-fn check_level(format: Format, needs: u16, knows: u16) -> Result<(), DecodeError> {
+fn check_command_version(format: Format, needs: u16, knows: u16) -> Result<(), DecodeError> {
     match needs > knows {
         true => Err(DecodeError::Commands { what: format.what, needs, knows }),
         false => Ok(()),

@@ -14,7 +14,7 @@ pub(crate) struct Totals {
     #[serde(with = "leasehold_core::stored::be_bytes")]
     pub(crate) digest: u128,
     /// The command version required to read it.
-    pub(crate) level: u16,
+    pub(crate) command_version: u16,
 }
 
 /// The point up to which a history is complete.
@@ -57,7 +57,7 @@ pub(crate) struct BackupHead {
     pub(crate) node: u64,
     pub(crate) version: String,
     /// The command version required to restore it.
-    pub(crate) level: u16,
+    pub(crate) command_version: u16,
 }
 
 /// The last frame of a backup.

@@ -51,7 +51,7 @@ pub(crate) struct SlotHead {
     /// The digest of the table that it holds.
     pub(crate) digest: u128,
     /// The command version required to read it.
-    pub(crate) level: u16,
+    pub(crate) command_version: u16,
 }
 
 pub(crate) fn encode_vote(vote: &Vote) -> Vec<u8> {
@@ -75,15 +75,19 @@ pub(crate) fn decode_log_id(bytes: &[u8]) -> Result<LogId, DecodeError> {
 }
 
 pub(crate) fn encode_slot(head: &SlotHead) -> Vec<u8> {
-    let SlotHead { slot, ref meta, chunks, rows, bytes, digest, level } = *head;
+    let SlotHead { slot, ref meta, chunks, rows, bytes, digest, command_version } = *head;
     let mut out = Vec::new();
-    write(SLOT, &(slot, meta_out(meta), Totals { chunks, rows, bytes, digest, level }), &mut out);
+    write(
+        SLOT,
+        &(slot, meta_out(meta), Totals { chunks, rows, bytes, digest, command_version }),
+        &mut out,
+    );
     out
 }
 
 pub(crate) fn decode_slot(bytes: &[u8]) -> Result<SlotHead, DecodeError> {
-    let (slot, meta, Totals { chunks, rows, bytes, digest, level }) = read(SLOT, bytes)?;
-    Ok(SlotHead { slot, meta: meta_in(meta)?, chunks, rows, bytes, digest, level })
+    let (slot, meta, Totals { chunks, rows, bytes, digest, command_version }) = read(SLOT, bytes)?;
+    Ok(SlotHead { slot, meta: meta_in(meta)?, chunks, rows, bytes, digest, command_version })
 }
 
 pub(super) fn meta_out(meta: &SnapshotMeta) -> StoredMeta {

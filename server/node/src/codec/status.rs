@@ -85,10 +85,10 @@ pub(crate) struct Health {
 
 impl Report {
     /// Why the node could not help to form a quorum. `has_leader`: some member leads.
-    pub(crate) fn unfit(&self, has_leader: bool) -> Option<&'static str> {
+    pub(crate) fn unhealthy(&self, has_leader: bool) -> Option<&'static str> {
         let health = self.health.unwrap_or(Health { led: true, ..Health::default() });
         let reasons = [
-            (health.log.doubt.is_some(), "the end of its log may be lost"),
+            (health.log.possible_loss.is_some(), "the end of its log may be lost"),
             (health.spent, "its disk has no room for log entries"),
             (health.stalled, "a write to its disk has stalled"),
             (
@@ -215,19 +215,19 @@ mod tests {
     #[test]
     fn a_member_that_answers_is_unfit_for_a_reason_that_it_names() {
         let well = Health { led: true, ..Health::default() };
-        let unfit = |health, waits: bool, has_leader| {
+        let unhealthy = |health, waits: bool, has_leader| {
             let mut report = Report { health, ..samples::report() };
             report.status.waits_for = waits.then(|| "the log".to_owned());
-            report.unfit(has_leader).unwrap_or_default()
+            report.unhealthy(has_leader).unwrap_or_default()
         };
-        assert_eq!(unfit(Some(well), false, true), "");
-        assert_eq!(unfit(Some(Health::default()), true, false), "", "all wait for an election");
-        assert!(unfit(Some(Health::default()), false, true).contains("no heartbeats"));
-        assert!(unfit(Some(Health { spent: true, ..well }), false, true).contains("no room"));
-        assert!(unfit(Some(Health { stalled: true, ..well }), false, true).contains("a write"));
-        assert!(unfit(Some(samples::health()), false, false).contains("may be lost"));
-        assert_eq!(unfit(None, false, true), "", "an earlier release");
-        assert!(unfit(None, true, true).contains("caught up"));
+        assert_eq!(unhealthy(Some(well), false, true), "");
+        assert_eq!(unhealthy(Some(Health::default()), true, false), "", "all wait for an election");
+        assert!(unhealthy(Some(Health::default()), false, true).contains("no heartbeats"));
+        assert!(unhealthy(Some(Health { spent: true, ..well }), false, true).contains("no room"));
+        assert!(unhealthy(Some(Health { stalled: true, ..well }), false, true).contains("a write"));
+        assert!(unhealthy(Some(samples::health()), false, false).contains("may be lost"));
+        assert_eq!(unhealthy(None, false, true), "", "an earlier release");
+        assert!(unhealthy(None, true, true).contains("caught up"));
     }
 
     #[test]

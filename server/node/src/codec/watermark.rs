@@ -2,7 +2,7 @@
 
 use super::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use super::{DecodeError, Format, Reader, write_bare};
-use crate::log_end::{Doubt, Hold, LogEnd};
+use crate::log_end::{GrantPause, LogEnd, PossibleLoss};
 use crate::types::Vote;
 use serde::{Deserialize, Serialize};
 
@@ -33,17 +33,22 @@ pub(crate) struct Marks {
 }
 
 pub(super) type StoredLogEnd =
-    (Option<StoredLogId>, Option<(Option<StoredLogId>, bool, Hold)>, Hold);
+    (Option<StoredLogId>, Option<(Option<StoredLogId>, bool, GrantPause)>, GrantPause);
 
 pub(super) fn log_end_out(end: LogEnd) -> StoredLogEnd {
-    let doubt = end.doubt.map(|doubt| (doubt.upto.map(log_id_out), doubt.has_vote, doubt.cost));
-    (end.last.map(log_id_out), doubt, end.owed)
+    let possible_loss = end.possible_loss.map(|possible_loss| {
+        (possible_loss.upto.map(log_id_out), possible_loss.has_vote, possible_loss.cost)
+    });
+    (end.last.map(log_id_out), possible_loss, end.owed)
 }
 
-pub(super) fn log_end_in((last, doubt, owed): StoredLogEnd) -> LogEnd {
-    let doubt =
-        doubt.map(|(upto, has_vote, cost)| Doubt { upto: upto.map(log_id_in), has_vote, cost });
-    LogEnd { last: last.map(log_id_in), doubt, owed }
+pub(super) fn log_end_in((last, possible_loss, owed): StoredLogEnd) -> LogEnd {
+    let possible_loss = possible_loss.map(|(upto, has_vote, cost)| PossibleLoss {
+        upto: upto.map(log_id_in),
+        has_vote,
+        cost,
+    });
+    LogEnd { last: last.map(log_id_in), possible_loss, owed }
 }
 
 pub(crate) fn encode_marks(marks: &Marks) -> Vec<u8> {

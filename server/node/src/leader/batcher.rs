@@ -48,8 +48,8 @@ pub(crate) struct Batcher {
     metrics: Metrics,
     shared: Arc<Shared>,
     network: SharedNetworkState,
-    /// A lower bound of the command level, which never falls. It saves a read of the table.
-    level: AtomicU16,
+    /// A lower bound of the command version, which never falls. It saves a read of the table.
+    command_version: AtomicU16,
     /// The leadership to propose under, if there is one.
     leading: watch::Receiver<Option<CommittedLeader>>,
     /// Held while a batch is cut and handed over, so that batches enter Raft in the order in
@@ -149,7 +149,7 @@ impl Batcher {
             metrics,
             shared: replica.shared.clone(),
             network: replica.network.clone(),
-            level: AtomicU16::new(0),
+            command_version: AtomicU16::new(0),
             leading: replica.leading.clone(),
             flight: Mutex::default(),
             alarm_set: Notify::new(),
@@ -166,7 +166,7 @@ impl Batcher {
         queued.map_err(|refusal| self.refused(refusal))
     }
 
-    /// As [`Batcher::push`], for a request that needs a seat.
+    /// As [`Batcher::push`], for a request that counts against the limit.
     pub(crate) fn offer(
         &self,
         request: &Request<'_>,
@@ -233,15 +233,17 @@ impl Batcher {
         Some(resolution)
     }
 
-    /// Fits the command to the command level and finds the lease whose grant it may end.
+    /// Fits the command to the command version and finds the lease whose grant it may end.
     fn prepare(&self, mut proposal: Proposal) -> Result<Proposal, Failure> {
-        if proposal.command.version().max(Command::SECOND) > self.level.load(Ordering::Relaxed) {
-            let level = self.shared.table.read().level();
-            self.level.fetch_max(level, Ordering::Relaxed);
-            proposal.command.fit_to_level(level);
+        if proposal.command.version().max(Command::SECOND)
+            > self.command_version.load(Ordering::Relaxed)
+        {
+            let command_version = self.shared.table.read().command_version();
+            self.command_version.fetch_max(command_version, Ordering::Relaxed);
+            proposal.command.fit_to_version(command_version);
             let needs = proposal.command.version();
-            if needs > level {
-                return Err(Failure::AboveLevel { needs, level });
+            if needs > command_version {
+                return Err(Failure::CommandVersionTooLow { needs, command_version });
             }
         }
         proposal.lease = affected_lease(&proposal.command, &self.shared);
@@ -250,7 +252,7 @@ impl Batcher {
 
     /// The last renewals of the leases whose grants this batch may end, for the history.
     fn last_renewals(&self, proposals: &[Proposal], now_ms: u64) -> Vec<(LeaseId, u64)> {
-        if self.level.load(Ordering::Relaxed) < Command::SECOND {
+        if self.command_version.load(Ordering::Relaxed) < Command::SECOND {
             return Vec::new();
         }
         let leases = proposals.iter().flat_map(|proposal| match &proposal.command {
@@ -261,19 +263,22 @@ impl Batcher {
         leases.filter_map(|id| Some((*id, memory.clock.renewed_at_ms(*id, || now_ms)?))).collect()
     }
 
-    /// Queues the only command that may exceed the level. Every member must know version `to`.
+    /// Queues the only command that may exceed the command version. Every member must know version `to`.
     pub(crate) fn push_raise(&self, to: u16, reply: ReplyTo) -> Result<(), Failure> {
-        let raise = Proposal::new(Command::RaiseLevel { to }, reply);
-        self.gate.lock().push(Class::End, raise, runtime::now()).map_err(|_| Failure::Overloaded)
+        let raise = Proposal::new(Command::RaiseCommandVersion { to }, reply);
+        self.gate
+            .lock()
+            .push(Class::Release, raise, runtime::now())
+            .map_err(|_| Failure::Overloaded)
     }
 
     pub(crate) fn queued(&self) -> usize {
         self.gate.lock().queued()
     }
 
-    /// The seats that are taken, and the limit.
-    pub(crate) fn seats(&self) -> (usize, usize) {
-        self.gate.lock().seats(runtime::now())
+    /// The requests in flight, and the limit.
+    pub(crate) fn in_flight_and_limit(&self) -> (usize, usize) {
+        self.gate.lock().in_flight_and_limit(runtime::now())
     }
 
     pub(crate) fn status(&self) -> Status {

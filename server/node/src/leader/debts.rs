@@ -94,9 +94,9 @@ fn grant_pause(replica: &Replica, table: &LockTable) -> Vec<Command> {
         by: Principal::service(),
         source: format!("node {}", replica.id).into(),
         reason: reason.into(),
-        action: Action::Hold { floor: owed.floor, ttl_ms: owed.ttl_ms },
+        action: Action::PauseGrants { floor: owed.floor, ttl_ms: owed.ttl_ms },
     };
-    vec![Command::RaiseLevel { to: Command::FOURTH }, Command::Administer(order.into())]
+    vec![Command::RaiseCommandVersion { to: Command::FOURTH }, Command::Administer(order.into())]
 }
 
 fn token_jump(table: &LockTable, now_ms: u64) -> Vec<Command> {
@@ -112,8 +112,8 @@ fn token_jump(table: &LockTable, now_ms: u64) -> Vec<Command> {
     );
     let mut commands = Vec::new();
     // A new cluster stays at the first version while one of its members is away.
-    if table.level() < Command::SECOND {
-        commands.push(Command::RaiseLevel { to: Command::SECOND });
+    if table.command_version() < Command::SECOND {
+        commands.push(Command::RaiseCommandVersion { to: Command::SECOND });
     }
     commands.push(Command::RaiseTokenFloor { floor });
     commands

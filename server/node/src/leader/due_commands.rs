@@ -45,11 +45,11 @@ impl DueCommands {
     fn command(&self, due: Due, term: u64, now: Instant) -> Option<(Class, Command)> {
         Some(match due {
             Due::Leave { ticket, attachment } => (
-                Class::End,
+                Class::Release,
                 Command::Leave { ticket, attachment, how: LeftHow::Disconnected, term },
             ),
             Due::Detach { ticket, attachment, .. } => {
-                (Class::End, Command::Detach { ticket, attachment, term })
+                (Class::Release, Command::Detach { ticket, attachment, term })
             }
             Due::PassOn(PassOn { token, attachment, lease, single, .. }) => {
                 let mut memory = self.hub.memory();
@@ -60,7 +60,7 @@ impl DueCommands {
                 if single {
                     memory.set_passing_on(lease, true);
                 }
-                (Class::End, Command::PassOn { token, attachment, term })
+                (Class::Release, Command::PassOn { token, attachment, term })
             }
             Due::EndDrained { token, outages } => {
                 let mut memory = self.hub.memory();
@@ -73,9 +73,9 @@ impl DueCommands {
                     );
                     return None;
                 }
-                (Class::End, Command::EndDrained { token, term })
+                (Class::Release, Command::EndDrained { token, term })
             }
-            Due::EndHold => (Class::End, Command::EndHold { term }),
+            Due::EndGrantPause => (Class::Release, Command::EndGrantPause { term }),
             Due::Continue(lease) => (Class::Background, Command::Continue { lease }),
         })
     }

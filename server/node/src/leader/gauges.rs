@@ -36,7 +36,7 @@ impl Gauges {
         let metrics = &self.metrics;
         let shared = &self.replica.shared;
         let counts = shared.table.read().counts();
-        set(&metrics.command_level, shared.table.read().level());
+        set(&metrics.command_level, shared.table.read().command_version());
         set(&metrics.locks, counts.locks);
         set(&metrics.grants, counts.grants);
         set(&metrics.waiters, counts.tickets);

@@ -160,7 +160,7 @@ impl Leadership {
         true
     }
 
-    /// Marks a restored history as complete from now on, when its hold starts. This must precede
+    /// Marks a restored history as complete from now on, when its grant pause starts. This must precede
     /// any request and any new member.
     async fn begin_history(&self) -> bool {
         let at_ms = self.replica.shared.table.read().at_ms();

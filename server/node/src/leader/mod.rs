@@ -2,7 +2,7 @@
 
 pub(crate) mod batcher;
 pub(crate) mod chores;
-pub(crate) mod command_level;
+pub(crate) mod command_version;
 pub(crate) mod debts;
 pub(crate) mod due_commands;
 pub(crate) mod gauges;

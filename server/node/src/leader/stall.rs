@@ -155,5 +155,5 @@ impl StallWatch {
 
 fn is_idle(report: &Report) -> bool {
     let is_disk_idle = report.status.network.as_ref().is_some_and(|it| !it.is_syncing);
-    is_disk_idle && report.unfit(true).is_none()
+    is_disk_idle && report.unhealthy(true).is_none()
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster::replica::Replica;
 use crate::leader::batcher::Batcher;
-use crate::leader::command_level::Raising;
+use crate::leader::command_version::Raising;
 use crate::leader::propose::Class;
 use crate::runtime;
 use crate::storage::history::History;
@@ -18,7 +18,7 @@ const OFFER_AGAIN: Duration = Duration::from_millis(50);
 /// How far back the audit is read for the last change of the cluster.
 const AUDIT_READ: usize = 16;
 
-/// The settings of a cluster that is founded here.
+/// The settings of a cluster that is bootstrapped here.
 #[derive(Clone)]
 pub(crate) struct Seed {
     pub(crate) limits: Limits,
@@ -40,8 +40,9 @@ impl Takeover {
     /// Ends when all is done or another node leads.
     pub(crate) async fn run(self) {
         let raising = Raising { replica: self.replica.clone(), batcher: self.batcher.clone() };
-        // No node serves before the cluster is founded, so level and floor go before that. The
-        // first leader founds it: the founder may be gone before its entry is committed.
+        // No node serves before the cluster is bootstrapped, so command version and floor go before
+        // that. The first leader bootstraps it: the initial member may be gone before its entry is
+        // committed.
         let is_new = self.replica.shared.table.read().cluster().is_none();
         if is_new {
             raising.try_once().await;
@@ -49,11 +50,11 @@ impl Takeover {
         runtime::spawn(raising.run(self.leader));
         if is_new {
             self.raise_token_floor().await;
-            let found = Command::Found {
+            let bootstrap = Command::Bootstrap {
                 cluster: self.seed.token_jump.new_cluster_id(),
                 limits: Box::new(self.seed.limits.clone()),
             };
-            self.offer_while(|table| table.cluster().is_none().then(|| found.clone())).await;
+            self.offer_while(|table| table.cluster().is_none().then(|| bootstrap.clone())).await;
         }
         if self.replica.raft.voter_ids().count() > 1 {
             let _turn = self.replica.limits_turn.lock().await;
@@ -110,7 +111,7 @@ impl Takeover {
 
     /// Waits for the outcome, or for the retry delay if the command was not queued.
     async fn offer(&self, command: Command) {
-        match self.batcher.propose(Class::End, command) {
+        match self.batcher.propose(Class::Release, command) {
             Some(resolution) => drop(resolution.await),
             None => runtime::sleep(OFFER_AGAIN).await,
         }

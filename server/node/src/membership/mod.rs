@@ -8,7 +8,7 @@
 //! leader first commits an entry of its own term.
 
 mod add;
-pub(crate) mod founding;
+pub(crate) mod bootstrap;
 mod moved;
 mod promote;
 mod refusal;
@@ -154,13 +154,14 @@ impl Reconfigurer {
     }
 
     /// Requires a reachable quorum of `voters`; without one the change could never be undone.
-    /// Returns the voters that are unreachable or unfit.
+    /// Returns the voters that are unreachable or unhealthy.
     async fn check_quorum(&self, voters: &BTreeSet<u64>) -> Result<Vec<u64>, MembershipError> {
         let round = self.survey.round().await;
         let own = self.replica.id;
         // A voter that has yet to catch up does so by itself.
-        let is_fit = |one: &Surveyed| one.report().is_some_and(|it| it.unfit(false).is_none());
-        let answers = |id: &u64| *id == own || round.get(id).is_some_and(is_fit);
+        let is_healthy =
+            |one: &Surveyed| one.report().is_some_and(|it| it.unhealthy(false).is_none());
+        let answers = |id: &u64| *id == own || round.get(id).is_some_and(is_healthy);
         let silent: Vec<u64> = voters.iter().copied().filter(|id| !answers(id)).collect();
         let needed = voters.len() / 2 + 1;
         if voters.len() - silent.len() < needed {

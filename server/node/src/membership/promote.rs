@@ -52,7 +52,7 @@ impl Reconfigurer {
         let Some(raised) = raised else { return Ok(()) };
         let least = raised.ttl_min_ms;
         let command = Command::SetLimits(Box::new(raised));
-        match self.batcher.commit(Class::End, command, None).await {
+        match self.batcher.commit(Class::Release, command, None).await {
             Ok(_) => {
                 tracing::info!(
                     ttl_min_ms = least,

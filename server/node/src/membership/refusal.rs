@@ -100,19 +100,19 @@ pub enum MembershipError {
         /// Where that member is.
         address: String,
     },
-    /// A cluster is founded once.
+    /// A cluster is bootstrapped once.
     #[error(
         "the node at {address} belongs to a cluster already, so no new cluster is bootstrapped. \
          Empty nodes join the existing cluster while it has a quorum; if its quorum is lost for \
          good, see `leasehold recover`"
     )]
-    Founded {
+    Bootstrapped {
         /// Its address.
         address: String,
     },
-    /// The settings of this node do not let it found a cluster on command.
+    /// The settings of this node do not let it bootstrap a cluster on command.
     #[error("this node cannot bootstrap a cluster: {why}")]
-    NoFounder {
+    CannotBootstrap {
         /// What is wrong with them.
         why: String,
     },

@@ -175,8 +175,8 @@ impl Rivals<'_> {
     /// The addresses of `--peers` and `--join`, without this node's own.
     fn listed(&self) -> Vec<String> {
         let own = self.replica.identity.member().peer;
-        let founders = self.config.peers.iter().flat_map(|peers| &peers.founders);
-        let others = founders.filter(|(id, _)| **id != self.replica.id).map(|(_, it)| it);
+        let initial_members = self.config.peers.iter().flat_map(|peers| &peers.initial_members);
+        let others = initial_members.filter(|(id, _)| **id != self.replica.id).map(|(_, it)| it);
         let all: BTreeSet<&String> = others.chain(&self.config.join).collect();
         all.into_iter().filter(|address| **address != own).cloned().collect()
     }

@@ -26,7 +26,7 @@ async fn until<F: Future<Output = bool>>(what: &str, mut look: impl FnMut() -> F
 async fn join(cluster: &mut Cluster, by: u64) -> u64 {
     let config = cluster.newcomer();
     let (id, new) = (config.id, open(&config).await);
-    let address = cluster.founders[&id].clone();
+    let address = cluster.initial_members[&id].clone();
     let (taken, added) =
         tokio::join!(new.take_part(&config), cluster.nodes[&by].add_learner(id, &address));
     added.expect("it is empty and there");
@@ -88,9 +88,9 @@ async fn an_unfit_member_is_refused_with_the_reason() {
     let leader = cluster.leader().await;
     let other = *cluster.nodes.keys().find(|id| **id != leader).expect("three nodes");
     let config = cluster.newcomer();
-    let (new, at) = (open(&config).await, cluster.founders[&4].clone());
+    let (new, at) = (open(&config).await, cluster.initial_members[&4].clone());
     let node = &cluster.nodes[&leader];
-    let other_at = cluster.founders[&other].clone();
+    let other_at = cluster.initial_members[&other].clone();
     let nowhere = free_address();
 
     let refused = node.add_learner(5, &at).await.expect_err("it is node 4");
@@ -123,9 +123,10 @@ async fn an_unfit_member_is_refused_with_the_reason() {
 async fn a_node_with_data_is_not_taken_in() {
     let cluster = Cluster::of(1).await;
     let mut other = Cluster::of(1).await;
-    other.founders.insert(2, other.founders[&1].clone());
+    other.initial_members.insert(2, other.initial_members[&1].clone());
     let node = &cluster.nodes[&cluster.leader().await];
-    let refused = node.add_learner(1, &other.founders[&1]).await.expect_err("another cluster's");
+    let refused =
+        node.add_learner(1, &other.initial_members[&1]).await.expect_err("another cluster's");
     assert!(matches!(refused, MembershipError::NotEmpty { id: 1, .. }), "{refused}");
     assert_eq!(node.remove(1).await, Err(MembershipError::LastVoter { id: 1 }));
     cluster.shutdown().await;
@@ -154,7 +155,7 @@ async fn a_removed_follower_hears_of_it_and_the_rest_goes_on() {
     };
     assert_eq!(result.id, gone);
     assert!(again.waits_for().is_some_and(|what| what.contains("was removed")));
-    let refused = cluster.nodes[&leader].add_learner(gone, &cluster.founders[&gone]).await;
+    let refused = cluster.nodes[&leader].add_learner(gone, &cluster.initial_members[&gone]).await;
     assert!(matches!(refused, Err(MembershipError::NotEmpty { .. })), "{refused:?}");
     again.shutdown().await;
     assert_eq!(cluster.leader().await, leader, "nobody was disturbed");
@@ -245,13 +246,14 @@ async fn members_that_all_changed_places_find_each_other() {
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    let old = cluster.founders.clone();
-    cluster.founders = [(1, 2), (2, 3), (3, 1)].map(|(id, at)| (id, old[&at].clone())).into();
+    let old = cluster.initial_members.clone();
+    cluster.initial_members =
+        [(1, 2), (2, 3), (3, 1)].map(|(id, at)| (id, old[&at].clone())).into();
     let starting = runtime::timeout_at(runtime::now() + PATIENCE, cluster.start_again());
     starting.await.expect("they find each other");
     let leader = cluster.leader().await;
     assert!(token(&cluster.nodes[&leader], "r/2").await > held);
-    let now: Vec<String> = cluster.founders.values().cloned().collect();
+    let now: Vec<String> = cluster.initial_members.values().cloned().collect();
     until("the members say where they are", || async {
         addresses(&cluster.nodes[&leader]).await == now
     })

@@ -30,7 +30,7 @@ use std::time::Duration;
 /// The interval between status requests.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 /// The interval while a voter's disk is nearly full: the leader must know before it grants more.
-/// Also while a voter is unfit, or the vote guard waits for answers.
+/// Also while a voter is unhealthy, or the vote guard waits for answers.
 const ASK_SOON: Duration = Duration::from_millis(200);
 /// The time-out of an address update.
 const CHANGED_WITHIN: Duration = Duration::from_secs(5);
@@ -130,9 +130,9 @@ impl Upkeep {
             self.update_addresses().await;
         }
         self.hand_over_if_full(&round).await;
-        let is_calm =
-            self.replica.guard.is_confirmed() && self.reconfigurer.survey.unfit().is_empty();
-        if is_calm { again } else { ASK_SOON }
+        let is_settled =
+            self.replica.guard.is_confirmed() && self.reconfigurer.survey.unhealthy().is_empty();
+        if is_settled { again } else { ASK_SOON }
     }
 
     /// A leader whose disk is full refuses acquires that a quorum of the others could take.
@@ -251,7 +251,7 @@ impl Upkeep {
             let command = Command::Administer(Box::new(order));
             let give_up_at = runtime::now() + CHANGED_WITHIN;
             let committing =
-                self.reconfigurer.batcher.commit(Class::End, command, Some(give_up_at));
+                self.reconfigurer.batcher.commit(Class::Release, command, Some(give_up_at));
             if committing.await.is_ok() {
                 self.audited_moves.insert(id);
             }

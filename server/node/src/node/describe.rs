@@ -33,9 +33,9 @@ impl Node {
                 self.inner.metrics.count_refusal(bound_name(bound));
                 Failure::Refused(refusal)
             }
-            Refusal::OnHold { hold_ms } => {
-                let hold_ms = self.hub().hold_left_ms().unwrap_or(hold_ms);
-                Failure::Refused(Refusal::OnHold { hold_ms })
+            Refusal::GrantsPaused { pause_ms } => {
+                let pause_ms = self.hub().pause_left_ms().unwrap_or(pause_ms);
+                Failure::Refused(Refusal::GrantsPaused { pause_ms })
             }
             other => Failure::Refused(other),
         }

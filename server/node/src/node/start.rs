@@ -29,7 +29,7 @@ use crate::leader::refusals::Refusals;
 use crate::leader::retention::Trimmer;
 use crate::leader::stall::StallWatch;
 use crate::leader::takeover::Seed;
-use crate::membership::founding::Founding;
+use crate::membership::bootstrap::Bootstrapper;
 use crate::membership::rivals::Rivals;
 use crate::membership::{Reconfigurer, Upkeep};
 use crate::metrics::Metrics;
@@ -85,7 +85,7 @@ impl Node {
             dir: config.dir.clone(),
             node: config.id,
             commands: config.commands,
-            // The same on every node and in every version: the founder's own limits follow as
+            // The same on every node and in every version: the initial member's own limits follow as
             // the first log entry.
             seed: Limits::default(),
             sink: hub.clone(),
@@ -141,7 +141,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Founds a cluster, waits to be added to one, or applies the committed log.
+    /// Bootstraps a cluster, waits to be added to one, or applies the committed log.
     #[inline(never)]
     pub fn take_part<'a>(
         &'a self,
@@ -149,7 +149,7 @@ impl Node {
     ) -> BoxFuture<'a, Result<(), StartError>> {
         Box::pin(async move {
             let replica = &self.inner.replica;
-            self.founding().found_or_recover(config).await?;
+            self.bootstrapper().bootstrap_or_recover(config).await?;
             self.rivals(config).clear().await?;
             if let Some(id) = self.cluster() {
                 self.inner.cluster.served_id.get_or_init(|| id);
@@ -178,9 +178,9 @@ impl Node {
         }
     }
 
-    pub(crate) fn founding(&self) -> Founding<'_> {
+    pub(crate) fn bootstrapper(&self) -> Bootstrapper<'_> {
         let Inner { replica, leader, cluster, .. } = &*self.inner;
-        Founding { replica, survey: &cluster.survey, token_floor: &leader.token_floor }
+        Bootstrapper { replica, survey: &cluster.survey, token_floor: &leader.token_floor }
     }
 
     fn log_state(&self, config: &NodeConfig) {
@@ -212,10 +212,10 @@ impl Node {
                  set --token-floor above them"
             );
         }
-        if let Some(max) = config.command_version_max.filter(|max| *max < table.level()) {
+        if let Some(max) = config.command_version_max.filter(|max| *max < table.command_version()) {
             tracing::warn!(
                 max,
-                level = table.level(),
+                level = table.command_version(),
                 "the cluster's command version is already above --command-version-max: only a \
                  restore from a backup can lower it"
             );
@@ -392,7 +392,7 @@ impl Node {
 async fn listen(config: &NodeConfig) -> Result<Option<PeerListener>, StartError> {
     let Some(peers) = &config.peers else { return Ok(None) };
     let port = |address: &str| address.rsplit(':').next().and_then(|it| it.parse::<u16>().ok());
-    let is_from_list = peers.founders.values().any(|address| *address == peers.advertise);
+    let is_from_list = peers.initial_members.values().any(|address| *address == peers.advertise);
     if is_from_list && port(&peers.listen) != port(&peers.advertise) {
         tracing::warn!(
             listen = peers.listen,

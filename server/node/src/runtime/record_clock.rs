@@ -42,14 +42,14 @@ pub(crate) struct RecordClock {
     pending: Option<(i64, u64)>,
     /// The last jump, and the uptime at which it was last seen.
     jump: Option<(ClockJump, u64)>,
-    /// The uptimes between which ages are in doubt.
-    doubt: std::ops::Range<u64>,
+    /// The uptimes between which ages are uncertain.
+    uncertain: std::ops::Range<u64>,
 }
 
 impl RecordClock {
-    /// A clock that is ahead at a start looks like downtime, so ages begin in doubt.
+    /// A clock that is ahead at a start looks like downtime, so ages begin uncertain.
     pub(crate) fn new(wall: u64) -> Self {
-        Self { wall, now: wall, doubt: 0..HOUR, ..Self::default() }
+        Self { wall, now: wall, uncertain: 0..HOUR, ..Self::default() }
     }
 
     /// Takes a reading of both clocks.
@@ -87,7 +87,7 @@ impl RecordClock {
                 self.pending = Some((by, since));
                 return;
             }
-            self.doubt = self.uptime..self.doubt.end.max(self.uptime + size.min(24 * HOUR));
+            self.uncertain = self.uptime..self.uncertain.end.max(self.uptime + size.min(24 * HOUR));
             self.note(by, JumpEffect::Followed);
         }
         self.now = target;
@@ -125,10 +125,10 @@ impl RecordClock {
         if ahead > TOLERANCE { ahead } else { 0 }
     }
 
-    /// What was stamped before this is older than `age`; 0 while that is in doubt. Once `age` has
-    /// passed on the monotonic clock, everything from before the doubt is old by any clock.
+    /// What was stamped before this is older than `age`; 0 while that is uncertain. Once `age` has
+    /// passed on the monotonic clock, everything from before the uncertainty is old by any clock.
     pub(crate) fn cutoff(&self, age: u64) -> u64 {
-        if self.uptime < self.doubt.end.min(self.doubt.start.saturating_add(age)) {
+        if self.uptime < self.uncertain.end.min(self.uncertain.start.saturating_add(age)) {
             return 0;
         }
         self.now.min(self.reference()).saturating_sub(age)

@@ -94,7 +94,9 @@ impl Marks {
                 Command::OpenLease(open) => (0, open.ttl_ms),
                 Command::Renew { ttl_ms, .. } => (0, *ttl_ms),
                 Command::RaiseTokenFloor { floor } => (*floor, 0),
-                Command::Administer(order) if let Action::Hold { floor, .. } = order.action => {
+                Command::Administer(order)
+                    if let Action::PauseGrants { floor, .. } = order.action =>
+                {
                     (floor, 0)
                 }
                 _ => continue,

@@ -2,14 +2,15 @@
 
 use super::*;
 use crate::codec::samples::{self, log_id};
-use crate::log_end::{Doubt, Hold};
+use crate::log_end::{GrantPause, PossibleLoss};
 use crate::storage::testing::{append, entries, entry, open_dir, setup, take};
 use leasehold_core::LeaseId;
 use leasehold_core::command::Acquire;
 
 #[test]
 fn the_largest_marks_fit_their_copy() {
-    let (id, hold) = (Some(log_id(u64::MAX, u64::MAX)), Hold { floor: u64::MAX, ttl_ms: u64::MAX });
+    let (id, pause) =
+        (Some(log_id(u64::MAX, u64::MAX)), GrantPause { floor: u64::MAX, ttl_ms: u64::MAX });
     let mut vote = samples::vote();
     (vote.leader_id.term, vote.leader_id.voted_for) = (u64::MAX, u64::MAX);
     let marks = Marks {
@@ -20,8 +21,8 @@ fn the_largest_marks_fit_their_copy() {
         vote: Some(vote),
         end: LogEnd {
             last: id,
-            doubt: Some(Doubt { upto: id, has_vote: true, cost: hold }),
-            owed: hold,
+            possible_loss: Some(PossibleLoss { upto: id, has_vote: true, cost: pause }),
+            owed: pause,
         },
         ..samples::marks()
     };
@@ -77,5 +78,5 @@ async fn nothing_is_acknowledged_after_the_directory_has_left_its_path() {
 
     let refusal = crate::storage::open::open(setup(&dir)).err().expect("it is no new node");
     assert!(refusal.to_string().contains("were moved or deleted"), "{refusal}");
-    assert_eq!(open_dir(&moved).watermark.end().doubt, None);
+    assert_eq!(open_dir(&moved).watermark.end().possible_loss, None);
 }

@@ -295,7 +295,7 @@ impl Node {
             TicketFate::Leaves(how) => Command::Leave { ticket, attachment, how, term },
             TicketFate::KeepsPlace => Command::Detach { ticket, attachment, term },
         };
-        let outcome = self.batcher().commit(Class::End, command, None).await?.outcome;
+        let outcome = self.batcher().commit(Class::Release, command, None).await?.outcome;
         let is_detached = fate == TicketFate::KeepsPlace && matches!(outcome, Outcome::Done { .. });
         if is_detached {
             let window = Duration::from_millis(self.limits().claim_window_ms);

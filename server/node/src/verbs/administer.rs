@@ -141,10 +141,10 @@ impl Node {
         }
     }
 
-    /// Ends a hold early. Returns whether there was one.
-    pub async fn lift_hold(&self, call: Call, operator: Operator) -> Result<bool, Failure> {
+    /// Ends a grant pause early. Returns whether there was one.
+    pub async fn resume_grants(&self, call: Call, operator: Operator) -> Result<bool, Failure> {
         self.inner.replica.check_leading()?;
-        let entry = self.administer(call, operator, Action::LiftHold).await?;
+        let entry = self.administer(call, operator, Action::ResumeGrants).await?;
         Ok(matches!(entry.outcome, Outcome::Done { .. }))
     }
 
@@ -215,7 +215,9 @@ impl Node {
     ) -> Result<Committed, Failure> {
         let Operator { by, source, reason } = operator;
         let order = Administer { by, source, reason, action };
-        self.batcher().commit(Class::End, Command::Administer(Box::new(order)), call.deadline).await
+        self.batcher()
+            .commit(Class::Release, Command::Administer(Box::new(order)), call.deadline)
+            .await
     }
 
     /// A domain's own settings.

@@ -69,7 +69,7 @@ impl Node {
             asked = Request {
                 exempt: is_repeat(&table, &request),
                 can_only_queue: request.wait && table.is_held(&request.resource),
-                after_ends: sent.is_in_batch(),
+                after_releases: sent.is_in_batch(),
                 ..gate_request(&table, domain, call)
             };
             self.check_from_memory(table, call, &request, sent)

@@ -226,10 +226,10 @@ impl Node {
         match behind {
             Some(domain) => {
                 let asked = gate_request(&self.table(), domain, call);
-                let asked = Request { exempt: true, after_ends: true, deadline: None, ..asked };
+                let asked = Request { exempt: true, after_releases: true, deadline: None, ..asked };
                 self.batcher().offer(&asked, proposal)?.leave();
             }
-            None => self.batcher().push(Class::End, proposal)?,
+            None => self.batcher().push(Class::Release, proposal)?,
         }
         Ok(Pending::Release(grant.clone(), answer))
     }

@@ -64,23 +64,27 @@ impl Node {
     /// The command version in use.
     #[must_use]
     pub fn command_version(&self) -> u16 {
-        self.table().level()
+        self.table().command_version()
     }
 
-    /// Fails with [`Failure::AboveLevel`] until all members know the catalog.
-    pub fn check_catalog_level(&self) -> Result<(), Failure> {
-        self.check_level(Command::THIRD)
+    /// Fails with [`Failure::CommandVersionTooLow`] until all members know the catalog.
+    pub fn check_catalog_supported(&self) -> Result<(), Failure> {
+        self.check_command_version(Command::THIRD)
     }
 
-    /// Fails with [`Failure::AboveLevel`] until all members know this command version.
-    pub fn check_level(&self, needs: u16) -> Result<(), Failure> {
-        let level = self.command_version();
-        if level < needs { Err(Failure::AboveLevel { needs, level }) } else { Ok(()) }
+    /// Fails with [`Failure::CommandVersionTooLow`] until all members know this command version.
+    pub fn check_command_version(&self, needs: u16) -> Result<(), Failure> {
+        let command_version = self.command_version();
+        if command_version < needs {
+            Err(Failure::CommandVersionTooLow { needs, command_version })
+        } else {
+            Ok(())
+        }
     }
 
     /// Audits a change that was refused. It fails until all members know that record.
     pub async fn note_refused_change(&self, audit: CatalogAudit) -> Result<(), Failure> {
-        self.check_level(Command::FOURTH)?;
+        self.check_command_version(Command::FOURTH)?;
         let action = command::Action::RefuseCatalog { action: audit.action, target: audit.target };
         let Some(operator) = self.ration_refusal(audit.operator) else { return Ok(()) };
         self.administer(Call::now(), operator, action).await.map(drop)
@@ -109,8 +113,10 @@ impl Node {
             self.check_storage()?;
         }
         // Ahead of acquires: an operator must get through an overload.
-        let entry =
-            self.batcher().commit(Class::End, Command::WriteCatalog(write), call.deadline).await?;
+        let entry = self
+            .batcher()
+            .commit(Class::Release, Command::WriteCatalog(write), call.deadline)
+            .await?;
         let revision = self.expect_done("a write of the catalog", entry)?.revision;
         Ok(AtRevision { value: expected.saturating_add(1), revision })
     }

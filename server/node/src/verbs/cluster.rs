@@ -24,7 +24,7 @@ use std::time::Duration;
 const UPLOAD_ABOVE_BYTES: usize = 1 << 20;
 
 impl Node {
-    /// The cluster id; `None` before the cluster is founded.
+    /// The cluster id; `None` before the cluster is bootstrapped.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.table().cluster()
@@ -119,12 +119,12 @@ impl Node {
         }
     }
 
-    /// For upgrade tests: proposes a no-op of a command version. Fails with [`Failure::AboveLevel`]
-    /// unless that version is in force.
+    /// For upgrade tests: proposes a no-op of a command version. Fails with
+    /// [`Failure::CommandVersionTooLow`] unless that version is in force.
     #[doc(hidden)]
     pub async fn propose_version(&self, version: u16) -> Result<(), Failure> {
         self.inner.replica.check_open()?;
-        let command = Command::RaiseLevel { to: version };
+        let command = Command::RaiseCommandVersion { to: version };
         self.batcher().commit(Class::Background, command, None).await.map(drop)
     }
 
@@ -184,12 +184,12 @@ impl Node {
         Box::pin(self.inner.cluster.survey.cluster_view(&self.inner.cluster.reporter))
     }
 
-    /// Founds a cluster of the empty nodes at the `join` addresses. Returns its voters.
+    /// Bootstraps a cluster of the empty nodes at the `join` addresses. Returns its voters.
     #[inline(never)]
-    pub fn found(&self) -> BoxFuture<'_, Result<Vec<u64>, MembershipError>> {
-        Box::pin(
-            async move { self.founding().found_now(&self.inner.cluster.reporter.config).await },
-        )
+    pub fn bootstrap(&self) -> BoxFuture<'_, Result<Vec<u64>, MembershipError>> {
+        Box::pin(async move {
+            self.bootstrapper().bootstrap_now(&self.inner.cluster.reporter.config).await
+        })
     }
 
     /// Confirms that all members have moved to the `join` addresses, unless an original answers.

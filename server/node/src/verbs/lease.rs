@@ -1,4 +1,4 @@
-//! Leases that hold many grants: opened and ended.
+//! Leases that grant pause many grants: opened and ended.
 
 use crate::answer::{AtRevision, Call, Failure, Opened, Validity};
 use crate::leader::batcher::await_commit;
@@ -55,7 +55,7 @@ impl Node {
     ) -> Result<AtRevision<()>, Failure> {
         self.inner.replica.check_leading()?;
         let command = Command::EndLease { lease, caller: caller.clone() };
-        let entry = self.batcher().commit(Class::End, command, call.deadline).await?;
+        let entry = self.batcher().commit(Class::Release, command, call.deadline).await?;
         let ended = self.expect_done("the end of a lease", entry);
         ended.inspect_err(|it| self.note_lost_lease(StaleUse::Release, lease, &caller, it))
     }

@@ -23,7 +23,7 @@ pub struct Load {
     pub client_held: u32,
     /// The client's tickets, and its proposed acquires that are expected to wait.
     pub client_queued: u32,
-    /// The requests that have a seat in the gate.
+    /// The requests that are in flight.
     pub proposals: usize,
     /// The gate's limit.
     pub proposals_max: usize,
@@ -42,7 +42,7 @@ impl Node {
         let queue_depth = table.queue_len(resource);
         let (client_held, client_queued) = self.inner.leader.quota.held_and_queued(&table, owner);
         drop(table);
-        let (proposals, proposals_max) = self.batcher().seats();
+        let (proposals, proposals_max) = self.batcher().in_flight_and_limit();
         let logged = self.inner.replica.raft.metrics().borrow_watched().last_log_index;
         let applied = self.inner.shared.applied().map_or(0, |id| id.index);
         Load {

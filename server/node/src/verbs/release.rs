@@ -20,7 +20,7 @@ impl Node {
         self.inner.replica.check_leading()?;
         let entry = self
             .batcher()
-            .commit(Class::End, Command::Release(request.clone()), call.deadline)
+            .commit(Class::Release, Command::Release(request.clone()), call.deadline)
             .await?;
         let revision = entry.revision;
         let value = self.finish_release(&request, entry).await?;
@@ -57,7 +57,7 @@ impl Node {
         self.inner.replica.check_leading()?;
         let entry = self
             .batcher()
-            .commit(Class::End, Command::CancelWait { owner, request_id }, call.deadline)
+            .commit(Class::Release, Command::CancelWait { owner, request_id }, call.deadline)
             .await?;
         let value = matches!(entry.outcome, Outcome::Done { .. });
         Ok(AtRevision { value, revision: entry.revision })

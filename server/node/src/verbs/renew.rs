@@ -36,9 +36,9 @@ impl Node {
         request: GrantRef,
         ttl_ms: u64,
     ) -> Result<Renewed, Failure> {
-        let _renewing = self.hold_back_expiry(call, &request).await?;
+        let _renewing = self.postpone_expiry(call, &request).await?;
         let command = Command::Renew { grant: request.clone(), ttl_ms };
-        let entry = self.batcher().commit(Class::End, command, call.deadline).await?;
+        let entry = self.batcher().commit(Class::Release, command, call.deadline).await?;
         match entry.outcome {
             Outcome::Renewed { lease, ttl_ms } => {
                 let full = entry.handed + std::time::Duration::from_millis(ttl_ms);
@@ -56,7 +56,7 @@ impl Node {
     }
 
     /// Returns `None` if no deadline could expire; the log then gives the reason.
-    async fn hold_back_expiry(
+    async fn postpone_expiry(
         &self,
         call: Call,
         request: &GrantRef,

@@ -99,7 +99,7 @@ impl Node {
         let audit = Action::ChangeCatalog { action: "set_retention".into(), target: target.into() };
         self.administer(Call::now(), operator, audit).await?;
         let limits = Box::new(Limits { history_max, history_ms, ..self.limits() });
-        self.batcher().commit(Class::End, Command::SetLimits(limits), None).await.map(drop)
+        self.batcher().commit(Class::Release, Command::SetLimits(limits), None).await.map(drop)
     }
 }
 

@@ -30,14 +30,14 @@ pub struct Stats {
     pub storage_full: bool,
     /// Too little space is free to fill the reserve.
     pub reserve_incomplete: bool,
-    /// For how long a hold refuses all grants, in milliseconds.
-    pub hold_ms: u64,
+    /// For how long a grant pause refuses all grants, in milliseconds.
+    pub pause_ms: u64,
     /// A jump of this node's wall clock within the last hour.
     pub clock_jump: Option<ClockJump>,
     /// How far the newest time stamp lies in the future, in milliseconds; 0 if it does not.
     pub stamps_ahead_ms: u64,
     /// Other voters that answer and could not help to form a quorum, and why.
-    pub unfit: Vec<(u64, &'static str)>,
+    pub unhealthy: Vec<(u64, &'static str)>,
     /// A member as which a second process has called lately, and the address of that process.
     pub twin: Option<(u64, String)>,
     /// Whether this node leads.
@@ -79,7 +79,7 @@ impl Node {
         let oldest_waiter = oldest.and_then(|oldest| table.ticket(oldest.waiter?).cloned());
         let (counts, limits) = (table.counts(), table.limits().clone());
         let (revision, last_token) = (table.revision(), table.last_token());
-        let (clients, hold_ms) = (table.clients_total(), table.hold_ms());
+        let (clients, pause_ms) = (table.clients_total(), table.pause_ms());
         let (clock_jump, stamps_ahead_ms) = {
             let mut clock = runtime::record_clock();
             clock.set_newest_stamp(table.at_ms());
@@ -101,10 +101,10 @@ impl Node {
             usage,
             storage_full,
             reserve_incomplete: self.inner.leader.reserve.is_incomplete(),
-            hold_ms: self.hub().hold_left_ms().unwrap_or(hold_ms).min(hold_ms),
+            pause_ms: self.hub().pause_left_ms().unwrap_or(pause_ms).min(pause_ms),
             clock_jump,
             stamps_ahead_ms,
-            unfit: self.inner.cluster.survey.unfit(),
+            unhealthy: self.inner.cluster.survey.unhealthy(),
             twin: self.inner.replica.identity.twin(),
             oldest_waiter,
             leading: oldest.is_some(),

@@ -11,14 +11,14 @@ pub(crate) struct Seen<'a> {
     pub(crate) move_advice: Option<&'a str>,
     pub(crate) storage_full: bool,
     pub(crate) reserve_incomplete: bool,
-    pub(crate) hold_ms: u64,
+    pub(crate) pause_ms: u64,
     pub(crate) last_token: u64,
     /// The highest token that storage or a token floor is known to have.
     pub(crate) outside_token: u64,
     /// Other members that do not answer.
     pub(crate) unreachable: u64,
     /// Other voters that answer and could not help to form a quorum, with the reason.
-    pub(crate) unfit: &'a [(u64, &'static str)],
+    pub(crate) unhealthy: &'a [(u64, &'static str)],
     /// A member under whose identity a second process called, and where that one is.
     pub(crate) twin: Option<&'a (u64, String)>,
     pub(crate) panics: u64,
@@ -63,10 +63,10 @@ pub(crate) fn concerns(
     let one_each = [
         no_leader(seen),
         storage_full(seen).or_else(|| storage_low(seen)),
-        on_hold(seen),
+        grants_paused(seen),
         tokens_behind(seen),
         unreachable(seen),
-        unfit(seen),
+        unhealthy(seen),
         seen.twin.map(duplicate_node),
         panicked(seen),
         seen.clock_jump.map(clock_jumped),
@@ -140,15 +140,15 @@ fn storage_low(seen: &Seen<'_>) -> Option<Concern<'static>> {
     })
 }
 
-fn on_hold(seen: &Seen<'_>) -> Option<Concern<'static>> {
-    (seen.hold_ms > 0).then(|| {
+fn grants_paused(seen: &Seen<'_>) -> Option<Concern<'static>> {
+    (seen.pause_ms > 0).then(|| {
         let message = format!(
             "The service was restored from a backup, or may have lost the end of its Raft log. It \
              grants nothing for {} at most, until all earlier leases must have expired. If all \
              holders have stopped, an operator can end the grant pause early.",
-            roughly(seen.hold_ms)
+            roughly(seen.pause_ms)
         );
-        Concern::new(Severity::Warning, "on_hold", message, seen.hold_ms, 0)
+        Concern::new(Severity::Warning, "on_hold", message, seen.pause_ms, 0)
             .see("leasehold cluster lift-hold")
     })
 }
@@ -179,10 +179,11 @@ fn unreachable(seen: &Seen<'_>) -> Option<Concern<'static>> {
     })
 }
 
-fn unfit(seen: &Seen<'_>) -> Option<Concern<'static>> {
-    let each = seen.unfit.iter().map(|(id, why)| format!("Node {id} is reachable, but {why}. "));
+fn unhealthy(seen: &Seen<'_>) -> Option<Concern<'static>> {
+    let each =
+        seen.unhealthy.iter().map(|(id, why)| format!("Node {id} is reachable, but {why}. "));
     let message = each.collect::<String>() + "Such a voter cannot help to form a quorum.";
-    let count = seen.unfit.len() as u64;
+    let count = seen.unhealthy.len() as u64;
     (count > 0)
         .then(|| Concern::new(Severity::Warning, "members_unfit", message, count, 0).see(STATUS))
 }
@@ -341,11 +342,11 @@ mod tests {
         move_advice: None,
         storage_full: false,
         reserve_incomplete: false,
-        hold_ms: 0,
+        pause_ms: 0,
         last_token: 7,
         outside_token: 7,
         unreachable: 0,
-        unfit: &[],
+        unhealthy: &[],
         twin: None,
         panics: 0,
         clock_jump: None,
@@ -364,11 +365,11 @@ mod tests {
                 move_advice: None,
                 storage_full: true,
                 reserve_incomplete: true,
-                hold_ms: 9,
+                pause_ms: 9,
                 last_token: 7,
                 outside_token: 8,
                 unreachable: 1,
-                unfit: &[(2, "its disk is full")],
+                unhealthy: &[(2, "its disk is full")],
                 twin: Some(&(3, "b:7171".to_owned())),
                 panics: 2,
                 clock_jump: None,
@@ -393,8 +394,8 @@ mod tests {
 
     #[test]
     fn another_member_adds_only_what_is_new() {
-        let mut listed = concerns(&Seen { hold_ms: 1, ..WELL }, Vec::new());
-        let remote = Seen { hold_ms: 2, leader: false, storage_full: true, ..WELL };
+        let mut listed = concerns(&Seen { pause_ms: 1, ..WELL }, Vec::new());
+        let remote = Seen { pause_ms: 2, leader: false, storage_full: true, ..WELL };
         add_remote(&mut listed, 3, concerns(&remote, Vec::new()));
         let named =
             listed.iter().map(|it| (&*it.code, it.message.starts_with("The disk of node 3")));

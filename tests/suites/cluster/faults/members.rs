@@ -8,7 +8,7 @@ use crate::PATIENCE;
 #[test]
 fn one_member_after_the_other_is_replaced() {
     trial(&nodes(), |trial| {
-        // The founders have the first three ids, and none is used again.
+        // The initial members have the first three ids, and none is used again.
         let mut id = 3;
         while trial.goes_on() {
             id += 1;

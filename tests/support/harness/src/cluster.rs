@@ -113,7 +113,7 @@ impl Nodes {
         self
     }
 
-    /// Starts `size` founders and waits until one of them leads.
+    /// Starts `size` initial members and waits until one of them leads.
     #[track_caller]
     pub fn start(self, size: u64) -> Cluster {
         let peer = |(id, free): (u64, SocketAddr)| {
@@ -122,7 +122,7 @@ impl Nodes {
         };
         let peers: Vec<String> = (1..=size).zip(free_ports(size)).map(peer).collect();
         let peers = peers.join(",");
-        // In parallel, because each founder waits for the others.
+        // In parallel, because each initial member waits for the others.
         let nodes: BTreeMap<u64, Server> = std::thread::scope(|scope| {
             let start = |id| {
                 let builder = self.builder(id, id).flag("--peers", &peers);
@@ -139,7 +139,7 @@ impl Nodes {
         cluster
     }
 
-    /// The node `id` on the machine of the founder `place`: with its variables, disk and network.
+    /// The node `id` on the machine of the initial member `place`: with its variables, disk and network.
     pub fn builder(&self, place: u64, id: u64) -> crate::Builder {
         let mut builder = Server::builder(&self.binary).flag("--node-id", id);
         builder.authority.clone_from(&self.authority);
@@ -270,7 +270,7 @@ impl Cluster {
         Self { nodes, down, binary, peers, book: AddressBook::default() }
     }
 
-    /// The `--peers` of the founders.
+    /// The `--peers` of the initial members.
     pub fn peers(&self) -> &str {
         &self.peers
     }
@@ -314,7 +314,7 @@ impl Cluster {
         });
     }
 
-    /// An empty node whose `--peers` lists the founders and itself.
+    /// An empty node whose `--peers` lists the initial members and itself.
     pub fn stranger(&self, id: u64) -> crate::Builder {
         let at = free_ports(1)[0];
         let peers = format!("{},{id}={at}", self.peers);

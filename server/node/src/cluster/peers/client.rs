@@ -358,7 +358,9 @@ impl PeerClient {
         match welcome.ok_or_else(|| connection.silent(HANDSHAKE_WITHIN))?? {
             Welcome::Refused(why) => {
                 match &why {
-                    Unwelcome::Commands(level) => self.us.require_version(*level),
+                    Unwelcome::Commands(command_version) => {
+                        self.us.require_version(*command_version)
+                    }
                     Unwelcome::Twin(other) if self.incarnation.is_some() => {
                         self.us.stop_as_copy(self.peer, other);
                     }

@@ -38,7 +38,7 @@ pub(crate) struct Identity {
     pub(crate) pools: Pools,
     info: RwLock<NodeInfo>,
     command_version_max: Option<u16>,
-    founders: Option<u32>,
+    initial_members: Option<u32>,
     /// The addresses from `--peers`, by id.
     addresses: BTreeMap<u64, String>,
     /// The addresses of a confirmed move. With automatic ids they take the place of `--peers`.
@@ -130,15 +130,15 @@ impl Identity {
             peer: peers.map(|peers| peers.advertise.clone()).unwrap_or_default(),
             run: runtime::random() as u64,
         };
-        let founders = founders_checksum(config);
+        let initial_members = initial_members_checksum(config);
         Self {
             id: opened.node,
             keys: config.keys.clone(),
             pools: Pools::default(),
             info: RwLock::new(info),
             command_version_max: config.command_version_max,
-            founders,
-            addresses: peers.map(|peers| peers.founders.clone()).unwrap_or_default(),
+            initial_members,
+            addresses: peers.map(|peers| peers.initial_members.clone()).unwrap_or_default(),
             moved_to: OnceLock::new(),
             shared: opened.shared.clone(),
             log: opened.log.clone(),
@@ -173,16 +173,16 @@ impl Identity {
         self.info.read().commands
     }
 
-    /// The highest level that this node lets the cluster rise to.
-    pub(crate) fn level_max(&self) -> u16 {
+    /// The highest command version that this node lets the cluster rise to.
+    pub(crate) fn command_version_max(&self) -> u16 {
         self.knows().min(self.command_version_max.unwrap_or(u16::MAX))
     }
 
-    /// What this node answers to a greeting. A leader of any release raises the level by these
+    /// What this node answers to a greeting. A leader of any release raises the command version by these
     /// answers. The node's own greetings name all that it knows, so that a cluster which is already
-    /// at a higher level still admits it.
+    /// at a higher command version still admits it.
     pub(super) fn welcome_info(&self) -> NodeInfo {
-        NodeInfo { commands: self.level_max(), ..self.info() }
+        NodeInfo { commands: self.command_version_max(), ..self.info() }
     }
 
     /// Changes once, if this node is found to be too old for its cluster.
@@ -202,8 +202,8 @@ impl Identity {
         }
     }
 
-    fn level(&self) -> u16 {
-        self.shared.table.read().level()
+    fn command_version(&self) -> u16 {
+        self.shared.table.read().command_version()
     }
 
     /// This node as a member of a cluster.
@@ -252,8 +252,8 @@ impl Identity {
             from: self.id,
             to,
             caller: self.info(),
-            founders: self.founders.filter(|_| self.is_empty()),
-            level: self.level(),
+            initial_members: self.initial_members.filter(|_| self.is_empty()),
+            command_version: self.command_version(),
             probe: false,
             moved_from: self.moved_from.get().copied(),
         }
@@ -306,7 +306,7 @@ impl Identity {
     ///
     /// A non-member that names this cluster may send Raft messages: a lagging node may learn of new
     /// members only from one of them, and their election may need its vote. An empty node accepts
-    /// Raft messages from anyone, so that it can found or join a cluster. Raft then judges them by
+    /// Raft messages from anyone, so that it can bootstrap or join a cluster. Raft then judges them by
     /// term and log. Forwarded requests and reads are for members only.
     ///
     /// Source: Ongaro's dissertation (2014), section 4.1.
@@ -351,8 +351,8 @@ impl Identity {
             return Err(Unwelcome::Forked);
         }
         self.same_commands(hello)?;
-        match (self.founders.filter(|_| self.is_empty()), hello.founders) {
-            (Some(ours), Some(theirs)) if ours != theirs => Err(Unwelcome::OtherFounders),
+        match (self.initial_members.filter(|_| self.is_empty()), hello.initial_members) {
+            (Some(ours), Some(theirs)) if ours != theirs => Err(Unwelcome::OtherInitialMembers),
             _ => Ok(newest),
         }
     }
@@ -367,18 +367,18 @@ impl Identity {
 
     /// Checks that each side knows the commands that the other's log may hold.
     fn same_commands(&self, hello: &Hello) -> Result<(), Unwelcome> {
-        let level = self.level();
-        if hello.caller.commands < level {
-            return Err(Unwelcome::Commands(level));
+        let command_version = self.command_version();
+        if hello.caller.commands < command_version {
+            return Err(Unwelcome::Commands(command_version));
         }
-        if hello.level <= self.knows() {
+        if hello.command_version <= self.knows() {
             return Ok(());
         }
-        // Trust a non-member's level only while this node is empty.
+        // Trust a non-member's command version only while this node is empty.
         if self.is_empty() || self.member_incarnation(hello.from).is_some() {
-            self.require_version(hello.level);
+            self.require_version(hello.command_version);
         }
-        Err(Unwelcome::Commands(hello.level))
+        Err(Unwelcome::Commands(hello.command_version))
     }
 
     fn is_other_incarnation(&self, peer: u64, incarnation: u128) -> bool {
@@ -390,14 +390,15 @@ pub(crate) fn member_of(info: &NodeInfo) -> Member {
     Member { http: info.http.clone(), peer: info.peer.clone(), incarnation: info.incarnation }
 }
 
-/// Equal on nodes that are configured with the same founders.
-fn founders_checksum(config: &NodeConfig) -> Option<u32> {
-    let founders = config.peers.as_ref()?.founders.iter();
-    let mut text: Vec<String> = founders.map(|(id, address)| format!("{id}={address}")).collect();
+/// Equal on nodes that are configured with the same initial members.
+fn initial_members_checksum(config: &NodeConfig) -> Option<u32> {
+    let initial_members = config.peers.as_ref()?.initial_members.iter();
+    let mut text: Vec<String> =
+        initial_members.map(|(id, address)| format!("{id}={address}")).collect();
     if config.has_auto_id() {
         text.clone_from(&config.join);
         text.sort();
-        // Any founder may be the first leader, and only that one's floor counts.
+        // Any initial member may be the first leader, and only that one's floor counts.
         text.push(format!("{:?}", config.token_floor.promise()));
     }
     (!text.is_empty()).then(|| crc32fast::hash(text.join(",").as_bytes()))

@@ -92,7 +92,7 @@ impl PeerListener {
 }
 
 async fn accept(listener: TcpListener, host: Host, stop: watch::Receiver<bool>) {
-    let seats = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -106,11 +106,11 @@ async fn accept(listener: TcpListener, host: Host, stop: watch::Receiver<bool>) 
                 continue;
             }
         };
-        let (host, seats, stop) = (host.clone(), Arc::clone(&seats), stop.clone());
+        let (host, room, stop) = (host.clone(), Arc::clone(&room), stop.clone());
         // Inline, so that the log's thread answers an append as soon as it is synced.
         runtime::inline::spawn(async move {
             tokio::select! {
-                ended = connection(stream, from, host, &seats) => match ended {
+                ended = connection(stream, from, host, &room) => match ended {
                     Err(why) if why.kind() == io::ErrorKind::PermissionDenied => super::link::warn(format_args!("a peer without the cluster key was rejected from {from}: {why}")),
                     Err(why) => tracing::debug!(%from, %why, "a peer's connection ended"),
                     Ok(()) => {}
@@ -130,7 +130,7 @@ async fn connection(
     socket: TcpStream,
     from: SocketAddr,
     host: Host,
-    seats: &Semaphore,
+    room: &Semaphore,
 ) -> io::Result<()> {
     let opening = async {
         let mut frames = framed(Link::accept(socket, &host.us.keys).await?);
@@ -146,21 +146,21 @@ async fn connection(
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the peer does not use TLS"));
     }
     // Only now, so that strangers take none.
-    let seat = seats.try_acquire();
+    let admitted = room.try_acquire();
     if frames.get_ref().asks_to_join() {
         let answers =
-            host.answers.get().filter(|_| seat.is_ok()).ok_or(io::ErrorKind::ResourceBusy)?;
+            host.answers.get().filter(|_| admitted.is_ok()).ok_or(io::ErrorKind::ResourceBusy)?;
         return frames.send(answers.join(from, first.freeze()).await).await;
     }
     let hello = codec::decode_hello(&first).map_err(io::Error::other)?;
-    let mut judged = if seat.is_err() { Err(Unwelcome::Full) } else { host.us.judge(&hello) };
+    let mut greeted = if admitted.is_err() { Err(Unwelcome::Full) } else { host.us.judge(&hello) };
     host.us.note_if_foreign(&hello);
-    if let Err(Unwelcome::OtherCluster { standing }) = &mut judged {
+    if let Err(Unwelcome::OtherCluster { standing }) = &mut greeted {
         *standing = (host.standing)();
     }
-    if judged.is_ok() && !hello.probe {
+    if greeted.is_ok() && !hello.probe {
         match find_twin(&host.us, &hello).await? {
-            Some(twin) => judged = Err(twin),
+            Some(twin) => greeted = Err(twin),
             None => {
                 host.us.note_address(hello.from, &hello.caller);
                 if let Some(pool) = host.us.pools.of(hello.from) {
@@ -169,7 +169,7 @@ async fn connection(
             }
         }
     }
-    let welcome = match &judged {
+    let welcome = match &greeted {
         Ok(version) => Welcome::Protocol {
             version: *version,
             info: host.us.welcome_info(),
@@ -196,7 +196,7 @@ async fn connection(
         }
     };
     frames.send(Bytes::from(codec::encode_welcome(&welcome))).await?;
-    match judged {
+    match greeted {
         Ok(protocol) if !hello.probe => serve(frames, host, Caller::from(&hello), protocol).await,
         _ => Ok(()),
     }

@@ -53,7 +53,7 @@ pub(crate) fn free_address() -> String {
 
 pub(crate) struct Cluster {
     pub(crate) dirs: Vec<TempDir>,
-    pub(crate) founders: BTreeMap<u64, String>,
+    pub(crate) initial_members: BTreeMap<u64, String>,
     events_max: u64,
     pub(crate) nodes: BTreeMap<u64, Node>,
 }
@@ -73,9 +73,9 @@ impl Cluster {
         events_max: u64,
         adjust: impl Fn(&mut NodeConfig),
     ) -> Self {
-        let founders = (1..=size).map(|id| (id, free_address())).collect();
+        let initial_members = (1..=size).map(|id| (id, free_address())).collect();
         let dirs = (0..size).map(|_| TempDir::new().expect("a directory")).collect();
-        let mut cluster = Self { dirs, founders, events_max, nodes: BTreeMap::new() };
+        let mut cluster = Self { dirs, initial_members, events_max, nodes: BTreeMap::new() };
         let configs = (1..=size).map(|id| {
             let mut config = cluster.config(id);
             adjust(&mut config);
@@ -96,11 +96,11 @@ impl Cluster {
             digest_every: 64,
             ..NodeConfig::new(id, dir)
         };
-        let address = self.founders[&id].clone();
+        let address = self.initial_members[&id].clone();
         config.peers = Some(PeerConfig {
             listen: address.clone(),
             advertise: address,
-            founders: self.founders.clone(),
+            initial_members: self.initial_members.clone(),
         });
         config
     }
@@ -111,8 +111,12 @@ impl Cluster {
 
     /// Restarts the stopped nodes concurrently, because they may need each other.
     pub(crate) async fn start_again(&mut self) {
-        let stopped: Vec<u64> =
-            self.founders.keys().copied().filter(|id| !self.nodes.contains_key(id)).collect();
+        let stopped: Vec<u64> = self
+            .initial_members
+            .keys()
+            .copied()
+            .filter(|id| !self.nodes.contains_key(id))
+            .collect();
         let starting = stopped.iter().map(|id| start(self.config(*id)));
         let started = futures_util::future::join_all(starting).await;
         self.nodes.extend(stopped.into_iter().zip(started));
@@ -120,12 +124,12 @@ impl Cluster {
 
     /// The configuration of an additional, empty node.
     pub(crate) fn newcomer(&mut self) -> NodeConfig {
-        let id = self.founders.len() as u64 + 1;
-        self.founders.insert(id, free_address());
+        let id = self.initial_members.len() as u64 + 1;
+        self.initial_members.insert(id, free_address());
         self.dirs.push(TempDir::new().expect("a directory"));
         let mut config = self.config(id);
         if let Some(peers) = &mut config.peers {
-            peers.founders = BTreeMap::new();
+            peers.initial_members = BTreeMap::new();
         }
         config
     }

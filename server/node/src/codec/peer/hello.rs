@@ -21,10 +21,10 @@ pub(crate) struct Hello {
     /// The intended node. Any other node refuses the connection.
     pub(crate) to: u64,
     pub(crate) caller: NodeInfo,
-    /// A hash of the caller's configured founders, while it has no cluster.
-    pub(crate) founders: Option<u32>,
-    /// The command level of the caller's log, as far as it knows.
-    pub(crate) level: u16,
+    /// A hash of the caller's configured initial members, while it has no cluster.
+    pub(crate) initial_members: Option<u32>,
+    /// The command version of the caller's log, as far as it knows.
+    pub(crate) command_version: u16,
     /// The caller only asks who answers at this address.
     #[serde(skip)]
     pub(crate) probe: bool,
@@ -106,13 +106,13 @@ pub(crate) enum Unwelcome {
          let it join under a new id"
     )]
     OtherIncarnation(u64),
-    /// Two nodes without a cluster have different founders configured.
+    /// Two nodes without a cluster have different initial members configured.
     #[error(
         "the two nodes have a different list of initial members or different bootstrap settings: \
          `--peers` must be the same on each node, or, with `--join`, the addresses and the token \
          floor"
     )]
-    OtherFounders,
+    OtherInitialMembers,
     /// The nodes belong to different clusters.
     #[error("the peer belongs to another cluster")]
     OtherCluster {
@@ -123,7 +123,7 @@ pub(crate) enum Unwelcome {
     /// The peer is at its connection limit.
     #[error("the peer has too many connections")]
     Full,
-    /// One of the nodes is too old for the log's command level.
+    /// One of the nodes is too old for the log's command version.
     #[error(
         "the cluster's log may hold commands of version {0}, which one of the two nodes does not \
          support: upgrade the node with the older release"

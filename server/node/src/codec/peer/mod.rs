@@ -58,7 +58,7 @@ pub(crate) enum PeerRequest {
     Status(StatusRequest),
     /// Requests the state digests that the node remembers.
     Digests,
-    /// Requests a report, by topic and question. Sent only from command level 3 on.
+    /// Requests a report, by topic and question. Sent only from command version 3 on.
     Report(u8, Vec<u8>),
 }
 

@@ -2,7 +2,7 @@
 
 use super::frame::{CHUNK, MESSAGE, PARCEL, SNAPSHOT, message, read_all, read_head};
 use crate::codec::raft::{meta_in, meta_out, vote_in, vote_out};
-use crate::codec::{DecodeError, Format, Parcel, Totals, check_level};
+use crate::codec::{DecodeError, Format, Parcel, Totals, check_command_version};
 use crate::types::{SnapshotMeta, Vote};
 use serde::{Deserialize, Serialize};
 
@@ -53,7 +53,7 @@ pub(crate) fn encode_chunk(chunk: &[u8]) -> Vec<u8> {
 pub(super) fn snapshot_in(bytes: &[u8], knows: u16) -> Result<SnapshotRequest, DecodeError> {
     const SNAPSHOT: Format = Format { what: "snapshot", version: MESSAGE.version };
     let (vote, meta, totals): (_, _, Totals) = read_all(bytes)?;
-    check_level(SNAPSHOT, totals.level, knows)?;
+    check_command_version(SNAPSHOT, totals.command_version, knows)?;
     Ok(SnapshotRequest { vote: vote_in(vote), meta: meta_in(meta)?, totals })
 }
 

@@ -211,7 +211,7 @@ fn what_the_fourth_version_adds_keeps_its_bytes() {
     use crate::codec::{self, Reply, Unwelcome, Welcome};
     use leasehold_core::command::{Action, Expected};
     use leasehold_core::limits::{DomainLimits, DomainSettings, Share};
-    let actions = [Action::Hold { floor: 4_000, ttl_ms: 30_000 }, Action::LiftHold];
+    let actions = [Action::PauseGrants { floor: 4_000, ttl_ms: 30_000 }, Action::ResumeGrants];
     let commands = actions.map(|it| Command::Administer(Box::new(samples::administer(it))));
     assert_eq!(commands.each_ref().map(Command::version), [Command::FOURTH; 2]);
     let payload = crate::types::Payload::Normal(samples::batch(commands.into()));
@@ -420,7 +420,7 @@ fn messages_between_peers_keep_their_bytes() {
         rows: head.rows,
         bytes: head.bytes,
         digest: head.digest,
-        level: head.level,
+        command_version: head.command_version,
     };
     let snapshot = SnapshotRequest { vote: samples::vote(), meta: head.meta, totals };
     let parcel = samples::parcel();
@@ -535,7 +535,9 @@ fn a_parcel_whose_rows_do_not_add_up_is_refused() {
 fn what_takes_a_newer_node_says_so_before_it_is_understood() {
     let raise = crate::types::Entry {
         log_id: samples::log_id(9, 301),
-        payload: crate::types::Payload::Normal(samples::batch(vec![Command::RaiseLevel { to: 7 }])),
+        payload: crate::types::Payload::Normal(samples::batch(vec![
+            Command::RaiseCommandVersion { to: 7 },
+        ])),
     };
     let mut bytes = encode_with(|out| encode_entry(&raise, out));
     assert_eq!(peek_entry(&bytes).expect("whole").needs, 7);
@@ -555,7 +557,10 @@ fn what_takes_a_newer_node_says_so_before_it_is_understood() {
     assert_eq!(peek_entry(&bytes).expect("its head is whole").log_id, raise.log_id);
 
     let head = samples::slot_head();
-    let totals = crate::codec::Totals { level: head.level, ..crate::codec::Totals::default() };
+    let totals = crate::codec::Totals {
+        command_version: head.command_version,
+        ..crate::codec::Totals::default()
+    };
     let snapshot =
         encode_snapshot(&SnapshotRequest { vote: samples::vote(), meta: head.meta, totals });
     let refused = decode_peer_request(&snapshot, 2);

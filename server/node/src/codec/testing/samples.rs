@@ -2,7 +2,7 @@
 
 use crate::change::{Change, ChangeKind, Named};
 use crate::codec::{self, Hello, MembershipView, NodeInfo, SlotHead, Welcome};
-use crate::log_end::{Doubt, Hold, LogEnd};
+use crate::log_end::{GrantPause, LogEnd, PossibleLoss};
 use crate::types::{
     Batch, CommittedLeader, Entry, LeaderId, LogId, Member, Membership, Payload, SnapshotMeta,
     StoredMembership, Vote,
@@ -154,13 +154,13 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::Continue { lease: LEASE },
         Command::Trim { ended_before_ms: AT_MS, history_before_ms: AT_MS - 1 },
         Command::SetLimits(Box::new(Limits { queue_max: 7, ..Limits::default() })),
-        Command::Found {
+        Command::Bootstrap {
             cluster: ClusterId(0x0123_4567_89ab_cdef_0011_2233_4455_6677),
             limits: Box::new(Limits { queue_max: 7, ..Limits::default() }),
         },
         Command::ConfirmEnded { lease: LEASE, tokens: vec![Token(39), Token(40)] },
-        Command::RaiseLevel { to: 3 },
-        Command::EndHold { term: 9 },
+        Command::RaiseCommandVersion { to: 3 },
+        Command::EndGrantPause { term: 9 },
     ]
 }
 
@@ -267,8 +267,8 @@ pub(crate) fn rows() -> Vec<Row> {
             last_ticket: 12,
             last_ended: 77,
             at_ms: AT_MS,
-            level: 3,
-            hold_ms: 30_000,
+            command_version: 3,
+            pause_ms: 30_000,
         }),
         Row::Limits(Box::default()),
         Row::Domain {
@@ -315,7 +315,7 @@ pub(crate) fn slot_head() -> SlotHead {
         rows: 10,
         bytes: 270_000,
         digest: 0xfeed_face_cafe_beef_0123_4567_89ab_cdef,
-        level: 3,
+        command_version: 3,
     }
 }
 
@@ -336,8 +336,8 @@ pub(crate) fn hello() -> Hello {
         from: 3,
         to: 1,
         caller: info(),
-        founders: Some(0xfeed),
-        level: 3,
+        initial_members: Some(0xfeed),
+        command_version: 3,
         probe: false,
         moved_from: None,
     }
@@ -484,15 +484,15 @@ pub(crate) fn backup_head() -> codec::BackupHead {
         taken_at_ms: AT_MS,
         node: 2,
         version: "0.1.0".to_owned(),
-        level: 3,
+        command_version: 3,
     }
 }
 
 pub(crate) fn backup_end() -> codec::BackupEnd {
     let head = slot_head();
-    let SlotHead { chunks, rows, bytes, digest, level, .. } = head;
+    let SlotHead { chunks, rows, bytes, digest, command_version, .. } = head;
     codec::BackupEnd {
-        state: codec::Totals { chunks, rows, bytes, digest, level },
+        state: codec::Totals { chunks, rows, bytes, digest, command_version },
         pieces: 1,
         history_rows: 3,
         sum: 0xdead_beef,
@@ -508,13 +508,13 @@ pub(crate) fn backup_frames() -> Vec<u8> {
 }
 
 pub(crate) fn health() -> codec::Health {
-    let doubt = Doubt {
+    let possible_loss = PossibleLoss {
         upto: Some(log_id(9, 305)),
         has_vote: true,
-        cost: Hold { floor: 4_000, ttl_ms: 30_000 },
+        cost: GrantPause { floor: 4_000, ttl_ms: 30_000 },
     };
-    let owed = Hold { floor: 3_000, ttl_ms: 20_000 };
-    let log = LogEnd { last: Some(log_id(9, 303)), doubt: Some(doubt), owed };
+    let owed = GrantPause { floor: 3_000, ttl_ms: 20_000 };
+    let log = LogEnd { last: Some(log_id(9, 303)), possible_loss: Some(possible_loss), owed };
     codec::Health { led: true, spent: false, stalled: true, led_term: 8, log }
 }
 

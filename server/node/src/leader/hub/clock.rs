@@ -23,7 +23,7 @@ const FAIR_CHANCE_MAX: Duration = Duration::from_secs(5);
 const FAIR_CHANCE_AFTER: Duration = Duration::from_secs(1);
 
 /// The delay before an expiry that a renewal holds back is checked again.
-const HELD_BACK: Duration = Duration::from_millis(50);
+const POSTPONED_BY: Duration = Duration::from_millis(50);
 
 /// A lease as the leader's clock sees it.
 #[derive(Debug, Clone)]
@@ -201,7 +201,7 @@ impl LeaseClock {
             }
             if deadline > now || timed.renewing > 0 {
                 // Check again soon if a renewal holds the expiry back.
-                timed.queued = if deadline > now { deadline } else { now + HELD_BACK };
+                timed.queued = if deadline > now { deadline } else { now + POSTPONED_BY };
                 self.due.push(Reverse((timed.queued, id)));
             } else {
                 timed.expiring = true;

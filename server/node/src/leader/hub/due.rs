@@ -18,8 +18,8 @@ pub(crate) enum Due {
     EndDrained { token: Token, outages: Duration },
     /// End the next piece of a large lease.
     Continue(LeaseId),
-    /// The hold after a restore is over.
-    EndHold,
+    /// The grant pause after a restore is over.
+    EndGrantPause,
 }
 
 /// A grant that passes to the next waiter.

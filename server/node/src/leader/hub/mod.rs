@@ -57,8 +57,8 @@ pub(crate) struct Memory {
     pub(crate) losses: Losses,
     pub(crate) drains: Drains,
     pub(crate) ages: Ages,
-    /// When the hold ends.
-    pub(crate) hold_ends: Option<Instant>,
+    /// When the grant pause ends.
+    pub(crate) pause_ends: Option<Instant>,
 }
 
 /// A batch that was handed to Raft.
@@ -145,17 +145,17 @@ impl Hub {
         for lease in table.ending_leases() {
             memory.due.add(now, Due::Continue(lease));
         }
-        memory.hold_ends = match table.hold_ms() {
+        memory.pause_ends = match table.pause_ms() {
             0 => None,
-            hold_ms => {
+            pause_ms => {
                 tracing::warn!(
-                    hold_ms,
+                    hold_ms = pause_ms,
                     "grants are paused after a restore or a possible log loss, until any leases \
                      that are missing from the data have expired. `leasehold cluster lift-hold` \
                      ends the pause early"
                 );
-                let at = now + Duration::from_millis(hold_ms);
-                memory.due.add(at, Due::EndHold);
+                let at = now + Duration::from_millis(pause_ms);
+                memory.due.add(at, Due::EndGrantPause);
                 Some(at)
             }
         };
@@ -236,9 +236,9 @@ impl Hub {
         }
     }
 
-    /// Milliseconds until the hold ends, which only the leader knows.
-    pub(crate) fn hold_left_ms(&self) -> Option<u64> {
-        let ends = self.memory().hold_ends;
+    /// Milliseconds until the grant pause ends, which only the leader knows.
+    pub(crate) fn pause_left_ms(&self) -> Option<u64> {
+        let ends = self.memory().pause_ends;
         ends.map(|at| runtime::ms(at.saturating_duration_since(runtime::now())))
     }
 

@@ -1,12 +1,12 @@
 //! Whether the files of a directory belong to one node and to one moment.
 //!
 //! Each file has passed its own checks by now. A member whose log may have lost entries starts with
-//! a [`Doubt`], which lasts until a leader has refilled the log. A sole voter has nobody to refill
-//! it, so it starts only if no other file proves a loss.
+//! a [`PossibleLoss`], which lasts until a leader has refilled the log. A sole voter has nobody to
+//! refill it, so it starts only if no other file proves a loss.
 
 use super::{OpenError, probe};
 use crate::codec::{Marks, SlotHead};
-use crate::log_end::{Doubt, Hold};
+use crate::log_end::{GrantPause, PossibleLoss};
 use crate::storage::log::{self, Found};
 use crate::storage::wal::End;
 use crate::storage::{history, state, watermark};
@@ -217,13 +217,13 @@ impl Files<'_> {
     /// The watermark to start with: the stored one, updated from the log and the snapshot.
     ///
     /// The log is trusted unless it ends before the watermark, or has entries and an uncertain end.
-    /// In those cases the marks get a [`Doubt`]. A restart never clears an earlier one.
+    /// In those cases the marks get a [`PossibleLoss`]. A restart never clears an earlier one.
     fn next_marks(&self) -> io::Result<Marks> {
         let contents = &self.log.contents;
         let mut marks = self.marks.clone().unwrap_or_default();
         self.raise_bounds(&mut marks)?;
-        if let Some(doubt) = self.possible_loss(&marks) {
-            marks.end.doubt = Some(merge_doubts(marks.end.doubt, doubt));
+        if let Some(possible_loss) = self.possible_loss(&marks) {
+            marks.end.possible_loss = Some(merge_losses(marks.end.possible_loss, possible_loss));
         }
         marks.end.last = self.last_synced();
         // A vote that the log has lost was cast all the same.
@@ -252,7 +252,7 @@ impl Files<'_> {
     }
 
     /// Describes the acknowledged entries that the log may lack. `None` if the log is trusted.
-    fn possible_loss(&self, marks: &Marks) -> Option<Doubt> {
+    fn possible_loss(&self, marks: &Marks) -> Option<PossibleLoss> {
         let last = self.log.contents.last();
         let is_behind = marks.end.last > last;
         let may_be_cut = last.is_some() && self.is_end_uncertain();
@@ -261,7 +261,11 @@ impl Files<'_> {
         }
         // After a power cut the watermark itself may be behind, so the loss has no known end.
         let upto = if is_behind && marks.is_exact() { marks.end.last } else { None };
-        Some(Doubt { upto, has_vote: self.marks.is_some(), cost: self.bounds_of_loss(marks) })
+        Some(PossibleLoss {
+            upto,
+            has_vote: self.marks.is_some(),
+            cost: self.bounds_of_loss(marks),
+        })
     }
 
     /// Whether synced entries may have followed the last one that can be read.
@@ -281,13 +285,13 @@ impl Files<'_> {
     }
 
     /// The token floor and the grant pause that cover what lost entries may have granted.
-    fn bounds_of_loss(&self, marks: &Marks) -> Hold {
+    fn bounds_of_loss(&self, marks: &Marks) -> GrantPause {
         let lost_tokens_max = self.log.wal.file_bytes() / TOKEN_BYTES_MIN;
         let ttl_ms = match marks.recent_ttl_ms() {
             0 => TTL_UNKNOWN_MS,
             recent_ms => recent_ms,
         };
-        Hold { floor: marks.token + lost_tokens_max, ttl_ms }
+        GrantPause { floor: marks.token + lost_tokens_max, ttl_ms }
     }
 
     /// The last entry that counts as synced. One beyond the watermark does not: it may only be in
@@ -306,9 +310,9 @@ impl Files<'_> {
 }
 
 /// Combines a possible loss with an earlier one that no leader has repaired yet.
-fn merge_doubts(earlier: Option<Doubt>, new: Doubt) -> Doubt {
+fn merge_losses(earlier: Option<PossibleLoss>, new: PossibleLoss) -> PossibleLoss {
     let Some(earlier) = earlier else { return new };
-    Doubt {
+    PossibleLoss {
         // The end of the loss is known only if both ends are.
         upto: new.upto.zip(earlier.upto).map(|(new, old)| new.max(old)),
         // A watermark that was written after the first loss cannot know a vote that was lost then.

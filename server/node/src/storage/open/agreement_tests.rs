@@ -2,7 +2,7 @@
 
 use super::tests::{contents, refused};
 use crate::codec::samples::log_id;
-use crate::log_end::Doubt;
+use crate::log_end::PossibleLoss;
 use crate::storage::testing::{append, apply, entries, open_dir};
 use crate::storage::{history, log, state, watermark};
 use crate::types::{Entry, LeaderId, Member, Membership, Payload, Vote};
@@ -64,8 +64,8 @@ fn damaged(files: &Files) -> Files {
     files
 }
 
-fn doubt(dir: &TempDir) -> Option<Doubt> {
-    open_dir(dir.path()).watermark.end().doubt
+fn possible_loss(dir: &TempDir) -> Option<PossibleLoss> {
+    open_dir(dir.path()).watermark.end().possible_loss
 }
 
 #[tokio::test]
@@ -109,7 +109,8 @@ async fn a_member_whose_log_went_back_keeps_its_vote_and_knows_what_it_lacks() {
         // The second start finds a log without a trace of the loss.
         for _ in 0..2 {
             let mut opened = open_dir(dir.path());
-            let Doubt { upto, cost, .. } = opened.watermark.end().doubt.expect("it is in doubt");
+            let PossibleLoss { upto, cost, .. } =
+                opened.watermark.end().possible_loss.expect("it is in doubt");
             assert_eq!((upto, cost.ttl_ms), (Some(log_id(1, 50)), 30_000));
             assert!(cost.floor > 50, "{cost:?}");
             let kept = opened.log.get_log_reader().await.read_vote().await.expect("in memory");
@@ -119,14 +120,14 @@ async fn a_member_whose_log_went_back_keeps_its_vote_and_knows_what_it_lacks() {
 }
 
 #[tokio::test]
-async fn after_a_power_cut_only_a_log_without_its_end_mark_is_in_doubt() {
+async fn after_a_power_cut_only_a_log_without_its_end_mark_may_have_lost_entries() {
     for voters in [1, 3] {
         let [_, grown, purged, last] = lifetime(voters).await;
         // The watermark was last synced before the last commit.
         for stale in [grown, purged] {
-            assert_eq!(doubt(&mixed(&last, &[watermark::FILE], &stale)), None);
-            let torn = doubt(&mixed(&damaged(&last), &[watermark::FILE], &stale));
-            assert_eq!(torn.map(|doubt| doubt.upto), Some(None));
+            assert_eq!(possible_loss(&mixed(&last, &[watermark::FILE], &stale)), None);
+            let torn = possible_loss(&mixed(&damaged(&last), &[watermark::FILE], &stale));
+            assert_eq!(torn.map(|possible_loss| possible_loss.upto), Some(None));
         }
     }
 }
@@ -136,7 +137,10 @@ async fn a_missing_watermark_is_made_again_from_the_log_which_may_be_an_older_on
     let [.., last] = lifetime(1).await;
     let dir = mixed(&last, &[], &last);
     fs::remove_file(dir.path().join(watermark::FILE)).expect("it is there");
-    assert_eq!(doubt(&dir).map(|doubt| (doubt.upto, doubt.has_vote)), Some((None, false)));
+    assert_eq!(
+        possible_loss(&dir).map(|possible_loss| (possible_loss.upto, possible_loss.has_vote)),
+        Some((None, false))
+    );
     let marks = watermark::read(dir.path()).expect("it is written");
     assert_eq!((marks.end.last, marks.recent_ttl_ms()), (Some(log_id(1, 50)), 30_000));
     assert!(marks.token >= 50, "{marks:?}");

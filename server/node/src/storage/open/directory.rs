@@ -48,13 +48,13 @@ pub(super) type Create = fn(&Database) -> Result<(), redb::Error>;
 
 /// The exclusive lock on the directory.
 #[derive(Debug)]
-pub(crate) struct DirHold {
+pub(crate) struct DirLock {
     /// The kernel releases it however the process ends.
     _lock: File,
 }
 
 /// Locks the directory, creating it if needed.
-pub(crate) fn take(dir: &Path) -> Result<DirHold, OpenError> {
+pub(crate) fn take(dir: &Path) -> Result<DirLock, OpenError> {
     if let Some(file) = dir.ancestors().find(|path| path.is_file()) {
         return Err(OpenError::NotADirectory { path: file.to_owned() });
     }
@@ -66,7 +66,7 @@ pub(crate) fn take(dir: &Path) -> Result<DirHold, OpenError> {
     let lock = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let lock = lock.map_err(|cause| io_error(&path, "could not open the lock file", cause))?;
     match lock.try_lock() {
-        Ok(()) => Ok(DirHold { _lock: lock }),
+        Ok(()) => Ok(DirLock { _lock: lock }),
         Err(TryLockError::WouldBlock) => Err(OpenError::InUse { path: dir.to_owned() }),
         Err(TryLockError::Error(cause)) => Err(io_error(&path, "could not lock the file", cause)),
     }

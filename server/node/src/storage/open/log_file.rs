@@ -23,7 +23,11 @@ pub(crate) fn read(dir: &Path, format: Format) -> Result<Found, OpenError> {
 }
 
 /// Refuses a log with commands above version `knows`.
-pub(crate) fn check_level(dir: &Path, found: &Found, knows: u16) -> Result<(), OpenError> {
+pub(crate) fn check_command_version(
+    dir: &Path,
+    found: &Found,
+    knows: u16,
+) -> Result<(), OpenError> {
     match found.contents.needs() {
         needs if needs > knows => Err(OpenError::outdated(dir.join(log::FILE), needs, knows)),
         _ => Ok(()),

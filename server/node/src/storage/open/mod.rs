@@ -30,7 +30,7 @@ mod migration_tests;
 mod tests;
 
 use agreement::{Files, HistoryFile, StateFile};
-pub(crate) use directory::DirHold;
+pub(crate) use directory::DirLock;
 pub use directory::FORMAT_VERSION as DATA_FORMAT;
 use directory::{Barrier, Format};
 pub use error::OpenError;
@@ -115,7 +115,7 @@ pub(crate) struct Opened {
     pub(crate) history: History,
     pub(crate) backlog: Backlog,
     /// Declared last, so it is dropped last.
-    pub(crate) _hold: Arc<DirHold>,
+    pub(crate) _hold: Arc<DirLock>,
 }
 
 impl Opened {
@@ -143,7 +143,7 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         rewrite::flush_cache(&path(file), marks.as_ref().is_some_and(|marks| marks.failed))?;
     }
     let found = log_file::read(dir, format)?;
-    log_file::check_level(dir, &found, setup.commands)?;
+    log_file::check_command_version(dir, &found, setup.commands)?;
     let state = StateFile::read(dir, found.contents.node, setup.commands)?;
     let history = HistoryFile::read(dir)?;
     let node = match setup.node {
@@ -159,7 +159,7 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         found = log_file::read(dir, Format::Current)?;
     }
     found.contents.vote = marks.vote;
-    // Saved before the log starts, which erases what raised a doubt.
+    // Saved before the log starts, which erases what raised a possible loss.
     let unwritten = |cause| io_error(&path(watermark::FILE), "could not write the file", cause);
     let watermark = Watermark::open(dir, marks, &[log::FILE, state::FILE, history::FILE]);
     let watermark = Arc::new(watermark.map_err(unwritten)?);

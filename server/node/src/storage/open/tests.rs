@@ -69,7 +69,7 @@ async fn a_newer_format_is_refused() {
 async fn what_a_newer_release_wrote_is_refused_by_the_log_and_by_the_snapshot() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let newer = || open(Setup { commands: 7, ..setup(dir.path()) }).expect("it knows them");
-    let raise = || entry(1, 2, vec![Command::RaiseLevel { to: 7 }]);
+    let raise = || entry(1, 2, vec![Command::RaiseCommandVersion { to: 7 }]);
     let mut opened = newer();
     append(&mut opened.log, vec![busy_entry(1, 1), raise()]).await.expect("synced");
     opened.close().expect("nothing failed");
@@ -88,14 +88,14 @@ async fn what_a_newer_release_wrote_is_refused_by_the_log_and_by_the_snapshot() 
     drop((opened, builder));
     let text = refused(dir.path());
     assert!(text.contains("state.redb") && text.contains(says), "{text}");
-    assert_eq!(newer().shared.table.read().level(), 7);
+    assert_eq!(newer().shared.table.read().command_version(), 7);
 }
 
 #[tokio::test]
 async fn a_truncated_entry_of_a_newer_release_is_no_reason_to_refuse() {
     let dir = used().await;
     let mut opened = open_dir(dir.path());
-    let raise = entry(1, 200, vec![Command::RaiseLevel { to: 7 }]);
+    let raise = entry(1, 200, vec![Command::RaiseCommandVersion { to: 7 }]);
     append(&mut opened.log, vec![raise]).await.expect("synced");
     opened.log.truncate_after(Some(log_id(1, 199))).await.expect("queued");
     assert_eq!(restart(opened, dir.path()).log.last_index(), Some(199));

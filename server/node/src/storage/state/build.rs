@@ -65,7 +65,7 @@ fn write(
     let totals = || {
         let cutter = cutter.borrow();
         let (rows, bytes, digest) = (cutter.count, cutter.bytes, frozen.digest());
-        Totals { chunks: 0, rows, bytes, digest, level: frozen.level() }
+        Totals { chunks: 0, rows, bytes, digest, command_version: frozen.command_version() }
     };
     slots.write(meta, || Ok(cutter.borrow_mut().next()), totals, settle)
 }

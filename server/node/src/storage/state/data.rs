@@ -108,7 +108,7 @@ impl SnapshotData {
             rows: rows.joiner.count,
             bytes: rows.joiner.bytes,
             digest: table.freeze().digest(),
-            level: table.level(),
+            command_version: table.command_version(),
         };
         if found != self.totals || !rows.joiner.is_done() {
             return Err(SnapshotError::Totals { found, promised: self.totals });

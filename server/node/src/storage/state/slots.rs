@@ -64,13 +64,13 @@ pub(crate) fn head(db: &impl ReadableDatabase) -> Result<Option<SlotHead>, State
     Ok(Some(head))
 }
 
-/// Like [`load`]. The inner error is the snapshot's command level, if that exceeds `knows`.
+/// Like [`load`]. The inner error is the snapshot's command version, if that exceeds `knows`.
 pub(crate) fn load_known(
     db: &impl ReadableDatabase,
     knows: u16,
 ) -> Result<Result<Option<(SlotHead, LockTable)>, u16>, StateFileError> {
     match head(db)? {
-        Some(head) if head.level > knows => Ok(Err(head.level)),
+        Some(head) if head.command_version > knows => Ok(Err(head.command_version)),
         _ => load(db).map(Ok),
     }
 }
@@ -87,8 +87,8 @@ pub(crate) fn load(
 fn data(db: &impl ReadableDatabase, head: &SlotHead) -> Result<SnapshotData, redb::Error> {
     let chunks = db.begin_read()?.open_table(SLOTS[usize::from(head.slot) % SLOTS.len()])?;
     let source = SlotChunks(chunks);
-    let SlotHead { chunks, rows, bytes, digest, level, .. } = *head;
-    Ok(SnapshotData::in_slot(source, Totals { chunks, rows, bytes, digest, level }))
+    let SlotHead { chunks, rows, bytes, digest, command_version, .. } = *head;
+    Ok(SnapshotData::in_slot(source, Totals { chunks, rows, bytes, digest, command_version }))
 }
 
 /// A read transaction on one slot.
@@ -163,8 +163,8 @@ impl SlotStore {
         settle()?;
         // The history must reach its file before the flip reaches this one (S2).
         self.backlog.wait()?;
-        let Totals { rows, bytes, digest, level, .. } = totals();
-        self.flip(SlotHead { slot, meta, chunks: written, rows, bytes, digest, level })
+        let Totals { rows, bytes, digest, command_version, .. } = totals();
+        self.flip(SlotHead { slot, meta, chunks: written, rows, bytes, digest, command_version })
     }
 
     fn write_chunks(

@@ -28,8 +28,8 @@ use storm::{Fault, Storm};
 fn everything_goes_wrong() {
     let site = Site::new();
     let released = std::env::var("LEASEHOLD_RELEASED_BIN").ok();
-    let founders = site.nodes(released.as_deref().unwrap_or(leasehold_bin()));
-    busy_trial(&founders, 4, |trial| {
+    let initial_members = site.nodes(released.as_deref().unwrap_or(leasehold_bin()));
+    busy_trial(&initial_members, 4, |trial| {
         let mut chaos = Chaos {
             trial,
             site: &site,

@@ -100,13 +100,13 @@ async fn restart_recovery_and_every_backup_keep_the_catalog() {
         cluster.stop(1).await;
         let dir = cluster.config(1).dir;
         let floor = FloorChoice::At(1 << 40);
-        let hold_ms = Some(0);
+        let pause_ms = Some(0);
         until_closed(&dir).await;
         if way == "recover" {
-            recover(&RecoverSettings { dir, floor, hold_ms }).expect("it is stopped");
+            recover(&RecoverSettings { dir, floor, pause_ms }).expect("it is stopped");
         } else if way == "restore" {
             fs::remove_dir_all(&dir).expect("it is stopped");
-            restore(&RestoreSettings { file: file.clone(), dir, node: 1, floor, hold_ms })
+            restore(&RestoreSettings { file: file.clone(), dir, node: 1, floor, pause_ms })
                 .expect("new");
         }
         cluster.start_again().await;
@@ -177,8 +177,11 @@ async fn an_older_member_gets_no_write_and_no_question() {
     report_ids(&cluster);
     assert_eq!(reported(&cluster).await, [Some(1), None]);
     let leader = &cluster.nodes[&cluster.leader().await];
-    for refused in [leader.check_catalog_level(), put(leader, "a", Some(1)).await.map(drop)] {
-        assert!(matches!(refused, Err(Failure::AboveLevel { needs: 3, .. })), "{refused:?}");
+    for refused in [leader.check_catalog_supported(), put(leader, "a", Some(1)).await.map(drop)] {
+        assert!(
+            matches!(refused, Err(Failure::CommandVersionTooLow { needs: 3, .. })),
+            "{refused:?}"
+        );
     }
     cluster.shutdown().await;
 }

@@ -123,7 +123,7 @@ async fn a_new_node_gets_all_of_the_history() {
     let node = &cluster.nodes[&leader];
     let new = open(&config).await;
     let (taken, joined) =
-        tokio::join!(new.take_part(&config), node.add_learner(4, &cluster.founders[&4]));
+        tokio::join!(new.take_part(&config), node.add_learner(4, &cluster.initial_members[&4]));
     taken.expect("it is taken in");
     joined.expect("it may learn");
     caught_up(&new, node).await;

@@ -39,7 +39,8 @@ async fn a_stranger_is_greeted_and_may_ask_for_nothing() {
         codec::encode_session(),
     ] {
         let us = stranger.inner.replica.identity.clone();
-        let mut client = PeerClient::by_address(us, leader, cluster.founders[&leader].clone());
+        let mut client =
+            PeerClient::by_address(us, leader, cluster.initial_members[&leader].clone());
         let response = client.call(message, Duration::from_secs(60)).await;
         assert!(matches!(response, Err(PeerError::Unable { .. })), "{response:?}");
     }
@@ -47,7 +48,7 @@ async fn a_stranger_is_greeted_and_may_ask_for_nothing() {
     // Anyone may ask for the status, but a stranger's address is not recorded.
     let us = stranger.inner.replica.identity.clone();
     let ask = codec::encode_status_request(&us.status_request());
-    let mut client = PeerClient::by_address(us, leader, cluster.founders[&leader].clone());
+    let mut client = PeerClient::by_address(us, leader, cluster.initial_members[&leader].clone());
     let response = client.call(ask, Duration::from_secs(60)).await;
     assert!(matches!(response, Ok(Reply::Status(_))), "{response:?}");
     assert_eq!(node.inner.replica.identity.announced().get(&4), None);
@@ -60,7 +61,7 @@ async fn a_stranger_is_greeted_and_may_ask_for_nothing() {
 async fn a_stranger_that_asks_nothing_keeps_no_place() {
     let mut cluster = Cluster::of(1).await;
     let stranger = open(&cluster.newcomer()).await;
-    let connected = TcpStream::connect(&cluster.founders[&1]).await.expect("it listens");
+    let connected = TcpStream::connect(&cluster.initial_members[&1]).await.expect("it listens");
     let mut frames = framed(connected);
     let hello = codec::encode_hello(&stranger.inner.replica.identity.hello(1));
     frames.send(Bytes::from(hello)).await.expect("it is there");
@@ -107,7 +108,8 @@ async fn numbers_that_no_log_has_are_refused() {
     let us = cluster.nodes[&leader].inner.replica.identity.clone();
     let to = *cluster.nodes.keys().find(|id| **id != leader).expect("three nodes");
     for ask in [vote(u64::MAX, 9), vote(1 << 62, 9), vote(9, u64::MAX)] {
-        let mut client = PeerClient::by_address(us.clone(), to, cluster.founders[&to].clone());
+        let mut client =
+            PeerClient::by_address(us.clone(), to, cluster.initial_members[&to].clone());
         let response =
             client.call(codec::encode_vote_request(&ask, false), Duration::from_secs(60)).await;
         assert!(matches!(response, Err(PeerError::Unable { .. })), "{response:?}");
@@ -123,7 +125,7 @@ async fn a_peer_that_sends_much_and_reads_late_is_answered() {
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let to = *cluster.nodes.keys().find(|id| **id != leader).expect("three nodes");
-    let connected = TcpStream::connect(&cluster.founders[&to]).await.expect("it listens");
+    let connected = TcpStream::connect(&cluster.initial_members[&to]).await.expect("it listens");
     let mut frames = framed(connected);
     let node = &cluster.nodes[&leader];
     let hello = codec::encode_hello(&node.inner.replica.identity.hello(to));

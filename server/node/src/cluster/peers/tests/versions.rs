@@ -1,11 +1,11 @@
-//! Mixed releases: protocol negotiation and command levels.
+//! Mixed releases: protocol negotiation and command command versions.
 
 use super::{Cluster, caught_up, open, runtime, start, token};
 use crate::answer::{Call, Failure};
 use crate::cluster::peers::{PeerClient, PeerError, framed};
 use crate::codec::{self, Hello, NodeInfo, Unwelcome, Welcome};
 use crate::config::NodeConfig;
-use crate::leader::command_level::{Raising, Round};
+use crate::leader::command_version::{Raising, Round};
 use crate::leader::hub::cell::ReplyTo;
 use crate::node::Node;
 use crate::types::Outdated;
@@ -22,14 +22,14 @@ async fn knowing<const N: usize>(versions: [u16; N]) -> Cluster {
     Cluster::adjusted(N as u64, 262_144, knows).await
 }
 
-fn level(node: &Node) -> u16 {
-    node.inner.shared.table.read().level()
+fn command_version(node: &Node) -> u16 {
+    node.inner.shared.table.read().command_version()
 }
 
-async fn at_level(node: &Node, wanted: u16) {
+async fn at_command_version(node: &Node, wanted: u16) {
     let limit = runtime::now() + Duration::from_secs(120);
-    while level(node) != wanted {
-        assert!(runtime::now() < limit, "level {} instead of {wanted}", level(node));
+    while command_version(node) != wanted {
+        assert!(runtime::now() < limit, "level {} instead of {wanted}", command_version(node));
         runtime::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -41,20 +41,23 @@ async fn round(node: &Node) -> Option<Round> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_level_rises_to_what_every_member_knows() {
+async fn the_command_version_rises_to_what_every_member_knows() {
     let cluster = knowing([4, 3, 5]).await;
     for node in cluster.nodes.values() {
-        at_level(node, 3).await;
+        at_command_version(node, 3).await;
     }
     let leader = &cluster.nodes[&cluster.leader().await];
     leader.propose_version(3).await.expect("it is in force");
     let refused = leader.propose_version(4).await;
-    assert!(matches!(refused, Err(Failure::AboveLevel { needs: 4, level: 3 })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(Failure::CommandVersionTooLow { needs: 4, command_version: 3 })),
+        "{refused:?}"
+    );
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_knows_less_or_does_not_answer_holds_the_level() {
+async fn a_member_that_knows_less_or_does_not_answer_holds_the_command_version() {
     let mut cluster = knowing([2, 2, 1]).await;
     let leader = cluster.leader().await;
     let node = cluster.nodes[&leader].clone();
@@ -65,23 +68,26 @@ async fn a_member_that_knows_less_or_does_not_answer_holds_the_level() {
         Acquire { address: Some([10, 0, 0, 7].into()), ..crate::node::tests::acquire(&node, "r") };
     assert_eq!(node.acquire(Call::now(), asked, 0).await.expect("it is free").grant.address, None);
     let refused = node.propose_version(2).await;
-    assert!(matches!(refused, Err(Failure::AboveLevel { needs: 2, level: 1 })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(Failure::CommandVersionTooLow { needs: 2, command_version: 1 })),
+        "{refused:?}"
+    );
     if leader != 3 {
         cluster.nodes.remove(&3).expect("it is one of them").shutdown().await;
         let held = round(&node).await;
         assert_eq!(held, Some(Round::Held { old: vec![], silent: vec![3] }));
-        assert_eq!(level(&node), 1);
+        assert_eq!(command_version(&node), 1);
         // It comes back as the newer release.
         let config = NodeConfig { commands: 2, ..cluster.config(3) };
         let again = start(config).await;
-        at_level(&again, 2).await;
+        at_command_version(&again, 2).await;
         cluster.nodes.insert(3, again);
     }
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_learner_holds_the_level_as_well() {
+async fn a_learner_holds_the_command_version_as_well() {
     let mut cluster = knowing([2, 1]).await;
     let config = NodeConfig { commands: 1, ..cluster.newcomer() };
     let leader = cluster.nodes[&cluster.leader().await].clone();
@@ -98,9 +104,9 @@ async fn a_learner_holds_the_level_as_well() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_knows_less_than_the_level_cannot_join() {
+async fn a_node_that_knows_less_than_the_command_version_cannot_join() {
     let mut cluster = knowing([2]).await;
-    at_level(&cluster.nodes[&1], 2).await;
+    at_command_version(&cluster.nodes[&1], 2).await;
     let config = NodeConfig { commands: 1, ..cluster.newcomer() };
     let new = open(&config).await;
     let member = new.inner.replica.identity.member();
@@ -112,11 +118,11 @@ async fn a_node_that_knows_less_than_the_level_cannot_join() {
     cluster.shutdown().await;
 }
 
-/// A leader never raises the level this early, so the test forces it.
+/// A leader never raises the command version this early, so the test forces it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_meets_an_entry_it_does_not_know_stops_and_keeps_its_data() {
     let mut cluster = knowing([2, 2, 1]).await;
-    // The old node must not lead: only a node that knows a version can raise the level to it.
+    // The old node must not lead: only a node that knows a version can raise the command version to it.
     cluster.nodes.remove(&3).expect("it is one of them").shutdown().await;
     let leader = cluster.nodes[&cluster.leader().await].clone();
     let old = start(NodeConfig { commands: 1, ..cluster.config(3) }).await;
@@ -132,7 +138,7 @@ async fn a_node_that_meets_an_entry_it_does_not_know_stops_and_keeps_its_data() 
     old.shutdown().await;
     drop(old);
 
-    // Its files hold nothing newer, so it opens and learns the level from its peers.
+    // Its files hold nothing newer, so it opens and learns the command version from its peers.
     let config = NodeConfig { commands: 1, ..cluster.config(3) };
     let again = open(&config).await;
     let outdated = tokio::select! {
@@ -144,7 +150,7 @@ async fn a_node_that_meets_an_entry_it_does_not_know_stops_and_keeps_its_data() 
     drop(again);
     // A newer release continues on the same data.
     let again = start(NodeConfig { commands: 2, ..cluster.config(3) }).await;
-    at_level(&again, 2).await;
+    at_command_version(&again, 2).await;
     cluster.nodes.insert(3, again);
     cluster.shutdown().await;
 }
@@ -157,15 +163,15 @@ fn hello(node: &Node) -> Hello {
         peer: "127.0.0.1:1".to_owned(),
         run: 0,
     };
-    let (cluster, founders, level) = (None, None, 1);
+    let (cluster, initial_members, command_version) = (None, None, 1);
     Hello {
         protocols: (1, 1),
         cluster,
         from: 9,
         to: node.id(),
         caller,
-        founders,
-        level,
+        initial_members,
+        command_version,
         probe: false,
         moved_from: None,
     }
@@ -183,7 +189,7 @@ async fn answer(address: &str, first: Vec<u8>) -> Option<Welcome> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_releases_agree_on_the_newest_protocol_of_both_or_say_what_they_speak() {
     let cluster = knowing([1]).await;
-    let (node, address) = (&cluster.nodes[&1], &cluster.founders[&1]);
+    let (node, address) = (&cluster.nodes[&1], &cluster.initial_members[&1]);
     let cases = [((1, 1), Some(1)), ((1, 9), Some(2)), ((3, 9), None), ((0, 0), None)];
     for (protocols, agreed) in cases {
         let hello = Hello { protocols, ..hello(node) };
@@ -212,7 +218,7 @@ async fn a_protocol_that_was_not_offered_is_refused() {
         let mut frames = framed(stream);
         frames.next().await.expect("a hello").expect("whole");
         let Some(Welcome::Protocol { info, membership_view, .. }) =
-            answer(&cluster.founders[&1], codec::encode_hello(&hello(node))).await
+            answer(&cluster.initial_members[&1], codec::encode_hello(&hello(node))).await
         else {
             panic!("it is welcome");
         };
@@ -230,8 +236,8 @@ async fn a_protocol_that_was_not_offered_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stranger_cannot_make_a_node_believe_that_it_is_too_old() {
     let cluster = knowing([1]).await;
-    let (node, address) = (&cluster.nodes[&1], &cluster.founders[&1]);
-    let newer = Hello { level: 9, ..hello(node) };
+    let (node, address) = (&cluster.nodes[&1], &cluster.initial_members[&1]);
+    let newer = Hello { command_version: 9, ..hello(node) };
     let answered = answer(address, codec::encode_hello(&newer)).await;
     assert!(matches!(answered, Some(Welcome::Refused(Unwelcome::Commands(9)))), "{answered:?}");
     assert_eq!(*node.inner.replica.identity.outdated().borrow(), None);
@@ -243,18 +249,18 @@ async fn a_stranger_cannot_make_a_node_believe_that_it_is_too_old() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_member_with_a_maximum_holds_the_level_and_a_late_maximum_does_no_harm() {
+async fn one_member_with_a_maximum_holds_the_command_version_and_a_late_maximum_does_no_harm() {
     let adjust =
         |config: &mut NodeConfig| config.command_version_max = (config.id == 3).then_some(4);
     let mut cluster = Cluster::adjusted(3, 262_144, adjust).await;
     for node in cluster.nodes.values() {
-        at_level(node, 4).await;
+        at_command_version(node, 4).await;
         assert_eq!(round(node).await, Some(Round::Held { old: vec![3], silent: vec![] }));
     }
     for command_version_max in [None, Some(4)] {
         cluster.nodes.remove(&3).expect("it is one of them").shutdown().await;
         let again = start(NodeConfig { command_version_max, ..cluster.config(3) }).await;
-        at_level(&again, leasehold_core::Command::NEWEST).await;
+        at_command_version(&again, leasehold_core::Command::NEWEST).await;
         cluster.nodes.insert(3, again);
     }
     cluster.shutdown().await;

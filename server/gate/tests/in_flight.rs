@@ -1,4 +1,4 @@
-//! No seat leaks, and no command is lost or doubled, whatever happens in which order.
+//! No request stays counted, and no command is lost or doubled, whatever happens in which order.
 
 use crate::order::Command;
 use leasehold_gate::{Class, Gate, Request, Settings};
@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 #[test]
-fn seats_are_the_requests_that_are_queued_or_in_flight() {
+fn in_flight_are_the_requests_that_are_queued_or_in_flight() {
     (0..300).for_each(run);
 }
 
@@ -51,7 +51,7 @@ fn run(seed: u64) {
                 gate.settle(batch.expect("at least one"), random.u32(0..10) > 0, now);
             }
             56..=65 => {
-                let class = if random.bool() { Class::End } else { Class::Background };
+                let class = if random.bool() { Class::Release } else { Class::Background };
                 others.extend(gate.push(class, Command(number, 1), now).ok().map(|()| number));
             }
             _ => {
@@ -64,7 +64,7 @@ fn run(seed: u64) {
                         .bool()
                         .then(|| now + Duration::from_millis(random.u64(0..900))),
                     exempt: random.u32(0..9) == 0,
-                    after_ends: random.u32(0..9) == 0,
+                    after_releases: random.u32(0..9) == 0,
                     can_only_queue: random.bool(),
                 };
                 if let Ok(place) = gate.offer(&request, Command(number, 1), now) {
@@ -73,10 +73,10 @@ fn run(seed: u64) {
                 }
             }
         }
-        let seats = requests.len() + flights.values().sum::<usize>();
+        let in_flight = requests.len() + flights.values().sum::<usize>();
         assert_eq!(
-            (gate.seats(now).0, gate.queued()),
-            (seats, requests.len() + others.len()),
+            (gate.in_flight_and_limit(now).0, gate.queued()),
+            (in_flight, requests.len() + others.len()),
             "seed {seed}"
         );
         assert!(requests.len() <= 2 * settings.queue_max, "seed {seed}");

@@ -1,15 +1,15 @@
-//! The command level: which commands the log may hold while members run different releases.
+//! The command version: which commands the log may hold while members run different releases.
 //!
-//! Every command has a version. The level is replicated state, and the log holds no command above
-//! it. The leader raises it once all members, learners included, report a higher version in one
-//! round. An unreachable member blocks this, since it may return with its old release.
-//! A member with `--command-version-max` reports no more than that.
+//! Every command has a version. The command version is replicated state, and the log holds no
+//! command above it. The leader raises it once all members, learners included, report a higher
+//! version in one round. An unreachable member blocks this, since it may return with its old
+//! release. A member with `--command-version-max` reports no more than that.
 //!
-//! The level never falls. A node that knows less changes nothing and stops. It checks when it opens
-//! its files, in the peer handshake, and when it receives an entry or a snapshot.
+//! The command version never falls. A node that knows less changes nothing and stops. It checks
+//! when it opens its files, in the peer handshake, and when it receives an entry or a snapshot.
 //!
-//! The entry that raises the level has the new version, so an old node already refuses that entry.
-//! This also stops an old member that was added after the round.
+//! The entry that raises the command version has the new version, so an old node already refuses
+//! that entry. This also stops an old member that was added after the round.
 //!
 //! Source: etcd's cluster version, Kafka's metadata.version.
 
@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The polling interval while the leader's version is above the level.
+/// The polling interval while the leader's version is above the command version.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// The time-out for a peer's reply.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -37,24 +37,24 @@ pub(crate) struct Raising {
 /// What one round found.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Round {
-    /// All members know commands up to this version, which is above the level.
+    /// All members know commands up to this version, which is above the command version.
     Raise(u16),
     /// These members are too old, have `--command-version-max`, or are unreachable.
     Held { old: Vec<u64>, silent: Vec<u64> },
 }
 
 impl Raising {
-    /// Runs until the level reaches this node's version or the term ends.
+    /// Runs until the command version reaches this node's version or the term ends.
     pub(crate) async fn run(self, leader: CommittedLeader) {
         let (mut leading, mut logged) = (self.replica.leading.clone(), None);
         while *leading.borrow_and_update() == Some(leader)
-            && self.level() < self.replica.identity.level_max()
+            && self.command_version() < self.replica.identity.command_version_max()
         {
             match self.round().await {
                 Some(Round::Raise(to)) => self.raise(to).await,
                 held => {
                     if held != logged {
-                        log_blockers(held.as_ref(), self.level());
+                        log_blockers(held.as_ref(), self.command_version());
                     }
                     logged = held;
                 }
@@ -69,8 +69,8 @@ impl Raising {
         }
     }
 
-    fn level(&self) -> u16 {
-        self.replica.shared.table.read().level()
+    fn command_version(&self) -> u16 {
+        self.replica.shared.table.read().command_version()
     }
 
     /// Asks all members for their version. Returns `None` if the membership changed meanwhile.
@@ -79,12 +79,12 @@ impl Raising {
         let nodes: Vec<_> = members.membership().nodes().collect();
         let asked = join_all(nodes.iter().map(|(id, member)| self.ask(**id, member))).await;
         let answers = nodes.iter().map(|(id, _)| **id).zip(asked);
-        (self.replica.members() == members).then(|| judge(answers, self.level()))
+        (self.replica.members() == members).then(|| judge(answers, self.command_version()))
     }
 
     async fn ask(&self, id: u64, member: &Member) -> Option<u16> {
         if member.incarnation == self.replica.identity.member().incarnation {
-            return Some(self.replica.identity.level_max());
+            return Some(self.replica.identity.command_version_max());
         }
         let mut line = PeerClient::new(self.replica.identity.clone(), id, member);
         let answer = runtime::timeout_at(runtime::now() + ANSWER_WITHIN, line.greet()).await;
@@ -98,7 +98,7 @@ impl Raising {
         }
         self.batcher.kick();
         let _ = answer.await;
-        if self.level() == to {
+        if self.command_version() == to {
             tracing::info!(
                 level = to,
                 "all members support this command version: it is now in use"
@@ -107,12 +107,12 @@ impl Raising {
     }
 }
 
-fn judge(answers: impl Iterator<Item = (u64, Option<u16>)>, level: u16) -> Round {
+fn judge(answers: impl Iterator<Item = (u64, Option<u16>)>, command_version: u16) -> Round {
     let (mut old, mut silent, mut lowest) = (Vec::new(), Vec::new(), u16::MAX);
     for (id, knows) in answers {
         match knows {
             None => silent.push(id),
-            Some(knows) if knows <= level => old.push(id),
+            Some(knows) if knows <= command_version => old.push(id),
             Some(knows) => lowest = lowest.min(knows),
         }
     }
@@ -122,10 +122,10 @@ fn judge(answers: impl Iterator<Item = (u64, Option<u16>)>, level: u16) -> Round
     }
 }
 
-fn log_blockers(held: Option<&Round>, level: u16) {
+fn log_blockers(held: Option<&Round>, command_version: u16) {
     if let Some(Round::Held { old, silent }) = held {
         tracing::info!(
-            level,
+            level = command_version,
             to_upgrade = ?old,
             not_answering = ?silent,
             "the command version cannot be raised until these members support it"
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_level_is_what_the_oldest_member_knows_and_a_silent_one_holds_it() {
+    fn the_command_version_is_what_the_oldest_member_knows_and_a_silent_one_holds_it() {
         let judge = |answers: &[(u64, Option<u16>)]| judge(answers.iter().copied(), 2);
         assert_eq!(judge(&[(1, Some(5)), (2, Some(3)), (3, Some(4))]), Round::Raise(3));
         let held = |old: &[u64], silent: &[u64]| Round::Held {

@@ -1,9 +1,9 @@
-//! A starting node founds a cluster, waits to be added to one, or recovers.
+//! A starting node bootstraps a cluster, waits to be added to one, or recovers.
 //!
-//! The founder with the lowest id founds the cluster once all founders report that they are empty
-//! and have the same founder list. Nodes with automatic ids do so only on command: emptied, they
-//! look like new ones. The membership stores each node's incarnation, so a node that loses its data
-//! is never mistaken for the one that voted.
+//! The initial member with the lowest id bootstraps the cluster once all initial members report
+//! that they are empty and have the same list of initial members. Nodes with automatic ids do so
+//! only on command: emptied, they look like new ones. The membership stores each node's
+//! incarnation, so a node that loses its data is never mistaken for the one that voted.
 
 use crate::cluster::peers::{PeerClient, PeerError, member_of};
 use crate::cluster::replica::Replica;
@@ -22,26 +22,26 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The retry interval while the node waits for founders or to be added.
+/// The retry interval while the node waits for initial members or to be added.
 const ASK_AGAIN: Duration = Duration::from_millis(300);
-/// The polling interval for the entry that founds the cluster.
+/// The polling interval for the entry that bootstraps the cluster.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// The time-out of a handshake with a founder.
+/// The time-out of a handshake with an initial member.
 const GREETED_WITHIN: Duration = Duration::from_secs(3);
 /// How often a slow recovery updates what it waits for.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// How often an unchanged wait is logged again.
 const REMIND: Duration = Duration::from_secs(30);
 
-pub(crate) struct Founding<'a> {
+pub(crate) struct Bootstrapper<'a> {
     pub(crate) replica: &'a Replica,
     pub(crate) survey: &'a Survey,
     pub(crate) token_floor: &'a FloorWatch,
 }
 
-impl Founding<'_> {
+impl Bootstrapper<'_> {
     /// Waits without a time limit and reports what it waits for.
-    pub(crate) async fn found_or_recover(&self, config: &NodeConfig) -> Result<(), StartError> {
+    pub(crate) async fn bootstrap_or_recover(&self, config: &NodeConfig) -> Result<(), StartError> {
         tokio::select! {
             done = self.join(config) => done,
             () = self.remind() => Ok(()),
@@ -59,10 +59,10 @@ impl Founding<'_> {
         if !self.is_initialized().await? {
             match &config.peers {
                 None => self.initialize(BTreeMap::new()).await?,
-                Some(peers) if peers.founders.is_empty() => {
+                Some(peers) if peers.initial_members.is_empty() => {
                     self.wait_to_be_taken_in(config).await?
                 }
-                Some(peers) => self.found_together(peers).await?,
+                Some(peers) => self.bootstrap_together(peers).await?,
             }
         }
         self.recover(config).await
@@ -79,27 +79,31 @@ impl Founding<'_> {
         self.replica.raft.is_initialized().await.map_err(raft_failed)
     }
 
-    /// Founds a cluster of this node and the others.
+    /// Bootstraps a cluster of this node and the others.
     async fn initialize(&self, mut members: BTreeMap<u64, Member>) -> Result<(), StartError> {
         members.insert(self.replica.id, self.replica.identity.member());
         self.replica.raft.initialize(members).await.map_err(raft_failed)
     }
 
-    /// Founds a cluster of this node and those at its `join` addresses, if all are empty.
+    /// Bootstraps a cluster of this node and those at its `join` addresses, if all are empty.
     ///
     /// Commands that race at two nodes write the same first entry, which Raft allows.
-    pub(crate) async fn found_now(&self, config: &NodeConfig) -> Result<Vec<u64>, MembershipError> {
+    pub(crate) async fn bootstrap_now(
+        &self,
+        config: &NodeConfig,
+    ) -> Result<Vec<u64>, MembershipError> {
         let us = &self.replica.identity;
         if !us.is_empty() {
-            return Err(MembershipError::Founded { address: us.member().peer });
+            return Err(MembershipError::Bootstrapped { address: us.member().peer });
         }
-        let unfit = |why: &str| Err(MembershipError::NoFounder { why: why.to_owned() });
+        let cannot = |why: &str| Err(MembershipError::CannotBootstrap { why: why.to_owned() });
         if !config.has_auto_id() {
-            return unfit("nodes without `--node-id auto` bootstrap a cluster with `--peers`");
+            return cannot("nodes without `--node-id auto` bootstrap a cluster with `--peers`");
         }
         let (mut members, answers) = (BTreeMap::new(), self.identify_all(config).await);
         // A cluster that exists is the better reason: waiting does not change it.
-        let exists = answers.iter().find(|it| matches!(it, Err(MembershipError::Founded { .. })));
+        let exists =
+            answers.iter().find(|it| matches!(it, Err(MembershipError::Bootstrapped { .. })));
         for answer in exists.into_iter().chain(&answers) {
             let (id, member) = answer.clone()?;
             if let Some(other) = members.insert(id, member.clone()).filter(|it| *it != member) {
@@ -107,14 +111,16 @@ impl Founding<'_> {
             }
         }
         if members.len() < 3 || members.get(&us.id()) != Some(&us.member()) {
-            return unfit("`--join` must resolve to three nodes or more, including this node");
+            return cannot("`--join` must resolve to three nodes or more, including this node");
         }
-        if let Some(doubt) = &config.floor_doubt {
-            return unfit(&format!("{doubt}. Fix that, and restart the nodes"));
+        if let Some(why) = &config.floor_unknown {
+            return cannot(&format!("{why}. Fix that, and restart the nodes"));
         }
         let voters = members.keys().copied().collect();
-        let founded = self.initialize(members).await;
-        founded.map(|()| voters).map_err(|why| MembershipError::Refused { cause: why.to_string() })
+        let bootstrapped = self.initialize(members).await;
+        bootstrapped
+            .map(|()| voters)
+            .map_err(|why| MembershipError::Refused { cause: why.to_string() })
     }
 
     /// The empty node at an address. A node tells its id by refusing a greeting for another.
@@ -127,7 +133,7 @@ impl Founding<'_> {
         };
         match greet(us, id, address).await? {
             (info, MembershipView { empty: true, .. }) => Ok((id, member_of(&info))),
-            _ => Err(MembershipError::Founded { address: address.to_owned() }),
+            _ => Err(MembershipError::Bootstrapped { address: address.to_owned() }),
         }
     }
 
@@ -148,15 +154,16 @@ impl Founding<'_> {
         Ok(())
     }
 
-    /// Polls the other founders until all are reachable and empty, or one has founded the cluster.
-    async fn found_together(&self, peers: &PeerConfig) -> Result<(), StartError> {
-        let first = peers.founders.keys().next() == Some(&self.replica.id);
+    /// Polls the other initial members until all are reachable and empty, or one has bootstrapped
+    /// the cluster.
+    async fn bootstrap_together(&self, peers: &PeerConfig) -> Result<(), StartError> {
+        let first = peers.initial_members.keys().next() == Some(&self.replica.id);
         while !self.is_initialized().await? {
-            let (members, absent) = self.ask_founders(peers).await?;
+            let (members, absent) = self.ask_initial_members(peers).await?;
             if first && absent.is_empty() {
                 return self.initialize(members).await;
             }
-            let what = match (absent.is_empty(), peers.founders.first_key_value()) {
+            let what = match (absent.is_empty(), peers.initial_members.first_key_value()) {
                 (true, Some((first, _))) => format!("node {first} to bootstrap the cluster"),
                 _ => {
                     let ids: Vec<u64> = absent.keys().copied().collect();
@@ -173,12 +180,12 @@ impl Founding<'_> {
         Ok(())
     }
 
-    /// Returns the founders that are reachable and empty, and why each of the rest is missing.
-    async fn ask_founders(
+    /// Returns the initial members that are reachable and empty, and why each of the rest is missing.
+    async fn ask_initial_members(
         &self,
         peers: &PeerConfig,
     ) -> Result<(BTreeMap<u64, Member>, BTreeMap<u64, String>), StartError> {
-        let others = peers.founders.iter().filter(|(id, _)| **id != self.replica.id);
+        let others = peers.initial_members.iter().filter(|(id, _)| **id != self.replica.id);
         let asked = join_all(others.map(|(id, address)| async move {
             let mut line =
                 PeerClient::by_address(self.replica.identity.clone(), *id, address.clone());
@@ -192,7 +199,7 @@ impl Founding<'_> {
                 Ok(_) => format!("the node at {address} is not empty"),
                 Err(error) => leasehold_util::error_chain(error),
             };
-            match self.founder(address, greeting)? {
+            match self.initial_member(address, greeting)? {
                 Some(member) => drop(members.insert(id, member)),
                 None => drop(absent.insert(id, cause)),
             }
@@ -200,8 +207,8 @@ impl Founding<'_> {
         Ok((members, absent))
     }
 
-    /// Returns the founder if it is reachable and empty.
-    fn founder(
+    /// Returns the initial member if it is reachable and empty.
+    fn initial_member(
         &self,
         address: &str,
         greeting: Result<(NodeInfo, MembershipView), PeerError>,
@@ -224,7 +231,7 @@ impl Founding<'_> {
             Err(
                 cause @ PeerError::Unwelcome {
                     why:
-                        Unwelcome::OtherFounders
+                        Unwelcome::OtherInitialMembers
                         | Unwelcome::OtherNode(_)
                         | Unwelcome::OtherCluster { .. }
                         | Unwelcome::Protocol(..),
@@ -258,21 +265,21 @@ impl Founding<'_> {
     async fn until_complete(&self) -> Result<(), StartError> {
         let recovered = self.replica.raft.wait_for_recovery(None).await;
         recovered.map_err(|cause| StartError::Recovery { cause: cause.to_string() })?;
-        // The first leader writes the entry that founds the cluster.
-        let is_founded = || self.replica.shared.table.read().cluster().is_some();
-        while !is_founded() || !self.replica.witnesses.is_witness() || self.prepares_alone() {
+        // The first leader writes the entry that bootstraps the cluster.
+        let is_bootstrapped = || self.replica.shared.table.read().cluster().is_some();
+        while !is_bootstrapped() || !self.replica.witnesses.is_witness() || self.prepares_alone() {
             runtime::sleep(LOOK_AGAIN).await;
         }
         Ok(())
     }
 
-    /// A node alone raises its level and its token floor before it serves. In a cluster that may
-    /// have to wait for a member that is away.
+    /// A node alone raises its command version and its token floor before it serves. In a cluster
+    /// that may have to wait for a member that is away.
     fn prepares_alone(&self) -> bool {
         let members = self.replica.members();
         let table = self.replica.shared.table.read();
         members.nodes().map(|(id, _)| *id).eq([self.replica.id])
-            && (table.level() < self.replica.identity.level_max()
+            && (table.command_version() < self.replica.identity.command_version_max()
                 || self.replica.guard.log_end().owed.is_pending(&table)
                 || self.token_floor.check(&table).is_err())
     }
@@ -317,7 +324,7 @@ impl Founding<'_> {
             round.get(id).is_some_and(|it| it.report().is_none_or(|it| it.health.is_none()))
         };
         let unheard: Vec<u64> = voters().filter(is_unheard).collect();
-        if !unheard.is_empty() && self.replica.guard.log_end().doubt.is_some() {
+        if !unheard.is_empty() && self.replica.guard.log_end().possible_loss.is_some() {
             return format!(
                 "a leader with every entry that this node has acknowledged, or a reply from every \
                  voter, because the end of its log may be lost. Start the nodes {unheard:?} with \
@@ -325,14 +332,15 @@ impl Founding<'_> {
                  --unsafe-from-one` on the node with the longest log"
             );
         }
-        let unfit = self.survey.unfit();
-        if silent.is_empty() || count.saturating_sub(silent.len() + unfit.len()) > count / 2 {
+        let unhealthy = self.survey.unhealthy();
+        if silent.is_empty() || count.saturating_sub(silent.len() + unhealthy.len()) > count / 2 {
             return "a leader and its log".to_owned();
         }
-        let unfit = unfit.iter().map(|(id, why)| format!("; node {id} is reachable, but {why}"));
+        let unhealthy =
+            unhealthy.iter().map(|(id, why)| format!("; node {id} is reachable, but {why}"));
         format!(
             "a quorum of the {count} voters: nodes {silent:?} are unreachable{}",
-            unfit.collect::<String>()
+            unhealthy.collect::<String>()
         )
     }
 }

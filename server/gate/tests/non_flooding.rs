@@ -1,4 +1,4 @@
-//! A calm domain beside a flood, from the flood's first moment on.
+//! A non-flooding domain beside a flood, from the flood's first moment on.
 
 use crate::model::{Disk, Fates, Load, Model};
 use std::ops::Range;
@@ -8,9 +8,10 @@ const DISKS: [Disk; 2] = [Disk(0.2, 0.005), Disk(0.02, 0.000_5)];
 const ALL: Range<f64> = 0.0..30.0;
 const ONSETS: [f64; 4] = [8.0, 9.06, 10.13, 11.19];
 
-/// The fates of the calm domain and of the flood.
-fn run(disk: Disk, calm: f64, flood: f64, onset: f64) -> Vec<Fates> {
-    let loads = [Load::steady("calm", calm, ALL), Load::steady("flood", flood, onset..ALL.end)];
+/// The fates of the non-flooding domain and of the flood.
+fn run(disk: Disk, non_flooding: f64, flood: f64, onset: f64) -> Vec<Fates> {
+    let loads =
+        [Load::steady("calm", non_flooding, ALL), Load::steady("flood", flood, onset..ALL.end)];
     Model::new(&|_| disk).run(&loads)
 }
 
@@ -35,9 +36,9 @@ fn its_latency_triples_at_most_in_the_first_second_and_doubles_at_most_later() {
     for (disk, flood) in [(DISKS[0], 600.0), (DISKS[1], 1_200.0), (DISKS[1], 6_000.0)] {
         let alone = run(disk, 30.0, flood, ALL.end)[0].p99(&ALL);
         for onset in ONSETS {
-            let calm = &run(disk, 30.0, flood, onset)[0];
-            let first = calm.p99(&(onset..onset + 1.0)) / alone;
-            let later = calm.p99(&(onset + 1.0..ALL.end)) / alone;
+            let non_flooding = &run(disk, 30.0, flood, onset)[0];
+            let first = non_flooding.p99(&(onset..onset + 1.0)) / alone;
+            let later = non_flooding.p99(&(onset + 1.0..ALL.end)) / alone;
             let case = format!("{} s a sync, {flood}/s from {onset}", disk.0);
             assert!(first <= 3.0 && later <= 2.0, "{case}: {first:.2} {later:.2}");
         }
