@@ -146,7 +146,7 @@ fn certificates(dir: &Path, hosts: Vec<String>, client: Option<&str>) -> Result<
         )));
     }
     std::fs::create_dir_all(dir).map_err(|error| failed(dir, error))?;
-    let issuer = authority(dir)?;
+    let issuer = development_ca(dir)?;
     let mut params = parameters(
         &names[0],
         365 * DAY,
@@ -189,8 +189,8 @@ fn node_names(mut names: Vec<String>, previous: &Path) -> Result<Vec<String>, Fa
     Ok(names)
 }
 
-/// The authority's name follows from its key, so the key is all that a later run needs.
-fn authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
+/// The CA's name follows from its key, so the key is all that a later run needs.
+fn development_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     let (pem, key_file) = (dir.join("ca.pem"), dir.join("ca.key"));
     let key = match pem.exists() || key_file.exists() {
         true => KeyPair::from_pem(&file::text(&key_file).map_err(Failure::Usage)?),

@@ -1,7 +1,7 @@
 //! TLS configurations for PostgreSQL.
 
 use crate::error::Error;
-use leasehold_util::pem::authorities;
+use leasehold_util::pem::ca_certificates;
 use leasehold_util::tls::{builder, client};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key};
@@ -15,7 +15,7 @@ use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 /// Trusts the authorities of the machine, or those in `ca_file` alone.
 pub(crate) fn config(ca_file: Option<&Path>) -> Result<ClientConfig, Error> {
-    Ok(client(ca_file.map(authorities).transpose().map_err(Error::Usage)?))
+    Ok(client(ca_file.map(ca_certificates).transpose().map_err(Error::Usage)?))
 }
 
 /// Encrypts, and accepts any certificate. Only for a client that would accept no TLS at all.

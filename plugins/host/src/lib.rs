@@ -1,4 +1,4 @@
-//! Runs Wasm policies, and decides which of them judge a request.
+//! Runs Wasm policies, and decides which of them evaluate a request.
 //!
 //! | module | holds |
 //! | --- | --- |

@@ -200,9 +200,9 @@ pub struct Caller {
     pub identity: Arc<Identity>,
     /// Where the request came from.
     pub source: Option<SocketAddr>,
-    /// When its credential ends, or the token, certificate or session that proved it.
+    /// When its credential ends, or the JWT, certificate or session that proved it.
     pub(crate) until_ms: Option<u64>,
-    /// Only the node that has checked the certificate or the token knows it.
+    /// Only the node that has checked the certificate or the JWT knows it.
     pub(crate) anchor: Option<Anchor>,
 }
 

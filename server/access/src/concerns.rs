@@ -27,8 +27,8 @@ impl Access {
             all.push(warning("reload_failed", message));
         }
         all.extend(self.key_sets.iter().filter_map(KeySet::concern));
-        if self.is_open() {
-            all.push(warning("node_open", format!("{}.", AccessSettings::OPEN)));
+        if self.allows_anonymous() {
+            all.push(warning("node_open", format!("{}.", AccessSettings::ANONYMOUS)));
         }
         if self.settings.auth != self.mode() {
             all.push(warning("auth_overridden", format!("{}.", AccessSettings::OVERRIDDEN)));

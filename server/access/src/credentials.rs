@@ -13,7 +13,7 @@ use crate::caller::{Basis, Caller, Identity};
 use crate::jwt::issuer::Issuer;
 use crate::tls::ClientCertificate;
 use leasehold_core::{Catalog, Principal, Scope};
-use leasehold_node::{CLOSED_KEY, CREDENTIAL_KEYS};
+use leasehold_node::{AUTH_REQUIRED_KEY, CREDENTIAL_KEYS};
 use leasehold_util::reload::Reloaded;
 use leasehold_util::{file, secret};
 use leasehold_wire::api::{Credential, CredentialKind};
@@ -56,7 +56,7 @@ pub(crate) struct Stored {
 pub(crate) enum Proof {
     Secret([u8; 32]),
     Certificate(String),
-    /// A token of this issuer.
+    /// A JWT of this issuer.
     Subject(Option<String>, String),
     /// The issuer's URL, the rule's principal with the issuer's name, and the conditions.
     Claims(Option<String>, String, Vec<String>),
@@ -83,7 +83,7 @@ impl Stored {
         serde_json::to_vec(&self).expect("all keys are text")
     }
 
-    /// Returns whether it is for tokens and had no issuer.
+    /// Returns whether it is for JWTs and had no issuer.
     pub(crate) fn default_issuer(&mut self, url: Option<&str>) -> bool {
         let had_none =
             self.credential.kind == CredentialKind::Jwt && self.credential.issuer.is_none();
@@ -129,13 +129,13 @@ pub(crate) struct Credentials {
     pub(crate) by_proof: HashMap<Proof, Caller>,
     /// The certificates' names, in lower case.
     by_dns_name: HashMap<String, Caller>,
-    /// The tokens that were verified, by their hash.
-    pub(crate) by_token: RwLock<HashMap<[u8; 32], Caller>>,
+    /// The JWTs that were verified, by their hash.
+    pub(crate) by_jwt: RwLock<HashMap<[u8; 32], Caller>>,
     /// The ids of the rules, in the order in which they are tried.
     rules: Vec<String>,
     sign_outs: BTreeMap<String, u64>,
     pub(crate) sign_outs_of_people: BTreeMap<String, SignOuts>,
-    pub(crate) is_closed: bool,
+    pub(crate) requires_auth: bool,
     pub(crate) reopened_ms: Option<u64>,
     /// The issuer of a credential that names none.
     pub(crate) first_issuer: Option<String>,
@@ -150,7 +150,7 @@ impl Credentials {
         let text = |key| catalog.get(key).and_then(|bytes| str::from_utf8(bytes).ok());
         let mut all = Self {
             version: catalog.version(),
-            is_closed: catalog.get(CLOSED_KEY).is_some(),
+            requires_auth: catalog.get(AUTH_REQUIRED_KEY).is_some(),
             reopened_ms: text(REOPENED_KEY).and_then(|it| it.parse().ok()),
             first_issuer: text(FIRST_ISSUER_KEY).or(jwt_issuer).map(str::to_owned),
             ..Self::default()

@@ -76,7 +76,7 @@ impl Access {
             return Ok(admin.caller.clone());
         }
         if bearer.starts_with("ey") && bearer.matches('.').count() == 2 {
-            return self.by_token(bearer, hash);
+            return self.by_jwt(bearer, hash);
         }
         if bearer.starts_with("cred-") {
             return Err(unauthenticated(
@@ -103,7 +103,7 @@ impl Access {
         })
     }
 
-    /// A rule stands for many, so it needs the principal that the token gave.
+    /// A rule stands for many, so it needs the principal that the JWT gave.
     pub(crate) fn by_id(&self, id: &str, principal: Option<&Principal>) -> Result<Caller, Denied> {
         let found = match self.credentials().by_id.get(id) {
             Some((credential, caller)) if credential.claims.is_empty() => Some(caller.clone()),

@@ -150,10 +150,10 @@ impl Access {
         tokio::join!(following, self.keep_on_record());
     }
 
-    /// The mode in force. A closed cluster outranks the node's flag.
+    /// The mode in force. A cluster that requires authentication outranks the node's flag.
     pub fn mode(&self) -> AuthMode {
         let own = self.settings.auth;
-        if own != AuthMode::Required && self.credentials().is_closed {
+        if own != AuthMode::Required && self.credentials().requires_auth {
             AuthMode::Required
         } else {
             own
@@ -161,8 +161,8 @@ impl Access {
     }
 
     /// Whether strangers get in from other machines.
-    pub(crate) fn is_open(&self) -> bool {
-        self.settings.is_open && self.mode() != AuthMode::Required
+    pub(crate) fn allows_anonymous(&self) -> bool {
+        self.settings.allows_anonymous && self.mode() != AuthMode::Required
     }
 
     /// The credentials that this node has applied.
@@ -187,7 +187,7 @@ impl Access {
         shape.scopes = scopes;
         shape.credential = caller.credential().map(str::to_owned);
         shape.expires_at = caller.until_ms.map(api::Time);
-        shape.open = self.is_open();
+        shape.open = self.allows_anonymous();
         shape.cluster_name.clone_from(&self.settings.cluster_name);
         if let Some((credential, _)) =
             self.credentials().by_id.get(caller.credential().unwrap_or_default())

@@ -14,17 +14,17 @@ use std::time::Duration;
 /// Who gets in, and how. By default everybody does.
 #[derive(Debug, Clone)]
 pub struct AccessSettings {
-    /// Whether credentials count, unless the cluster is closed.
+    /// Whether credentials count, unless the cluster requires authentication.
     pub auth: AuthMode,
     /// Whether strangers get in from other machines.
-    pub is_open: bool,
+    pub allows_anonymous: bool,
     /// The certificate of the listeners.
     pub tls: Option<Arc<Reloaded<Tls>>>,
     /// The secret that makes its holder an admin at this node.
     pub admin: Option<Arc<Reloaded<AdminCredential>>>,
     /// They sign the dashboard's cookies. Without them a cookie is valid in one process.
     pub cluster_keys: Option<Arc<Reloaded<ClusterKeys>>>,
-    /// Whose JSON web tokens are accepted.
+    /// Whose JWTs are accepted.
     pub issuers: Vec<Issuer>,
     /// Single sign-on. Its provider is among `issuers` too.
     pub oidc: Option<Oidc>,
@@ -44,7 +44,7 @@ impl Default for AccessSettings {
     fn default() -> Self {
         Self {
             auth: AuthMode::Off,
-            is_open: false,
+            allows_anonymous: false,
             tls: None,
             admin: None,
             cluster_keys: None,
@@ -60,11 +60,11 @@ impl Default for AccessSettings {
 }
 
 impl AccessSettings {
-    /// What an open node says of itself.
-    pub const OPEN: &str = "This node allows anonymous access: anyone who reaches it can acquire \
+    /// What a node with anonymous access says of itself.
+    pub const ANONYMOUS: &str = "This node allows anonymous access: anyone who reaches it can acquire \
         or force-release any lock and change any policy. docs/security.md explains how to switch \
         to `--auth required`";
-    /// What a member of a closed cluster says if it was started without the flag.
+    /// What a member of a cluster that requires authentication says if it was started without the flag.
     pub const OVERRIDDEN: &str = "The cluster requires authentication, so this node does too, \
         although it was started without `--auth required`. Add that flag, or have an admin run \
         `leasehold cluster reopen`";

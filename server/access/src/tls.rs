@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 /// A certificate needs attention in the last fifth of its life, and for this long at most.
 const WARNING_MS: u64 = 14 * 86_400_000;
 
-/// The system's time. Certificates and tokens are dated by their issuers, so no other clock will do.
+/// The system's time. Certificates and JWTs are dated by their issuers, so no other clock will do.
 pub(crate) fn now_ms() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
 }
@@ -79,7 +79,7 @@ impl Tls {
         let mut client_cas = Vec::new();
         let mut clients = WebPkiClientVerifier::no_client_auth();
         if let Some(path) = client_ca {
-            let all = pem::authorities(path)?;
+            let all = pem::ca_certificates(path)?;
             for root in &all.roots {
                 client_cas.push(ClientCa::new(root, path)?);
             }

@@ -212,7 +212,7 @@ impl Builder {
         let on_warning = self.on_warning;
         let credential =
             self.credential.map(|source| Credential::new(source, on_warning)).transpose()?;
-        let roots = self.ca_file.as_deref().map(pem::authorities).transpose();
+        let roots = self.ca_file.as_deref().map(pem::ca_certificates).transpose();
         let roots = roots.map_err(|why| Error::invalid("ca_file", why))?;
         let own = self
             .certificate

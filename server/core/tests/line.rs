@@ -8,7 +8,7 @@
 //! cancel REQ by=A              detach TICKET N             leave TICKET N HOW
 //! expire ID ID ..              drained T                   passon T N
 //! trim ended=N history=N       limits k=N ..               domain D queue_max=N|none [share=N] [strict] [if=N|absent]
-//! confirm ID T,T               command version N                     unhold
+//! confirm ID T,T               level N                     unhold
 //! hold FLOOR TTL               lift
 //! floor N                      renewed ID:MS ID:MS ..
 //! write VERSION KEY:VALUE KEY .. [audit=TARGET]            a key alone is removed

@@ -10,7 +10,7 @@
 //! times A..B CMD  one entry for each number, put in for {} (decimal) or {x} (hexadecimal);
 //!                 only counts come out
 //! show R          the line for a resource
-//! command version           the version of commands that is in force
+//! level           the version of commands that is in force
 //! catalog         its version, size and entries
 //! lost ID         what a lease lost without its client's doing
 //! counter token=N pretends that N tokens were given out

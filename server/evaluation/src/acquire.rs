@@ -1,4 +1,4 @@
-//! Judges and runs acquires, alone or in a batch.
+//! Evaluates and runs acquires, alone or in a batch.
 
 use super::count_locks::{CountLock, Counted};
 use super::waiter::{Allowed, Attempt};
@@ -74,7 +74,7 @@ impl Evaluator {
         let catalog_version = self.node.catalog_version();
         let ticket = self.repeated_ticket(asked);
         let mut operation = [Operation::Acquire(asked.clone())];
-        let (mut verdicts, count_locks) = self.judge(call, &mut operation, wait.ms).await?;
+        let (mut verdicts, count_locks) = self.evaluate(call, &mut operation, wait.ms).await?;
         let ([Operation::Acquire(acquire)], Some(verdict)) = (operation, verdicts.pop()) else {
             return Err(send_again().into());
         };
@@ -131,12 +131,12 @@ impl Evaluator {
     ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
         let has_policies = self.may_have_policies()?;
         let (mut verdicts, count_locks) = match has_policies {
-            true => self.judge(call, &mut operations, 0).await?,
+            true => self.evaluate(call, &mut operations, 0).await?,
             false => (vec![Ok(Terms::default()); operations.len()], Vec::new()),
         };
         for (operation, verdict) in operations.iter().zip(&mut verdicts) {
             if let (Operation::Renew(grant, Some(ttl_ms)), Ok(terms)) = (operation, verdict) {
-                self.rehearse_longer(call, grant, *ttl_ms);
+                self.count_longer_ttl_in_shadow(call, grant, *ttl_ms);
                 *terms = self.terms_of(grant.token);
             }
         }
@@ -160,9 +160,9 @@ impl Evaluator {
     /// | a renewal, or the repeat of a granted acquire | a renewal |
     /// | any other repeat, an acquire on a dead lease, a release | nothing: it gains no lock |
     ///
-    /// All are judged before the first runs. So an allowed acquire counts as held for the later
+    /// All are evaluated before the first runs. So an allowed acquire counts as held for the later
     /// ones of its client, and a release makes no room under a quota.
-    async fn judge(
+    async fn evaluate(
         &self,
         call: Call,
         operations: &mut [Operation],
@@ -229,7 +229,7 @@ impl Evaluator {
     /// cannot gain a lock if the state changes before it is applied.
     fn screen(&self, candidate: &mut Candidate<'_>) -> bool {
         let acquire = &mut *candidate.acquire;
-        let Some(cap_ms) = self.unjudged_cap(acquire) else { return true };
+        let Some(cap_ms) = self.cap_unless_new(acquire) else { return true };
         acquire.ttl_cap_ms = candidate.chain.is_some().then_some(cap_ms);
         let is_queued = self.node.ticket_of(acquire).is_some();
         if !is_queued || candidate.chain.as_ref().is_none_or(Chain::is_empty) {
@@ -305,7 +305,7 @@ impl Evaluator {
     }
 
     /// The TTL cap for an acquire that is not new. Under it the core grants nothing new.
-    fn unjudged_cap(&self, acquire: &Acquire) -> Option<u64> {
+    fn cap_unless_new(&self, acquire: &Acquire) -> Option<u64> {
         if self.node.remembers(acquire) {
             return Some(Acquire::REPEAT_ONLY);
         }

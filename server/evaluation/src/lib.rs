@@ -41,7 +41,7 @@ pub struct Evaluator {
     latency: Latency,
     statistics: Arc<Statistics>,
     waiting: IntGauge,
-    renewals_unjudged: IntCounter,
+    renewals_unevaluated: IntCounter,
 }
 
 impl Evaluator {
@@ -61,7 +61,7 @@ impl Evaluator {
             statistics: Arc::clone(statistics),
             waiting: make
                 .gauge("leasehold_http_waiting", "Requests that wait for a lock on this node.")?,
-            renewals_unjudged: make.counter(
+            renewals_unevaluated: make.counter(
                 "leasehold_policy_renewals_unjudged_total",
                 "Renewals that were allowed without a verdict because the policies took too long.",
             )?,
@@ -78,7 +78,7 @@ impl Evaluator {
     }
 }
 
-/// Whether an unjudged repeat turned out to be new: its id was forgotten before it was applied.
+/// Whether an unevaluated repeat turned out to be new: its id was forgotten before it was applied.
 fn was_new(failure: &Failure) -> bool {
     matches!(failure, Failure::Refused(Refusal::TtlAboveCap { cap_ms: Acquire::REPEAT_ONLY }))
 }

@@ -1,4 +1,4 @@
-//! Judges renewals where a binding asks for it, and runs them.
+//! Evaluates renewals where a binding asks for it, and runs them.
 //!
 //! A lease is renewed if no policy refuses any of its grants. A refusal ends nothing: the lease
 //! runs to its deadline. A policy that fails or is slow never blocks a renewal.
@@ -15,7 +15,7 @@ use leasehold_wire::api::PolicyOperation;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// How long the renewals of one request are judged. The rest pass: their leases are running out.
+/// How long the renewals of one request are evaluated. The rest pass: their leases are running out.
 const BUDGET: Duration = Duration::from_millis(100);
 
 impl Evaluator {
@@ -31,7 +31,7 @@ impl Evaluator {
         }
         let token = grant.token;
         if let Some(ttl_ms) = ttl_ms {
-            self.rehearse_longer(call, &grant, ttl_ms);
+            self.count_longer_ttl_in_shadow(call, &grant, ttl_ms);
         }
         self.node
             .renew(call, grant, ttl_ms)
@@ -41,14 +41,14 @@ impl Evaluator {
 
     /// Lets shadow bindings count a renewal that their cap would refuse. No renewal waits for a
     /// thread for that, so large policies are left out.
-    pub(crate) fn rehearse_longer(
+    pub(crate) fn count_longer_ttl_in_shadow(
         &self,
         call: Call,
         named: &GrantRef,
         new_ttl_ms: u64,
     ) -> Option<()> {
         let chain = self.policies.engine.chain(named.resource.as_str(), PolicyOperation::Acquire);
-        let chain = chain.filter(|chain| chain.rehearses() && !chain.is_large())?;
+        let chain = chain.filter(|chain| chain.has_shadow_binding() && !chain.is_large())?;
         let grant = self.node.live_grant(named.token);
         let grant = grant.filter(|it| {
             it.single && it.resource == named.resource && named.caller.is(&it.owner)
@@ -62,7 +62,7 @@ impl Evaluator {
         question.backdated_ms = std::mem::take(&mut question.facts.held_ms);
         question.occasion = Occasion::LongerTtl;
         input::without_itself(&mut question);
-        chain.judge(question, Instant::now().into_std()).ok().map(drop)
+        chain.evaluate(question, Instant::now().into_std()).ok().map(drop)
     }
 
     /// Renews leases. Each has its own result.
@@ -86,13 +86,13 @@ impl Evaluator {
     pub(crate) async fn renewals(&self, call: Call) -> Result<Option<Renewals<'_>>, Failure> {
         let asked = self.may_have_policies()?
             && self.policies.sync().await.is_ok()
-            && self.policies.engine.judges_renewals();
+            && self.policies.engine.evaluates_renewals();
         let until = || Instant::now() + BUDGET;
         Ok(asked.then(|| Renewals { evaluator: self, call, until: until(), overdue: false }))
     }
 }
 
-/// Judges the renewals of one request. What the node will refuse anyway passes.
+/// Evaluates the renewals of one request. What the node will refuse anyway passes.
 pub(crate) struct Renewals<'a> {
     evaluator: &'a Evaluator,
     call: Call,
@@ -124,11 +124,11 @@ impl Renewals<'_> {
         let live = node.live_lease(lease).filter(|(owner, _)| caller.is(owner));
         let Some((_, ttl_ms)) = live else { return Ok(()) };
         if self.overdue {
-            return self.pass_unjudged();
+            return self.pass_unevaluated();
         }
         for grant in node.lease_grants(lease, usize::MAX).iter().filter(|grant| !grant.draining) {
             if self.overdue {
-                return self.pass_unjudged();
+                return self.pass_unevaluated();
             }
             let verdict = self.one(grant, ttl_ms, new_ttl_ms).await;
             self.overdue = Instant::now() >= self.until;
@@ -153,13 +153,13 @@ impl Renewals<'_> {
         tokio::task::yield_now().await;
         let question = evaluator.of_renewal((self.call, &chain), grant, ttl_ms, new_ttl_ms);
         match timeout_at(self.until, evaluator.run(self.call, chain, question)).await {
-            Ok(judged) => judged.map(drop),
-            Err(_) => self.pass_unjudged(),
+            Ok(evaluated) => evaluated.map(drop),
+            Err(_) => self.pass_unevaluated(),
         }
     }
 
-    fn pass_unjudged(&self) -> Verdict {
-        self.evaluator.renewals_unjudged.inc();
+    fn pass_unevaluated(&self) -> Verdict {
+        self.evaluator.renewals_unevaluated.inc();
         Ok(())
     }
 }

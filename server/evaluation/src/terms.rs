@@ -21,11 +21,11 @@ impl Evaluator {
         question: Question,
         acquire: &mut Acquire,
     ) -> Verdict<Terms> {
-        let judged_ttl_ms = question.input.request.ttl_ms;
+        let evaluated_ttl_ms = question.input.request.ttl_ms;
         let mut terms = self.run(call, chain, question).await?;
         if !terms.verdicts.is_empty() {
             // Otherwise a renewal could raise the TTL to one that a policy would have denied.
-            terms.ttl_cap_ms.get_or_insert(judged_ttl_ms);
+            terms.ttl_cap_ms.get_or_insert(evaluated_ttl_ms);
             let cap_by = terms.ttl_by.as_ref().filter(|_| terms.verdicts.len() > 1);
             let mut room = ANNOTATED_BYTES_MAX;
             let record = |ruling: Ruling| {
@@ -65,10 +65,10 @@ impl Evaluator {
                 return Err(leasehold_convert::problem::of(failure).into());
             }
             // No failure blocks a renewal, and a rule could deny it for the missing fact.
-            self.renewals_unjudged.inc();
+            self.renewals_unevaluated.inc();
             return Ok(Terms::default());
         }
-        let verdict = self.policies.judge(call.team, chain, question).await;
+        let verdict = self.policies.evaluate(call.team, chain, question).await;
         if let Some(began) = began {
             self.statistics.evaluated(began.elapsed());
         }

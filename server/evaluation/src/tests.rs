@@ -19,11 +19,11 @@ const UNREADABLE: &str = "binding/b";
 #[tokio::test]
 async fn other_keys_of_the_catalog_do_not_turn_the_policies_on() {
     let alone = ready_for_policies().await;
-    for (key, judged) in [("other", false), (UNREADABLE, true)] {
+    for (key, evaluated) in [("other", false), (UNREADABLE, true)] {
         write(&alone, key).await;
         assert!(alone.evaluator.may_have_policies().expect("it leads"), "the change is unread");
         alone.store.sync().await.expect("it is read");
-        assert_eq!(alone.evaluator.may_have_policies().expect("it leads"), judged);
+        assert_eq!(alone.evaluator.may_have_policies().expect("it leads"), evaluated);
     }
     alone.node.shutdown().await;
 }
@@ -72,7 +72,7 @@ async fn a_policy_is_told_the_request_and_the_load_as_they_are() {
 }
 
 #[tokio::test]
-async fn only_the_leader_judges() {
+async fn only_the_leader_evaluates() {
     let alone = starting().await;
     assert!(matches!(alone.evaluator.may_have_policies(), Err(Failure::NoLeader)));
     alone.node.shutdown().await;

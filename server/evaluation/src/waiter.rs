@@ -1,4 +1,5 @@
-//! Judges a request again while it waits: at each part of a long wait, and at each change of a binding.
+//! Evaluates a request again while it waits: at each part of a long wait, and at each change of a
+//! binding.
 //!
 //! The hand-over of a lock runs no policy. A waiter that is refused leaves its queue by a command first.
 //! `verbs/acquire.rs` of the node tells what happens if a grant comes in between.

@@ -36,7 +36,7 @@ pub(crate) struct Teams {
     pub(crate) watches: TeamQuota,
     pub(crate) ticks: TeamQuota,
     pub(crate) changes: TeamQuota,
-    pub(crate) rehearsals: TeamQuota,
+    pub(crate) tests: TeamQuota,
     connections: TeamQuota,
     /// A request that waits occupies a connection before it has an answer.
     requests: TeamQuota,
@@ -74,7 +74,7 @@ impl Teams {
             watches: TeamQuota::new("watch_streams_max", bounds.watches.max),
             ticks: TeamQuota::new("the dashboard's streams", bounds.ticks.max),
             changes: TeamQuota::new("the changes of policies in progress", CATALOG_WAITERS_MAX),
-            rehearsals: TeamQuota::new(
+            tests: TeamQuota::new(
                 "the tests of policies in progress",
                 PolicyStore::TESTS_WAITING_MAX,
             ),

@@ -148,7 +148,7 @@ pub(crate) async fn alone(leader: Leader) -> Alone {
 pub(crate) async fn alone_with(leaders: impl IntoIterator<Item = Leader>) -> Alone {
     let alone = starting(leaders).await;
     let config = NodeConfig::new(1, alone.files.path().to_owned());
-    alone.app.node.take_part(&config).await.expect("an empty directory is founded");
+    alone.app.node.take_part(&config).await.expect("an empty directory is bootstrapped");
     alone
 }
 
@@ -179,7 +179,7 @@ pub(crate) async fn ready_for_policies() -> Alone {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, raised).await.expect("the level rises");
+    tokio::time::timeout(PATIENCE, raised).await.expect("the command version rises");
     alone
 }
 

@@ -71,7 +71,7 @@ pub use types::Outdated;
 pub use verbs::acquire::{WaitEnd, WaitReviewer};
 pub use verbs::administer::{AuditEntry, ForceReleased, Operator};
 pub use verbs::batch::{Operated, Operation};
-pub use verbs::catalog::{CLOSED_KEY, CREDENTIAL_KEYS, CatalogAudit};
+pub use verbs::catalog::{AUTH_REQUIRED_KEY, CREDENTIAL_KEYS, CatalogAudit};
 pub use verbs::change_catalog::{CatalogLock, CatalogWrites};
 pub use verbs::grants::{GrantSeen, GrantsFilter, NoGrant};
 pub use verbs::lists::{

@@ -47,7 +47,7 @@ impl GrantPause {
         Self { floor: self.floor.max(other.floor), ttl_ms: self.ttl_ms.max(other.ttl_ms) }
     }
 
-    /// Tokens pass the floor only by this grant pause, so a grant pause that is paid needs no clearing.
+    /// Tokens pass the floor only by this grant pause, so one that is paid needs no clearing.
     pub(crate) fn is_pending(self, table: &LockTable) -> bool {
         table.last_token().0 < self.floor.min(FLOOR_MAX)
     }

@@ -11,7 +11,8 @@ use std::time::Duration;
 /// Longer than an election. A member whom the others refuse never catches up.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
 
-/// Ends if this member of a closed cluster takes peers without a key. Its API closes by itself.
+/// Ends if the cluster requires authentication, and this member takes peers without a key. Its API
+/// follows the cluster by itself.
 pub(super) async fn peer_port_exposed(Settings { node: config, http, .. }: &Settings, node: &Node) {
     if http.access.auth == AuthMode::Required {
         return std::future::pending().await;
@@ -27,10 +28,10 @@ pub(super) async fn peer_port_exposed(Settings { node: config, http, .. }: &Sett
                     && (node.waits_for().is_none() || began.elapsed() > CATCH_UP_WITHIN)
             }
         };
-        if is_closed(node) && config.peers.is_some() && is_exposed {
+        if requires_auth(node) && config.peers.is_some() && is_exposed {
             return;
         }
-        if is_closed(node) && !std::mem::replace(&mut has_warned, true) {
+        if requires_auth(node) && !std::mem::replace(&mut has_warned, true) {
             tracing::warn!("{}", AccessSettings::OVERRIDDEN);
         }
         // The key file is reloaded at about this pace.
@@ -38,8 +39,8 @@ pub(super) async fn peer_port_exposed(Settings { node: config, http, .. }: &Sett
     }
 }
 
-pub(super) fn is_closed(node: &Node) -> bool {
-    node.catalog().get(leasehold_node::CLOSED_KEY).is_some()
+pub(super) fn requires_auth(node: &Node) -> bool {
+    node.catalog().get(leasehold_node::AUTH_REQUIRED_KEY).is_some()
 }
 
 /// Without a file of the operator's, the node keeps the secret of an admin in its directory.

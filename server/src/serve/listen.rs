@@ -1,6 +1,6 @@
 //! Starts the HTTP server, within the limit of open files, and prints where it listens.
 
-use super::access::is_closed;
+use super::access::requires_auth;
 use super::report::say;
 use crate::settings::{Raw, Settings, is_local};
 use leasehold_access::AccessSettings;
@@ -47,8 +47,8 @@ pub(super) fn listen(
     }
     let dir = &settings.node.dir;
     say(&format!("data in {}", std::path::absolute(dir).as_ref().unwrap_or(dir).display()));
-    if access.is_open && !is_closed(node) {
-        tracing::warn!("{}", AccessSettings::OPEN);
+    if access.allows_anonymous && !requires_auth(node) {
+        tracing::warn!("{}", AccessSettings::ANONYMOUS);
     } else if access.auth != AuthMode::Off
         && access.tls.is_none()
         && !server.addresses().iter().copied().all(is_local)

@@ -88,7 +88,7 @@ impl Reader<'_> {
             .filter(|_| access.cluster_keys.as_ref().is_none_or(|keys| keys.get().accepts_plain()))
             .map(|peers| peers.listen.replace("localhost:", "127.0.0.1:").parse().ok());
         let mut addresses = http.listen.iter().copied().map(Some).chain(peers_at);
-        access.is_open = !is_required && addresses.any(|at| !at.is_some_and(is_local));
+        access.allows_anonymous = !is_required && addresses.any(|at| !at.is_some_and(is_local));
     }
 
     pub(super) fn path(&self, name: &str) -> Option<PathBuf> {

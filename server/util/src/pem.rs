@@ -8,7 +8,7 @@ use rustls::sign::CertifiedKey;
 use std::path::Path;
 
 /// The certificates of a file, as authorities to trust.
-pub fn authorities(path: &Path) -> Result<RootCertStore, String> {
+pub fn ca_certificates(path: &Path) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(path)?);
     Ok(roots)

@@ -42,7 +42,7 @@ fn a_team_neither_loosens_an_admins_binding_nor_takes_its_room() {
 }
 
 #[test]
-fn a_team_binds_a_ready_policy_and_is_told_which_bindings_it_may_change() {
+fn a_team_binds_a_builtin_policy_and_is_told_which_bindings_it_may_change() {
     let files = Files::new();
     let server = files.node().start();
     let mut team = Credential::of(&server, "operator", "lead", "pay/").at(&server);

@@ -51,7 +51,7 @@ async function acquire(resource) {
   return (await node.call("POST", "/v1/acquire-lock", request)).status;
 }
 
-/** Enforces a ready policy on `name/**`. @param {string} name @param {string[]} flags */
+/** Enforces a built-in policy on `name/**`. @param {string} name @param {string[]} flags */
 async function enforce(name, ...flags) {
   await node.command("policy", "push", name, guest(name));
   const rule = [`--policy=${name}`, `--pattern=${name}/**`, "--mode=enforce"];
@@ -170,7 +170,7 @@ test("a quarantine shows, and the binding can be turned off", async (t) => {
   assert.equal(await acquire("hostile/1"), 200);
 });
 
-test("a ready policy is bound from a form, and names whom it would refuse", async (t) => {
+test("a built-in policy is bound from a form, and names whom it would refuse", async (t) => {
   const page = await open(t, node.ui("policies"), { js: false });
   await shows(page, "Built-in policies");
   await follow(page, "required-metadata");

@@ -299,7 +299,7 @@ def test_an_operator_ends_a_grant(client, resource):
 
 
 def upload(client, name):
-    wasm = (Path(__file__).parents[3] / "plugins/ready/built/ttl-limits.wasm").read_bytes()
+    wasm = (Path(__file__).parents[3] / "plugins/builtin/built/ttl-limits.wasm").read_bytes()
     return upload_policy.sync(name, client=client, body=File(payload=wasm))
 
 

@@ -33,7 +33,7 @@ NAME_BYTES = {
 METADATA_BYTES = 4096
 SETTINGS_KEYS = 32
 SETTINGS_BYTES = 4096
-POLICY = (Path(__file__).parents[3] / "plugins/ready/built/ttl-limits.wasm").read_bytes()
+POLICY = (Path(__file__).parents[3] / "plugins/builtin/built/ttl-limits.wasm").read_bytes()
 
 schemathesis.serializer.alias("application/wasm", "application/octet-stream")
 

@@ -266,7 +266,7 @@ fn outranked(name: &str, by: Rank) -> Refusal {
     Box::new(problem.with_reason(reason))
 }
 
-/// Bounds the chain here, so that no binding is ever skipped when a request is judged.
+/// Bounds the chain here, so that no binding is ever skipped when a request is evaluated.
 fn check_chain(
     others: &[&Bound],
     pattern: &Pattern,

@@ -1,7 +1,7 @@
 //! The replicated versions and bindings, and pure rules from a request to the writes that it needs.
 
 mod bindings;
-mod ready;
+mod builtin;
 mod stored;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -20,7 +20,7 @@ impl Catalog {
     /// One policy, stored or ready, without its states on the nodes.
     pub fn policy(&self, name: &str) -> Result<Policy, Refusal> {
         let stored = || Ok(self.show_policy(name, self.stored_policy(name)?));
-        self.ready_policy(name).map_or_else(stored, Ok)
+        self.builtin_policy(name).map_or_else(stored, Ok)
     }
 
     /// The bytes of a version, stored or ready.
@@ -152,7 +152,7 @@ impl Catalog {
 
     fn stored_policy(&self, name: &str) -> Result<&StoredPolicy, Refusal> {
         let missing = || {
-            let ready = leasehold_ready_policies::ALL.map(|(name, _)| name).join(", ");
+            let ready = leasehold_builtin_policies::ALL.map(|(name, _)| name).join(", ");
             not_found(format!(
                 "no policy was uploaded as {}; the built-in policies are {ready}",
                 quoted(name)

@@ -1,4 +1,4 @@
-//! Judges one request by the bindings that match it.
+//! Evaluates one request by the bindings that match it.
 //!
 //! Bindings run by role, order and name. After a refusal only shadow bindings still run. Every
 //! policy sees the TTL and wait that were asked for, and the priority that enforced bindings before
@@ -85,7 +85,7 @@ impl Chain {
 
     /// Whether a binding is in shadow mode.
     #[must_use]
-    pub fn rehearses(&self) -> bool {
+    pub fn has_shadow_binding(&self) -> bool {
         self.links().any(|link| !link.enforced())
     }
 
@@ -107,7 +107,7 @@ impl Chain {
         counting.map(|link| (Arc::clone(&link.bound) as Arc<dyn Grouping>, link.enforced()))
     }
 
-    /// Whether [`Self::judge`] calls a large policy, and so needs a thread of its own.
+    /// Whether [`Self::evaluate`] calls a large policy, and so needs a thread of its own.
     #[must_use]
     pub fn is_large(&self) -> bool {
         self.links().any(|link| link.module.tier == Tier::Large)
@@ -136,11 +136,11 @@ impl Chain {
     }
 
     /// Asks the policies and records the request.
-    pub fn judge(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Refusal> {
+    pub fn evaluate(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Refusal> {
         self.run(question.into(), Tier::Large, now)
     }
 
-    /// As [`Self::judge`], when no thread is free: large policies give no answer, the others run.
+    /// As [`Self::evaluate`], when no thread is free: large policies give no answer, the others run.
     pub fn busy(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Refusal> {
         self.run(question.into(), Tier::Standard, now)
     }

@@ -117,7 +117,7 @@ impl Link {
             self.tally.count(None);
             let is_passed = self.rule().on_failure == OnFailure::Open
                 && !no.compiling
-                && no.cause != Cause::HeldBack;
+                && no.cause != Cause::Blocked;
             if !no.compiling {
                 let is_renewal = question.input.request.operation == PolicyOperation::Renew;
                 self.tally.note_failure(is_passed || is_renewal, now);
@@ -181,10 +181,10 @@ impl Link {
                     "the policy kept failing, so it is quarantined (not run for a while)"
                         .to_owned(),
                 ),
-                Stop::HeldBack => {
+                Stop::Blocked => {
                     let caller = question.caller().name;
                     (
-                        Cause::HeldBack,
+                        Cause::Blocked,
                         format!(
                             "{caller} is blocked for a while, because its requests kept making \
                              the policy fail"
@@ -217,7 +217,7 @@ impl Link {
         let (caller, cut) = (question.caller(), failure.kind == FailureKind::Cpu);
         if let Some(stop) = self.quarantine.failed(&caller, &failure.message, cut, now) {
             let what = match stop {
-                Stop::HeldBack => {
+                Stop::Blocked => {
                     "a caller is blocked for a while, because its requests made a policy fail"
                 }
                 Stop::Quarantine => {
@@ -282,7 +282,7 @@ impl Link {
             _ if renewal => OnFailure::Open,
             _ if no.compiling => OnFailure::Closed,
             // Otherwise a caller could pass the rule for good by making it fail.
-            OnFailure::Open if no.cause == Cause::HeldBack => OnFailure::Closed,
+            OnFailure::Open if no.cause == Cause::Blocked => OnFailure::Closed,
             chosen => chosen,
         };
         let detail = || format!("{} could not evaluate the request: {}", self.title(), no.message);

@@ -15,7 +15,7 @@ pub(super) enum Cause {
     Call(FailureKind),
     NotReady,
     Quarantined,
-    HeldBack,
+    Blocked,
 }
 
 impl Cause {
@@ -28,7 +28,7 @@ impl Cause {
         Self::Call(FailureKind::Busy),
         Self::NotReady,
         Self::Quarantined,
-        Self::HeldBack,
+        Self::Blocked,
     ];
 
     pub(super) fn name(self) -> &'static str {
@@ -36,7 +36,7 @@ impl Cause {
             Self::Call(kind) => kind.name(),
             Self::NotReady => "not_ready",
             Self::Quarantined => "quarantined",
-            Self::HeldBack => "held_back",
+            Self::Blocked => "held_back",
         }
     }
 }

@@ -1,8 +1,9 @@
-//! What one node does with the catalog: it compiles, judges, quarantines and records.
+//! What one node does with the catalog: it compiles, evaluates, quarantines and records.
 
 mod backtest;
 mod chain;
 mod compiler;
+mod dry_run;
 mod failures;
 mod likeness;
 mod link;
@@ -12,7 +13,6 @@ mod quarantine;
 mod question;
 mod recording;
 mod refused;
-mod rehearsal;
 mod snapshot;
 mod status;
 mod survey;
@@ -41,7 +41,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// How many compiled uploads and ready policies are kept until the catalog has them.
+/// How many compiled uploads and built-in policies are kept until the catalog has them.
 const UPLOADS_MAX: usize = 8;
 
 /// What an operator chooses.
@@ -91,19 +91,19 @@ impl Policies {
         })
     }
 
-    /// The version of the catalog that requests are judged by.
+    /// The version of the catalog that requests are evaluated by.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
-    /// The catalog that requests are judged by.
+    /// The catalog that requests are evaluated by.
     #[must_use]
     pub fn catalog(&self) -> Arc<Catalog> {
         Arc::clone(&self.current.read().catalog)
     }
 
-    /// Judges by this catalog from now on, unless it is older. Compiles in the background.
+    /// Evaluates by this catalog from now on, unless it is older. Compiles in the background.
     pub fn sync(&self, catalog: Catalog) {
         let _syncing = self.syncing.lock();
         if catalog.version() > self.version() {
@@ -151,11 +151,11 @@ impl Policies {
 
     /// Whether any binding asks for renewals.
     #[must_use]
-    pub fn judges_renewals(&self) -> bool {
-        self.is_active() && self.current.read().judges_renewals
+    pub fn evaluates_renewals(&self) -> bool {
+        self.is_active() && self.current.read().evaluates_renewals
     }
 
-    /// The bindings that judge a request. `None` if there is nothing to judge or to record.
+    /// The bindings that evaluate a request. `None` if there is nothing to evaluate or to record.
     #[must_use]
     pub fn chain(&self, resource: &str, operation: PolicyOperation) -> Option<Chain> {
         if !self.is_active() {

@@ -1,6 +1,6 @@
 //! Decides who pays for the failures of a policy.
 //!
-//! A caller whose requests keep failing is held back. The binding is quarantined only if it fails for
+//! A caller whose requests keep failing is blocked. The binding is quarantined only if it fails for
 //! many callers and answers none, or to protect the node's CPU. Each revision of a binding has its own
 //! record, so a rollback takes effect at once.
 
@@ -19,11 +19,11 @@ const CALLERS: usize = 5;
 const CUTS: usize = 100;
 /// How many failing callers are on record.
 const RECORDS_MAX: usize = 1024;
-/// How long a caller is held back, and how long a quarantine lasts.
+/// How long a caller is blocked, and how long a quarantine lasts.
 pub(super) const PAUSE: Duration = Duration::from_secs(30);
 
-/// Who pays. Renewals are apart: they pass when they are held back, so failing acquires must not
-/// switch their judging off.
+/// Who pays. Renewals are apart: they pass when they are blocked, so failing acquires must not
+/// switch their evaluation off.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Caller {
     pub name: String,
@@ -32,7 +32,7 @@ pub(super) struct Caller {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
-    HeldBack,
+    Blocked,
     Quarantine,
 }
 
@@ -84,7 +84,7 @@ impl Quarantine {
         }
         let held =
             state.records.get(&caller()).and_then(|record| lasting(record.held.as_ref(), now));
-        held.map_or(Ok(()), |stopped| Err((Stop::HeldBack, stopped)))
+        held.map_or(Ok(()), |stopped| Err((Stop::Blocked, stopped)))
     }
 
     pub(super) fn answered(&self, now: Instant) {
@@ -138,7 +138,7 @@ impl Quarantine {
             record.failures.len() >= FAILURES && lasting(record.held.as_ref(), now).is_none();
         holds.then(|| {
             record.held = stopped;
-            Stop::HeldBack
+            Stop::Blocked
         })
     }
 
@@ -146,8 +146,8 @@ impl Quarantine {
         lasting(self.state.lock().quarantine.as_ref(), now)
     }
 
-    /// The callers that are held back, by name.
-    pub(super) fn held_back(&self, now: Instant) -> Vec<(String, Stopped)> {
+    /// The callers that are blocked, by name.
+    pub(super) fn blocked(&self, now: Instant) -> Vec<(String, Stopped)> {
         let state = self.state.lock();
         let records = state.records.iter();
         let mut held: Vec<_> = records
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn one_caller_is_held_back_at_any_pace_and_starts_no_quarantine() {
+    fn one_caller_is_blocked_at_any_pace_and_starts_no_quarantine() {
         for (every_ms, is_held) in [(0, true), (100, true), (2400, true), (2500, false)] {
             let (quarantine, start, mut held) = (Quarantine::default(), Instant::now(), false);
             for now in (0..2_000).map(|n| start + Duration::from_millis(n * every_ms)) {

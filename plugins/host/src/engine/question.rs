@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv6Addr};
 /// The `code` of a denial that follows from a cap.
 pub(super) const TTL_ABOVE_CAP: &str = "ttl_above_cap";
 
-/// Why a request is judged.
+/// Why a request is evaluated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Occasion {
     /// It has arrived.
@@ -31,11 +31,11 @@ pub struct Question {
     pub facts: PolicyFacts,
     /// Whether the previous grant was looked up.
     pub knows_previous: bool,
-    /// Why it is judged.
+    /// Why it is evaluated.
     pub occasion: Occasion,
     /// How far `received_ms` was set back, for [`Occasion::LongerTtl`].
     pub backdated_ms: u64,
-    /// Where it came from. An anonymous caller is held back by that.
+    /// Where it came from. An anonymous caller is blocked by that.
     pub address: Option<IpAddr>,
     /// A TTL that cannot be shortened, as that of a lease. A lower cap refuses the request.
     pub needs_ttl_ms: Option<u64>,
@@ -74,7 +74,7 @@ pub(super) fn terms(outcome: &PolicyOutcome, request: &PolicyRequest) -> (u64, u
     )
 }
 
-/// What an outcome means for the client, so that a rehearsal counts what enforcing would do.
+/// What an outcome means for the client, so that shadow mode counts what enforcing would do.
 ///
 /// A cap that the request cannot meet denies it. An adjustment that changes nothing counts as `allow`;
 /// its TTL still caps later renewals.

@@ -137,7 +137,7 @@ pub(super) struct Step {
 
 #[derive(Debug, Clone)]
 pub(super) struct Record {
-    /// When it was judged. The time in its input can be from before the recording began.
+    /// When it was evaluated. The time in its input can be from before the recording began.
     at: Time,
     pub input: PolicyInput,
     pub needs_ttl_ms: Option<u64>,

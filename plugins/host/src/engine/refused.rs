@@ -50,7 +50,7 @@ impl Row {
         if own.client_id != other.client_id {
             own.client_id = common_name(&own.client_id, &other.client_id);
         }
-        // The first failure stays, since later ones may only say that the caller is held back.
+        // The first failure stays, since later ones may only say that the caller is blocked.
         if other.at >= own.at {
             own.at = other.at;
             own.resource = other.resource;

@@ -1,4 +1,4 @@
-//! One catalog, arranged for judging. Compiled code and quarantines pass from one to the next.
+//! One catalog, arranged for evaluation. Compiled code and quarantines pass from one to the next.
 
 use super::link::Link;
 use super::metrics::Metrics;
@@ -17,7 +17,7 @@ pub(super) struct Snapshot {
     pub modules: BTreeMap<String, Arc<Module>>,
     /// The bindings that are not off, in the order in which they run.
     pub links: Vec<Arc<Link>>,
-    pub judges_renewals: bool,
+    pub evaluates_renewals: bool,
     pub recording: Arc<Recording>,
     /// Indexes into `links`, for patterns with a fixed first segment.
     by_segment: BTreeMap<String, Vec<usize>>,
@@ -48,7 +48,7 @@ impl Snapshot {
         };
         next.links = next.link(&self.links, metrics);
         for (index, link) in next.links.iter().enumerate() {
-            next.judges_renewals |= link.rule().on_renew;
+            next.evaluates_renewals |= link.rule().on_renew;
             match link.bound.pattern.first_segment() {
                 Some(segment) => next.by_segment.entry(segment.into()).or_default().push(index),
                 None => next.anywhere.push(index),
@@ -90,13 +90,14 @@ impl Snapshot {
         self.links.iter().filter(|link| link.enforced())
     }
 
-    /// The indexes of the links that judge a request, in order.
+    /// The indexes of the links that evaluate a request, in order.
     pub(super) fn matching(&self, resource: &str, renewal: bool) -> Vec<usize> {
         let first = resource.split_once('/').map_or(resource, |(first, _)| first);
         let near = self.by_segment.get(first).into_iter().flatten().chain(&self.anywhere);
-        let judges =
+        let applies =
             |link: &Link| (!renewal || link.rule().on_renew) && link.bound.matches(resource);
-        let mut found: Vec<_> = near.copied().filter(|&index| judges(&self.links[index])).collect();
+        let mut found: Vec<_> =
+            near.copied().filter(|&index| applies(&self.links[index])).collect();
         found.sort_unstable();
         found
     }

@@ -24,7 +24,7 @@ const CONCERNS_MAX: usize = 32;
 /// State and detail, by policy and version. Peers exchange it as JSON.
 type States = BTreeMap<String, BTreeMap<u64, (PolicyState, Option<String>)>>;
 
-/// Why a node cannot judge, by enforced binding. `None` stands for the whole catalog.
+/// Why a node cannot evaluate, by enforced binding. `None` stands for the whole catalog.
 pub type Lacks = BTreeMap<Option<Arc<str>>, String>;
 
 fn states(snapshot: &Snapshot, now: Instant) -> States {
@@ -67,8 +67,8 @@ fn quarantine(link: &Link, now: Instant) -> Option<String> {
     ))
 }
 
-fn held_back(link: &Link, now: Instant) -> Option<Concern<'static>> {
-    let held = link.quarantine.held_back(now);
+fn blocked(link: &Link, now: Instant) -> Option<Concern<'static>> {
+    let held = link.quarantine.blocked(now);
     let (first, stopped) = held.first()?;
     let more = if held.len() > 1 { format!(" and {} more", held.len() - 1) } else { String::new() };
     let does = if link.enforced() { "blocks" } else { "would block" };
@@ -157,7 +157,7 @@ impl Policies {
         }
     }
 
-    /// What a node with this offer lacks to judge acquires. A quarantine is no lack: the same
+    /// What a node with this offer lacks to evaluate acquires. A quarantine is no lack: the same
     /// requests would start it on any node.
     #[must_use]
     pub fn lacks(&self, offer: &[u8]) -> Option<Lacks> {
@@ -246,7 +246,7 @@ impl Policies {
         let unreadable = unreadable
             .map(|why| Concern::new(Severity::Critical, "policy_unreadable", why.detail, 1, 0));
         let failing = enforced_first(&snapshot)
-            .flat_map(|link| [held_back(link, now), fails(link, now), denies_all(link, now)])
+            .flat_map(|link| [blocked(link, now), fails(link, now), denies_all(link, now)])
             .flatten();
         unreadable.into_iter().chain(broken).chain(failing).take(CONCERNS_MAX).collect()
     }

@@ -83,9 +83,9 @@ fn wrap(module: &[u8], found: Found) -> Result<Vec<u8>, String> {
 /// A compiler for C or AssemblyScript knows no component types, so its module is taken to be of ours.
 fn add_world(module: &mut Vec<u8>, takes_facts: bool) -> Result<(), String> {
     let mut resolve = wit_parser::Resolve::default();
-    let mut package = resolve.push_str("policy.wit", leasehold_ready_policies::WIT);
+    let mut package = resolve.push_str("policy.wit", leasehold_builtin_policies::WIT);
     if takes_facts {
-        package = resolve.push_str("0.2.0/policy.wit", leasehold_ready_policies::WIT_WITH_FACTS);
+        package = resolve.push_str("0.2.0/policy.wit", leasehold_builtin_policies::WIT_WITH_FACTS);
     }
     let world = package.and_then(|package| resolve.select_world(&[package], Some("policy")));
     let added = world

@@ -88,7 +88,7 @@ impl Policy {
         }
     }
 
-    /// Judges one request.
+    /// Evaluates one request.
     pub fn evaluate(
         &self,
         asked: &PolicyInput,

@@ -13,7 +13,7 @@ fn compile_child() {
     let _ = super::compile_main();
 }
 
-pub(super) const WIT: &str = leasehold_ready_policies::WIT;
+pub(super) const WIT: &str = leasehold_builtin_policies::WIT;
 /// Address 0 holds zeros, which read as `allow`, as an empty list and as an empty description.
 const ZEROS: &str = "i32.const 0";
 /// Where [`Guest::answering`] puts its words.

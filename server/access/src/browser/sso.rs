@@ -149,8 +149,8 @@ impl Access {
             ))
         })?;
         let tokens = sso.provider.exchange(code, &challenge).await?;
-        let token = self.verify_id_token(&tokens.id_token, &challenge).await?;
-        let caller = self.person(&sso.provider, token, &tokens).await?;
+        let jwt = self.verify_id_token(&tokens.id_token, &challenge).await?;
+        let caller = self.person(&sso.provider, jwt, &tokens).await?;
         self.check_proof(&caller)?;
         let session = self.begin_session(&caller, is_secure(&challenge));
         sso.finish_once(challenge.state)?;
@@ -202,7 +202,7 @@ impl Access {
 
     async fn verify_id_token(
         &self,
-        token: &str,
+        jwt: &str,
         challenge: &Challenge,
     ) -> Result<Verified<'_>, Denied> {
         let set = self.key_sets.iter().find(|set| set.issuer.name == Issuer::SSO);
@@ -210,7 +210,7 @@ impl Access {
         // The code is spent, so the browser cannot retry while a new key is fetched.
         let began = Instant::now();
         let verified = loop {
-            match verify::verify(set, token) {
+            match verify::verify(set, jwt) {
                 Err(why) if why.status == 503 && began.elapsed() < KEYS_WITHIN => {}
                 verified => break verified?,
             }
@@ -228,11 +228,11 @@ impl Access {
     async fn person(
         &self,
         provider: &Provider,
-        mut token: Verified<'_>,
+        mut jwt: Verified<'_>,
         tokens: &Tokens,
     ) -> Result<Caller, Denied> {
         let info = provider.user_info(tokens).await;
-        if let (Ok(info), Value::Object(claims)) = (&info, &mut token.claims)
+        if let (Ok(info), Value::Object(claims)) = (&info, &mut jwt.claims)
             && info.get("sub") == claims.get("sub")
         {
             for (name, value) in info {
@@ -240,13 +240,13 @@ impl Access {
             }
         }
         let all = self.credentials();
-        let conditions = all.rules_of(token.issuer).flat_map(|(conditions, _)| conditions);
+        let conditions = all.rules_of(jwt.issuer).flat_map(|(conditions, _)| conditions);
         let mut needed =
-            conditions.map(|it| claims::name_in(it)).chain([&*token.issuer.principal_claim]);
-        if needed.any(|name| claims::find(&token.claims, name).is_none()) {
+            conditions.map(|it| claims::name_in(it)).chain([&*jwt.issuer.principal_claim]);
+        if needed.any(|name| claims::find(&jwt.claims, name).is_none()) {
             info?;
         }
-        self.by_claims(&all, &token)
+        self.by_claims(&all, &jwt)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Finds the credential of a JSON web token: that of its subject, or else a rule that it meets.
+//! Finds the credential of a JWT: that of its subject, or else a rule that it meets.
 
 use crate::Access;
 use crate::caller::{Anchor, Caller, Denied, unauthenticated};
@@ -13,13 +13,14 @@ use std::collections::BTreeSet;
 
 /// Enough for the workers of a large cluster, in about 5 MB.
 const REMEMBERED_MAX: usize = 16_384;
-/// How many claims the message for a token without a credential lists.
+/// How many claims the message for a JWT without a credential lists.
 const CLAIMS_SHOWN_MAX: usize = 4;
 
 impl Access {
-    pub(crate) fn by_token(&self, token: &str, hash: [u8; 32]) -> Result<Caller, Denied> {
+    pub(crate) fn by_jwt(&self, jwt: &str, hash: [u8; 32]) -> Result<Caller, Denied> {
         if self.settings.auth == leasehold_wire::api::AuthMode::Off {
-            // The cluster is closed, and the client should ask a member that knows the issuers.
+            // The cluster requires authentication, and the client should ask a member that knows
+            // the issuers.
             return Err(ApiError::not_ready(
                 "a restart with --auth required and JWT issuers, without which it cannot verify a \
                  JWT; use another node",
@@ -27,13 +28,13 @@ impl Access {
             .problem);
         }
         let all = self.credentials();
-        let remembered = all.by_token.read().get(&hash).cloned();
+        let remembered = all.by_jwt.read().get(&hash).cloned();
         if let Some(caller) = remembered.filter(|it| self.check_proof(it).is_ok()) {
             return Ok(caller);
         }
-        let verified = verify::verify(verify::choose(&self.key_sets, token)?, token)?;
+        let verified = verify::verify(verify::choose(&self.key_sets, jwt)?, jwt)?;
         let caller = self.by_claims(&all, &verified)?.until(verified.until_ms());
-        let mut remembered = all.by_token.write();
+        let mut remembered = all.by_jwt.write();
         if remembered.len() >= REMEMBERED_MAX {
             remembered.clear();
         }
@@ -44,25 +45,25 @@ impl Access {
     pub(crate) fn by_claims(
         &self,
         all: &Credentials,
-        token: &Verified<'_>,
+        jwt: &Verified<'_>,
     ) -> Result<Caller, Denied> {
-        let subject = token.claims["sub"].as_str().unwrap_or_default().to_owned();
-        let own = all.by_proof.get(&Proof::Subject(Some(token.issuer.url.clone()), subject));
+        let subject = jwt.claims["sub"].as_str().unwrap_or_default().to_owned();
+        let own = all.by_proof.get(&Proof::Subject(Some(jwt.issuer.url.clone()), subject));
         let is_live = |caller: &&Caller| caller.until_ms.is_none_or(|end| end > now_ms());
         let mut met = all
-            .rules_of(token.issuer)
-            .filter(|(conditions, _)| conditions.iter().all(|it| claims::meet(&token.claims, it)))
+            .rules_of(jwt.issuer)
+            .filter(|(conditions, _)| conditions.iter().all(|it| claims::meet(&jwt.claims, it)))
             .map(|(_, caller)| caller);
         let caller = match own {
             // Also after its end: a rule must not give more than the subject's own credential did.
             Some(caller) => caller.clone(),
             None => {
                 let rule =
-                    met.find(is_live).ok_or_else(|| self.unknown(no_credential(all, token)))?;
-                rule.named(principal(token)?)
+                    met.find(is_live).ok_or_else(|| self.unknown(no_credential(all, jwt)))?;
+                rule.named(principal(jwt)?)
             }
         };
-        Ok(Caller { anchor: Some(Anchor::Key(token.key)), ..caller })
+        Ok(Caller { anchor: Some(Anchor::Key(jwt.key)), ..caller })
     }
 }
 
@@ -83,7 +84,7 @@ fn principal(Verified { issuer, claims, .. }: &Verified<'_>) -> Result<Principal
     ))
 }
 
-/// Shows the token's own values, and never those that the rules ask for.
+/// Shows the JWT's own values, and never those that the rules ask for.
 fn no_credential(all: &Credentials, Verified { issuer, claims, .. }: &Verified<'_>) -> String {
     let conditions = all.rules_of(issuer).flat_map(|(conditions, _)| conditions);
     let names: BTreeSet<_> = conditions.map(|it| claims::name_in(it)).collect();

@@ -1,4 +1,4 @@
-//! The conditions of a rule, written `NAME=VALUE`, and how the claims of a token meet them.
+//! The conditions of a rule, written `NAME=VALUE`, and how the claims of a JWT meet them.
 
 use serde_json::Value;
 

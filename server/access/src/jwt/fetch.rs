@@ -59,9 +59,10 @@ pub(crate) async fn send(
     let url = https_url(&request.uri().to_string())?;
     request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
     // The file is read each time, because it is rotated.
-    let config =
-        blocking(move || Ok(tls::client(ca_file.as_deref().map(pem::authorities).transpose()?)))
-            .await?;
+    let config = blocking(move || {
+        Ok(tls::client(ca_file.as_deref().map(pem::ca_certificates).transpose()?))
+    })
+    .await?;
     let exchange = async {
         let response = start(config, request.map(Full::from)).await;
         let (head, body) = response.map_err(|error| error_chain(&error))?.into_parts();
@@ -96,7 +97,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
 }
 
-/// Whoever can change the keys on their way can make any token, so they need TLS.
+/// Whoever can change the keys on their way can make any JWT, so they need TLS.
 pub(crate) fn https_url(text: &str) -> Result<Uri, String> {
     let is_safe = |url: &Uri| match url.scheme_str() {
         Some("https") => true,

@@ -1,4 +1,4 @@
-//! An issuer of JSON web tokens: its settings, its discovery document and where its keys are.
+//! An issuer of JWTs: its settings, its discovery document and where its keys are.
 
 use crate::jwt::fetch::{self, blocking, https_url};
 use crate::jwt::jwk::read_keys;
@@ -7,14 +7,14 @@ use leasehold_util::{file, pem};
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
-/// Whose JSON web tokens are accepted. It is also a table of `--jwt-issuers-file`.
+/// Whose JWTs are accepted. It is also a table of `--jwt-issuers-file`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Issuer {
     /// A short word that credentials are created with, and that its principals begin with.
     pub name: String,
-    /// The `iss` of a token.
+    /// The `iss` of a JWT.
     pub url: String,
     /// What its `aud` must have.
     #[serde(default = "default_audience")]
@@ -71,7 +71,7 @@ impl Issuer {
 
     /// Checks all that needs no network.
     pub fn check(&self) -> Result<(), String> {
-        self.ca_file.as_deref().map(pem::authorities).transpose()?;
+        self.ca_file.as_deref().map(pem::ca_certificates).transpose()?;
         self.bearer_file.as_deref().map(file::credential).transpose()?;
         let Some(path) = self.keys_file() else {
             return https_url(self.keys.as_ref().unwrap_or(&self.url)).map(drop);

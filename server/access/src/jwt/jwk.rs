@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 #[derive(Debug)]
 pub(crate) struct Key {
     pub(crate) id: Option<String>,
-    /// The key fixes them, whatever a token says.
+    /// The key fixes them, whatever a JWT says.
     pub(crate) algorithms: Vec<Algorithm>,
     pub(crate) key: DecodingKey,
     /// Of the issuer and the key's numbers, since an id can be used again.

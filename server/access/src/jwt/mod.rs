@@ -1,4 +1,4 @@
-//! JSON web tokens: their check, their issuers' keys, and whom they identify.
+//! JWTs: their check, their issuers' keys, and whom they identify.
 
 mod callers;
 pub(crate) mod claims;

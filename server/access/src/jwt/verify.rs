@@ -1,4 +1,4 @@
-//! Verifies JSON web tokens with their issuer's last known keys.
+//! Verifies JWTs with their issuer's last known keys.
 
 use crate::caller::{Denied, quoted, unauthenticated};
 use crate::jwt::issuer::Issuer;
@@ -10,10 +10,10 @@ use jsonwebtoken::errors::ErrorKind;
 use leasehold_util::secret;
 use serde_json::Value;
 
-/// Bounds the work for a token without a key id.
+/// Bounds the work for a JWT without a key id.
 const KEYS_TRIED_MAX: usize = 64;
 
-/// A token whose signature, issuer and audience are right.
+/// A JWT whose signature, issuer and audience are right.
 pub(crate) struct Verified<'a> {
     pub(crate) issuer: &'a Issuer,
     pub(crate) claims: Value,
@@ -27,9 +27,9 @@ impl Verified<'_> {
     }
 }
 
-/// The keys of the issuer that a token claims to be from.
-pub(crate) fn choose<'a>(all: &'a [KeySet], token: &str) -> Result<&'a KeySet, Denied> {
-    let claims: Value = insecure_decode_claims(token).unwrap_or_default();
+/// The keys of the issuer that a JWT claims to be from.
+pub(crate) fn choose<'a>(all: &'a [KeySet], jwt: &str) -> Result<&'a KeySet, Denied> {
+    let claims: Value = insecure_decode_claims(jwt).unwrap_or_default();
     let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), |it| it);
     // One provider may be configured twice, for people and for services.
     let named = all.iter().filter(|set| claims["iss"] == set.issuer.url);
@@ -46,16 +46,16 @@ pub(crate) fn choose<'a>(all: &'a [KeySet], token: &str) -> Result<&'a KeySet, D
     }
 }
 
-pub(crate) fn verify<'a>(set: &'a KeySet, token: &str) -> Result<Verified<'a>, Denied> {
-    let header = jsonwebtoken::decode_header(token).map_err(|_| {
+pub(crate) fn verify<'a>(set: &'a KeySet, jwt: &str) -> Result<Verified<'a>, Denied> {
+    let header = jsonwebtoken::decode_header(jwt).map_err(|_| {
         refuse("the credential is not a JWT with a signature such as RS256 or ES256")
     })?;
     let (issuer, keys) = (&set.issuer, set.keys());
-    let unverified: Value = insecure_decode_claims(token).unwrap_or_default();
+    let unverified: Value = insecure_decode_claims(jwt).unwrap_or_default();
     if unverified["iss"].as_str().is_some_and(|url| url != issuer.url) {
         return Err(explain(issuer, &unverified, &ErrorKind::InvalidIssuer));
     }
-    // A provider may list several applications as the audience of one token.
+    // A provider may list several applications as the audience of one JWT.
     if issuer.name == Issuer::SSO
         && unverified["azp"].as_str().is_some_and(|it| it != issuer.audience)
     {
@@ -75,14 +75,14 @@ pub(crate) fn verify<'a>(set: &'a KeySet, token: &str) -> Result<Verified<'a>, D
         is_named && key.algorithms.contains(&header.alg)
     };
     for key in keys.iter().filter(fits).take(KEYS_TRIED_MAX) {
-        match jsonwebtoken::decode(token, &key.key, &rules).map_err(|it| it.into_kind()) {
+        match jsonwebtoken::decode(jwt, &key.key, &rules).map_err(|it| it.into_kind()) {
             Ok(data) => return Ok(Verified { issuer, claims: data.claims, key: key.fingerprint }),
             Err(ErrorKind::InvalidSignature) => {}
             Err(other) => return Err(explain(issuer, &unverified, &other)),
         }
     }
     if header.kid.is_none() || keys.iter().all(|key| key.id != header.kid) {
-        let name = header.kid.as_deref().unwrap_or(token);
+        let name = header.kid.as_deref().unwrap_or(jwt);
         set.confirm_missing(&keys, secret::sha256(name.as_bytes()))?;
     }
     Err(refuse(format!("the JWT's signature matches no key of {}", issuer.setting("url"))))

@@ -200,7 +200,7 @@ pub(super) fn settings(given: &ArgMatches) -> Result<Settings, Failure> {
         upstream_ca: args
             .upstream_ca
             .as_ref()
-            .map(|file| leasehold_util::pem::authorities(file).map_err(Failure::Usage))
+            .map(|file| leasehold_util::pem::ca_certificates(file).map_err(Failure::Usage))
             .transpose()?,
         listen: args.listen,
         ops_listen: args.ops_listen,

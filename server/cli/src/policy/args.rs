@@ -4,7 +4,7 @@ use crate::args::Reason;
 use crate::service;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Command, Subcommand as _};
-use leasehold_ready_policies::LANGUAGES;
+use leasehold_builtin_policies::LANGUAGES;
 use leasehold_wire::api::{BindingMode, BindingRole, CountBy, OnFailure};
 use std::path::PathBuf;
 

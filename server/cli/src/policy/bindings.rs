@@ -85,13 +85,13 @@ async fn put(
         return service.output.show(old, render::unchanged);
     }
     let now = set(service, &given.binding, new, old, expected, given.reason.text()).await?;
-    // Whom a rehearsal would have refused is the last thing to know before it counts.
-    let is_rehearsed = |old: &&Binding| {
+    // Whom shadow mode would have refused is the last thing to know before it counts.
+    let was_in_shadow = |old: &&Binding| {
         old.current.mode == BindingMode::Shadow && *new == in_mode(old, BindingMode::Enforce)
     };
-    let rehearsal = old.filter(is_rehearsed).and_then(render::activity);
+    let shadow_activity = old.filter(was_in_shadow).and_then(render::activity);
     service.output.show(&now, |now| {
-        [Some(render::changed(now)), rehearsal]
+        [Some(render::changed(now)), shadow_activity]
             .into_iter()
             .flatten()
             .collect::<Vec<_>>()

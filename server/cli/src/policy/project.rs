@@ -22,7 +22,7 @@ pub fn new(dir: &Path, language: &str, output: Output) -> Result<(), Failure> {
     if fs::read_dir(dir).is_ok_and(|files| files.flatten().any(|file| file.file_name() != ".git")) {
         return Err(wrong("the folder is not empty: name a new folder"));
     }
-    let files = leasehold_ready_policies::project(language, name).unwrap_or_default();
+    let files = leasehold_builtin_policies::project(language, name).unwrap_or_default();
     for (file, text) in &files {
         let path = dir.join(file);
         write(&path, text)

@@ -160,7 +160,7 @@ pub(super) fn activity(binding: &Binding) -> Option<String> {
     Some(join([counts, coverage(covered)].into_iter().chain(rows), "\n"))
 }
 
-/// Since when a rehearsal counts, and a line for each thing that it may have missed.
+/// Since when shadow mode counts, and a line for each thing that it may have missed.
 fn coverage(covered: Option<&Coverage>) -> String {
     let Some(covered) = covered else {
         return "Incomplete: The leader runs an earlier release, and counts only what it evaluated itself.".into();

@@ -1,4 +1,4 @@
-//! The rules of the ready policy `cel`. People write each rule with its message, and a binding
+//! The rules of the built-in policy `cel`. People write each rule with its message, and a binding
 //! stores them as two lists that correspond by position.
 
 use super::args::SettingFlags;

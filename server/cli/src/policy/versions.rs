@@ -28,7 +28,7 @@ pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Fa
                      name"
                 ))
             };
-            leasehold_ready_policies::wasm(name).ok_or_else(missing)?.to_vec()
+            leasehold_builtin_policies::wasm(name).ok_or_else(missing)?.to_vec()
         }
     };
     let pushed = service.client.upload_policy(name, wasm, given.reason.text()).await?;

@@ -87,9 +87,9 @@ pub struct Acquire {
 }
 
 impl Acquire {
-    /// The TTL cap of a repeat that no policy has judged. A new request is refused under it.
+    /// The TTL cap of a repeat that no policy has evaluated. A new request is refused under it.
     pub const REPEAT_ONLY: u64 = 0;
-    /// The TTL cap of an acquire on a lease that is not live, which no policy has judged. Every
+    /// The TTL cap of an acquire on a lease that is not live, which no policy has evaluated. Every
     /// lease exceeds it. Unlike [`Self::REPEAT_ONLY`] it lets the rule name the lease as the cause.
     pub const DEAD_LEASE: u64 = 1;
 }

@@ -141,7 +141,7 @@ pub enum Command {
     },
     /// Allows commands up to a version that every member supports.
     RaiseCommandVersion {
-        /// The new command version. The command version never falls.
+        /// The new command version, which never falls.
         to: u16,
     },
     /// Ends a grant pause: by the leader's clock, every earlier grant has expired.

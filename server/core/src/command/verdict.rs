@@ -46,7 +46,7 @@ impl PolicyVerdict {
         self.verdict.lines().skip(1).filter(|line| *line != Self::SET_CAP)
     }
 
-    /// The policy that set a grant's TTL cap. If none named one, all have judged that TTL.
+    /// The policy that set a grant's TTL cap. If none named one, all have evaluated that TTL.
     #[must_use]
     pub fn of_cap(verdicts: &[Self]) -> Option<&Self> {
         let marked = verdicts.iter().find(|one| one.verdict.lines().any(|it| it == Self::SET_CAP));

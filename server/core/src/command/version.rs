@@ -19,7 +19,7 @@ impl Command {
     /// The highest version that this build applies.
     pub const NEWEST: u16 = Self::FIFTH;
 
-    /// Drops display-only fields that are too new for `level`, so that a cluster keeps granting
+    /// Drops display-only fields that are too new for `command_version`, so that a cluster keeps granting
     /// during an upgrade.
     pub fn fit_to_version(&mut self, command_version: u16) {
         match self {

@@ -41,7 +41,7 @@ pub struct PolicyStore {
     counts_since: Time,
     members: parking_lot::Mutex<Members>,
     uploads: Lane,
-    rehearsals: Lane,
+    tests: Lane,
     large_calls: Lane,
     large_calls_of_teams: TeamQuota,
     /// Apart, so that a shadow binding cannot make an enforced one shed.
@@ -68,7 +68,7 @@ impl PolicyStore {
             started: AtomicBool::new(false),
             // With one change of the catalog, eight run at once: that is the large tier's pool.
             uploads: Lane::new("uploads of policies", 1, 16),
-            rehearsals: Lane::new("tests of policies", 2, Self::TESTS_WAITING_MAX),
+            tests: Lane::new("tests of policies", 2, Self::TESTS_WAITING_MAX),
             large_calls: Lane::new("calls of large policies", 3, LARGE_CALLS_WAITING),
             large_calls_of_teams: TeamQuota::new(
                 "the calls of large policies",
@@ -157,14 +157,14 @@ impl PolicyStore {
     }
 
     /// Runs a chain: a standard one here, a large one on another thread.
-    pub(crate) async fn judge(
+    pub(crate) async fn evaluate(
         &self,
         team: Option<Team>,
         chain: Chain,
         question: Question,
     ) -> Result<Terms, Refusal> {
         if !chain.is_large() {
-            return chain.judge(question, Instant::now());
+            return chain.evaluate(question, Instant::now());
         }
         let lane =
             if chain.enforces_large() { &self.large_calls } else { &self.large_shadow_calls };
@@ -175,11 +175,11 @@ impl PolicyStore {
         let Ok(pass) = lane.enter().await else {
             return chain.busy(question, Instant::now());
         };
-        let judged = spawn_blocking(move || {
+        let evaluated = spawn_blocking(move || {
             let _pass = pass;
-            chain.judge(question, Instant::now())
+            chain.evaluate(question, Instant::now())
         });
-        judged.await.map_err(|error| Box::new(leasehold_convert::problem::of(lost(error))))?
+        evaluated.await.map_err(|error| Box::new(leasehold_convert::problem::of(lost(error))))?
     }
 
     /// The policies and bindings with every acknowledged change.
@@ -215,12 +215,12 @@ impl PolicyStore {
     }
 
     /// Runs a test or back-test on its own thread, with every acknowledged change.
-    pub async fn rehearse<T: Send + 'static>(
+    pub async fn run_test<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Policies) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<AtRevision<T>, ApiError> {
         let revision = self.read().await?.revision;
-        let (host, pass) = (Arc::clone(self), self.rehearsals.enter().await?);
+        let (host, pass) = (Arc::clone(self), self.tests.enter().await?);
         Ok(AtRevision { value: pass.run(move || work(&host.engine)).await??, revision })
     }
 }

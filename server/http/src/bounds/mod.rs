@@ -101,7 +101,7 @@ impl Bounds {
         in_flight.flatten().map(Some).ok_or_else(|| self.refuse_surplus())
     }
 
-    /// Judges by the route and the state of the node.
+    /// Decides by the route and the state of the node.
     pub(crate) fn on_head(&self, route: &Route, forwarded: bool) -> Result<(), ApiError> {
         // Never answer from a state that has not caught up with the log. A page reads none itself.
         if !route.is_ops()

@@ -21,7 +21,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Room for a long JSON web token.
+/// Room for a long JWT.
 const SIGN_IN_BYTES_MAX: usize = 16 << 10;
 
 /// Far shorter than the reload of a CA or a key, and longer than an ordinary body takes.
@@ -110,7 +110,7 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     })
 }
 
-/// Ends a wait at the client's own node, since the leader has not seen its certificate or token.
+/// Ends a wait at the client's own node, since the leader has not seen its certificate or JWT.
 async fn anchor_withdrawn(app: &App, request: &Request<'_>) -> Denied {
     if request.route.class == Class::Acquire && request.caller.has_anchor() {
         return Box::pin(app.access.anchor_withdrawn(&request.caller)).await;
@@ -270,7 +270,7 @@ async fn read_body(
     body::read(headers, chunks, size_max, timeout).await
 }
 
-/// Logs a fault and renders it. The request was complete at `since`.
+/// Logs an error and renders it. The request was complete at `since`.
 pub(crate) fn refusal(
     app: &App,
     mut error: ApiError,

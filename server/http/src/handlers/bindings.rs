@@ -1,4 +1,4 @@
-//! `/v1/bindings`: which policy judges which resources.
+//! `/v1/bindings`: which policy evaluates which resources.
 
 use super::policies::{is_within, operator, page, rank};
 use crate::answer::{Answer, Answered, with_warnings};
@@ -126,9 +126,9 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let count =
         move |all: &Policies| Ok(all.matches(&name, |matches| node.count_matching(matches)));
     // The change is made, also if the node is too busy to count.
-    let matches = match app.teams.take(&app.teams.rehearsals, &request.caller) {
+    let matches = match app.teams.take(&app.teams.tests, &request.caller) {
         Ok(_portion) => {
-            app.policy_store.rehearse(count).await.ok().and_then(|counted| counted.value)
+            app.policy_store.run_test(count).await.ok().and_then(|counted| counted.value)
         }
         Err(_) => None,
     };

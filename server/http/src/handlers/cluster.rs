@@ -53,7 +53,7 @@ pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
     let node = from_wire::node_id("id", shape.id)?;
     let address = from_wire::peer_addr(&shape.peer_addr)?;
     // A new member without --auth must not keep a young cluster from closing.
-    app.access.close_if_due().await?;
+    app.access.require_auth_if_due().await?;
     let adding = app.node.add_learner(node, address);
     change(app, request, shape.reason.as_deref(), ClusterChange::Add { node }, adding).await?;
     // An existing member keeps its role.

@@ -27,10 +27,10 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 }
 
 /// `GET /v1/ready-policies`
-pub(crate) async fn list_ready(app: &App, request: &Request<'_>) -> Answered {
+pub(crate) async fn list_builtin(app: &App, request: &Request<'_>) -> Answered {
     let catalog = app.policy_store.read().await?;
     let mut page =
-        page(request, catalog.value.ready_policies().into_iter(), |policy| &policy.name)?;
+        page(request, catalog.value.builtin_policies().into_iter(), |policy| &policy.name)?;
     page.items.iter_mut().for_each(|policy| hide_foreign(policy, &catalog.value, &request.caller));
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
@@ -63,7 +63,7 @@ fn hide_foreign(policy: &mut api::Policy, catalog: &Catalog, caller: &Caller) {
     };
     for version in &mut policy.versions {
         version.bindings.retain(is_shown);
-        // The first team that binds a ready policy is on record as its uploader.
+        // The first team that binds a built-in policy is on record as its uploader.
         let is_other =
             !version.uploaded_by.is_empty() && version.uploaded_by != caller.principal.as_str();
         if is_other && !caller.read_scope.is_whole() {
@@ -157,8 +157,8 @@ pub(crate) async fn test(app: &App, request: &Request<'_>) -> Answered {
     at_most("load.resource_holders", asked.load.resource_holders.len(), HOLDERS_MAX, "holders")?;
     let holding = asked.facts.as_ref().map_or(0, |facts| facts.holding.len());
     at_most("facts.holding", holding, api::Acquire::HOLDING_MAX, "locks")?;
-    let _portion = app.teams.take(&app.teams.rehearsals, &request.caller)?;
-    let tested = app.policy_store.rehearse(move |all| all.test(&name, version, asked)).await?;
+    let _portion = app.teams.take(&app.teams.tests, &request.caller)?;
+    let tested = app.policy_store.run_test(move |all| all.test(&name, version, asked)).await?;
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())
 }
 
@@ -179,11 +179,11 @@ pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
         super::bindings::shown(&app.policy_store.read().await?.value, binding, &request.caller)?;
     }
     let scope = request.caller.read_scope.clone();
-    let _portion = app.teams.take(&app.teams.rehearsals, &request.caller)?;
+    let _portion = app.teams.take(&app.teams.tests, &request.caller)?;
     let survey = app.policy_store.survey(Inquiry::Recording).await;
     let tested = app
         .policy_store
-        .rehearse(move |all| all.backtest(&name, version, asked, &survey, |it| scope.covers(it)))
+        .run_test(move |all| all.backtest(&name, version, asked, &survey, |it| scope.covers(it)))
         .await?;
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())
 }

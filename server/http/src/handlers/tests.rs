@@ -57,7 +57,7 @@ async fn every_route_that_grants_asks_the_policies() {
 }
 
 #[actix_web::test]
-async fn a_repeat_is_not_judged_and_a_batch_keeps_its_order_around_refusals() {
+async fn a_repeat_is_not_evaluated_and_a_batch_keeps_its_order_around_refusals() {
     let alone = ready_for_policies().await;
     let post = async |path, body: String| {
         exchange(&alone, TestRequest::post().uri(path).set_payload(body)).await

@@ -216,7 +216,7 @@ impl Exchange<'_> {
         self.app.access.denied(address, reason, detail, Some(&self.trace))
     }
 
-    /// Turns a fault into a problem document or an error page, and warns of ignored input.
+    /// Turns an error into a problem document or an error page, and warns of ignored input.
     fn render(&self, answered: Answered) -> Answer {
         let app = self.app;
         let mut answer = answered.unwrap_or_else(|error| {

@@ -19,7 +19,7 @@ pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), A
         return Ok(());
     }
     match headers.get(FETCH_SITE).map(header::HeaderValue::as_bytes) {
-        // No page can set this, and it stays true behind a proxy that rewrites `PolicyStore`. Browsers
+        // No page can set this, and it stays true behind a proxy that rewrites `Host`. Browsers
         // send it only over HTTPS and to localhost, where a name cannot be rebound.
         Some(b"same-origin") => return Ok(()),
         None | Some(b"none") => {}

@@ -12,7 +12,7 @@ use schemars::SchemaGenerator;
 const CALL: [(u16, Code); 2] = [(422, Code::InvalidPolicy), (503, Code::PolicyUnavailable)];
 
 pub(super) fn rows() -> Vec<Row> {
-    let rehearse = |line, name| {
+    let test_route = |line, name| {
         one(line, name, Permission::Operate, Class::Read)
             .scoped()
             .mark(Mark::NotWhileDraining)
@@ -35,7 +35,7 @@ pub(super) fn rows() -> Vec<Row> {
             .to(policies::list),
         list("GET /v1/ready-policies", "ready-policies", "List the built-in policies that are not stored yet")
             .gives::<api::Page<'_, api::Policy>>()
-            .to(policies::list_ready),
+            .to(policies::list_builtin),
         one("GET /v1/policies/{name}", "policy", Permission::Read, Class::Read)
             .scoped()
             .about("Get a policy", "Its versions, and their state on each node. A built-in policy can be read, \
@@ -67,12 +67,12 @@ pub(super) fn rows() -> Vec<Row> {
             .with([version()])
             .gives::<api::PolicyDeleted>()
             .to(policies::delete),
-        rehearse("POST /v1/policies/{name}/versions/{version}/test", "test-policy")
+        test_route("POST /v1/policies/{name}/versions/{version}/test", "test-policy")
             .about("Test a policy", "Nothing is locked or recorded.")
             .takes::<api::TestPolicy>()
             .gives::<api::PolicyTested>()
             .to(policies::test),
-        rehearse("POST /v1/policies/{name}/versions/{version}/backtest", "backtest-policy")
+        test_route("POST /v1/policies/{name}/versions/{version}/backtest", "backtest-policy")
             .about(
                 "Back-test a policy",
                 "Shows which of the leader's recent verdicts it would have changed.",

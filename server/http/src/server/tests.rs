@@ -37,7 +37,7 @@ async fn running_with(change: impl FnOnce(&mut Settings)) -> Running {
     let registry = Registry::new();
     let metrics = Metrics::new(&registry).expect("new names");
     let config = NodeConfig::new(1, files.path().to_owned());
-    let node = Node::start(config, metrics).await.expect("an empty directory is founded");
+    let node = Node::start(config, metrics).await.expect("an empty directory is bootstrapped");
     let mut settings = Settings {
         listen: vec![SocketAddr::from(([127, 0, 0, 1], 0))],
         head_timeout: HEAD_TIMEOUT,

@@ -148,7 +148,7 @@ fn access_warnings(table: &LockTable) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if table.catalog().get(crate::CLOSED_KEY).is_some() {
+    if table.catalog().get(crate::AUTH_REQUIRED_KEY).is_some() {
         warnings.push(
             "the cluster requires authentication: start the node with --auth required".to_owned(),
         );

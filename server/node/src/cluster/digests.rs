@@ -39,9 +39,9 @@ enum Verdict {
     },
 }
 
-/// Judges this node. `others` are the digests of all other voters, `leader` that of the leader if
+/// Compares this node's digest. `others` are the digests of all other voters, `leader` that of the leader if
 /// that is another node.
-fn judge(ours: u128, others: &[Option<u128>], is_voter: bool, leader: Option<u128>) -> Verdict {
+fn compare(ours: u128, others: &[Option<u128>], is_voter: bool, leader: Option<u128>) -> Verdict {
     let voters = others.len() + usize::from(is_voter);
     let mut counts: BTreeMap<u128, usize> = BTreeMap::new();
     for digest in others.iter().copied().flatten().chain(is_voter.then_some(ours)) {
@@ -120,7 +120,7 @@ impl DigestCheck {
         let leader =
             self.replica.leader().and_then(|leader| digests.get(&leader).copied().flatten());
         let others: Vec<Option<u128>> = digests.into_values().collect();
-        judge(ours, &others, voters.contains(&us), leader)
+        compare(ours, &others, voters.contains(&us), leader)
     }
 
     async fn digest_of(&self, id: u64, member: &Member, index: u64) -> Option<u128> {
@@ -164,27 +164,27 @@ mod tests {
     fn a_node_that_differs_from_a_majority_is_wrong() {
         let (x, y) = (Some(1), Some(2));
         let diverged = Verdict::Diverged { theirs: 2 };
-        assert_eq!(judge(1, &[y, y], true, y), diverged);
-        assert_eq!(judge(1, &[y, y], true, None), diverged, "also the leader");
-        assert_eq!(judge(1, &[x, y], true, y), Verdict::Sound, "the leader is the odd one");
-        assert_eq!(judge(1, &[x, x], true, x), Verdict::Sound);
+        assert_eq!(compare(1, &[y, y], true, y), diverged);
+        assert_eq!(compare(1, &[y, y], true, None), diverged, "also the leader");
+        assert_eq!(compare(1, &[x, y], true, y), Verdict::Sound, "the leader is the odd one");
+        assert_eq!(compare(1, &[x, x], true, x), Verdict::Sound);
         // A learner has no vote in it.
-        assert_eq!(judge(1, &[y, y, x], false, x), diverged);
-        assert_eq!(judge(1, &[x, x, y], false, y), Verdict::Sound);
+        assert_eq!(compare(1, &[y, y, x], false, x), diverged);
+        assert_eq!(compare(1, &[x, x, y], false, y), Verdict::Sound);
         // A tie between four voters.
-        assert_eq!(judge(1, &[x, y, y], true, y), diverged, "the leader's counts");
-        assert_eq!(judge(1, &[x, y, y], true, x), Verdict::Sound);
-        assert_eq!(judge(1, &[x, y, y], true, None), Verdict::Sound, "this is the leader");
+        assert_eq!(compare(1, &[x, y, y], true, y), diverged, "the leader's counts");
+        assert_eq!(compare(1, &[x, y, y], true, x), Verdict::Sound);
+        assert_eq!(compare(1, &[x, y, y], true, None), Verdict::Sound, "this is the leader");
     }
 
     #[test]
     fn no_node_is_judged_by_what_is_not_known() {
         let (x, y) = (Some(1), Some(2));
-        assert_eq!(judge(1, &[None, y], true, y), Verdict::Unknown);
-        assert_eq!(judge(1, &[None, None], true, None), Verdict::Unknown);
-        assert_eq!(judge(1, &[x, None], true, x), Verdict::Sound, "whatever the third has");
-        assert_eq!(judge(1, &[y, y, None, None], true, y), Verdict::Unknown);
-        assert_eq!(judge(1, &[y, y, y, None], true, y), Verdict::Diverged { theirs: 2 });
-        assert_eq!(judge(1, &[], true, None), Verdict::Sound, "alone");
+        assert_eq!(compare(1, &[None, y], true, y), Verdict::Unknown);
+        assert_eq!(compare(1, &[None, None], true, None), Verdict::Unknown);
+        assert_eq!(compare(1, &[x, None], true, x), Verdict::Sound, "whatever the third has");
+        assert_eq!(compare(1, &[y, y, None, None], true, y), Verdict::Unknown);
+        assert_eq!(compare(1, &[y, y, y, None], true, y), Verdict::Diverged { theirs: 2 });
+        assert_eq!(compare(1, &[], true, None), Verdict::Sound, "alone");
     }
 }

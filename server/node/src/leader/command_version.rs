@@ -1,6 +1,6 @@
 //! The command version: which commands the log may hold while members run different releases.
 //!
-//! Every command has a version. The command version is replicated state, and the log holds no
+//! Every command has a version. The one in use is replicated state, and the log holds no
 //! command above it. The leader raises it once all members, learners included, report a higher
 //! version in one round. An unreachable member blocks this, since it may return with its old
 //! release. A member with `--command-version-max` reports no more than that.
@@ -79,7 +79,7 @@ impl Raising {
         let nodes: Vec<_> = members.membership().nodes().collect();
         let asked = join_all(nodes.iter().map(|(id, member)| self.ask(**id, member))).await;
         let answers = nodes.iter().map(|(id, _)| **id).zip(asked);
-        (self.replica.members() == members).then(|| judge(answers, self.command_version()))
+        (self.replica.members() == members).then(|| decide(answers, self.command_version()))
     }
 
     async fn ask(&self, id: u64, member: &Member) -> Option<u16> {
@@ -107,7 +107,7 @@ impl Raising {
     }
 }
 
-fn judge(answers: impl Iterator<Item = (u64, Option<u16>)>, command_version: u16) -> Round {
+fn decide(answers: impl Iterator<Item = (u64, Option<u16>)>, command_version: u16) -> Round {
     let (mut old, mut silent, mut lowest) = (Vec::new(), Vec::new(), u16::MAX);
     for (id, knows) in answers {
         match knows {
@@ -139,14 +139,14 @@ mod tests {
 
     #[test]
     fn the_command_version_is_what_the_oldest_member_knows_and_a_silent_one_holds_it() {
-        let judge = |answers: &[(u64, Option<u16>)]| judge(answers.iter().copied(), 2);
-        assert_eq!(judge(&[(1, Some(5)), (2, Some(3)), (3, Some(4))]), Round::Raise(3));
+        let decide = |answers: &[(u64, Option<u16>)]| decide(answers.iter().copied(), 2);
+        assert_eq!(decide(&[(1, Some(5)), (2, Some(3)), (3, Some(4))]), Round::Raise(3));
         let held = |old: &[u64], silent: &[u64]| Round::Held {
             old: old.to_vec(),
             silent: silent.to_vec(),
         };
-        assert_eq!(judge(&[(1, Some(5)), (2, Some(2)), (3, Some(1))]), held(&[2, 3], &[]));
-        assert_eq!(judge(&[(1, Some(5)), (2, None), (3, Some(5))]), held(&[], &[2]));
-        assert_eq!(judge(&[(1, Some(3))]), Round::Raise(3));
+        assert_eq!(decide(&[(1, Some(5)), (2, Some(2)), (3, Some(1))]), held(&[2, 3], &[]));
+        assert_eq!(decide(&[(1, Some(5)), (2, None), (3, Some(5))]), held(&[], &[2]));
+        assert_eq!(decide(&[(1, Some(3))]), Round::Raise(3));
     }
 }

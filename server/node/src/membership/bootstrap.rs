@@ -1,7 +1,7 @@
 //! A starting node bootstraps a cluster, waits to be added to one, or recovers.
 //!
-//! The initial member with the lowest id bootstraps the cluster once all initial members report
-//! that they are empty and have the same list of initial members. Nodes with automatic ids do so
+//! The initial member with the lowest id bootstraps the cluster once all of them report that they
+//! are empty and have the same list. Nodes with automatic ids do so
 //! only on command: emptied, they look like new ones. The membership stores each node's
 //! incarnation, so a node that loses its data is never mistaken for the one that voted.
 

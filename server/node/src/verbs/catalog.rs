@@ -24,7 +24,7 @@ pub struct CatalogAudit {
 /// The start of the catalog's keys for credentials.
 pub const CREDENTIAL_KEYS: &str = "credential/";
 /// While the catalog has this key, every member requires credentials.
-pub const CLOSED_KEY: &str = "access/closed";
+pub const AUTH_REQUIRED_KEY: &str = "access/closed";
 
 impl Node {
     /// The version of [`Node::catalog`]; 0 before the first write. It never waits for the table.

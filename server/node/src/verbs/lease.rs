@@ -1,4 +1,4 @@
-//! Leases that grant pause many grants: opened and ended.
+//! Leases that hold many grants: opened and ended.
 
 use crate::answer::{AtRevision, Call, Failure, Opened, Validity};
 use crate::leader::batcher::await_commit;

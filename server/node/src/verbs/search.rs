@@ -37,11 +37,11 @@ impl Node {
         let search = NameSearch { text, scope, limit };
         // The wait counts as searching, so that no queue builds up.
         let begun = runtime::now();
-        let turn = Arc::clone(&self.inner.searches).acquire_owned().await;
-        let turn = turn.map_err(|_| Failure::ShuttingDown)?;
+        let running = Arc::clone(&self.inner.searches).acquire_owned().await;
+        let running = running.map_err(|_| Failure::ShuttingDown)?;
         let read = move |history: &History| {
-            // The thread keeps the turn, because it runs on if the client leaves.
-            let _turn = turn;
+            // The thread keeps the permit, because it runs on if the client leaves.
+            let _running = running;
             history.search_names(&search, || runtime::since(begun) < SEARCH_TIME)
         };
         let found = self.read_history(read).await?;

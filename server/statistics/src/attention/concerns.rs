@@ -4,7 +4,7 @@ use leasehold_node::{ClockJump, JumpEffect, Retention, Surroundings, Usage};
 use leasehold_wire::api::{About, Concern, Severity, Time};
 use std::time::Duration;
 
-/// The facts to judge.
+/// The facts to look at.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Seen<'a> {
     pub(crate) leader: bool,

@@ -100,7 +100,7 @@ async fn cycles(
     );
     let secret = is_secured.then(|| command(args, files, &create)).transpose()?;
     let config = Arc::new(tls::client(Some(
-        pem::authorities(&files.join("ca.pem")).map_err(anyhow::Error::msg)?,
+        pem::ca_certificates(&files.join("ca.pem")).map_err(anyhow::Error::msg)?,
     )));
     for nth in 0..connections {
         let connection = match &secret {

@@ -4,7 +4,7 @@ use std::sync::Barrier;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use leasehold_harness::{
-    Client, Cluster, Roaming, Stop, ask, by_tier, enforced, eventually, guest, json, judged_by,
+    Client, Cluster, Roaming, Stop, ask, by_tier, enforced, enforced_by, eventually, guest, json,
     within,
 };
 
@@ -20,7 +20,7 @@ fn changes_have_one_winner_and_apply_to_the_next_request() {
     await_ready(&mut client, "gate", 3);
     race_operators(&cluster);
     change_leaders(&cluster);
-    rehearse_under_two_leaders(&cluster);
+    shadow_under_two_leaders(&cluster);
     roll_back_under_load(&cluster);
 }
 
@@ -55,7 +55,7 @@ fn race_operators(cluster: &Cluster) {
 }
 
 /// The counts of the old leader stay, and a back-test says that it lacks that node's requests.
-fn rehearse_under_two_leaders(cluster: &Cluster) {
+fn shadow_under_two_leaders(cluster: &Cluster) {
     let mut old = cluster.client(cluster.leader());
     let settings = json!({"min_ttl_ms": TTL_MS, "max_ttl_ms": TTL_MS});
     let rule = json!({"policy": "gate", "pattern": "tried/**", "settings": settings});
@@ -77,7 +77,7 @@ fn rehearse_under_two_leaders(cluster: &Cluster) {
     assert_eq!(tested.ok()["coverage"]["gaps"][0]["code"], "other_leader");
 }
 
-/// A new leader judges by the last change of the old one.
+/// A new leader evaluates by the last change of the old one.
 fn change_leaders(cluster: &Cluster) {
     for cap in 20_000..20_003 {
         let settings = json!({"max_ttl_ms": cap});
@@ -104,7 +104,7 @@ fn roll_back_under_load(cluster: &Cluster) {
             let ended = phase.load(SeqCst);
             if answer.status == 200 {
                 assert_ne!((began, ended), (2, 2), "{answer}");
-                assert_eq!(answer.ok()["policies"], judged_by("gate", 1, "adjust"));
+                assert_eq!(answer.ok()["policies"], enforced_by("gate", 1, "adjust"));
                 client.let_go(&resource, answer.token());
             } else {
                 assert_eq!(answer.problem(503, "policy_unavailable")["version"], "2");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use leasehold_harness::{
-    Client, Cluster, Response, Value, Watcher, ask, by_tier, json, judged_by, with,
+    Client, Cluster, Response, Value, Watcher, ask, by_tier, enforced_by, json, with,
 };
 
 use super::{TTL_MS, await_ready, with_ticket};
@@ -58,7 +58,7 @@ impl<'a> Trial<'a> {
     /// Checks the verdict of a grant, releases it and returns its body.
     #[track_caller]
     fn release(&mut self, verdict: &str, grant: &Response) -> Value {
-        let policies = judged_by(self.name, 1, verdict);
+        let policies = enforced_by(self.name, 1, verdict);
         assert_eq!(grant.ok()["policies"], policies);
         self.client.let_go(&self.resource, grant.token());
         self.grants.push((grant.token(), policies));
@@ -123,7 +123,7 @@ impl<'a> Trial<'a> {
 
 #[test]
 #[ignore = "needs example policies"]
-fn every_shipped_guest_judges_and_its_verdicts_are_recorded() {
+fn every_shipped_guest_evaluates_and_its_verdicts_are_recorded() {
     let large = |nodes: leasehold_harness::Nodes, id| {
         nodes.with(id, "LEASEHOLD_LARGE_POLICIES", by_tier("false", "true").as_ref())
     };

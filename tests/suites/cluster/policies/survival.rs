@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use leasehold_harness::process::{self, clean_command, client_of, text};
 use leasehold_harness::{
-    Client, Cluster, Server, Stop, Value, ask, eventually, json, judged_by, leasehold_bin,
+    Client, Cluster, Server, Stop, Value, ask, enforced_by, eventually, json, leasehold_bin,
     padded_guest, within,
 };
 use rustix::process::Signal;
@@ -33,7 +33,7 @@ fn catalog(client: &mut Client) -> (Vec<Value>, Value) {
     (client.list("policies", 100, ""), binding)
 }
 
-/// Until a node can judge, it may only answer 503.
+/// Until a node can evaluate, it may only answer 503.
 fn assert_guards(node: &Server) {
     let mut client = node.client();
     let answer = within(PATIENCE, "the policy answers", || {
@@ -41,7 +41,7 @@ fn assert_guards(node: &Server) {
     });
     answer.problem(403, "policy_denied");
     let grant = client.acquire(&with_ticket("pay/x"));
-    assert_eq!(grant.ok()["policies"], judged_by("gate", 1, "allow"));
+    assert_eq!(grant.ok()["policies"], enforced_by("gate", 1, "allow"));
     client.let_go("pay/x", grant.token());
 }
 

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use leasehold_harness::process::client_of;
-use leasehold_harness::{Client, Server, ask, json, judged_by, leasehold_bin};
+use leasehold_harness::{Client, Server, ask, enforced_by, json, leasehold_bin};
 
 use super::{
     LONG, assert_answers, client_as, directories_with, node, read, recovered_from, restored_from,
@@ -113,7 +113,7 @@ fn assert_roles_and_scopes_hold(server: &Server, dir: &Path) {
 fn assert_bindings_judge(client: &mut Client) {
     let capped = client.acquire(&ask("payments/1", "a", LONG)).ok();
     assert_eq!(capped["ttl_ms"], TTL_CAP_MS);
-    assert_eq!(capped["policies"], judged_by("ttl-limits", 1, "adjust"));
+    assert_eq!(capped["policies"], enforced_by("ttl-limits", 1, "adjust"));
     let excepted = client.acquire(&ask("payments/test/1", "a", LONG)).ok();
     assert_eq!(excepted["ttl_ms"], LONG);
     let shadowed = client.acquire(&ask("reports/1", "a", LONG)).ok();

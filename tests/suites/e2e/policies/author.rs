@@ -1,4 +1,4 @@
-//! From the binary alone: ready policies, new projects, and what an author is told.
+//! From the binary alone: built-in policies, new projects, and what an author is told.
 
 use std::fs;
 use std::process::Command;
@@ -15,7 +15,7 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 #[test]
-fn each_ready_policy_in_the_binary_passes_its_cases() {
+fn each_builtin_policy_in_the_binary_passes_its_cases() {
     let server = crate::server();
     let listed = document(&server, &["policy", "list"]);
     let ready = listed["ready"].as_array().expect("a list");
@@ -27,7 +27,7 @@ fn each_ready_policy_in_the_binary_passes_its_cases() {
 }
 
 #[test]
-fn a_ready_policy_is_bound_rehearsed_and_downloaded_on_a_new_node() {
+fn a_builtin_policy_is_bound_backtested_and_downloaded_on_a_new_node() {
     let (mut server, dir) = (crate::server(), TempDir::new().expect("a directory"));
     server.client().acquire(&plain("pay/held")).token();
     let _waiter = server.enqueue(&leasehold_harness::ask("pay/held", "next", 60_000), 1);

@@ -128,7 +128,7 @@ fn the_longest_wait_counts_all_its_parts() {
 }
 
 #[test]
-fn the_longest_hold_counts_from_the_grant_and_needs_renewals_to_be_judged() {
+fn the_longest_hold_counts_from_the_grant_and_needs_renewals_to_be_evaluated() {
     let server = crate::server();
     let mut client = server.client();
     let binding = enforced("ttl-limits", "pay/**", json!({"max_hold_ms": LIMIT_MS}));

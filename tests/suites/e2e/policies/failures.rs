@@ -1,6 +1,6 @@
 //! A policy that gives no answer: failure modes, quarantine, and shadow mode.
 
-use leasehold_harness::{Client, Value, enforced, json, judged_by, with};
+use leasehold_harness::{Client, Value, enforced, enforced_by, json, with};
 
 use super::{TTL_MS, guarded, plain, with_ticket};
 
@@ -20,7 +20,7 @@ fn hostile(pattern: &str, does: &str, more: Value) -> Value {
 
 #[test]
 #[ignore = "needs example policies"]
-fn a_failure_is_treated_as_the_binding_says_then_its_caller_is_held_back() {
+fn a_failure_is_treated_as_the_binding_says_then_its_caller_is_blocked() {
     let (_server, mut client) = guarded("required-metadata", json!({"keys": ["ticket"]}));
     client.push("hostile");
     for (does, kind) in ACTS {
@@ -30,7 +30,7 @@ fn a_failure_is_treated_as_the_binding_says_then_its_caller_is_held_back() {
         };
         assert_eq!(fail("closed").problem(503, "policy_unavailable")["policy"], "hostile");
         assert_eq!(fail("shed").problem(429, "shed")["policy"], "hostile");
-        assert_eq!(fail("open").ok()["policies"], judged_by("hostile", 1, "failed_open"));
+        assert_eq!(fail("open").ok()["policies"], enforced_by("hostile", 1, "failed_open"));
         let listed = client.get("/v1/bindings/evil").ok()["activity"]["refused"][0].to_string();
         assert!(listed.contains("(let through)"), "{listed}");
         assert_eq!(client.get("/metrics").total(FAILURES, &[("kind", kind)]), 3, "{does}");
@@ -118,7 +118,7 @@ fn operators_see_the_text_of_a_panic_and_the_notes_and_the_client_does_not() {
     assert!(failure.contains("src/lib.rs:") && failure.contains("out of bounds"), "{binding}");
 
     let grant = client.acquire(&with_ticket("pay/x")).ok();
-    assert_eq!(grant["policies"], judged_by("hostile", 1, "allow"));
+    assert_eq!(grant["policies"], enforced_by("hostile", 1, "allow"));
     let recorded = client.list("grants", 1, "&resource=pay/x").remove(0);
     assert_eq!(
         recorded["policies"],

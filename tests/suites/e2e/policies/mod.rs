@@ -1,12 +1,12 @@
-//! Policies on one node: uploads, every way to a grant, failures and rehearsal.
+//! Policies on one node: uploads, every way to a grant, failures and back-tests.
 
 mod author;
+mod backtests;
 mod cookbook;
 mod facts;
 mod failures;
 mod file;
 mod quotas;
-mod rehearsal;
 mod rules;
 mod uploads;
 mod verbs;

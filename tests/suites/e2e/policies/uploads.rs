@@ -1,6 +1,6 @@
 //! Versions of a policy, and what bad uploads and bad bindings get.
 
-use leasehold_harness::{enforced, guest, json, judged_by, padded_guest, with};
+use leasehold_harness::{enforced, enforced_by, guest, json, padded_guest, with};
 
 use super::{guarded, plain, with_ticket};
 
@@ -67,5 +67,5 @@ fn a_binding_pins_its_version_and_a_bad_change_leaves_it_alone() {
     }
     assert_eq!(client.get("/v1/bindings/gate").ok(), before);
     let grant = client.acquire(&with_ticket("pay/x")).ok();
-    assert_eq!(grant["policies"], judged_by(GUEST, 1, "allow"));
+    assert_eq!(grant["policies"], enforced_by(GUEST, 1, "allow"));
 }

@@ -1,6 +1,6 @@
 //! Every way to a grant passes the bound policies: batches, leases, queues, repeats, renewals.
 
-use leasehold_harness::{Client, Value, ask, ask_on, enforced, json, judged_by, with};
+use leasehold_harness::{Client, Value, ask, ask_on, enforced, enforced_by, json, with};
 
 use super::{TTL_MS, guarded, plain, with_ticket};
 
@@ -13,7 +13,7 @@ fn statuses(client: &mut Client, operations: &[Value]) -> Vec<Value> {
 }
 
 #[test]
-fn every_form_of_acquire_is_judged() {
+fn every_form_of_acquire_is_evaluated() {
     let (server, mut client) = guarded("required-metadata", json!({"keys": ["ticket"]}));
     let lease = client.open_lease("a", TTL_MS);
     let forms = [
@@ -30,7 +30,7 @@ fn every_form_of_acquire_is_judged() {
     }
     assert!(client.list("locks", 10, "").is_empty());
 
-    let allowed = judged_by("required-metadata", 1, "allow");
+    let allowed = enforced_by("required-metadata", 1, "allow");
     let mixed = [plain("pay/x"), with_ticket("pay/x"), plain("payroll/x")];
     let results = client.batch(&mixed.map(in_batch));
     assert_eq!(results[0]["problem"]["policy"], "required-metadata");
@@ -63,7 +63,7 @@ fn a_repeat_keeps_its_grant_after_the_binding_changed_and_gets_no_other() {
         for again in [&client.acquire(&request).ok(), &batched["grant"]] {
             assert_eq!(again["token"], first.token(), "{batched}");
             assert_eq!(again["ttl_ms"], 300_000);
-            assert_eq!(again["policies"], judged_by("ttl-limits", 1, "adjust"));
+            assert_eq!(again["policies"], enforced_by("ttl-limits", 1, "adjust"));
         }
     }
 
@@ -107,7 +107,7 @@ fn a_shortened_wait_names_the_policy_and_keeps_no_place() {
 
 #[test]
 #[ignore = "needs example policies"]
-fn renewals_are_judged_only_on_request_and_releases_never() {
+fn renewals_are_evaluated_only_on_request_and_releases_never() {
     let (_server, mut client) = guarded("allow-list", json!({"clients": ["a"]}));
     let lease = client.open_lease("a", TTL_MS);
     let request = with(ask_on("pay/x", "a", &lease), json!({"request_id": "once"}));

@@ -38,7 +38,7 @@ fn a_freeze_stops_those_who_queued_before_it() {
 }
 
 #[test]
-fn each_part_of_a_long_wait_is_judged() {
+fn each_part_of_a_long_wait_is_evaluated() {
     let server = crate::server();
     let mut client = server.client();
     client.acquire(&plain("pay/x")).token();

@@ -42,7 +42,7 @@ pub use disk::{Disk, Flood};
 pub use files::Files;
 pub use history::{Breach, History};
 pub use network::Network;
-pub use policies::{enforced, guest, guest_path, judged_by, padded_guest};
+pub use policies::{enforced, enforced_by, guest, guest_path, padded_guest};
 pub use ports::free_ports;
 pub use programs::{leasehold_bin, next_bin, repository};
 pub use random::Random;

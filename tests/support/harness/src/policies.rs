@@ -8,7 +8,7 @@ use crate::{Client, Response, Value, json, repository};
 #[track_caller]
 pub fn guest_path(name: &str) -> PathBuf {
     let root = repository();
-    let built_in = root.join(format!("plugins/ready/built/{name}.wasm"));
+    let built_in = root.join(format!("plugins/builtin/built/{name}.wasm"));
     if built_in.is_file() {
         return built_in;
     }
@@ -39,7 +39,7 @@ pub fn padded_guest(name: &str, extra: usize) -> Vec<u8> {
 }
 
 /// The `policies` of a grant that one policy judged.
-pub fn judged_by(policy: &str, version: u64, verdict: &str) -> Value {
+pub fn enforced_by(policy: &str, version: u64, verdict: &str) -> Value {
     json!([{"name": policy, "version": version.to_string(), "verdict": verdict}])
 }
 

@@ -46,7 +46,7 @@ fn name<'a>(cx: &'a Context<'_>) -> Block<&'a str> {
 
 async fn check(cx: &Context<'_>, subject: &Subject, rules: &Rules) -> Block<api::Backtested> {
     let settings = rules.applied_to(subject.rule().settings)?;
-    super::rehearsal::replay(cx, subject, settings).await
+    super::testing::replay(cx, subject, settings).await
 }
 
 async fn save(cx: &Context<'_>, subject: &Subject, rules: &Rules) -> Block<IgnoredAny> {

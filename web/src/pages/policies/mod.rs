@@ -5,14 +5,14 @@ mod diff;
 mod editor;
 mod fields;
 mod mistakes;
-mod rehearsal;
 mod rules;
 mod subject;
+mod testing;
 mod versions;
 
 pub(super) use changes::{bind, mode, rollback, unbind};
 pub(super) use editor::editor;
-pub(super) use rehearsal::{backtest, test};
+pub(super) use testing::{backtest, test};
 pub(super) use versions::{delete, upload};
 
 use super::prelude::*;
@@ -32,7 +32,7 @@ struct Catalog<'a> {
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
     let (bindings, policies, ready) =
-        join!(cx.get("/v1/bindings").list(), all_policies(cx), ready_policies(cx));
+        join!(cx.get("/v1/bindings").list(), all_policies(cx), builtin_policies(cx));
     cx.page(Catalog { cx, bindings, policies, ready })
 }
 
@@ -106,7 +106,7 @@ async fn all_policies(cx: &Context<'_>) -> Block<Vec<api::Policy>> {
 }
 
 /// A leader of an earlier release has none.
-async fn ready_policies(cx: &Context<'_>) -> Vec<api::Policy> {
+async fn builtin_policies(cx: &Context<'_>) -> Vec<api::Policy> {
     cx.get("/v1/ready-policies").all(CATALOG_MAX).await.unwrap_or_default()
 }
 

@@ -4,7 +4,7 @@ use super::mistakes::Mistake;
 use crate::pages::prelude::*;
 use api::SettingValue::{Text, Texts};
 
-/// The ready policy that runs rules.
+/// The built-in policy that runs rules.
 pub(super) const POLICY: &str = "cel";
 /// The policy takes no more.
 const RULES_MAX: usize = 16;

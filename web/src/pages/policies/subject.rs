@@ -1,6 +1,6 @@
 //! The version that a form binds or tries, with the settings that it describes.
 
-use super::{all_policies, binding_path, fields, policy_path, ready_policies};
+use super::{all_policies, binding_path, builtin_policies, fields, policy_path};
 use crate::pages::prelude::*;
 
 pub(super) struct Subject {
@@ -83,7 +83,7 @@ pub(super) async fn find_version(
     name: &str,
     number: Option<u64>,
 ) -> Block<(api::Policy, api::PolicyVersion)> {
-    let (ready, stored) = join!(ready_policies(cx), all_policies(cx));
+    let (ready, stored) = join!(builtin_policies(cx), all_policies(cx));
     let policy = stored?.into_iter().chain(ready).find(|policy| policy.name == name);
     let policy =
         policy.ok_or_else(|| Failure::not_found(format!("There is no policy `{name:.64}`.")))?;

@@ -26,7 +26,7 @@ fn talker(denies: bool) -> Vec<u8> {
 fn ask_holding(node: &Node, names: &[&str]) -> Result<Terms, Refusal> {
     let mut question = Question::from(input(json!({})));
     question.facts.holding = names.iter().map(|&name| name.to_owned()).collect();
-    node.chain("a/b").expect("it is bound").judge(question, node.now)
+    node.chain("a/b").expect("it is bound").evaluate(question, node.now)
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! The engine with real guests.
 
+mod backtests;
 mod facts;
-mod judging;
 mod lifecycle;
-mod rehearsing;
+mod verdicts;
 
 use super::*;
 use crate::catalog::testing::{Store, author, merged, refused};
@@ -79,7 +79,7 @@ impl Node {
     fn ask(&self, fields: Value) -> Result<Terms, Refusal> {
         let input = input(fields);
         let chain = self.policies.chain(&input.request.resource, input.request.operation);
-        chain.map_or(Ok(Terms::default()), |chain| chain.judge(input, self.now))
+        chain.map_or(Ok(Terms::default()), |chain| chain.evaluate(input, self.now))
     }
 
     fn state(&self, name: &str) -> PolicyState {

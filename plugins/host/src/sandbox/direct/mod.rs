@@ -1,4 +1,4 @@
-//! Judges a request in an instance of a policy's core module, without the component around it.
+//! Evaluates a request in an instance of a policy's core module, without the component around it.
 //!
 //! The component's instance and its type checks are about half of what a call costs. An upload that
 //! is one core module needs neither: its types were checked when it was loaded. So this module does

@@ -31,7 +31,7 @@ fn every_field_reaches_the_policy_either_way() {
         "holding == ['a', 'b'] && previous.how == 'passed_on' && int(previous.ended) == 15",
         "waited == duration('16ms') && held == duration('17ms') && permits == 300",
     ]);
-    let mut policy = load(leasehold_ready_policies::wasm("cel").expect("it is built in"));
+    let mut policy = load(leasehold_builtin_policies::wasm("cel").expect("it is built in"));
     assert_eq!(policy.check(&all), Ok(vec![]));
     assert!(policy.code.direct.is_some());
     for _ in ["directly", "as a component"] {

@@ -377,7 +377,7 @@ impl PeerClient {
                 Err(connection.unwelcome(why))
             }
             Welcome::Protocol { version, info, membership_view } => {
-                match self.judge(version, &info, &membership_view) {
+                match self.check_greeting(version, &info, &membership_view) {
                     Ok(()) => {
                         connection.process = info.process();
                         Ok((connection, info, membership_view))
@@ -388,7 +388,7 @@ impl PeerClient {
         }
     }
 
-    fn judge(
+    fn check_greeting(
         &self,
         version: u16,
         info: &NodeInfo,

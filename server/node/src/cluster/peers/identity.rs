@@ -306,7 +306,7 @@ impl Identity {
     ///
     /// A non-member that names this cluster may send Raft messages: a lagging node may learn of new
     /// members only from one of them, and their election may need its vote. An empty node accepts
-    /// Raft messages from anyone, so that it can bootstrap or join a cluster. Raft then judges them by
+    /// Raft messages from anyone, so that it can bootstrap or join a cluster. Raft then checks them by
     /// term and log. Forwarded requests and reads are for members only.
     ///
     /// Source: Ongaro's dissertation (2014), section 4.1.
@@ -333,7 +333,7 @@ impl Identity {
     }
 
     /// Checks a handshake and returns the protocol version to use.
-    pub(super) fn judge(&self, hello: &Hello) -> Result<u16, Unwelcome> {
+    pub(super) fn check_greeting(&self, hello: &Hello) -> Result<u16, Unwelcome> {
         let newest = hello.protocols.1.min(PROTOCOLS.1);
         if newest < hello.protocols.0.max(PROTOCOLS.0) {
             return Err(Unwelcome::Protocol(PROTOCOLS.0, PROTOCOLS.1));

@@ -153,7 +153,8 @@ async fn connection(
         return frames.send(answers.join(from, first.freeze()).await).await;
     }
     let hello = codec::decode_hello(&first).map_err(io::Error::other)?;
-    let mut greeted = if admitted.is_err() { Err(Unwelcome::Full) } else { host.us.judge(&hello) };
+    let mut greeted =
+        if admitted.is_err() { Err(Unwelcome::Full) } else { host.us.check_greeting(&hello) };
     host.us.note_if_foreign(&hello);
     if let Err(Unwelcome::OtherCluster { standing }) = &mut greeted {
         *standing = (host.standing)();

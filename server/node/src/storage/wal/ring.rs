@@ -58,7 +58,7 @@ impl Ring {
         }
     }
 
-    /// The parts of the file that grant pause these positions.
+    /// The parts of the file that hold these positions.
     pub(super) fn locate(&self, wanted: Range<u64>) -> impl Iterator<Item = Range<u64>> {
         let mut next = self.start;
         self.extents.iter().filter_map(move |extent| {

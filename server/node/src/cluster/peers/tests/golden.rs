@@ -2,7 +2,7 @@
 //!
 //! Such a member cannot start without its peers. So the test opens its storage and applies its log.
 
-use crate::CLOSED_KEY;
+use crate::AUTH_REQUIRED_KEY;
 use crate::storage::history::Filter;
 use crate::storage::open::{Opened, Setup, open};
 use crate::storage::testing::{apply, setup};
@@ -90,7 +90,7 @@ fn describe_table(opened: &Opened, text: &mut String) {
                 .expect("a string grows");
         }
     }
-    if table.catalog().get(CLOSED_KEY).is_some() {
+    if table.catalog().get(AUTH_REQUIRED_KEY).is_some() {
         text.push_str("closed\n");
     }
     drop(table);

@@ -1,4 +1,4 @@
-//! Mixed releases: protocol negotiation and command command versions.
+//! Mixed releases: protocol negotiation and command versions.
 
 use super::{Cluster, caught_up, open, runtime, start, token};
 use crate::answer::{Call, Failure};

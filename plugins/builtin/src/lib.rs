@@ -12,7 +12,7 @@ pub const WIT: &str = include_str!("../../wit/policy.wit");
 /// Its version 0.2.0, which builds on it.
 pub const WIT_WITH_FACTS: &str = include_str!("../../wit/0.2.0/policy.wit");
 
-/// What `describe` of each ready policy answers, as JSON by name. So listing them compiles nothing.
+/// What `describe` of each built-in policy answers, as JSON by name. So listing them compiles nothing.
 pub const ABOUT: &str = include_str!("../built/about.json");
 
 macro_rules! built {
@@ -21,7 +21,7 @@ macro_rules! built {
     };
 }
 
-/// The ready policies, by name.
+/// The built-in policies, by name.
 pub static ALL: [(&str, &[u8]); 8] = built![
     "allow-list",
     "cel",
@@ -33,7 +33,7 @@ pub static ALL: [(&str, &[u8]); 8] = built![
     "ttl-limits"
 ];
 
-/// The file of a ready policy.
+/// The file of a built-in policy.
 #[must_use]
 pub fn wasm(name: &str) -> Option<&'static [u8]> {
     ALL.iter().find(|(known, _)| *known == name).map(|(_, bytes)| *bytes)

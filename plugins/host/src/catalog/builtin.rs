@@ -1,4 +1,4 @@
-//! The ready policies of this release.
+//! The built-in policies of this release.
 //!
 //! One is offered while no policy of its name is stored. Its first binding stores it like an upload,
 //! so a later release changes no binding.
@@ -10,10 +10,10 @@ use leasehold_wire::api::{Policy, PolicyAbout, Tier, Time};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-static READY: LazyLock<BTreeMap<&str, (StoredVersion, &[u8])>> = LazyLock::new(|| {
+static BUILTIN: LazyLock<BTreeMap<&str, (StoredVersion, &[u8])>> = LazyLock::new(|| {
     let mut about: BTreeMap<String, PolicyAbout> =
-        serde_json::from_str(leasehold_ready_policies::ABOUT).expect("a test reads it");
-    let all = leasehold_ready_policies::ALL.iter().map(|&(name, file)| {
+        serde_json::from_str(leasehold_builtin_policies::ABOUT).expect("a test reads it");
+    let all = leasehold_builtin_policies::ALL.iter().map(|&(name, file)| {
         let version = StoredVersion {
             version: 0,
             sha256: sha256(file),
@@ -29,24 +29,24 @@ static READY: LazyLock<BTreeMap<&str, (StoredVersion, &[u8])>> = LazyLock::new(|
 });
 
 impl Catalog {
-    /// The ready policies that are not stored, by name.
+    /// The built-in policies that are not stored, by name.
     #[must_use]
-    pub fn ready_policies(&self) -> Vec<Policy> {
-        READY.keys().filter_map(|name| self.ready_policy(name)).collect()
+    pub fn builtin_policies(&self) -> Vec<Policy> {
+        BUILTIN.keys().filter_map(|name| self.builtin_policy(name)).collect()
     }
 
-    pub(super) fn ready_policy(&self, name: &str) -> Option<Policy> {
+    pub(super) fn builtin_policy(&self, name: &str) -> Option<Policy> {
         let versions = vec![self.show_version(name, &self.offered(name, None)?.0)];
         Some(Policy { name: name.to_owned(), versions, ready: true })
     }
 
-    /// A ready policy with its file, under the number that it will get.
+    /// A built-in policy with its file, under the number that it will get.
     pub(crate) fn offered(
         &self,
         name: &str,
         asked: Option<u64>,
     ) -> Option<(StoredVersion, &'static [u8])> {
-        let (ready, file) = READY.get(name).filter(|_| !self.policies.contains_key(name))?;
+        let (ready, file) = BUILTIN.get(name).filter(|_| !self.policies.contains_key(name))?;
         let version = self.retired.last(&format!("{POLICY}{name}")) + 1;
         asked
             .is_none_or(|asked| asked == version)
@@ -65,27 +65,27 @@ mod tests {
     fn the_listed_descriptions_are_those_of_the_files() {
         let described =
             |(name, file)| (name, Sandbox::new(false).load(file).expect(name).about().clone());
-        let all: BTreeMap<_, _> = leasehold_ready_policies::ALL.map(described).into();
+        let all: BTreeMap<_, _> = leasehold_builtin_policies::ALL.map(described).into();
         let text = serde_json::to_string_pretty(&all).expect("JSON") + "\n";
         if std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some_and(|it| it == "1") {
             let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../ready/built/about.json");
             return std::fs::write(path, text).expect("it is written");
         }
         assert!(
-            text == leasehold_ready_policies::ABOUT,
+            text == leasehold_builtin_policies::ABOUT,
             "run this test with LEASEHOLD_REWRITE_GOLDEN=1"
         );
     }
 
     #[test]
-    fn the_first_binding_stores_a_ready_policy_and_an_upload_goes_on_from_there() {
+    fn the_first_binding_stores_a_builtin_policy_and_an_upload_goes_on_from_there() {
         let (mut store, hours) = (Store::default(), || json!({"policy": "hours"}));
-        assert_eq!((store.0.policies().len(), store.0.ready_policies().len()), (0, 8));
+        assert_eq!((store.0.policies().len(), store.0.builtin_policies().len()), (0, 8));
         refused(store.bind("b", json!({"policy": "hours", "version": 2})), 404, "`hours`");
         assert_eq!(store.bind("b", hours()).expect("it is offered").current.version, 1);
-        assert_eq!((store.0.policies().len(), store.0.ready_policies().len()), (1, 7));
+        assert_eq!((store.0.policies().len(), store.0.builtin_policies().len()), (1, 7));
         let file = store.0.file("hours", 1).expect("it is stored");
-        assert!(Some(&*file) == leasehold_ready_policies::wasm("hours"));
+        assert!(Some(&*file) == leasehold_builtin_policies::wasm("hours"));
 
         assert_eq!(store.upload("hours", b"mine"), Ok(2));
         assert_eq!(store.bind("c", hours()).expect("the newest").current.version, 2);

@@ -93,10 +93,10 @@ fn a_quarantine_in_shadow_does_not_stop_the_enforced_version() -> Test {
 }
 
 #[test]
-fn a_renewal_is_judged_only_where_asked_and_no_failure_blocks_it() -> Test {
+fn a_renewal_is_evaluated_only_where_asked_and_no_failure_blocks_it() -> Test {
     let (mut node, renew) = (Node::new(), || json!({"operation": "renew"}));
     node.add("deny", &guest::deny("no", "never"), json!({}));
-    assert!(!node.policies.judges_renewals());
+    assert!(!node.policies.evaluates_renewals());
     assert!(node.policies.chain("a/b", PolicyOperation::Renew).is_none());
     for on_failure in ["closed", "shed"] {
         node.add("p", &guest::trap(), json!({"on_renew": true, "on_failure": on_failure}));
@@ -104,7 +104,7 @@ fn a_renewal_is_judged_only_where_asked_and_no_failure_blocks_it() -> Test {
             assert_eq!(verdicts(&node.ask(renew())?), ["p@1 failed_open"]);
         }
     }
-    assert!(node.policies.judges_renewals());
+    assert!(node.policies.evaluates_renewals());
     node.bind("deny", json!({"on_renew": true}));
     refused(node.ask(renew()), 403, "never");
     Ok(())

@@ -1,4 +1,4 @@
-//! A page that shows a rehearsal also shows what the rehearsal has missed.
+//! A page that shows shadow mode or a back-test also shows what it has missed.
 
 use super::fake::{answer, form, get, sample, visit};
 use crate::{Request, Response};
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 const ENFORCE: &str = "mode?name=cel&mode=enforce";
 
-/// A new leader, which has judged nothing itself.
+/// A new leader, which has evaluated nothing itself.
 fn api(call: &Request, coverage: Option<&Coverage>) -> Response {
     let refused = json!([{"at": Time(0), "count": 1, "resource": "a", "client_id": "payroll"}]);
     let mut body: Value = serde_json::from_slice(&sample(call, "cel", 0).body).expect("JSON");

@@ -39,7 +39,7 @@ fn the_renewal_of_an_old_grant_does_not_lengthen_the_covered_period() -> Test {
     node.add("p", &guest::allow(), json!({"mode": "shadow"}));
     let granted = Question::from(input(json!({"received_ms": 5})));
     let renewed = Question { occasion: Occasion::LongerTtl, backdated_ms: 95, ..granted };
-    node.chain("a/b").expect("it is bound").judge(renewed, node.now)?;
+    node.chain("a/b").expect("it is bound").evaluate(renewed, node.now)?;
     let coverage = backtest(&node, 1, json!({}))?.coverage;
     assert_eq!(coverage.and_then(|it| it.since), Some(Time(100)));
     Ok(())
@@ -149,7 +149,7 @@ fn redacted_values_are_not_kept_and_the_backtest_says_so() -> Test {
         let mut input = input(json!({"client_id": "C1", "principal": "P1", "metadata": metadata}));
         input.load.resource_holders =
             serde_json::from_value(json!([{"client_id": "H1"}])).expect("holders");
-        refused(node.chain("a/b").expect("a chain").judge(input, node.now), 403, "R1");
+        refused(node.chain("a/b").expect("a chain").evaluate(input, node.now), 403, "R1");
         let ring = format!("{:?}", node.policies.snapshot().recording);
         for value in ["C1", "H1", "P1", "M1", "M2", "R1"] {
             assert_eq!(ring.contains(value), kept.contains(value), "{value} in {ring}");

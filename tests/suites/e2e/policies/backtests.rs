@@ -94,7 +94,7 @@ fn every_guest_passes_its_table_of_cases() {
 }
 
 #[test]
-fn a_rehearsal_counts_and_names_what_enforcing_refuses() {
+fn shadow_mode_counts_and_names_what_enforcing_refuses() {
     let server = crate::server();
     let mut client = server.client();
     let lease = client.open_lease("long", 60_000);
