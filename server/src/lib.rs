@@ -12,7 +12,7 @@
 //! | `token_floor` | derives the token floor from the settings and the storage |
 //! | [`backup`], [`restore`] | the commands that work on a node's files |
 //! | [`policy`] | tries a policy without a node |
-//! | [`telemetry`] | logging |
+//! | [`logging`] | the log on standard error |
 //! | `platform` | says what `serve` lacks on other systems than Linux |
 //! | `otlp`, `process_metrics` | the export of traces; the release and the resources of the process |
 

@@ -11,6 +11,9 @@
 //! | `link`, `notice`, `csv`, `assets` | URLs, results of actions, exports, embedded files |
 //!
 //! URLs are flat and links are relative, so the pages work below any prefix of a proxy.
+//!
+//! Pages have no fragments: `assets/app.js` fetches the whole page at each tick, and morphs its
+//! `data-live` elements.
 
 mod assets;
 mod call;

@@ -9,6 +9,15 @@
 //!
 //! Invariants: a test touches only its own resources and tables, and reports what it could not
 //! remove. No error contains a password.
+//!
+//! Every fence, also the proxy, keeps these rules:
+//!
+//! 1. The highest token of a resource never falls. A row that is compacted away leaves a floor that is
+//!    not lower.
+//! 2. Comparison and write are one step: a transaction, a Redis function, or a pass that the proxy holds
+//!    until the upstream has answered.
+//! 3. A newer token is made durable, and then waits for the writes of older ones. So a holder that has
+//!    sealed reads data that no older holder can change.
 
 mod error;
 mod plan;

@@ -1,4 +1,7 @@
 //! Runs a shell command that prints a credential, within bounds on its time and output.
+//!
+//! The command runs from a thread of the client, in its own process group. `exec` reaps every child, so
+//! the exit status comes through the pipe, and a watchdog in the group ends the command.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;

@@ -2,6 +2,8 @@
 //!
 //! Renew when two thirds of the TTL are left. Retry a failed renewal until the holder gives up.
 //! Stop when the service reports the grant as ended or draining.
+//!
+//! A renewal that gets no answer is hedged: the next server gets it too.
 
 use crate::answer::Answer;
 use crate::belief::Belief;

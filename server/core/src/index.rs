@@ -1,6 +1,10 @@
 //! Secondary indexes, so that a page's cost depends on its size and not on the table's.
 //!
 //! Snapshots omit them and an import rebuilds them. [`sound`](crate::LockTable::sound) checks them.
+//!
+//! Their keys omit the principal, so a list finds a client by its id alone. It shows that client's
+//! locks in the order of the index, not by name. Keys that hold a client id begin with its checksum,
+//! for speed. No outcome or row depends on that order.
 
 use crate::cow_map::CowMap;
 use crate::ids::{LeaseId, TicketId, Token};

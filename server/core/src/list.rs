@@ -2,6 +2,9 @@
 //!
 //! Each list uses the most selective index and filters the rest. A page scans a bounded number of
 //! entries and then ends early with a cursor, so it never holds the table's lock for long.
+//!
+//! A cursor never names what is outside of the caller's scope. So a scan skips from one part of a scope
+//! to the next, and pages of leases and clients end at an item that is shown.
 
 use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::Piece;

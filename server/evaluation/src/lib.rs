@@ -6,6 +6,12 @@
 //!
 //! Policies run on the leader before the proposal, never in the state machine. That holds whether an
 //! acquire came alone, in a batch or from another node. A waiter is evaluated again while it waits.
+//!
+//! - Every acquire compares the catalog's version, so it meets each change that was acknowledged before
+//!   it. Its command carries the effect and the verdicts of the policies.
+//! - A repeat is proposed with the TTL cap `REPEAT_ONLY`, under which the core grants nothing new.
+//! - A version that is still compiling refuses what it covers. A leader that cannot run an enforced
+//!   version hands over to a voter that can (`store::lead`).
 
 mod acquire;
 mod count_locks;

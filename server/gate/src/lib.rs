@@ -13,6 +13,14 @@
 //!
 //! A *request* is a command that asks for something new: an acquire, or a new lease. It is *in flight*
 //! from its admission until its batch is applied. The *limit* is how many may be in flight.
+//!
+//! The limit is the rate of full batches times `--propose-delay-max-ms`, by Little's law. It applies
+//! only after two batches have left requests behind, or in a stall. A gradient controller would learn
+//! its limit only under load, and so refuse harmless bursts. A fixed limit cannot suit both slow disks
+//! and slow networks. `cargo test -p leasehold-gate -- --nocapture` compares the three.
+//!
+//! A request that times out or hangs up withdraws itself from its queue. If that succeeds, its client
+//! can be told that nothing was done.
 
 mod admit;
 mod batch;

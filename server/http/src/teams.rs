@@ -2,6 +2,8 @@
 //!
 //! A team is all callers with the same scope. Only an admin makes scopes, whereas a team can have any
 //! number of principals and client ids. [`Team`] has the rule. A caller without a scope has no quota.
+//!
+//! The quotas on locks and leases are in `leader/teams.rs` of the node. No command depends on a quota.
 
 use crate::bounds::{Bounds, Charge, RECENT};
 use crate::connection::progress::Progress;

@@ -1,4 +1,7 @@
 //! Who owns new files, and who may read them. Both are settings of the whole process.
+//!
+//! Under root, a restore opens the backup as root. It notes the token floor as the owner of the backup's
+//! directory, if that user can reach it, and writes the data as the owner of the data directory.
 
 use crate::platform;
 use nix::unistd::{Gid, Uid, User, getegid, geteuid, setegid, seteuid};

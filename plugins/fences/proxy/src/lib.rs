@@ -21,6 +21,9 @@
 //! - A write starts only while the upstream's lock is held, and is cut before that can expire.
 //! - An earlier proxy's writes count as in flight unless `takeover` proves otherwise.
 //! - Bodies are streamed, in bounded memory.
+//!
+//! The proxy locks its upstream, because two fences would each know half of the tokens. It asks the
+//! service about each new token, so that an invented token cannot shut the holder out.
 
 mod accept;
 mod checks;

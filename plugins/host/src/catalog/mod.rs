@@ -1,4 +1,7 @@
 //! The replicated versions and bindings, and pure rules from a request to the writes that it needs.
+//!
+//! Policies, bindings and Wasm are stored in chunks, and a change takes effect with its last write.
+//! Every node compiles what the catalog holds. Native code is never replicated.
 
 mod bindings;
 mod builtin;

@@ -2,6 +2,13 @@
 //!
 //! A child process parses and compiles an upload, so a parser or compiler that loops, grows or
 //! panics ends only that child. Every call runs in a new instance. No other module names wasmtime.
+//!
+//! Loading the child's output is the only `unsafe` code of the service. An instance has no imports, and
+//! fuel is its limit. A call that times out is retried once, so that load on the machine makes no
+//! policy fail. An upload that is one core module is called without its component (`direct`).
+//!
+//! Version 0.2.0 of the interface only adds exports, so an older member can still run such a policy.
+//! What its `prepare` returns stays in each node's memory, so that is no stored format.
 
 mod checkpoints;
 mod child;

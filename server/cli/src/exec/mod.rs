@@ -27,6 +27,8 @@
 //! - The job starts only after its guardian, and only if validity is left.
 //! - The lock is released only if the job ended by itself and its group is empty.
 //! - No signal goes to a group id that may have been reused.
+//!
+//! A parent-death signal alone would not do: it depends on one thread, and reaches no process group.
 
 mod args;
 mod environment;

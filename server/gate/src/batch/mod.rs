@@ -2,6 +2,12 @@
 //!
 //! A batch takes *releases* first, with cancellations, because they free locks. Background
 //! commands such as expiries follow, and then requests, by weighted round robin over the domains.
+//!
+//! Releases never fill a batch while requests wait. They leave a quarter of it to those, or half while
+//! the requests are at their limit.
+//!
+//! Every request waits for the batch before it, whoever has filled that. So a flood may add only a part
+//! of the fixed cost to a batch; `cost::pace` has the factors.
 
 mod draft;
 mod settle;

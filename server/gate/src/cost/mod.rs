@@ -9,6 +9,9 @@
 //! 1. `latest` is fitted to the batches since the log last changed its speed.
 //! 2. `confirmed` is `latest`, but it rises only as far as two batches in a row agree.
 //! 3. `trusted` is `confirmed`, raised by as much as that has lately been too low.
+//!
+//! The sizes of batches follow the model at once. Refusals follow only what is confirmed, so one slow
+//! sync refuses nobody. If recent batches are too alike to fit a line, one small batch *probes*.
 
 mod fit;
 mod model;

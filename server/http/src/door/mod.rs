@@ -1,4 +1,7 @@
 //! The front door: the only way to a handler, for a socket, another node and the dashboard alike.
+//!
+//! A route is closed to a caller with a scope, unless it is marked `Scoped`. Its handler must then keep
+//! to the scope. `tests/suites/access/walk.rs` fails for a route that it has no rule for.
 
 use crate::answer::{Answer, Answered};
 use crate::app::{App, Handle, Handler, Row};

@@ -2,6 +2,10 @@
 //!
 //! A round asks all members in parallel and waits at most a second. Callers that arrive during a
 //! round share the next one, so many callers cost no more than one.
+//!
+//! Members also poll each other every two seconds, and more often when a disk is nearly full. The reply
+//! carries the membership, because a removed node gets no more entries and must learn of its removal
+//! there. Only a node that has seen itself in a committed membership counts as removed; any other waits.
 
 use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;

@@ -6,6 +6,9 @@
 //! The next batch gathers in the gate while one is synced, so the disk sets the pace without a timer.
 //! Between distant nodes the gate lets several batches travel at once.
 //! Nothing queues inside Raft, whose large channel would hide seconds of latency from the gate.
+//!
+//! A batch never follows while Raft may still refuse the one before it. An acquire that can only queue
+//! waits a millisecond for other commands to share its batch.
 
 use crate::answer::{ANSWER_WITHIN, Failure};
 use crate::cluster::network_state::SharedNetworkState;

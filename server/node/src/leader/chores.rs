@@ -1,4 +1,7 @@
 //! What every node does once a second, whether it leads or not.
+//!
+//! A snapshot is written after `--snapshot-log-bytes` of log, or after a quarter of the last snapshot's
+//! size if that is more. This bounds what a restart replays.
 
 use crate::cluster::replica::Replica;
 use crate::leader::gauges::Gauges;

@@ -6,6 +6,8 @@
 //!
 //! Source: single-server changes, Ongaro's dissertation (2014), section 4.1, with the rule that a
 //! leader first commits an entry of its own term.
+//!
+//! A new voter must have caught up, and a quorum of reachable voters must remain after each change.
 
 mod add;
 pub(crate) mod bootstrap;

@@ -6,6 +6,11 @@
 //!
 //! An inline task calls [`leave`] before long work. It does not use tokio's `yield_now` for that,
 //! which relies on the runtime of the polling thread.
+//!
+//! So the HTTP thread appends an entry. After the sync, the log's thread commits it, applies it and
+//! proposes the next batch, and a commit wakes two threads instead of four. No task is bound to a
+//! thread: while the log's thread waits for the disk, heartbeats, reads and a backlog of entries run on
+//! the node's runtime.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;

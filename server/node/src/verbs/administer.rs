@@ -1,4 +1,8 @@
 //! Operator actions and their audit records.
+//!
+//! An operator's command is recorded whether it succeeds or not. A change of the members or the leader
+//! is recorded before it begins and after it ends. If the leader is gone by then, the next one writes
+//! the second record (`leader::takeover`).
 
 use crate::answer::{AtRevision, Call, Failure, Page};
 use crate::leader::hub::cell::Committed;

@@ -1,4 +1,8 @@
 //! Renewals: one quorum round, no disk write.
+//!
+//! The leader notes the request, confirms its leadership with a quorum, and checks the lease again. A
+//! renewal that arrives before the deadline postpones the expiry until its round has ended. A follower
+//! answers that round without waiting for a sync that it is running.
 
 use crate::answer::{Call, DrainingGrant, Failure, Renewed, Validity};
 use crate::leader::hub::{CannotRenew, Renewing};

@@ -2,6 +2,9 @@
 //!
 //! They resume like etcd's watch and Kubernetes' list-then-watch. Unlike those, they report a gap
 //! and continue.
+//!
+//! A stream has no buffer of its own, and a change wakes only the watchers that it matches. A follower
+//! serves watches itself, after it has reached the leader's read index.
 
 use crate::answer::Failure;
 use crate::change::{Change, WatchFilter};

@@ -21,6 +21,11 @@
 //! - Two nodes talk only if they are in the same cluster or one is in none yet. Only members may
 //!   forward requests or read.
 //! - A node that lost its data has lost its votes, and is never taken for its old incarnation.
+//!
+//! Forwarded requests and Raft messages use separate connections. The frames are our own, because one
+//! connection forwards more requests a second with them than with HTTP/2. Peers use the newest protocol
+//! that both speak, and the greeting grows only at its end. The port takes plain frames beside TLS while
+//! the key file lists `none`: their first byte differs.
 
 mod append_age;
 mod bodies;

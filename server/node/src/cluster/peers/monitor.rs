@@ -1,4 +1,6 @@
 //! Keeps the pool of each member filled, measures the round trip, and notices dead connections.
+//!
+//! It pings four times a second, so it sees that a leader is gone before Raft's time-outs do.
 
 use super::client::PeerClient;
 use super::connection::{Connection, PeerError};

@@ -7,6 +7,10 @@
 //! Time in which the service could not do its part (it could not commit, could not confirm its
 //! leadership, or was frozen) is added to every deadline. It is kept as one growing sum, which
 //! each entry compares with the sum at its last renewal.
+//!
+//! Outages extend a deadline by at most 30 s between two renewals. A new leader gives every lease its
+//! full TTL from the moment of its election, and ends nothing before it has applied an entry of its own
+//! term. If that takes over a second, the delay counts as an outage.
 
 use crate::runtime;
 use leasehold_core::LeaseId;

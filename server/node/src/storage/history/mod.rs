@@ -17,6 +17,12 @@
 //!
 //! Each write also stores the log index up to which the file is complete. That index has meaning
 //! only in the same cluster's log, so a restore starts a new file.
+//!
+//! Ended grants are indexed by token, resource and client. Live grants are in the state, so a grant
+//! costs one row. Tokens rise with time, so a binary search finds the grants of an instant. Only the
+//! leader knows of renewals, so the entry that ends a grant carries its last one. Retention by count
+//! and age is replicated, but the budget in bytes is each node's own. A node that installs a peer's
+//! snapshot first fetches the history that it lacks.
 
 mod budget;
 mod file;

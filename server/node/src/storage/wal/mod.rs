@@ -14,6 +14,11 @@
 //!   mark has lost no synced frame, and a killed process always leaves such a log.
 //!
 //! Frames share sectors. So the disk must not, in a power cut, harm bytes that a write left equal.
+//!
+//! The header is rewritten only at start and stop, and when the ring grows or a purge frees a part. New
+//! space is zeroed ahead of the frames, so that a sync writes no metadata. The ring's spare space is
+//! the reserve for a full disk. The crate `chunked-wal` appends to growing files, so it could not hold
+//! such a reserve.
 
 mod frame;
 mod header;

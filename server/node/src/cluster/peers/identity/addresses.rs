@@ -1,4 +1,9 @@
 //! Where the other members are, and which process speaks for each. `copies` has the rules.
+//!
+//! Polls and greetings carry the sender's address, so a moved node is found at once, and the leader
+//! records the move. A peer is dialled at its announced, recorded and configured addresses, and where
+//! other members say that they reach it. It answers with its id, incarnation and cluster, so a wrong
+//! address does no harm.
 
 use super::{Caller, Identity, Process, Trust, member_of};
 use crate::codec::{Hello, MoveAuthor, NodeInfo, Reached};
