@@ -10,7 +10,7 @@
 //! | `credentials` | the replicated credentials, and the admin's file |
 //! | `manage` | creating and revoking credentials, sign-outs, and requiring authentication |
 //! | `jwt`, `tls`, `x509`, `browser` | JWTs, certificates, and the dashboard's sessions |
-//! | `denials`, `visitors`, `concerns` | what operators are told |
+//! | `denials`, `concerns` | what operators are told |
 //!
 //! These rules hold across nodes:
 //!
@@ -34,7 +34,6 @@ mod principals;
 mod settings;
 mod tls;
 mod validity;
-mod visitors;
 mod x509;
 
 pub use browser::Browser;
@@ -49,7 +48,7 @@ pub use tls::{Channel, Tls};
 
 use browser::sso::Sso;
 use credentials::Credentials;
-use denials::REASONS;
+use denials::{REASONS, visitors};
 use jwt::key_set::KeySet;
 use leasehold_node::{Node, Topic};
 use leasehold_util::metrics::Maker;

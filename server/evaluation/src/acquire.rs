@@ -1,6 +1,6 @@
 //! Evaluates and runs acquires, alone or in a batch.
 
-use super::count_locks::{CountLock, Counted};
+use super::quota_mutexes::{QuotaKey, QuotaMutexGuard};
 use super::waiter::{Allowed, Attempt};
 use super::{Evaluator, Verdict, merge, retain_allowed, send_again};
 use super::{input, terms};
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 const COMPILE_WAIT: Duration = Duration::from_secs(2);
 /// How long an acquire waits behind others that count against the same quota. Each takes about one
 /// commit, so a wait this long means overload.
-const COUNT_LOCK_WAIT: Duration = Duration::from_secs(2);
+const QUOTA_WAIT: Duration = Duration::from_secs(2);
 /// How often one acquire is evaluated before the client must send it again. Each further attempt
 /// takes a lost race for its request id, which is rare.
 const ATTEMPTS_MAX: usize = 3;
@@ -74,14 +74,14 @@ impl Evaluator {
         let catalog_version = self.node.catalog_version();
         let ticket = self.repeated_ticket(asked);
         let mut operation = [Operation::Acquire(asked.clone())];
-        let (mut verdicts, count_locks) = self.evaluate(call, &mut operation, wait.ms).await?;
+        let (mut verdicts, quota_mutexes) = self.evaluate(call, &mut operation, wait.ms).await?;
         let ([Operation::Acquire(acquire)], Some(verdict)) = (operation, verdicts.pop()) else {
             return Err(send_again().into());
         };
         let terms = match verdict {
             Ok(terms) => terms,
             Err(problem) => {
-                drop(count_locks);
+                drop(quota_mutexes);
                 return self.refuse(asked, ticket.as_deref(), problem).await;
             }
         };
@@ -90,7 +90,7 @@ impl Evaluator {
         let wait = Wait { ms: terms.wait_ms.unwrap_or(wait.ms), ..wait };
         let proposed = Instant::now();
         let allowed = Allowed { acquire, wait, terms, catalog_version };
-        let attempt = self.propose(call, allowed, count_locks).await?;
+        let attempt = self.propose(call, allowed, quota_mutexes).await?;
         if is_new && let Attempt::Granted(granted) = &attempt {
             self.record_latency(call, proposed, granted);
         }
@@ -130,7 +130,7 @@ impl Evaluator {
         mut operations: Vec<Operation>,
     ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
         let has_policies = self.may_have_policies()?;
-        let (mut verdicts, count_locks) = match has_policies {
+        let (mut verdicts, quota_mutexes) = match has_policies {
             true => self.evaluate(call, &mut operations, 0).await?,
             false => (vec![Ok(Terms::default()); operations.len()], Vec::new()),
         };
@@ -143,7 +143,8 @@ impl Evaluator {
         let timed = has_policies && !renews(&operations);
         retain_allowed(&mut operations, &verdicts);
         let proposed = Instant::now();
-        let AtRevision { value, revision } = self.node.batch(call, operations, count_locks).await?;
+        let AtRevision { value, revision } =
+            self.node.batch(call, operations, quota_mutexes).await?;
         if timed && value.iter().any(|it| matches!(it, Ok(Operated::Granted(_)))) {
             self.latency.record(proposed.elapsed(), Instant::now());
         }
@@ -167,14 +168,14 @@ impl Evaluator {
         call: Call,
         operations: &mut [Operation],
         wait_ms: u64,
-    ) -> Result<(Vec<Verdict<Terms>>, Vec<CountLock>), ApiError> {
+    ) -> Result<(Vec<Verdict<Terms>>, Vec<QuotaMutexGuard>), ApiError> {
         self.policies.sync().await?;
         let is_batch = operations.len() > 1;
         let mut verdicts = self.evaluate_renewals(call, operations).await?;
         let candidates = self.select_candidates(call, operations, &mut verdicts).await;
-        let count_locks = self.lock_counts(&candidates).await?;
+        let quota_mutexes = self.lock_counts(&candidates).await?;
         self.evaluate_candidates(call, candidates, wait_ms, is_batch).await;
-        Ok((verdicts, count_locks))
+        Ok((verdicts, quota_mutexes))
     }
 
     /// Returns a verdict for each operation. One that extends no lease is allowed so far.
@@ -246,7 +247,10 @@ impl Evaluator {
 
     /// Locks each count of a client or group that an enforced policy reads. Otherwise two
     /// concurrent acquires would see the same count, and together exceed a quota.
-    async fn lock_counts(&self, candidates: &[Candidate<'_>]) -> Result<Vec<CountLock>, Failure> {
+    async fn lock_counts(
+        &self,
+        candidates: &[Candidate<'_>],
+    ) -> Result<Vec<QuotaMutexGuard>, Failure> {
         let mut counted = Vec::new();
         for candidate in candidates {
             let Some(chain) = &candidate.chain else { continue };
@@ -259,9 +263,9 @@ impl Evaluator {
                 }
             }
         }
-        let count_locks =
-            tokio::time::timeout(COUNT_LOCK_WAIT, self.count_locks.take(&counted)).await;
-        count_locks.map_err(|_| Failure::Overloaded)
+        let quota_mutexes =
+            tokio::time::timeout(QUOTA_WAIT, self.quota_mutexes.take(&counted)).await;
+        quota_mutexes.map_err(|_| Failure::Overloaded)
     }
 
     /// Runs the policies of each candidate in order, and writes its verdict.
@@ -273,10 +277,10 @@ impl Evaluator {
         is_batch: bool,
     ) {
         // The acquires allowed so far, which the node's counts do not include yet.
-        let mut allowed = HashMap::<Counted, u32>::new();
+        let mut allowed = HashMap::<QuotaKey, u32>::new();
         for Candidate { acquire, chain, verdict } in candidates {
             let Some(chain) = chain else {
-                *allowed.entry(Counted::Client(acquire.owner.clone())).or_default() += 1;
+                *allowed.entry(QuotaKey::Client(acquire.owner.clone())).or_default() += 1;
                 continue;
             };
             if is_batch && !chain.is_empty() {
@@ -289,7 +293,7 @@ impl Evaluator {
                 acquire.keep_place &= verdict.as_ref().is_ok_and(|terms| terms.wait_ms.is_none());
                 continue;
             }
-            let mut counts_for: Vec<Counted> = Vec::new();
+            let mut counts_for: Vec<QuotaKey> = Vec::new();
             if is_batch {
                 counts_for.extend(input::counted(&chain, acquire).map(|(who, _)| who));
             }

@@ -1,7 +1,7 @@
 //! What a policy is told about a request and the load.
 
 use super::Evaluator;
-use super::count_locks::Counted;
+use super::quota_mutexes::QuotaKey;
 use leasehold_convert::to_wire;
 use leasehold_core::command::{Acquire, Basis, Metadata, Mode};
 use leasehold_core::outcome::Grant;
@@ -29,14 +29,14 @@ impl Evaluator {
         (call, chain): (Call, &Chain),
         acquire: &Acquire,
         wait_ms: u64,
-        earlier: impl Fn(Counted) -> u32,
+        earlier: impl Fn(QuotaKey) -> u32,
     ) -> Question {
         let Acquire { resource, owner, mode, metadata, .. } = acquire;
         let mut input = self.gather(call, resource, owner, *mode, metadata.as_ref());
         input.request.ttl_ms = self.ttl_ms(acquire).unwrap_or(0);
         input.request.wait_ms = wait_ms;
         input.request.priority = acquire.priority;
-        input.load.client_held += earlier(Counted::Client(owner.clone()));
+        input.load.client_held += earlier(QuotaKey::Client(owner.clone()));
         let on_lease = matches!(acquire.basis, Basis::Explicit { .. });
         let mut facts = PolicyFacts::default();
         facts.holding =
@@ -96,12 +96,12 @@ impl Evaluator {
         chain: &Chain,
         resource: &ResourceName,
         owner: &Owner,
-        earlier: impl Fn(Counted) -> u32,
+        earlier: impl Fn(QuotaKey) -> u32,
     ) -> Vec<(u32, u32)> {
         let counts = chain.groupings().map(|(by, _)| {
             let Some(group) = group_of(&*by, resource, owner) else { return (0, 0) };
             let (held, queued) = self.node.group_load(&by, group);
-            (held + earlier(Counted::Group(group)), queued)
+            (held + earlier(QuotaKey::Group(group)), queued)
         });
         counts.collect()
     }
@@ -151,8 +151,8 @@ impl Evaluator {
     }
 }
 
-/// Makes the question about a waiter look as if it came first of its kind. Its fellow waiters are left
-/// out, or each of them would be refused for the others.
+/// Takes a waiter out of the load that it is evaluated against. The other waiters of its client or
+/// group are left out too, or each of them would be refused because of the others.
 pub(crate) fn without_itself(question: &mut Question) {
     let less = |(held, queued): (u32, u32)| (held.saturating_sub(u32::from(queued == 0)), 0);
     let load = &mut question.input.load;
@@ -165,9 +165,9 @@ pub(crate) fn without_itself(question: &mut Question) {
 pub(crate) fn counted<'a>(
     chain: &'a Chain,
     acquire: &'a Acquire,
-) -> impl Iterator<Item = (Counted, bool)> {
+) -> impl Iterator<Item = (QuotaKey, bool)> {
     let groups = chain.groupings().filter_map(|(by, enforced)| {
-        Some((Counted::Group(group_of(&*by, &acquire.resource, &acquire.owner)?), enforced))
+        Some((QuotaKey::Group(group_of(&*by, &acquire.resource, &acquire.owner)?), enforced))
     });
-    groups.chain([(Counted::Client(acquire.owner.clone()), chain.enforces())])
+    groups.chain([(QuotaKey::Client(acquire.owner.clone()), chain.enforces())])
 }

@@ -9,13 +9,14 @@
 //!
 //! - Every acquire compares the catalog's version, so it meets each change that was acknowledged before
 //!   it. Its command carries the effect and the verdicts of the policies.
-//! - A repeat is proposed with the TTL cap `REPEAT_ONLY`, under which the core grants nothing new.
+//! - A repeat for a lock with a binding is proposed with the TTL cap `REPEAT_ONLY`, under which the
+//!   core grants nothing new.
 //! - A version that is still compiling refuses what it covers. A leader that cannot run an enforced
 //!   version hands over to a voter that can (`store::lead`).
 
 mod acquire;
-mod count_locks;
 mod input;
+mod quota_mutexes;
 mod renew;
 mod store;
 mod terms;
@@ -23,15 +24,15 @@ mod waiter;
 
 pub use store::PolicyStore;
 
-use count_locks::CountLocks;
 use leasehold_convert::problem;
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{Failure, Node};
-use leasehold_statistics::{Latency, Statistics};
+use leasehold_statistics::{LatencyForPolicies, Statistics};
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::Problem;
 use prometheus::{IntCounter, IntGauge, Registry};
+use quota_mutexes::QuotaMutexes;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -43,8 +44,8 @@ pub type Verdict<T = ()> = Result<T, Box<Problem<'static>>>;
 pub struct Evaluator {
     node: Node,
     policies: Arc<PolicyStore>,
-    count_locks: CountLocks,
-    latency: Latency,
+    quota_mutexes: QuotaMutexes,
+    latency: LatencyForPolicies,
     statistics: Arc<Statistics>,
     waiting: IntGauge,
     renewals_unevaluated: IntCounter,
@@ -62,8 +63,8 @@ impl Evaluator {
         Ok(Self {
             node,
             policies: Arc::clone(policies),
-            count_locks: CountLocks::default(),
-            latency: Latency::new(Instant::now()),
+            quota_mutexes: QuotaMutexes::default(),
+            latency: LatencyForPolicies::new(Instant::now()),
             statistics: Arc::clone(statistics),
             waiting: make
                 .gauge("leasehold_http_waiting", "Requests that wait for a lock on this node.")?,

@@ -1,7 +1,7 @@
 //! Evaluates a request again while it waits: at each part of a long wait, and at each change of a
 //! binding.
 //!
-//! The hand-over of a lock runs no policy. A waiter that is refused leaves its queue by a command first.
+//! The hand-over of a lock runs no policy. A waiter that is refused ends its wait by a command first.
 //! `verbs/acquire.rs` of the node tells what happens if a grant comes in between.
 
 use super::{Evaluator, Verdict, input, terms, was_new};
@@ -67,7 +67,7 @@ impl Evaluator {
         &self,
         call: Call,
         allowed: Allowed,
-        count_locks: impl Send,
+        quota_mutexes: impl Send,
     ) -> Result<Attempt, ApiError> {
         let Allowed { acquire, wait, mut terms, catalog_version } = allowed;
         let _waiting = (wait.ms > 0).then(|| GaugeGuard::new(&self.waiting));
@@ -75,11 +75,11 @@ impl Evaluator {
         let may_wait = wait.ms > 0 && self.node.token_of(&acquire).is_none();
         if !may_wait {
             let acquired =
-                self.node.acquire_reviewed(call, acquire, wait, count_locks, &mut ()).await;
+                self.node.acquire_reviewed(call, acquire, wait, quota_mutexes, &mut ()).await;
             return conclude(acquired, &terms);
         }
 
-        let mut waiter = Waiter {
+        let mut reviewer = Reviewer {
             evaluator: self,
             asked: acquire.clone(),
             catalog_version,
@@ -89,10 +89,10 @@ impl Evaluator {
             refusal: None,
         };
         let acquired =
-            self.node.acquire_reviewed(call, acquire, wait, count_locks, &mut waiter).await;
+            self.node.acquire_reviewed(call, acquire, wait, quota_mutexes, &mut reviewer).await;
         // After any other failure, the node does not know that the wait is over.
         let has_ended = matches!(acquired, Err(Failure::WaitTimeout(_) | Failure::Refused(_)));
-        if has_ended && let Some(refusal) = waiter.refusal {
+        if has_ended && let Some(refusal) = reviewer.refusal {
             return Err(refusal.into());
         }
         conclude(acquired, &terms)
@@ -108,7 +108,7 @@ fn conclude(acquired: Result<Granted, Failure>, terms: &Terms) -> Result<Attempt
 }
 
 /// Reviews one waiting request.
-struct Waiter<'a> {
+struct Reviewer<'a> {
     evaluator: &'a Evaluator,
     asked: Acquire,
     /// The newest version that has allowed it.
@@ -121,7 +121,7 @@ struct Waiter<'a> {
     refusal: Option<Box<Problem<'static>>>,
 }
 
-impl WaitReviewer for Waiter<'_> {
+impl WaitReviewer for Reviewer<'_> {
     async fn review_due(&mut self) {
         tokio::select! {
             biased;
@@ -142,11 +142,11 @@ impl WaitReviewer for Waiter<'_> {
     }
 }
 
-impl Waiter<'_> {
+impl Reviewer<'_> {
     async fn evaluate_if_changed(&mut self) -> Verdict {
         let Evaluator { node, policies, .. } = self.evaluator;
         let before = std::mem::replace(&mut self.catalog_version, node.catalog_version());
-        // If the catalog cannot be read now, the next part of the wait is refused.
+        // If the catalog cannot be read now, this part of the wait goes on, and the next is refused.
         let _ = policies.sync().await;
         let chain = policies.engine.chain(self.asked.resource.as_str(), PolicyOperation::Acquire);
         let Some(chain) = chain.filter(|chain| chain.changed_since(before)) else { return Ok(()) };

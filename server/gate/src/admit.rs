@@ -80,7 +80,7 @@ impl<T> Gate<T> {
     }
 
     /// The requests that a domain may have in flight: its share, or all that the others leave free.
-    /// Borrowed requests are not taken back. Their owner exceeds the limit until they are free.
+    /// Room that was lent is not taken back, so its owner exceeds the limit until that room is free.
     pub(crate) fn room(&self, standing: Standing, now: Instant) -> usize {
         let limit = self.limit(self.pace(standing.floods), now);
         let share = limit as f64 * standing.part;

@@ -5,7 +5,7 @@
 //!
 //! | layer | holds |
 //! | --- | --- |
-//! | `verbs`, [`backup`] | the operations of a [`Node`], one per file |
+//! | `verbs`, [`backup`] | the operations of a [`Node`] |
 //! | `node` | the handle, its start, and the checks that verbs share |
 //! | `membership` | bootstrap, and changes of the members and their addresses |
 //! | `leader` | proposals, deadlines, waiters, the command version |

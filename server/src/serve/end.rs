@@ -1,4 +1,4 @@
-//! Why a node ends, its exit code, and the order in which its parts stop.
+//! Why a node ends, and the order in which its parts stop. `leasehold_process::exit` has the codes.
 
 use super::report::{complain, failed};
 use crate::otlp::Exporter;

@@ -8,7 +8,7 @@
 //! | `health` | which locks, clients and domains keep failing |
 //! | `stale` | who has used a grant after its end |
 //! | `attention` | what needs an operator |
-//! | `gate`, `latency` | the state of admission control, and the latency that policies are told |
+//! | `gate`, `for_policies` | the state of admission control, and the latency that policies are told |
 //!
 //! A request is counted once. The leader counts what it answers with 200, operation by operation.
 //! Any other answer is counted by the node that sends it to the client: only that node knows which
@@ -20,10 +20,10 @@
 mod attention;
 mod audited;
 mod figures;
+mod for_policies;
 mod gate;
 mod health;
 mod histogram;
-mod latency;
 mod merge;
 mod recent;
 mod recorder;
@@ -36,7 +36,7 @@ mod strain;
 
 pub use attention::ServerFacts;
 pub use figures::Measure;
-pub use latency::Latency;
+pub use for_policies::LatencyForPolicies;
 pub use refusal::{Cause, Subject};
 pub use stale::StaleFilter;
 

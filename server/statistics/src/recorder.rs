@@ -11,7 +11,7 @@ use super::refusal::{Cause, Subject};
 use super::report::{Question, Report, STEPS_MAX, STEPS_MS};
 use super::ring::Ring;
 use super::strain::Strain;
-use crate::series::{Counted, Operations};
+use crate::series::{Operations, Outcome};
 use leasehold_core::{Owner, ResourceName};
 use leasehold_node::Ending;
 use leasehold_wire::api::{ChangeKind, Concern, Stage, Window};
@@ -96,7 +96,7 @@ impl Recorder {
                 Measure::Wait => {}
             }
         }
-        self.metrics.count(domain, Counted::Served { acquire });
+        self.metrics.count(domain, Outcome::Served { acquire });
         self.count(domain, |tally| {
             tally.requests += 1;
             for (measure, took) in timings {
@@ -108,7 +108,7 @@ impl Recorder {
     /// Counts a refused request.
     pub(crate) fn refused(&self, subject: &Subject, cause: &Cause<'_>) {
         let reason = cause.classify();
-        self.metrics.count(subject.domain(), Counted::Refused(reason.0, &reason.1));
+        self.metrics.count(subject.domain(), Outcome::Refused(reason.0, &reason.1));
         self.health.sent(subject, cause);
         self.count(subject.domain(), |tally| {
             *tally.refused.entry(reason.clone()).or_default() += 1;

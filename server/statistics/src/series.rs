@@ -29,7 +29,7 @@ const IDLE_MS: u64 = 3_600_000;
 
 /// What became of one operation.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Counted<'a> {
+pub(crate) enum Outcome<'a> {
     Served { acquire: Option<Duration> },
     Refused(RefusalKind, &'a str),
 }
@@ -106,7 +106,7 @@ impl Operations {
         })
     }
 
-    pub(crate) fn count(&self, domain: Option<&str>, counted: Counted<'_>) {
+    pub(crate) fn count(&self, domain: Option<&str>, counted: Outcome<'_>) {
         self.all.count(counted);
         let Some(name) = domain.filter(|name| *name != OTHER) else {
             return self.other.count(counted);
@@ -145,15 +145,15 @@ impl Operations {
 }
 
 impl Series {
-    fn count(&self, counted: Counted<'_>) {
+    fn count(&self, counted: Outcome<'_>) {
         match counted {
-            Counted::Served { acquire } => {
+            Outcome::Served { acquire } => {
                 self.outcomes[0].inc();
                 if let Some(took) = acquire {
                     self.acquire.observe(took.as_secs_f64());
                 }
             }
-            Counted::Refused(kind, reason) => {
+            Outcome::Refused(kind, reason) => {
                 self.outcomes[1 + kind as usize].inc();
                 if kind == RefusalKind::Shed
                     && let Some(index) = SHED_REASONS.iter().position(|word| *word == reason)
@@ -216,7 +216,7 @@ mod tests {
         let registry = Registry::new();
         let operations = Operations::new(&registry).expect("new names");
         let series = || registry.gather().iter().map(|it| it.get_metric().len()).sum::<usize>();
-        let count = |name: &str| operations.count(Some(name), Counted::Served { acquire: None });
+        let count = |name: &str| operations.count(Some(name), Outcome::Served { acquire: None });
         let at_start = series();
         count(OTHER);
         (0..DOMAINS_MAX).for_each(|number| count(&number.to_string()));

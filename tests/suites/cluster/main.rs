@@ -1,11 +1,11 @@
 //! Clusters of real processes: what clients see when nodes die, freeze and return.
 
 mod auto_ids;
+mod bootstrap;
 mod client;
 mod copies;
 mod faults;
 mod forwarding;
-mod founding;
 mod health;
 mod job;
 mod kill;

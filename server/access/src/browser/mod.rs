@@ -6,7 +6,8 @@ mod session;
 pub(crate) mod sso;
 
 /// What a browser tells of itself.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
+#[expect(missing_debug_implementations, reason = "it holds cookies")]
 #[non_exhaustive]
 pub struct Browser {
     /// Its cookies, separated by semicolons.

@@ -62,7 +62,7 @@ struct Begun {
 }
 
 /// Where the browser goes on to, with these `Set-Cookie` values.
-#[derive(Debug)]
+#[expect(missing_debug_implementations, reason = "it holds cookies")]
 #[non_exhaustive]
 pub struct Onward {
     /// The address.

@@ -1,9 +1,9 @@
 //! Changes of access. Each is a write to the replicated catalog.
 
-mod credentials;
-mod new_credential;
+mod create_and_revoke;
 mod required_auth;
 mod sign_out;
+mod validate;
 
 use crate::Access;
 use crate::caller::{Basis, Caller, Denied, unauthenticated};

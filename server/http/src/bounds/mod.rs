@@ -1,4 +1,5 @@
-//! The bounds that every node has for itself: on connections, pages, uploads and unread answers.
+//! The bounds that every node has for itself: on connections, pages, exports, uploads and unread
+//! answers.
 //!
 //! The door asks on the head of a request, and again on its body. The leader's log is bounded by
 //! admission control, `leasehold_gate`.

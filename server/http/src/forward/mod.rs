@@ -4,7 +4,7 @@
 //! reported. If the leader is lost, the outcome is unknown: a repeatable request goes to the next
 //! leader, and any other gets `outcome_unknown`.
 //!
-//! Reads and acquires with a request id are repeatable. A request that may have run is never reported
+//! Every read is repeatable, and so is an acquire that has a request id. A request that may have run is never reported
 //! as not run. It is forwarded unchanged, with its age and its trace id, so the leader counts its
 //! validity from the first receipt.
 

@@ -1,5 +1,5 @@
-//! A route: what the door, the handler and the OpenAPI document need to know of one endpoint.
-//! `route_table` declares each of them once.
+//! The type of a route, and the search for the route of a request. The routes themselves are in
+//! `route_table`.
 
 mod about;
 mod find;

@@ -58,6 +58,7 @@ pub struct Restored {
     #[serde(serialize_with = "as_text")]
     pub revision: u64,
     /// How long the node grants nothing after its start, in milliseconds.
+    #[serde(rename = "hold_ms")]
     pub pause_ms: u64,
     /// Grants that were live and have ended.
     pub grants_ended: usize,

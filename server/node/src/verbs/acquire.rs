@@ -2,36 +2,46 @@
 //!
 //! # How a wait ends
 //!
-//! Four things can end a wait: a grant, a time-out, a denial by a policy that was bound meanwhile,
-//! and the client's hang-up. They can all happen at once, because the grant comes from somebody
-//! else's log entry, such as a release. The request cannot stop that entry. So it never answers
-//! from what it has seen alone: it proposes a command of its own, and the order of the log decides.
+//! A grant, a time-out, a denial and the client's hang-up can all come at once. The grant comes from
+//! somebody else's log entry, such as a release, and the request cannot stop that entry. So a request
+//! that has a ticket does not just leave: it proposes a command, and the order of the log decides.
+//!
+//! A denial comes from a *review*: when a binding changes, the policies are evaluated again for
+//! each waiting request.
 //!
 //! 1. The acquire is applied and gets a ticket. The request sleeps in [`Node::sleep_in_queue`].
-//! 2. When it wakes, it looks first for a review that is due, then for a grant, and then at the
-//!    clock. So a grant that has arrived is not taken until changed policies have allowed it, and a
-//!    grant that has arrived beats a time-out. If the request takes a grant here, the wait is over.
+//! 2. When it wakes, it first runs a review that is due, then looks for a resolution from the log,
+//!    and then at the clock. So a denial beats a grant that has arrived, and that grant beats a
+//!    time-out. If the request takes a resolution here, the wait is over. That is a grant, or a
+//!    refusal because the wait was cancelled, its lease has ended or the leader's term is over.
 //! 3. Otherwise the request has a [`WaitEnd`], which does not change from now on: a request that
 //!    has timed out is not reviewed again. It proposes `Leave`, or `Detach` if the ticket keeps its
-//!    place. If the acquire itself has no ticket yet, [`find_ticket`] waits for that first.
+//!    place. If the acquire itself is not applied yet, [`find_ticket`] first waits for that.
 //! 4. If that command is applied **before** a grant, the ticket has left or is detached, and gets
-//!    no grant. Only now does the client hear of the time-out or the denial.
+//!    no grant. Only now does the client hear of the time-out (409) or the denial (403).
 //! 5. If the command is applied **after** a grant, it finds no ticket and is refused with
-//!    `NotWaiting`. The grant is on its way to the request, and the [`WaitEnd`] decides:
+//!    `NotWaiting`. The hub has sent the grant to the request, and the [`WaitEnd`] decides:
 //!    - After a time-out or at a shutdown, the grant wins. The client gets the lock a moment late.
 //!    - After a denial, or if the policies could not be evaluated, the client is refused. The grant
-//!      was never handed out, so it passes on to the next waiter at once. Its token is spent.
+//!      passes on to the next waiter, and its token is spent.
 //! 6. If the command cannot be committed, nobody knows which came first. The client gets a 503, and
 //!    the request ends like one whose client has hung up.
 //!
+//! A grant is *handed out* by [`PendingAcquire::mark_answered`]. Until then it can pass on.
+//!
 //! A hang-up drops the future at any of these steps, and with it the [`PendingAcquire`]. Its `Drop`
-//! and the hub's step for an applied entry both change the request's `Cell`, so whichever comes
-//! second sees what the first has done. A ticket leaves its queue, and a grant that was not handed
-//! out passes on. If the request has an id, both first wait for a repeat during the claim window.
+//! changes the request's `Cell`, and so does the hub when an entry is applied. Whichever comes
+//! second sees what the first has done. A ticket then leaves its queue, and a grant that was not
+//! handed out passes on. If the request has an id, its ticket or grant first stays for the claim
+//! window, in which a repeat can take it over.
 //!
 //! A repeat may attach to the ticket while the first attempt is still ending. Each attachment has a
 //! number, which `Leave`, `Detach` and `PassOn` carry. So a late command of an earlier attempt is
-//! void, and never ends what a newer one has.
+//! void. That attempt is told of its time-out, and ends nothing that the newer one has.
+//!
+//! Two rules protect a client that may have the grant after all. A grant with `claim_ms` never
+//! passes on before that time is over. And a grant for a ticket with several waiting attempts counts
+//! as handed out at once, because none of them knows what the others have answered.
 
 use crate::answer::{ANSWER_WITHIN, Call, Failure, Granted, Validity, Wait, WaitTimeout};
 use crate::leader::hub::cell::Resolution;
@@ -41,7 +51,7 @@ use crate::node::Node;
 use crate::node::predict::fits_after;
 use crate::runtime;
 use crate::verbs::admit::Sent;
-use crate::verbs::pending::{PendingAcquire, Progress};
+use crate::verbs::pending::{Applied, PendingAcquire};
 use leasehold_core::command::{Acquire, LeftHow};
 use leasehold_core::outcome::{Blockers, Outcome, Refusal};
 use leasehold_core::row::Ticket;
@@ -122,7 +132,7 @@ enum Woken {
 
 /// The terms of one wait.
 #[derive(Debug, Clone, Copy)]
-struct Waiting {
+struct WaitTerms {
     call: Call,
     /// The end of `wait_ms`, or the client's deadline if that is earlier.
     until: Instant,
@@ -172,7 +182,7 @@ impl Node {
             Ok(pending) => {
                 let until = call.received + Duration::from_millis(wait.ms);
                 let until = call.deadline.map_or(until, |deadline| deadline.min(until));
-                self.wait_in_queue(pending, Waiting { call, until, keep_place }, reviewer).await
+                self.wait_in_queue(pending, WaitTerms { call, until, keep_place }, reviewer).await
             }
             Err(failure) => Err(failure),
         };
@@ -195,31 +205,31 @@ impl Node {
     async fn wait_in_queue(
         &self,
         mut pending: PendingAcquire<'_>,
-        waiting: Waiting,
+        terms: WaitTerms,
         reviewer: &mut impl WaitReviewer,
     ) -> Result<Granted, Failure> {
         self.batcher().kick();
-        let resolution = match self.sleep_in_queue(&mut pending, waiting, reviewer).await? {
+        let resolution = match self.sleep_in_queue(&mut pending, terms, reviewer).await? {
             Woken::Resolved(resolution) => resolution,
             Woken::Ended(end) => {
-                let resolution = Box::pin(self.commit_end(&mut pending, waiting, end)).await?;
+                let resolution = Box::pin(self.commit_end(&mut pending, terms, end)).await?;
                 let grant_came_first = matches!(resolution, Resolution::Granted(_));
                 if grant_came_first && !end.lets_grant_win() {
-                    pending.pass_on_at_once();
+                    pending.pass_on_without_window();
                     return Err(Failure::Refused(Refusal::NotWaiting));
                 }
                 resolution
             }
         };
         pending.mark_answered();
-        self.finish_acquire(waiting.call, resolution)
+        self.finish_acquire(terms.call, resolution)
     }
 
     /// Steps 1 and 2.
     async fn sleep_in_queue(
         &self,
         pending: &mut PendingAcquire<'_>,
-        waiting: Waiting,
+        terms: WaitTerms,
         reviewer: &mut impl WaitReviewer,
     ) -> Result<Woken, Failure> {
         let shutdown = &self.inner.replica.refusing;
@@ -227,7 +237,7 @@ impl Node {
             tokio::select! {
                 biased;
                 () = reviewer.review_due() => {}
-                in_time = runtime::timeout_at(waiting.until, pending.resolved()) => match in_time {
+                in_time = runtime::timeout_at(terms.until, pending.resolved()) => match in_time {
                     Some(resolution) => return resolution.map(Woken::Resolved),
                     None => break,
                 },
@@ -239,7 +249,7 @@ impl Node {
         }
         let end = if shutdown.is_set() {
             WaitEnd::ShuttingDown
-        } else if waiting.keep_place {
+        } else if terms.keep_place {
             WaitEnd::PartOver
         } else {
             WaitEnd::TimedOut
@@ -249,20 +259,21 @@ impl Node {
 
     /// Steps 3 to 6. Returns the failure that tells of `end`, or what the log has decided before it.
     ///
-    /// A denial returns a time-out too. Only the reviewer has the policy's words to put in its place.
+    /// The node does not know a policy's words. So after a denial this returns `WaitTimeout`, and the
+    /// reviewer puts its own refusal in the place of that.
     async fn commit_end(
         &self,
         pending: &mut PendingAcquire<'_>,
-        waiting: Waiting,
+        terms: WaitTerms,
         end: WaitEnd,
     ) -> Result<Resolution, Failure> {
-        let (ticket, attachment) = match find_ticket(pending, waiting).await? {
-            Progress::Queued { ticket, attachment } => (ticket, attachment),
-            Progress::Resolved(resolution) => return Ok(resolution),
+        let (ticket, attachment) = match find_ticket(pending, terms).await? {
+            Applied::Queued { ticket, attachment } => (ticket, attachment),
+            Applied::Resolved(resolution) => return Ok(resolution),
         };
         let fate = end.ticket_fate(pending.has_request_id);
         // The answer names the ticket's position, which is gone once it has left.
-        let timeout = self.describe_timeout(waiting, ticket, fate);
+        let timeout = self.describe_timeout(terms, ticket, fate);
         let answer = match end {
             WaitEnd::ShuttingDown => Failure::ShuttingDown,
             _ => Failure::WaitTimeout(Box::new(timeout)),
@@ -270,6 +281,7 @@ impl Node {
         match self.end_attachment(ticket, attachment, fate).await {
             // An earlier entry has granted or removed the ticket, and has sent its resolution.
             Ok(Outcome::Refused(Refusal::NotWaiting)) => pending.resolved().await,
+            // It is done, or void because a newer attempt has the ticket.
             Ok(_) => Ok(Resolution::Failed(answer)),
             // These two would tell the client that nothing was done, but its ticket is still queued.
             Err(Failure::NoLeader) => Err(self.hub().failure_at_end()),
@@ -304,7 +316,7 @@ impl Node {
         Ok(outcome)
     }
 
-    fn describe_timeout(&self, waiting: Waiting, id: TicketId, fate: TicketFate) -> WaitTimeout {
+    fn describe_timeout(&self, terms: WaitTerms, id: TicketId, fate: TicketFate) -> WaitTimeout {
         let table = self.table();
         let ticket = table.ticket(id).cloned();
         let position = ticket.as_ref().and_then(|ticket| table.position(ticket)).unwrap_or(1);
@@ -313,11 +325,11 @@ impl Node {
         let view = ticket.and_then(|ticket| table.lock_view(&ticket.resource, Blockers::SHOWN));
         drop(table);
 
-        let received = waiting.call.received;
+        let received = terms.call.received;
         let retry_after = match fate {
             // It must be repeated at once, or it loses that place.
             TicketFate::KeepsPlace => None,
-            TicketFate::Leaves(_) => prediction.map(|it| fits_after(it, waiting.until - received)),
+            TicketFate::Leaves(_) => prediction.map(|it| fits_after(it, terms.until - received)),
         };
         let grants = view.as_ref().map(|view| view.holders.as_slice()).unwrap_or_default();
         WaitTimeout {
@@ -354,16 +366,16 @@ impl Node {
 /// A short wait can end before its own acquire is applied.
 async fn find_ticket(
     pending: &mut PendingAcquire<'_>,
-    waiting: Waiting,
-) -> Result<Progress, Failure> {
-    let Waiting { call, until, .. } = waiting;
-    if let Some(progress) = pending.progress_by(call.give_up_at()).await? {
-        return Ok(progress);
+    terms: WaitTerms,
+) -> Result<Applied, Failure> {
+    let WaitTerms { call, until, .. } = terms;
+    if let Some(applied) = pending.applied_by(call.give_up_at()).await? {
+        return Ok(applied);
     }
     // It has not been proposed, so the client can be told that nothing was done.
     if pending.admission.withdraw() {
         return Err(Failure::DeadlinePassed);
     }
     let give_up_at = until.max(call.received + ANSWER_WITHIN);
-    pending.progress_by(give_up_at).await?.ok_or(Failure::UNKNOWN)
+    pending.applied_by(give_up_at).await?.ok_or(Failure::UNKNOWN)
 }

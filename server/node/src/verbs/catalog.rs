@@ -1,4 +1,4 @@
-//! Reads and writes the replicated catalog.
+//! Reads the replicated catalog, and commits single writes to it. `change_catalog` orders them.
 
 use crate::answer::{AtRevision, Call, Failure};
 use crate::leader::propose::Class;

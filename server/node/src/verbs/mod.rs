@@ -1,4 +1,4 @@
-//! What clients and operators ask of a node: one verb a file.
+//! What clients and operators ask of a node. `admit`, `pending` and `holding` are parts of `acquire`.
 
 pub(crate) mod acquire;
 pub(crate) mod administer;

@@ -22,7 +22,7 @@ pub(crate) struct PendingAcquire<'a> {
 }
 
 /// What the log has made of an acquire.
-pub(super) enum Progress {
+pub(super) enum Applied {
     Queued { ticket: TicketId, attachment: u32 },
     Resolved(Resolution),
 }
@@ -38,19 +38,19 @@ impl PendingAcquire<'_> {
     }
 
     /// Waits until the acquire has a ticket or a resolution. `None` if `deadline` comes first.
-    pub(super) async fn progress_by(
+    pub(super) async fn applied_by(
         &mut self,
         deadline: Instant,
-    ) -> Result<Option<Progress>, Failure> {
+    ) -> Result<Option<Applied>, Failure> {
         loop {
             if let Phase::Queued { ticket, attachment } = self.cell.phase() {
-                return Ok(Some(Progress::Queued { ticket, attachment }));
+                return Ok(Some(Applied::Queued { ticket, attachment }));
             }
             tokio::select! {
                 biased;
                 sent = &mut self.resolution => {
                     let resolution = sent.map_err(|_| Failure::UNKNOWN)?;
-                    return Ok(Some(Progress::Resolved(resolution)));
+                    return Ok(Some(Applied::Resolved(resolution)));
                 }
                 () = self.cell.changed() => {}
                 () = runtime::sleep_until(deadline) => return Ok(None),
@@ -64,8 +64,9 @@ impl PendingAcquire<'_> {
         self.admission.leave();
     }
 
-    /// Ends a grant that was not handed out, without a claim window in which a repeat could take it.
-    pub(super) fn pass_on_at_once(mut self) {
+    /// Gives up a grant that was not handed out, and does not keep it for a repeat.
+    pub(super) fn pass_on_without_window(mut self) {
+        // `drop` treats it like the hang-up of a request that cannot be repeated.
         self.has_request_id = false;
         drop(self);
     }

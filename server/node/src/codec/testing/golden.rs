@@ -64,6 +64,16 @@ fn encode_with(encode: impl Fn(&mut Vec<u8>)) -> Vec<u8> {
     out
 }
 
+/// The file of a release never changes, so it has the names that commands had then.
+fn released_name(name: String) -> String {
+    match name.as_str() {
+        "Bootstrap" => "Found".to_owned(),
+        "RaiseCommandVersion" => "RaiseLevel".to_owned(),
+        "EndGrantPause" => "EndHold".to_owned(),
+        _ => name,
+    }
+}
+
 #[test]
 fn log_entries_keep_their_bytes() {
     let singles = samples::commands().into_iter().map(|command| crate::types::Entry {
@@ -73,7 +83,7 @@ fn log_entries_keep_their_bytes() {
     let entries: Vec<_> = samples::entries().into_iter().chain(singles).collect();
     let name = |entry: &crate::types::Entry| match &entry.payload {
         crate::types::Payload::Normal(batch) if batch.commands.len() == 1 => {
-            first_word(&format!("{:?}", batch.commands[0]))
+            released_name(first_word(&format!("{:?}", batch.commands[0])))
         }
         payload => payload.type_str().to_owned(),
     };

@@ -159,7 +159,7 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         found = log_file::read(dir, Format::Current)?;
     }
     found.contents.vote = marks.vote;
-    // Saved before the log starts, which erases what raised a possible loss.
+    // Saved before the log starts, which erases the signs of a possible loss.
     let unwritten = |cause| io_error(&path(watermark::FILE), "could not write the file", cause);
     let watermark = Watermark::open(dir, marks, &[log::FILE, state::FILE, history::FILE]);
     let watermark = Arc::new(watermark.map_err(unwritten)?);

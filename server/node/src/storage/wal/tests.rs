@@ -102,7 +102,7 @@ fn crash(mut run: Run, before: &[Model], operations: usize, depth: u32, path: &s
         };
         for percent in [None, Some(0), Some(40), Some(90)] {
             let drive = percent.map_or_else(|| moment.kill(), |it| moment.cut_keeping(it, dice));
-            // A kill never costs a possible loss.
+            // A kill never leaves the end of the log uncertain.
             assert!(
                 percent.is_some() || moment.mark == 0 || end(&drive) == Some(End::Mark),
                 "{path} {step}"

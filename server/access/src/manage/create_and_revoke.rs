@@ -1,6 +1,6 @@
 //! Creates, replaces and revokes credentials.
 
-use super::{Changed, new_credential};
+use super::{Changed, validate};
 use crate::caller::{Caller, quoted};
 use crate::credentials::{Credentials, SIGN_OUT_KEYS, Stored};
 use crate::{Access, AccessSettings};
@@ -25,7 +25,7 @@ impl Access {
         self.own_credential(caller)?;
         let reason = from_wire::reason_or_none(wanted.reason.as_deref())?;
         let settings = &self.settings;
-        let (mut stored, mut secret) = new_credential::read(wanted, &settings.issuers, caller)?;
+        let (mut stored, mut secret) = validate::read(wanted, &settings.issuers, caller)?;
         let mut action = "create_credential";
         if let Some(id) = &wanted.replace {
             let names_proof = secret.take().is_none();
@@ -154,7 +154,7 @@ fn replacement(
         )));
     }
     if wanted.principal.is_some() && !old.credential.claims.is_empty() {
-        return Err(new_credential::principal_of_rule().into());
+        return Err(validate::principal_of_rule().into());
     }
     if wanted.scopes.is_empty() && !old.credential.scopes.is_empty() && !wanted.unscoped {
         let scopes = quoted(&old.credential.scopes.join(", "));

@@ -1,6 +1,8 @@
 //! Counts and slows the requests that are denied, and notes those that only the transitional mode
 //! lets in.
 
+pub(crate) mod visitors;
+
 use crate::Access;
 use crate::caller::{Caller, Denied};
 use crate::tls::Channel;

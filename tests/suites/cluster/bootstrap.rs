@@ -1,4 +1,4 @@
-//! Bootstrap a cluster, and refusing nodes that are not members.
+//! Bootstrapping a cluster, and refusing nodes that are not members.
 
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;

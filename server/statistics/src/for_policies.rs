@@ -13,7 +13,7 @@ const REFRESH: Duration = Duration::from_millis(100);
 
 /// The percentiles of the last ten seconds.
 #[expect(missing_debug_implementations, reason = "it holds histograms")]
-pub struct Latency(Mutex<Window>);
+pub struct LatencyForPolicies(Mutex<Window>);
 
 struct Window {
     started: Instant,
@@ -22,7 +22,7 @@ struct Window {
     percentiles: [u64; 2],
 }
 
-impl Latency {
+impl LatencyForPolicies {
     /// Without samples.
     pub fn new(started: Instant) -> Self {
         let seconds = Ring::default();
@@ -56,7 +56,8 @@ mod tests {
     #[test]
     fn percentiles_follow_the_samples_and_decay_without_new_ones() {
         let start = Instant::now();
-        let (latency, at) = (Latency::new(start), |seconds| start + Duration::from_secs(seconds));
+        let (latency, at) =
+            (LatencyForPolicies::new(start), |seconds| start + Duration::from_secs(seconds));
         assert_eq!(latency.percentiles(start), [0, 0]);
         (0..2).for_each(|_| latency.record(Duration::from_micros(66_000), at(0)));
         (0..98).for_each(|_| latency.record(Duration::from_micros(1_000), at(5)));

@@ -11,30 +11,30 @@ use std::sync::{Arc, Weak};
 use tokio::sync::OwnedMutexGuard;
 
 type CountMutex = tokio::sync::Mutex<()>;
-pub(crate) type CountLock = OwnedMutexGuard<()>;
+pub(crate) type QuotaMutexGuard = OwnedMutexGuard<()>;
 
 /// Those who are counted together.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Counted {
+pub(crate) enum QuotaKey {
     Client(Owner),
     Group(u64),
 }
 
 /// The mutexes, by a keyed hash of their names.
 #[derive(Default)]
-pub(crate) struct CountLocks(Mutex<HashMap<u64, Weak<CountMutex>>>);
+pub(crate) struct QuotaMutexes(Mutex<HashMap<u64, Weak<CountMutex>>>);
 
-impl CountLocks {
+impl QuotaMutexes {
     /// Locks the count of each owner. The order is fixed, so two batches cannot deadlock.
-    pub(crate) async fn take(&self, owners: &[impl Hash]) -> Vec<CountLock> {
+    pub(crate) async fn take(&self, owners: &[impl Hash]) -> Vec<QuotaMutexGuard> {
         let mut mutexes: Vec<_> = owners.iter().map(|owner| self.mutex(owner)).collect();
         mutexes.sort_by_key(Arc::as_ptr);
         mutexes.dedup_by(|a, b| Arc::ptr_eq(a, b));
-        let mut count_locks = Vec::with_capacity(mutexes.len());
+        let mut quota_mutexes = Vec::with_capacity(mutexes.len());
         for mutex in mutexes {
-            count_locks.push(mutex.lock_owned().await);
+            quota_mutexes.push(mutex.lock_owned().await);
         }
-        count_locks
+        quota_mutexes
     }
 
     fn mutex(&self, owner: &impl Hash) -> Arc<CountMutex> {
@@ -65,12 +65,12 @@ mod tests {
 
     #[test]
     fn a_locked_count_holds_up_its_own_client_only() {
-        let count_locks = CountLocks::default();
-        let is_free = |n| count_locks.take(&[&owner(n)]).now_or_never().is_some();
+        let quota_mutexes = QuotaMutexes::default();
+        let is_free = |n| quota_mutexes.take(&[&owner(n)]).now_or_never().is_some();
         let taken =
-            count_locks.take(&[&owner(0), &owner(1), &owner(0)]).now_or_never().expect("free");
+            quota_mutexes.take(&[&owner(0), &owner(1), &owner(0)]).now_or_never().expect("free");
         assert!((2..1_000).all(is_free));
-        assert!(count_locks.0.lock().len() < 20, "idle clients are forgotten");
+        assert!(quota_mutexes.0.lock().len() < 20, "idle clients are forgotten");
         assert!(!is_free(0) && !is_free(1));
         drop(taken);
         assert!(is_free(0) && is_free(1));
