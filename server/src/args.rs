@@ -1,7 +1,8 @@
 //! The command line.
 
-use crate::{backup, demo, generate, overview, restore, settings};
+use crate::{overview, settings};
 use clap::{Command, CommandFactory as _, Parser};
+use leasehold_local::{backup, demo, generate, restore};
 
 const AFTER: &str = "\
 Examples:

@@ -6,28 +6,19 @@
 //! | `settings` | the settings of `serve` |
 //! | [`serve`] | starts the parts in order and stops them in reverse |
 //! | `supervision` | reports readiness and liveness to systemd |
-//! | [`demo`] | shows the service at work on a temporary cluster |
 //! | `join` | asks a running cluster to add this node |
-//! | [`generate`] | makes keys, secrets and certificates |
 //! | `token_floor` | derives the token floor from the settings and the storage |
-//! | [`backup`], [`restore`] | the commands that work on a node's files |
-//! | [`policy`] | tries a policy without a node |
 //! | [`logging`] | the log on standard error |
 //! | `platform` | says what `serve` lacks on other systems than Linux |
 //! | `otlp`, `process_metrics` | the export of traces; the release and the resources of the process |
 
 pub mod args;
-pub mod backup;
-pub mod demo;
-pub mod generate;
 mod join;
 pub mod logging;
 mod otlp;
 mod overview;
 mod platform;
-pub mod policy;
 mod process_metrics;
-pub mod restore;
 pub mod serve;
 mod settings;
 mod supervision;

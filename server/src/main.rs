@@ -1,8 +1,9 @@
 //! `leasehold`: a distributed lock service with fencing tokens.
 
 use leasehold_cli::{call, execute, fence_proxy};
+use leasehold_local::{backup, demo, generate, policy, restore};
 use leasehold_process::{exit, log};
-use leasehold_server::{args, backup, demo, generate, logging, policy, restore, serve, usage};
+use leasehold_server::{args, logging, serve, usage};
 use std::process::ExitCode;
 
 #[global_allocator]

@@ -128,8 +128,8 @@ fn plain_cargo_test_covers_every_crate() {
 #[test]
 fn the_suites_link_no_part_of_a_node() {
     let node = "leasehold leasehold-access leasehold-cli leasehold-convert leasehold-core \
-        leasehold-evaluation leasehold-gate leasehold-http leasehold-node leasehold-policy-host \
-        leasehold-statistics leasehold-web";
+        leasehold-evaluation leasehold-gate leasehold-http leasehold-local leasehold-node \
+        leasehold-policy-host leasehold-statistics leasehold-web";
     let linked = ["leasehold-suites", "leasehold-house", "leasehold-harness"];
     for package in packages().iter().filter(|it| linked.iter().any(|name| it["name"] == *name)) {
         for dependency in package["dependencies"].as_array().expect("a list of dependencies") {

@@ -8,10 +8,10 @@ use crate::files::{all, text};
 const RELEASED: &[&str] = &["server/wire", "server/client", "tests"];
 
 /// The crates that call the Rust client.
-const CALLERS: &[&str] = &["server/cli", "server/src", "plugins/fences/proxy"];
+const CALLERS: &[&str] = &["server/cli", "server/local", "server/src", "plugins/fences/proxy"];
 
 /// These turn the error of a released call into the current one, and do nothing else with it.
-const CONVERTERS: &[&str] = &["server/cli/src/failure.rs", "server/src/backup/download.rs"];
+const CONVERTERS: &[&str] = &["server/cli/src/failure.rs", "server/local/src/backup/download.rs"];
 
 /// The methods that take or return an old form, unless `.api()` comes before them.
 const CALLS: &str = "backtest backtest_with_coverage batch binding binding_with_coverage bindings \

@@ -21,7 +21,7 @@ const NEXT: u16 = Command::NEWEST + 1;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if let Some(code) = leasehold_server::policy::compile_if_asked() {
+    if let Some(code) = leasehold_local::policy::compile_if_asked() {
         return code;
     }
     let matches = args::command().get_matches();

@@ -62,7 +62,8 @@ struct BackupArgs {
     mark_saved: bool,
 }
 
-pub(crate) fn command() -> Command {
+/// The arguments of `leasehold backup`.
+pub fn command() -> Command {
     BackupArgs::command().args(service::flags())
 }
 

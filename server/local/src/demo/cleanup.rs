@@ -120,7 +120,8 @@ struct JanitorArgs {
     directory: PathBuf,
 }
 
-pub(crate) fn commands() -> [clap::Command; 2] {
+/// The hidden commands with which the demo cleans up after itself.
+pub fn commands() -> [clap::Command; 2] {
     [clap::Command::new(WATCHDOG).hide(true), JanitorArgs::command()]
 }
 

@@ -121,11 +121,13 @@ struct NewCluster {
     no_wait: bool,
 }
 
-pub(crate) fn restore_command() -> Command {
+/// The arguments of `leasehold restore`.
+pub fn restore_command() -> Command {
     RestoreArgs::command().arg(output::flag())
 }
 
-pub(crate) fn recover_command() -> Command {
+/// The arguments of `leasehold recover`.
+pub fn recover_command() -> Command {
     RecoverArgs::command().arg(output::flag())
 }
 

@@ -61,7 +61,8 @@ struct DemoArgs {
     listen: SocketAddr,
 }
 
-pub(crate) fn command() -> Command {
+/// The arguments of `leasehold demo`.
+pub fn command() -> Command {
     DemoArgs::command()
 }
 

@@ -72,7 +72,8 @@ enum Generate {
     },
 }
 
-pub(crate) fn command() -> Command {
+/// The arguments of `leasehold generate`.
+pub fn command() -> Command {
     Generate::command()
 }
 
