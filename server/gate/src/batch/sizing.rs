@@ -1,4 +1,6 @@
 //! Decides how many commands of each kind the next batch may take.
+//!
+//! The upper bound is [`crate::Settings::batch_max`].
 
 use super::draft::Limits;
 use crate::cost::{COMMANDS_PER_REQUEST, NeighbourClass, Pace};

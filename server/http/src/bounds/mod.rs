@@ -1,8 +1,8 @@
 //! The bounds that every node has for itself: on connections, pages, exports, uploads and unread
 //! answers.
 //!
-//! The door asks on the head of a request, and again on its body. The leader's log is bounded by
-//! admission control, `leasehold_gate`.
+//! The door checks them before it reads a request's body, and again afterwards. The leader's log is
+//! bounded by admission control, `leasehold_gate`.
 
 mod concurrency;
 

@@ -1,8 +1,8 @@
 //! Forwards requests to the leader.
 //!
-//! The node provides the transport. This module decides what is forwarded and how failures are
-//! reported. If the leader is lost, the outcome is unknown: a repeatable request goes to the next
-//! leader, and any other gets `outcome_unknown`.
+//! The door decides which requests are forwarded, and the node provides the transport. This module
+//! decides what is sent again and how failures are reported. If the leader is lost, the outcome is
+//! unknown: a repeatable request goes to the next leader, and any other gets `outcome_unknown`.
 //!
 //! Every read is repeatable, and so is an acquire that has a request id. A request that may have run is never reported
 //! as not run. It is forwarded unchanged, with its age and its trace id, so the leader counts its

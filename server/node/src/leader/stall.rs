@@ -9,7 +9,7 @@ use crate::cluster::replica::Replica;
 use crate::cluster::status::{Round, Survey};
 use crate::codec::{self, Report};
 use crate::leader::leadership::step_down;
-use crate::leader::successor::Successors;
+use crate::leader::relief::Relief;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::status::NetworkStatus;
@@ -43,7 +43,7 @@ pub(crate) struct StallWatch {
 impl StallWatch {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        let mut successors = Successors::default();
+        let mut relief = Relief::default();
         let mut awaited_before = None;
         let mut stalled_ms = 0;
         let mut leads_since = runtime::now();
@@ -74,7 +74,7 @@ impl StallWatch {
                 able = self.idle_quorum(index).await;
                 why = ENTRIES_LOST;
             }
-            if let Some(successor) = successors.choose(&able, runtime::now()) {
+            if let Some(successor) = relief.choose(&able, runtime::now()) {
                 self.resign(successor, why).await;
             }
         }

@@ -1,4 +1,4 @@
-//! Transfers leadership to another voter under load.
+//! Chooses the next leader, and transfers the leadership to it under load.
 //!
 //! The leader pauses its proposals, finishes those in flight, and then triggers the target's
 //! election. Requests that queue meanwhile fail with `NoLeader`, so they are safe to retry.

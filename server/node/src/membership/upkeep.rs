@@ -12,7 +12,7 @@ use crate::cluster::status::Surveyed;
 use crate::codec::{MoveAuthor, Report};
 use crate::config::Timing;
 use crate::leader::propose::Class;
-use crate::leader::successor::Successors;
+use crate::leader::relief::Relief;
 use crate::leader::transfer::Transfer;
 use crate::metrics::Metrics;
 use crate::runtime;
@@ -51,7 +51,7 @@ pub(crate) struct Upkeep {
     /// report.
     short: BTreeSet<u64>,
     near: BTreeSet<u64>,
-    successors: Successors,
+    relief: Relief,
     /// Members whose differing timing was already logged.
     other_timing: BTreeMap<u64, Timing>,
     /// Members whose confirmed move this node has audited, and whose addresses are not stored yet.
@@ -70,7 +70,7 @@ impl Upkeep {
             is_stranger: false,
             short: BTreeSet::new(),
             near: BTreeSet::new(),
-            successors: Successors::default(),
+            relief: Relief::default(),
             other_timing: BTreeMap::new(),
             audited_moves: BTreeSet::new(),
         }
@@ -144,7 +144,7 @@ impl Upkeep {
             (wanted && !status.storage_full && transfer.choose_target(Some(*id)).is_ok())
                 .then_some((*id, status.disk_free_bytes))
         });
-        let Some(to) = self.successors.choose(&able.collect(), runtime::now()) else { return };
+        let Some(to) = self.relief.choose(&able.collect(), runtime::now()) else { return };
         match transfer.run(Some(to)).await {
             Ok(_) => tracing::warn!(
                 to,

@@ -7,7 +7,7 @@
 //! that has a ticket does not just leave: it proposes a command, and the order of the log decides.
 //!
 //! A denial comes from a *review*: when a binding changes, the policies are evaluated again for
-//! each waiting request.
+//! each waiting request. A review that cannot read the changed catalog lets the wait go on.
 //!
 //! 1. The acquire is applied and gets a ticket. The request sleeps in [`Node::sleep_in_queue`].
 //! 2. When it wakes, it first runs a review that is due, then looks for a resolution from the log,
@@ -16,14 +16,16 @@
 //!    refusal because the wait was cancelled, its lease has ended or the leader's term is over.
 //! 3. Otherwise the request has a [`WaitEnd`], which does not change from now on: a request that
 //!    has timed out is not reviewed again. It proposes `Leave`, or `Detach` if the ticket keeps its
-//!    place. If the acquire itself is not applied yet, [`find_ticket`] first waits for that.
+//!    place. If the acquire itself is not applied yet, [`find_ticket`] first waits for that, or
+//!    withdraws an acquire that has not been proposed.
 //! 4. If that command is applied **before** a grant, the ticket has left or is detached, and gets
 //!    no grant. Only now does the client hear of the time-out (409) or the denial (403).
-//! 5. If the command is applied **after** a grant, it finds no ticket and is refused with
-//!    `NotWaiting`. The hub has sent the grant to the request, and the [`WaitEnd`] decides:
+//! 5. If the command is applied **after** a grant or another end of the ticket, it is refused with
+//!    `NotWaiting`. The client is told of that other end. A grant has been sent to the request by
+//!    the hub, and the [`WaitEnd`] decides:
 //!    - After a time-out or at a shutdown, the grant wins. The client gets the lock a moment late.
 //!    - After a denial, or if the policies could not be evaluated, the client is refused. The grant
-//!      passes on to the next waiter, and its token is spent.
+//!      passes on to the next waiter, except as the last paragraph says, and its token is spent.
 //! 6. If the command cannot be committed, nobody knows which came first. The client gets a 503, and
 //!    the request ends like one whose client has hung up.
 //!
@@ -37,11 +39,14 @@
 //!
 //! A repeat may attach to the ticket while the first attempt is still ending. Each attachment has a
 //! number, which `Leave`, `Detach` and `PassOn` carry. So a late command of an earlier attempt is
-//! void. That attempt is told of its time-out, and ends nothing that the newer one has.
+//! void. That attempt is told of its time-out, and ends nothing that the newer one has. If the ticket
+//! has been granted in the meantime, step 5 holds for both attempts.
 //!
-//! Two rules protect a client that may have the grant after all. A grant with `claim_ms` never
-//! passes on before that time is over. And a grant for a ticket with several waiting attempts counts
-//! as handed out at once, because none of them knows what the others have answered.
+//! Two rules protect a client that may have the grant after all. A grant that has reached a request
+//! with `claim_ms` does not pass on before that time is over, and a repeat can take it until then.
+//! And a grant for a ticket with several waiting attempts counts as handed out at once, because
+//! none of them knows what the others have answered. If all of them are denied, that grant stays
+//! until its lease ends.
 
 use crate::answer::{ANSWER_WITHIN, Call, Failure, Granted, Validity, Wait, WaitTimeout};
 use crate::leader::hub::cell::Resolution;
@@ -216,6 +221,7 @@ impl Node {
                 let grant_came_first = matches!(resolution, Resolution::Granted(_));
                 if grant_came_first && !end.lets_grant_win() {
                     pending.pass_on_without_window();
+                    // The reviewer puts its own refusal in the place of this one.
                     return Err(Failure::Refused(Refusal::NotWaiting));
                 }
                 resolution

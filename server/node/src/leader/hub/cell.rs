@@ -22,7 +22,7 @@ pub(crate) enum Phase {
     Queued { ticket: TicketId, attachment: u32 },
     /// Granted but not yet delivered. The grant passes on if the client leaves first.
     Granted(PassOn),
-    /// It was answered.
+    /// It was answered, or its grant went to several attempts. A hang-up ends nothing.
     Over,
     /// The client is gone.
     Abandoned { at: Instant },

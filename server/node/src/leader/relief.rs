@@ -1,4 +1,6 @@
-//! Decides when a leader that cannot serve hands over, and to whom.
+//! Decides when a leader that cannot serve is relieved by a voter that is better off.
+//!
+//! `transfer` carries that out, and chooses the target of any other transfer.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,12 +12,12 @@ const STEADY: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-pub(crate) struct Successors {
+pub(crate) struct Relief {
     since: BTreeMap<u64, Instant>,
     paused_until: Option<Instant>,
 }
 
-impl Successors {
+impl Relief {
     /// Takes the voters that could relieve this node now, each with a score. Returns the one
     /// to hand over to, if it is time.
     pub(crate) fn choose(&mut self, able: &BTreeMap<u64, u64>, now: Instant) -> Option<u64> {
@@ -36,9 +38,9 @@ mod tests {
 
     #[test]
     fn the_voter_with_most_space_takes_over_if_that_lasts_and_not_twice_in_a_row() {
-        let (mut successors, start) = (Successors::default(), crate::runtime::now());
+        let (mut relief, start) = (Relief::default(), crate::runtime::now());
         let mut choose = |seconds, able: &[(u64, u64)]| {
-            successors.choose(&able.iter().copied().collect(), start + Duration::from_secs(seconds))
+            relief.choose(&able.iter().copied().collect(), start + Duration::from_secs(seconds))
         };
         let both = &[(2, 900), (3, 100)];
         assert_eq!(choose(0, both), None);
