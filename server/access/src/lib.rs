@@ -166,7 +166,8 @@ impl Access {
 
     /// The credentials that this node has applied.
     pub(crate) fn credentials(&self) -> Arc<Credentials> {
-        let (version, known) = (self.node.catalog_version(), Arc::clone(&self.credentials.read()));
+        let version = self.node.catalog_version();
+        let known = Arc::clone(&self.credentials.read());
         if known.version >= version {
             return known;
         }

@@ -178,7 +178,8 @@ impl Channel {
         tls: Option<&Reloaded<Tls>>,
     ) -> io::Result<(Stream, Channel)> {
         let Some(tls) = tls else { return Ok((Stream::Plain(socket), Channel::default())) };
-        let (version, files) = (tls.version(), tls.get());
+        let version = tls.version();
+        let files = tls.get();
         let stream = Stream::accept(socket, Arc::clone(&files.config)).await?;
         let chain = stream.tls().and_then(|tls| tls.peer_certificates());
         let certificate = chain.and_then(|chain| ClientCertificate::read(chain, &files, version));

@@ -144,7 +144,8 @@ impl Renewals<'_> {
     }
 
     async fn one(&self, grant: &Grant, ttl_ms: u64, new_ttl_ms: Option<u64>) -> Verdict {
-        let (evaluator, host) = (self.evaluator, &self.evaluator.policies);
+        let evaluator = self.evaluator;
+        let host = &self.evaluator.policies;
         let Some(chain) = host.engine.chain(grant.resource.as_str(), PolicyOperation::Renew) else {
             tokio::task::coop::consume_budget().await;
             return Ok(());

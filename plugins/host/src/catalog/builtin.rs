@@ -46,11 +46,15 @@ impl Catalog {
         name: &str,
         asked: Option<u64>,
     ) -> Option<(StoredVersion, &'static [u8])> {
-        let (ready, file) = BUILTIN.get(name).filter(|_| !self.policies.contains_key(name))?;
+        let is_uploaded = self.policies.contains_key(name);
+        if is_uploaded {
+            return None;
+        }
+        let (builtin, file) = BUILTIN.get(name)?;
         let version = self.retired.last(&format!("{POLICY}{name}")) + 1;
         asked
             .is_none_or(|asked| asked == version)
-            .then(|| (StoredVersion { version, ..ready.clone() }, *file))
+            .then(|| (StoredVersion { version, ..builtin.clone() }, *file))
     }
 }
 

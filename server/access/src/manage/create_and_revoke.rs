@@ -125,7 +125,8 @@ fn check_new<'a>(
     if wanted.principal.is_none()
         && let Some((old, _)) = all.by_id.values().find(|(old, _)| is_namesake(old))
     {
-        let (id, principal) = (&old.id, quoted(&old.principal));
+        let id = &old.id;
+        let principal = quoted(&old.principal);
         return Err(conflict(format!(
             "the credential {id} of another issuer already has the principal {principal}: revoke \
              that credential, or choose another principal"

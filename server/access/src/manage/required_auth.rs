@@ -88,8 +88,10 @@ impl Access {
 
     /// A later change of `--jwt-issuer` must not hand the credentials of release 0.3.0 to another issuer.
     async fn record_first_issuer(&self) -> Result<(), ApiError> {
-        let is_due = self.credentials().needs_first_issuer;
-        let Some(url) = self.settings.jwt_issuer().filter(|_| is_due) else { return Ok(()) };
+        if !self.credentials().needs_first_issuer {
+            return Ok(());
+        }
+        let Some(url) = self.settings.jwt_issuer() else { return Ok(()) };
         let writes = vec![(FIRST_ISSUER_KEY.to_owned(), Some(url.into()))];
         self.change(&Caller::service(), None, |now| {
             Ok(if now.needs_first_issuer { writes } else { Vec::new() })

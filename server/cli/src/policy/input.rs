@@ -19,9 +19,10 @@ const FILE_MAX: u64 = 64 << 20;
 
 /// The policy that `path` names: a file, or else a built-in policy.
 pub fn wasm(path: &Path) -> Result<Vec<u8>, Failure> {
-    let ready =
-        path.to_str().and_then(leasehold_builtin_policies::wasm).filter(|_| !path.is_file());
-    ready.map_or_else(|| bytes(path), |ready| Ok(ready.to_vec()))
+    match path.to_str().and_then(leasehold_builtin_policies::wasm) {
+        Some(builtin) if !path.is_file() => Ok(builtin.to_vec()),
+        _ => bytes(path),
+    }
 }
 
 /// A file, or for `-` standard input, as text without a byte order mark.

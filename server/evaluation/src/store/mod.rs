@@ -210,7 +210,8 @@ impl PolicyStore {
         bytes: Bytes,
     ) -> Result<Result<Arc<Policy>, Rejection>, ApiError> {
         self.node.check_catalog_supported()?;
-        let (host, pass) = (Arc::clone(self), self.uploads.enter().await?);
+        let host = Arc::clone(self);
+        let pass = self.uploads.enter().await?;
         pass.run(move || host.engine.load(&bytes)).await
     }
 
@@ -220,7 +221,8 @@ impl PolicyStore {
         work: impl FnOnce(&Policies) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<AtRevision<T>, ApiError> {
         let revision = self.read().await?.revision;
-        let (host, pass) = (Arc::clone(self), self.tests.enter().await?);
+        let host = Arc::clone(self);
+        let pass = self.tests.enter().await?;
         Ok(AtRevision { value: pass.run(move || work(&host.engine)).await??, revision })
     }
 }

@@ -286,7 +286,8 @@ pub(crate) fn refusal(
     if let Some(cause) = error.internal.take() {
         tracing::error!(%trace, method, path = path(), cause, "request failed");
     }
-    let (status, code) = (error.problem.status, error.problem.code);
+    let status = error.problem.status;
+    let code = error.problem.code;
     // Refusals are routine, so they have their own target, which is off by default.
     tracing::info!(
         target: "leasehold_http::refused",

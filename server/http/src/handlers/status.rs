@@ -24,7 +24,8 @@ pub(crate) async fn stats(app: &App, request: &Request<'_>) -> Answered {
 }
 
 fn to_stats(app: &App, stats: &Stats) -> api::Stats<'static> {
-    let (node, counts) = (&app.node, &stats.counts);
+    let node = &app.node;
+    let counts = &stats.counts;
     api::Stats {
         node_id: node.id(),
         cluster_id: node.cluster().map(|id| id.to_string().into()),

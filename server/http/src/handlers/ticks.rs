@@ -16,7 +16,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         return Ok(Answer::events(stream::empty()));
     }
     let portion = app.teams.take(&app.teams.ticks, &request.caller)?;
-    let (in_flight, node) = (app.bounds.ticks.take()?, app.node.clone());
+    let in_flight = app.bounds.ticks.take()?;
+    let node = app.node.clone();
     let ticks = stream::iter([Duration::ZERO]).chain(stream::repeat(TICK)).then(tokio::time::sleep);
     let events = ticks.map(move |()| {
         let _counted = (&in_flight, &portion);

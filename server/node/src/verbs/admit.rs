@@ -131,6 +131,7 @@ fn is_repeat(table: &LockTable, request: &Acquire) -> bool {
 /// A request of a domain, with the domain's settings.
 pub(crate) fn gate_request<'a>(table: &LockTable, domain: &'a str, call: Call) -> Request<'a> {
     let share = table.domain(domain).map(|settings| settings.limits.share).unwrap_or_default();
-    let (strict, share) = (share.strict, share.weight.unwrap_or(1));
+    let strict = share.strict;
+    let share = share.weight.unwrap_or(1);
     Request { share, strict, deadline: call.deadline, ..Request::of(domain) }
 }
