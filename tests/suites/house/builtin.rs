@@ -9,7 +9,7 @@ fn no_source_is_newer_than_the_builtin_policies() {
     let sources = "find Cargo.lock Cargo.toml wit sdk policies -type f \
         \\( -name '*.rs' -o -name 'Cargo.*' -o -name '*.wit' \\) | LC_ALL=C sort | xargs sha256sum";
     let compared = Command::new("sh")
-        .args(["-c", &format!("{sources} | diff ready/built/sources.sha256 -")])
+        .args(["-c", &format!("{sources} | diff builtin/built/sources.sha256 -")])
         .current_dir(root().join("plugins"))
         .output()
         .expect("a shell");
