@@ -72,7 +72,7 @@ mod tests {
         let all: BTreeMap<_, _> = leasehold_builtin_policies::ALL.map(described).into();
         let text = serde_json::to_string_pretty(&all).expect("JSON") + "\n";
         if std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some_and(|it| it == "1") {
-            let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../ready/built/about.json");
+            let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../builtin/built/about.json");
             return std::fs::write(path, text).expect("it is written");
         }
         assert!(
