@@ -2,6 +2,7 @@
 
 use crate::duration::{Share, duration, share};
 use crate::{args, output, service};
+use clap::builder::ArgPredicate;
 use clap::{Args as _, Command};
 use std::ffi::OsString;
 use std::time::Duration;
@@ -64,7 +65,7 @@ Exit codes are those of CMD (128 + N if signal N killed it), or:
 -E replaces 75 only if another client holds the lock, not if the service is down.
 
 Example for the crontab of several machines, of which only one should run the job:
-  0 3 * * * leasehold exec -r job --wait 0s -E 0 --hold-at-least 1m -- ./job.sh";
+  0 3 * * * leasehold exec -r job -E 0 --hold-at-least 1m -- ./job.sh";
 
 /// `exec` and its hidden parts.
 pub(crate) fn commands() -> [Command; 3] {
@@ -98,8 +99,9 @@ pub(crate) struct Exec {
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10s")]
     pub(crate) ttl: Duration,
     /// How long to wait for the lock; 0s tries once. Unreachable servers are retried for
-    /// another 15s
+    /// another 15s. With --hold-at-least, the default is 0s
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "60s")]
+    #[arg(default_value_if("hold_at_least", ArgPredicate::IsPresent, "0s"))]
     pub(crate) wait: Duration,
     /// Wait silently, and exit with this code (0 to 255) if another client still holds the lock
     #[arg(long, value_name = "CODE", short = 'E')]

@@ -81,3 +81,24 @@ impl ExecOptions {
         self.margin.of(ttl)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn wait_with(flags: &str) -> Duration {
+        let [exec, ..] = crate::exec_args::commands();
+        let line = format!("exec -r job {flags} -- true");
+        let given =
+            exec.try_get_matches_from(line.split_whitespace()).expect("the flags are valid");
+        let flags: Exec = args::parsed(&given).expect("the flags are valid");
+        flags.wait
+    }
+
+    #[test]
+    fn a_scheduled_job_tries_once_unless_it_is_told_to_wait() {
+        assert_eq!(wait_with(""), Duration::from_secs(60));
+        assert_eq!(wait_with("--hold-at-least 1m"), Duration::ZERO);
+        assert_eq!(wait_with("--hold-at-least 1m --wait 60s"), Duration::from_secs(60));
+    }
+}
