@@ -107,6 +107,11 @@ public final class JobLock {
     return true;
   }
 
+  /** The time since the grant, or since the last extension. */
+  synchronized Duration elapsed() {
+    return Duration.ofNanos(System.nanoTime() - startNanos);
+  }
+
   /** The caller releases the grant. */
   synchronized void end() {
     hasEnded = true;

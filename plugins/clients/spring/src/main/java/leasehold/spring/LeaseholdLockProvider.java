@@ -10,7 +10,6 @@ import leasehold.Client;
 import leasehold.Guard;
 import leasehold.LockLostException;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
-import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
@@ -141,8 +140,9 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     @Override
     protected void doUnlock() {
       job.end();
-      Duration rest =
-          Duration.between(ClockProvider.now(), lockConfiguration.getLockAtLeastUntil());
+      // ShedLock counts from before the request. An outage could use that time up, and another
+      // instance that has waited for the service too would run the same tick.
+      Duration rest = lockConfiguration.getLockAtLeastFor().minus(job.elapsed());
       if (rest.toMillis() <= 0 || tryHoldMarker(guard.resource(), rest)) {
         release(guard);
       } else {

@@ -73,6 +73,14 @@ class ProviderTest {
   }
 
   @Test
+  void lockAtLeastForCountsFromTheGrantAlsoAfterALongOutage() {
+    Instant tick = Instant.now().minus(LONG.multipliedBy(2));
+    LockConfiguration configuration = new LockConfiguration(tick, "a", LONG, LONG);
+    provider.lock(configuration).orElseThrow().unlock();
+    assertThat(provider.lock(configuration)).isEmpty();
+  }
+
+  @Test
   void anOutageAtTheMarkerIsAnErrorAndHoldsNothing() {
     fake.refuse("jobs/a#at-least", new UnavailableException("down"));
     assertThatThrownBy(() -> lock("a", LONG, ZERO)).hasCauseInstanceOf(UnavailableException.class);
