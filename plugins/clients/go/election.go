@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/transport"
 )
 
 const (
@@ -81,7 +80,7 @@ func (c *Client) Lead(ctx context.Context, resource string, options LeadOptions,
 func (c *Client) campaign(ctx context.Context, resource string, options Options) (*Guard, error) {
 	for backoff := firstElectionBackoff; ; backoff = min(2*backoff, maxElectionBackoff) {
 		guard, err := c.Acquire(ctx, resource, options)
-		if err == nil || !isTemporary(err) {
+		if err == nil || !c.isTemporary(err) {
 			return guard, err
 		}
 		pause := backoff/2 + rand.N(backoff/2)
@@ -97,12 +96,12 @@ func (c *Client) campaign(ctx context.Context, resource string, options Options)
 	}
 }
 
-func isTemporary(err error) bool {
+func (c *Client) isTemporary(err error) bool {
 	var refusal *Error
 	if errors.As(err, &refusal) && refusal.Code == api.CodeWouldDeadlock {
 		return false
 	}
-	isOutage := errors.Is(err, ErrUnavailable) && !transport.IsLasting(err)
+	isOutage := errors.Is(err, ErrUnavailable) && c.service.IsAddressPlausible()
 	return isOutage || errors.Is(err, ErrNotAcquired)
 }
 

@@ -57,9 +57,8 @@ func TestOnlyLastingErrorsEndAnElection(t *testing.T) {
 	n.next(acquirePath, problem(429, "shed", 0))
 	expect.Is(t, client.Lead(ctx, "a", candidate, fail), io.EOF)
 	expect.Equal(t, n.seen(acquirePath)[1].Metadata["leasehold.election"], "true")
-	n.next(acquirePath, problem(403, "forbidden", 0), answer(404, "not here"))
+	n.next(acquirePath, problem(403, "forbidden", 0))
 	expect.Is(t, client.Lead(ctx, "a", candidate, fail), leasehold.ErrDenied)
-	expect.Is(t, client.Lead(ctx, "a", candidate, fail), leasehold.ErrUnavailable)
 }
 
 func TestAForeignAnswerDoesNotMeanThatNobodyLeads(t *testing.T) {

@@ -269,6 +269,9 @@ impl Client {
         if outcome.as_ref().is_err_and(Failure::leaves_nothing) {
             call.sent.fetch_sub(1, Ordering::Relaxed);
         }
+        if !outcome.as_ref().is_err_and(Failure::is_misconfiguration) {
+            self.inner.servers.note_plausible_address();
+        }
         let was_reset = matches!(outcome, Err(Failure::Unanswered(_)))
             && begun.elapsed() < RESET_WITHIN.min(limit);
         if was_reset && self.inner.servers.excuses_reset(choice) {

@@ -79,7 +79,7 @@ impl Lead {
     ///
     /// # Errors
     /// Only those that last, such as [`Error::Invalid`], [`Error::Denied`], and
-    /// [`Error::Transport`] for a wrong URL or certificate.
+    /// [`Error::Transport`] if the URL or certificate has been wrong from the start.
     pub async fn run<T>(self, mut task: impl AsyncFnMut(&Guard) -> T) -> Result<Option<T>, Error> {
         loop {
             let guard = tokio::select! {
@@ -106,7 +106,7 @@ impl Lead {
         let mut failures = 0_u32;
         loop {
             let error = match self.request.clone().await {
-                Err(error) if !lasts(&error) => error,
+                Err(error) if !self.lasts(&error) => error,
                 outcome => return outcome,
             };
             tracing::debug!(%error, "standing for election again");
@@ -114,15 +114,13 @@ impl Lead {
             sleep(backoff::pause(failures, error.retry_after().min(Some(SHED_PAUSE_MAX)))).await;
         }
     }
-}
 
-fn lasts(error: &Error) -> bool {
-    match error {
-        Error::Invalid(_)
-        | Error::Denied(_)
-        | Error::WouldDeadlock(_)
-        | Error::Transport { .. } => true,
-        other => other.code() == Some(Code::NotFound),
+    fn lasts(&self, error: &Error) -> bool {
+        match error {
+            Error::Invalid(_) | Error::Denied(_) | Error::WouldDeadlock(_) => true,
+            Error::Transport { .. } => !self.client.inner.servers.is_address_plausible(),
+            other => other.code() == Some(Code::NotFound),
+        }
     }
 }
 

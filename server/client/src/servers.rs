@@ -35,6 +35,7 @@ struct Known {
     switches: u64,
     current: usize,
     failing_since: Option<Instant>,
+    is_address_plausible: bool,
     marks: Vec<Mark>,
 }
 
@@ -84,7 +85,13 @@ impl Servers {
         let bases = urls.iter().map(|url| base(url)).collect::<Result<Vec<_>, _>>()?;
         let marks = vec![Mark::default(); bases.len()];
         let asking = bases.iter().map(|_| tokio::sync::Mutex::default()).collect();
-        let known = Mutex::new(Known { switches: 0, current: 0, failing_since: None, marks });
+        let known = Mutex::new(Known {
+            switches: 0,
+            current: 0,
+            failing_since: None,
+            is_address_plausible: false,
+            marks,
+        });
         Ok(Self { bases, known, asking, outage: watch::Sender::new(false) })
     }
 
@@ -126,6 +133,16 @@ impl Servers {
             known.marks[first.server].failed = Some((Instant::now(), Fault::Silent));
         }
         known.choose(winner.server);
+    }
+
+    /// Whether any attempt has ended otherwise than by a lasting failure. A wait is silent, so a
+    /// standby may have reached Leasehold without an answer.
+    pub(crate) fn is_address_plausible(&self) -> bool {
+        self.known.lock().is_address_plausible
+    }
+
+    pub(crate) fn note_plausible_address(&self) {
+        self.known.lock().is_address_plausible = true;
     }
 
     /// Records any response.

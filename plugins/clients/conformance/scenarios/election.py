@@ -8,6 +8,7 @@ from stage import until
 
 METADATA = {"zone": "Zürich 1"}
 ELECTION_MARK = {"leasehold.election": "true"}
+NOT_FOUND = page(404, "<h1>Not Found</h1>")
 # Backoff sends some dozens of requests during the outage, and a busy loop thousands.
 MOST_TRIES_IN_AN_OUTAGE = 200
 
@@ -60,6 +61,30 @@ async def only_a_lasting_error_ends_a_candidacy(s: Scene) -> None:
 
     proxy.next("acquire", problem(429, "shed", retry_after_ms=20))
     proxy.next("acquire", problem(409, "wait_timeout"))
+    client.tell("lead", **s.ask(ttl_ms=HOUR_MS))
+    await client.hear(event="leading")
+
+
+@scenario
+async def a_foreign_answer_ends_a_candidacy_only_at_the_start(s: Scene) -> None:
+    proxy, client = await s.begin()
+    proxy.otherwise = NOT_FOUND
+    client.tell("lead", "misdirected", **s.ask())
+    await client.hear("misdirected", kind="unavailable")
+
+    proxy.otherwise = pass_on
+    await client.ask("leader", "read", resource=s.resource)
+    proxy.next("acquire", NOT_FOUND, times=3)
+    client.tell("lead", **s.ask(ttl_ms=HOUR_MS))
+    await client.hear(event="leading")
+
+
+@scenario
+async def a_standby_outlasts_the_restart_of_a_gateway_in_its_first_wait(s: Scene) -> None:
+    # A wait is silent, so this client has had no answer from Leasehold.
+    proxy, client = await s.begin()
+    proxy.next("acquire", hang_up)
+    proxy.next("acquire", NOT_FOUND, times=3)
     client.tell("lead", **s.ask(ttl_ms=HOUR_MS))
     await client.hear(event="leading")
 
@@ -123,6 +148,6 @@ async def an_error_never_means_that_nobody_leads(s: Scene) -> None:
     proxy.otherwise = problem(403, "forbidden")
     client.tell("leader", resource=s.resource)
     await client.hear(event="failed")
-    proxy.otherwise = page(404, "<h1>Not Found</h1>")
+    proxy.otherwise = NOT_FOUND
     client.tell("leader", resource=s.resource)
     await client.hear(event="failed")

@@ -90,4 +90,6 @@ func (s service) Batch(
 	return results, api.Delivery{SentAt: clock.Now()}, nil
 }
 
+func (service) IsAddressPlausible() bool { return true }
+
 func (service) CloseIdleConnections() {}

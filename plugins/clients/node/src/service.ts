@@ -68,7 +68,7 @@ export interface Service {
   closeIdleConnections?(): void;
 }
 
-/** Those of the Unavailable errors that no retry mends, as with a wrong certificate. */
+/** The Unavailable errors of a client that has met nothing but lasting failures. */
 export const lastingErrors = new WeakSet<Error>();
 
 export function saysGrantHasEnded({ code = "" }: Problem): boolean {

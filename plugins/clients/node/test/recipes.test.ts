@@ -126,9 +126,8 @@ test("only the task and lasting errors end an election", async (t) => {
   assert.deepEqual(node.calls[1]!.body.metadata, { "leasehold.election": "true" });
   const own = new Unavailable("the task's own");
   await assert.rejects(lead(() => Promise.reject(own)), own);
-  node.next("acquire-lock", answer(403, problem("forbidden")), answer(404, "not here"));
+  node.next("acquire-lock", answer(403, problem("forbidden")));
   await assert.rejects(lead(), Denied);
-  await assert.rejects(lead(), Unavailable);
 });
 
 test("a foreign answer does not mean that nobody leads", async (t) => {

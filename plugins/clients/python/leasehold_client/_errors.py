@@ -39,7 +39,7 @@ class Unavailable(LeaseholdError):
 
 
 class Misconfigured(Unavailable):
-    """Every server fails in a way that lasts, such as with a bad certificate."""
+    """The client has met nothing but lasting failures, such as a bad certificate."""
 
 
 class LockLost(LeaseholdError):

@@ -81,6 +81,9 @@ class Transport:
         self._current = self._servers[0]
         self._credential = settings.credential
         self._process = process
+        # Whether any attempt has ended otherwise than by a lasting failure. A wait is silent, so
+        # a standby may have reached Leasehold without an answer.
+        self._is_address_plausible = False
 
     def now(self) -> Instant:
         return now()
@@ -107,12 +110,13 @@ class Transport:
                 hopeless.add(server)
             else:
                 hopeless.discard(server)
+                self._is_address_plausible = True
             pause = 0.0
             if self._current is server or failures % count == 0:
                 pause = failure.retry_after + self._process.random.uniform(0, BACKOFF * growth)
             if len(hopeless) == count or boot() + pause >= call.deadline:
                 message = f"no server could serve the request: {failure}"
-                kind = Misconfigured if len(hopeless) == count else Unavailable
+                kind = Unavailable if self._is_address_plausible else Misconfigured
                 raise kind(message, failure.problem) from failure.__cause__
             log.debug("retrying %s in %.3f s: %r", request.path, pause, str(failure))
             yield from call.sleep_until(boot() + pause)
@@ -238,6 +242,7 @@ class Transport:
 
     def _note_answer(self, server: Server, response: Response) -> None:
         server.note_success()
+        self._is_address_plausible = True
         # A node that has forwarded the request does not lead.
         if "leasehold-leader" in response.headers:
             self._move_on_from(server)

@@ -24,6 +24,9 @@ type Service interface {
 	Holders(ctx context.Context, resource string, deadline time.Time) ([]LockHolder, error)
 	// Batch makes one attempt, and returns a result for each operation.
 	Batch(ctx context.Context, batch Batch, timeout time.Duration) ([]Result, Delivery, error)
+	// IsAddressPlausible reports whether any attempt has ended otherwise than by a lasting failure.
+	// A wait is silent, so a standby may have reached Leasehold without an answer.
+	IsAddressPlausible() bool
 	CloseIdleConnections()
 }
 

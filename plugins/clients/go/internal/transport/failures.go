@@ -31,8 +31,8 @@ func (e *foreignError) Error() string {
 	return fmt.Sprintf("the answer (HTTP %d) is not from Leasehold", e.status)
 }
 
-// IsLasting reports whether a failure points to a wrong configuration, which no retry mends.
-func IsLasting(err error) bool {
+// isLasting reports whether a failure points to a wrong configuration, which no retry mends.
+func isLasting(err error) bool {
 	if errors.Is(err, pool.ErrProxyLogin) {
 		return true
 	}

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
@@ -49,6 +50,8 @@ type Transport struct {
 	credential *Credential
 	log        func() *slog.Logger
 
+	isAddressPlausible atomic.Bool
+
 	mu      sync.Mutex
 	current int
 	// failedAt has the time of each server's last failure.
@@ -79,6 +82,9 @@ func (t *Transport) CloseIdleConnections() {
 	}
 }
 
+// IsAddressPlausible implements [api.Service].
+func (t *Transport) IsAddressPlausible() bool { return t.isAddressPlausible.Load() }
+
 // retry repeats a call until it is answered, cannot succeed, or the deadline is reached.
 func (t *Transport) retry(ctx context.Context, c *call, deadline time.Time) error {
 	hopeless := map[*server]bool{}
@@ -93,7 +99,7 @@ func (t *Transport) retry(ctx context.Context, c *call, deadline time.Time) erro
 		if problem, ok := api.AsProblem(err); ok && !t.isWorthRetrying(problem, credential) {
 			return err
 		}
-		if IsLasting(err) {
+		if isLasting(err) {
 			hopeless[server] = true
 		} else {
 			delete(hopeless, server)
@@ -141,6 +147,9 @@ func (t *Transport) attempt(
 	if err != nil && ctx.Err() != nil {
 		// The caller has given up, which says nothing about the server.
 		return err
+	}
+	if !isLasting(err) {
+		t.isAddressPlausible.Store(true)
 	}
 	if isServerFailure(err) {
 		t.moveOn(s, true)

@@ -68,6 +68,11 @@ export class Transport {
   readonly #failover: Failover;
   readonly #credential: Credential;
   readonly #log: Logger;
+  /**
+   * Whether any attempt has ended otherwise than by a lasting failure. A wait is silent, so a
+   * standby may have reached Leasehold without an answer.
+   */
+  #isAddressPlausible = false;
 
   constructor(servers: readonly Server[], credential: Credential, log: Logger) {
     this.#failover = new Failover(servers, log);
@@ -93,7 +98,9 @@ export class Transport {
         const advisedMs = failure.problem.retry_after_ms ?? 0;
         const pauseMs = isNextUntried ? 0 : advisedMs + Math.random() * BACKOFF_MS * factor;
         if (hopeless.size === count || steadyNow() + pauseMs >= call.deadline) {
-          throw unavailable(`no server could serve the request: ${server.url}`, failure);
+          const error = unavailable(`no server could serve the request: ${server.url}`, failure);
+          if (!this.#isAddressPlausible) lastingErrors.add(error);
+          throw error;
         }
         this.#log.debug(`retry in ${Math.round(pauseMs)} ms: ${server.url}: ${failure.message}`);
         await sleep(pauseMs, call.signal);
@@ -141,6 +148,7 @@ export class Transport {
       const response = await exchange.response;
       if (response.status === 407) call.onNotForwarded?.();
       const answer = readAnswer(request, response, correlationId, sent);
+      this.#isAddressPlausible = true;
       const nodeFailure = nodeFailureIn(request, answer);
       const isForwarded = "leasehold-leader" in response.headers;
       if (nodeFailure) this.#avoid(server, exchange, detailOf(nodeFailure));
@@ -148,6 +156,7 @@ export class Transport {
       return answer;
     } catch (failure) {
       if (!(failure instanceof AttemptFailure)) throw failure;
+      if (failure.kind !== "lasting") this.#isAddressPlausible = true;
       if (failure.kind === "stale" && attempt.mayRedial) {
         this.#log.debug(`retry on a new connection: ${server.url}: ${failure.message}`);
         server.closeIdleConnections();
@@ -195,7 +204,5 @@ function nodeFailureIn<T>(request: ApiRequest<T>, answer: Answer<T>): Problem | 
 
 function unavailable(context: string, failure: AttemptFailure): Unavailable {
   const cause = failure.cause ?? failure;
-  const error = new Unavailable(`${context}: ${failure.message}`, failure.problem, { cause });
-  if (failure.kind === "lasting") lastingErrors.add(error);
-  return error;
+  return new Unavailable(`${context}: ${failure.message}`, failure.problem, { cause });
 }

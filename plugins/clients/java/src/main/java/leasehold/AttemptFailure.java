@@ -68,11 +68,11 @@ final class AttemptFailure extends RuntimeException {
     return problem.retryAfterMs();
   }
 
-  UnavailableException toUnavailable(boolean isLastingEverywhere) {
+  UnavailableException toUnavailable(boolean isMisconfigured) {
     return new UnavailableException(
         "no server could serve the request: " + getMessage(),
         problem,
         getCause(),
-        isLastingEverywhere);
+        isMisconfigured);
   }
 }

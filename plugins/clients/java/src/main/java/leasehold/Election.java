@@ -54,7 +54,8 @@ public final class Election {
    * @return the task's result, or empty if that is null or the client is closed
    * @throws DeniedException if a policy or the credential refuses it
    * @throws NotAcquiredException if the wait would deadlock with a lock of the caller
-   * @throws UnavailableException if every server has a bad certificate, or is not Leasehold
+   * @throws UnavailableException if the client has met nothing but bad certificates, or servers
+   *     that are not Leasehold
    */
   public <T, E extends Exception> Optional<T> lead(Task<T, E> task) throws E, InterruptedException {
     return new Campaign<>(session, request.blockingOptions(), task).run();

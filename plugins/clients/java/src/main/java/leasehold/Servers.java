@@ -51,6 +51,7 @@ final class Servers {
         network.loop().log().info(pool.server() + " is back");
       }
       isFailing = false;
+      notePlausibleAddress();
       if (wasForwarded) {
         moveOnFrom(this);
       }
@@ -86,6 +87,7 @@ final class Servers {
   private final Network network;
   private final List<Server> all;
   private Server current;
+  private boolean isAddressPlausible;
 
   Servers(Network network, List<Endpoint> endpoints) {
     this.network = network;
@@ -99,6 +101,18 @@ final class Servers {
 
   int count() {
     return all.size();
+  }
+
+  /**
+   * Whether any attempt has ended otherwise than by a lasting failure. A wait is silent, so a
+   * standby may have reached Leasehold without an answer.
+   */
+  boolean isAddressPlausible() {
+    return isAddressPlausible;
+  }
+
+  void notePlausibleAddress() {
+    isAddressPlausible = true;
   }
 
   void close() {

@@ -151,6 +151,7 @@ final class Transport implements Service {
         failedForGood.add(server);
       } else {
         failedForGood.remove(server);
+        servers.notePlausibleAddress();
       }
       long backoffMs = failure.retryAfterMs() + Millis.random(FIRST_BACKOFF_MS << doublings());
       lastFailure = failure;
@@ -173,7 +174,7 @@ final class Transport implements Service {
       result.completeExceptionally(
           lastFailure == null
               ? new UnavailableException("no server could serve the request in time")
-              : lastFailure.toUnavailable(haveAllFailedForGood()));
+              : lastFailure.toUnavailable(!servers.isAddressPlausible()));
     }
 
     private void end() {

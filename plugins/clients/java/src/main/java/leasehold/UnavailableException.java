@@ -24,7 +24,7 @@ public final class UnavailableException extends LeaseholdException {
     this.isLasting = isLasting;
   }
 
-  /** Whether every server has failed in a way that time does not mend, as by its certificate. */
+  /** Whether the client has met nothing but lasting failures, such as a bad certificate. */
   boolean isLasting() {
     return isLasting;
   }
