@@ -2,7 +2,6 @@
 
 use crate::duration::{Share, duration, share};
 use crate::{args, output, service};
-use clap::builder::ArgPredicate;
 use clap::{Args as _, Command};
 use std::ffi::OsString;
 use std::time::Duration;
@@ -101,7 +100,6 @@ pub(crate) struct Exec {
     /// How long to wait for the lock; 0s tries once. Unreachable servers are retried for
     /// another 15s. With --hold-at-least, the default is 0s
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "60s")]
-    #[arg(default_value_if("hold_at_least", ArgPredicate::IsPresent, "0s"))]
     pub(crate) wait: Duration,
     /// Wait silently, and exit with this code (0 to 255) if another client still holds the lock
     #[arg(long, value_name = "CODE", short = 'E')]

@@ -6,6 +6,7 @@ use crate::exec_args::Exec;
 use crate::failure::Failure;
 use crate::service::Connection;
 use clap::ArgMatches;
+use clap::parser::ValueSource;
 use leasehold_wire::api::Mode;
 use std::ffi::OsString;
 use std::time::Duration;
@@ -53,6 +54,9 @@ impl ExecOptions {
         };
         let connection: Connection = args::parsed(given)?;
         let hold_at_least = flags.hold_at_least.unwrap_or_default();
+        // A machine that waited would run the job again after the hold.
+        let has_default_wait = given.value_source("wait") == Some(ValueSource::DefaultValue);
+        let tries_once = has_default_wait && !hold_at_least.is_zero();
         Ok(Self {
             has_own_credential: connection.credential_file.is_some()
                 || connection.credential_command.is_some(),
@@ -63,7 +67,7 @@ impl ExecOptions {
             mode: flags.sharing.mode()?,
             permits,
             ttl: leasehold_client::renewal::Linger::ttl(ttl, hold_at_least),
-            wait: flags.wait,
+            wait: if tries_once { Duration::ZERO } else { flags.wait },
             metadata: flags.metadata.pairs,
             client_id: flags.client_id,
             conflict_exit_code: flags.conflict_exit_code,
@@ -91,13 +95,13 @@ mod tests {
         let line = format!("exec -r job {flags} -- true");
         let given =
             exec.try_get_matches_from(line.split_whitespace()).expect("the flags are valid");
-        let flags: Exec = args::parsed(&given).expect("the flags are valid");
-        flags.wait
+        ExecOptions::from(&given).expect("the options are valid").wait
     }
 
     #[test]
     fn a_scheduled_job_tries_once_unless_it_is_told_to_wait() {
         assert_eq!(wait_with(""), Duration::from_secs(60));
+        assert_eq!(wait_with("--hold-at-least 0s"), Duration::from_secs(60));
         assert_eq!(wait_with("--hold-at-least 1m"), Duration::ZERO);
         assert_eq!(wait_with("--hold-at-least 1m --wait 60s"), Duration::from_secs(60));
     }
