@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"time"
@@ -84,7 +85,12 @@ func (c *Client) campaign(ctx context.Context, resource string, options Options)
 			return guard, err
 		}
 		pause := backoff/2 + rand.N(backoff/2)
-		c.log().DebugContext(ctx, "leasehold: retrying an election",
+		level := slog.LevelDebug
+		// The warning about the server names only the first failure of an outage.
+		if errors.Is(err, ErrUnavailable) && !c.activity.isClosed() {
+			level = slog.LevelWarn
+		}
+		c.log().Log(ctx, level, "leasehold: standing for election again",
 			"resource", resource, "in", pause, "error", err)
 		select {
 		case <-time.After(pause):

@@ -109,7 +109,12 @@ impl Lead {
                 Err(error) if !self.lasts(&error) => error,
                 outcome => return outcome,
             };
-            tracing::debug!(%error, "standing for election again");
+            // The warning about the server names only the first failure of an outage.
+            if matches!(error, Error::Transport { .. }) {
+                tracing::warn!(%error, "standing for election again");
+            } else {
+                tracing::debug!(%error, "standing for election again");
+            }
             failures = failures.saturating_add(1);
             sleep(backoff::pause(failures, error.retry_after().min(Some(SHED_PAUSE_MAX)))).await;
         }

@@ -81,11 +81,18 @@ async def a_foreign_answer_ends_a_candidacy_only_at_the_start(s: Scene) -> None:
 
 @scenario
 async def a_standby_outlasts_the_restart_of_a_gateway_in_its_first_wait(s: Scene) -> None:
+    def names_the_cause() -> bool:
+        lines = client.log().splitlines()
+        return any("standing for election again" in line and "404" in line for line in lines)
+
     # A wait is silent, so this client has had no answer from Leasehold.
-    proxy, client = await s.begin()
+    proxy = await s.proxy()
+    client = await s.driver(proxy, LOG=1)
     proxy.next("acquire", hang_up)
-    proxy.next("acquire", NOT_FOUND, times=3)
+    proxy.otherwise = NOT_FOUND
     client.tell("lead", **s.ask(ttl_ms=HOUR_MS))
+    await until("the log names the cause", names_the_cause)
+    proxy.otherwise = pass_on
     await client.hear(event="leading")
 
 

@@ -76,7 +76,10 @@ export class Candidate {
       } catch (error) {
         if (this.#signal.aborted || !isTemporary(error)) throw error;
         const pauseMs = Math.round((backoffMs * (1 + Math.random())) / 2);
-        this.#scheduler.log.debug(`retry of an election in ${pauseMs} ms: ${messageOf(error)}`);
+        const message = `standing for election again in ${pauseMs} ms: ${messageOf(error)}`;
+        // The warning about the server names only the first failure of an outage.
+        if (error instanceof Unavailable) this.#scheduler.log.warn(message);
+        else this.#scheduler.log.debug(message);
         await sleep(pauseMs, this.#signal);
       }
     }

@@ -97,7 +97,10 @@ class Candidate:
         jitter = self._runtime.process.random.uniform(0.5, 1)
         pause = min(error.retry_after + jitter * self._backoff, BACKOFF_MAX)
         self._backoff = min(2 * self._backoff, BACKOFF_MAX)
-        log.debug("standing for election again in %.3f s: %r", pause, str(error))
+        # The warning about the server names only the first failure of an outage.
+        is_outage = isinstance(error, Unavailable) and not self._runtime.stopped.is_set
+        write = log.warning if is_outage else log.debug
+        write("standing for election again in %.3f s: %r", pause, str(error))
         yield Wait(boot() + pause, (self._runtime.stopped,))
 
 

@@ -58,7 +58,13 @@ final class Campaign<T, E extends Exception> {
         }
         pauseMs = error.problem().shedPauseMs() + backoffMs / 2 + Millis.random(backoffMs / 2);
         backoffMs = Math.min(2 * backoffMs, BACKOFF_MAX_MS);
-        session.loop().log().debug("the wait to lead " + name() + " ended: " + error.getMessage());
+        String message = "standing for election again for " + name() + ": " + error.getMessage();
+        // The warning about the server names only the first failure of an outage.
+        if (error instanceof UnavailableException && !session.awaitShutdown(0)) {
+          session.loop().log().warn(message);
+        } else {
+          session.loop().log().debug(message);
+        }
       }
     }
     return Optional.empty();
