@@ -8,6 +8,7 @@ from importlib import import_module
 # Those that take longest come first, so that the others run beside them.
 SUBJECTS = [
     "waiting",
+    "leftovers",
     "footprint",
     "validity",
     "connections",
@@ -21,6 +22,7 @@ SUBJECTS = [
     "lifetime",
     "security",
     "logs",
+    "tracing",
     # Its clusters hold needless elections while many drivers start.
     "failover",
     "transfers",

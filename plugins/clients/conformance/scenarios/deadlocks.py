@@ -46,7 +46,9 @@ async def a_lock_inside_itself_is_refused_with_the_reason(s: Scene) -> None:
     client.tell("acquire", "tries", **s.ask(holding=["a"]))
     refusal = await client.hear("tries", kind="not_acquired", code="held", holders=holders)
     assert "reentrant" in refusal["detail"]
-    assert not (await client.ask("once", "job", **s.ask(at_least_ms=0, holding=["a"])))["ran"]
+    for wait_ms in (0, 10_000):
+        job = s.ask(at_least_ms=0, wait_ms=wait_ms, holding=["a"])
+        assert not (await client.ask("once", "job", **job))["ran"]
     assert await s.ends() == ["held"]
 
 

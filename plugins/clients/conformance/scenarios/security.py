@@ -79,6 +79,40 @@ async def bad_certificates_end_even_an_endless_wait(s: Scene) -> None:
 
 
 @scenario
+async def https_to_a_plain_port_ends_even_an_endless_wait(s: Scene) -> None:
+    server = f"https://localhost:{s.node.port}"
+    client = await s.driver(LEASEHOLD_SERVER=server, TIMEOUT_MS=HOUR_MS)
+    client.tell("acquire", **s.ask(wait_ms=HOUR_MS))
+    await until("it gives up", client.has_answered, within=30)
+    assert "http://" in (await client.hear(kind="unavailable"))["detail"]
+
+
+@scenario
+async def a_candidate_outlasts_a_certificate_that_is_wrong_for_a_time(s: Scene) -> None:
+    def has_warned() -> bool:
+        lines = client.log().lower().splitlines()
+        return any("standing for election again" in line and "certif" in line for line in lines)
+
+    impostor = await with_another_name(s)
+    right = await s.tls_proxy()
+    right.otherwise = with_connection_close
+    tunnel = await Tunnel(right.port).start()
+    s.exits.callback(tunnel.server.close)
+    client = await s.driver(
+        LEASEHOLD_SERVER=f"https://localhost:{free_port()}",
+        LEASEHOLD_SERVER_CA=await s.ca(),
+        PROXY=proxy_url(tunnel.port),
+        LOG=1,
+    )
+    await client.ask("leader", "read", resource=s.resource)
+    tunnel.target_port = impostor.port
+    client.tell("lead", **s.ask(ttl_ms=HOUR_MS))
+    await until("the log names the cause", has_warned)
+    tunnel.target_port = right.port
+    await client.hear(event="leading")
+
+
+@scenario
 async def a_forward_proxy_gets_whole_urls_and_its_password(s: Scene) -> None:
     proxy = await s.proxy()
     # Nothing listens there, so only the proxy leads to the node.
