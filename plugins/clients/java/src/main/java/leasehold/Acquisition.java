@@ -243,7 +243,9 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
     // An attempt before a refused one may have been granted.
     boolean mayHaveLeftSomething = isUnanswered ? sends > 0 : sendsOfPart > 1;
     if (mayHaveLeftSomething) {
-      session.cleanUp(this::withdraw).thenAccept(finished::complete);
+      session
+          .cleanUp(options.terms().resource(), this::withdraw, this::withdraw)
+          .thenAccept(finished::complete);
     } else {
       finished.complete(true);
     }

@@ -1,6 +1,5 @@
 package leasehold;
 
-
 import java.time.Duration;
 import java.util.Map;
 import java.util.Objects;
@@ -107,7 +106,7 @@ public final class Guard implements AutoCloseable {
   /**
    * Frees the lock, and throws {@link LockLostException} if it was lost first. A second call does
    * nothing. An interrupt does not stop the release, and stays set. If the service cannot be
-   * reached, the lock ends with its TTL.
+   * reached, the client repeats the release in the background.
    */
   @Override
   public void close() {
@@ -171,12 +170,9 @@ public final class Guard implements AutoCloseable {
     released.whenComplete(
         (done, error) -> {
           if (error != null) {
-            String message =
-                "releasing the lock %s failed, so the lock may stay held until its TTL expires: %s";
-            session
-                .loop()
-                .log()
-                .warn(message.formatted(Json.write(resource()), error.getMessage()));
+            String message = "releasing the lock %s failed, so it may still be held: %s";
+            String warning = message.formatted(Json.write(resource()), error.getMessage());
+            session.loop().log().warn(warning);
           }
         });
     throwIfLost();

@@ -9,9 +9,10 @@ final class Hold {
   final CompletableFuture<Renewal.Loss> lost = new CompletableFuture<>();
 
   /**
-   * Completes when the keeper is done with the grant: with false if it should be free and is not.
+   * Completes when the keeper is done with the grant: with false if it is left to its TTL. A lost
+   * grant gets a new future when it comes back to the keeper for its release.
    */
-  final CompletableFuture<Boolean> freed = new CompletableFuture<>();
+  volatile CompletableFuture<Boolean> freed = new CompletableFuture<>();
 
   Hold(Grant grant, Renewal renewal) {
     this.grant = grant;

@@ -24,6 +24,7 @@ final class Keeper {
 
   private final EventLoop loop;
   private final Service service;
+  private final Leftovers leftovers;
   private final Set<Hold> holds = new HashSet<>();
   private boolean isClosing;
 
@@ -31,8 +32,9 @@ final class Keeper {
   private final List<CompletableFuture<?>> batches = new ArrayList<>();
   private EventLoop.Timer timer;
 
-  Keeper(EventLoop loop, Service service) {
+  Keeper(EventLoop loop, Service service, Leftovers leftovers) {
     this.loop = loop;
+    this.leftovers = leftovers;
     this.service = service;
   }
 
@@ -84,11 +86,12 @@ final class Keeper {
     hold.renewal.keepAtLeast(atLeastMs);
   }
 
-  /**
-   * Releases the grant now or after its at-least time. The future fails if it is left to its TTL.
-   */
+  /** Releases the grant now or after its at-least time. The future fails if that attempt does. */
   synchronized CompletableFuture<Void> endWork(Hold hold) {
     hold.renewal.endWork(service.now());
+    if (holds.add(hold)) {
+      hold.freed = new CompletableFuture<>();
+    }
     publish(List.of(hold));
     if (hold.renewal.state() != Renewal.State.RELEASING) {
       loop.execute(this::tick);
@@ -173,38 +176,67 @@ final class Keeper {
     batch.whenComplete(
         (answer, error) -> {
           if (error == null) {
-            onOutcomes(due, answer.value(), answer.sent());
+            onOutcomes(due, operations, answer.value(), answer.sent());
           } else {
             loop.log().debug("retrying a renewal: " + error.getMessage());
-            onOutcomes(due, Collections.nCopies(due.size(), Operation.Failed.ofBatch(error)), now);
+            Operation.Outcome failed = Operation.Failed.ofBatch(error);
+            onOutcomes(due, operations, Collections.nCopies(due.size(), failed), now);
           }
         });
   }
 
   private synchronized void onOutcomes(
-      List<Hold> batch, List<Operation.Outcome> outcomes, Moment asked) {
+      List<Hold> batch,
+      List<Operation> operations,
+      List<Operation.Outcome> outcomes,
+      Moment asked) {
     Moment now = service.now();
     // One jitter for all keeps them together in the retry.
     double jitter = ThreadLocalRandom.current().nextDouble();
     List<String> warnings = new ArrayList<>();
     for (int index = 0; index < batch.size(); index++) {
       Hold hold = batch.get(index);
-      boolean wasFailing = hold.renewal.isFailing();
-      hold.renewal.onOutcome(outcomes.get(index), asked, now, jitter);
-      if (!wasFailing
-          && hold.renewal.isScheduled()
-          && outcomes.get(index) instanceof Operation.Failed failed) {
-        String what =
-            hold.renewal.isUncertain()
-                ? " is uncertain: a renewal failed, and the lock is lost unless a retry succeeds in"
-                    + " time: "
-                : " was not renewed or released: ";
-        warnings.add(Json.write(hold.grant.resource()) + what + failed.message());
-      }
+      Operation.Outcome outcome = outcomes.get(index);
+      Optional<String> warning =
+          operations.get(index).kind() == Operation.Kind.RELEASE
+              ? onReleaseOutcome(hold, outcome)
+              : onRenewalOutcome(hold, outcome, asked, now, jitter);
+      warning.ifPresent(what -> warnings.add(Json.write(hold.grant.resource()) + what));
     }
     warnOnce(warnings);
     publish(batch);
     loop.execute(this::tick);
+  }
+
+  /** Returns the end of a warning, if it calls for one. */
+  private Optional<String> onRenewalOutcome(
+      Hold hold, Operation.Outcome outcome, Moment asked, Moment now, double jitter) {
+    boolean wasFailing = hold.renewal.isFailing();
+    hold.renewal.onOutcome(outcome, asked, now, jitter);
+    if (wasFailing
+        || !hold.renewal.isScheduled()
+        || !(outcome instanceof Operation.Failed failed)) {
+      return Optional.empty();
+    }
+    String what =
+        hold.renewal.isUncertain()
+            ? " is uncertain: a renewal failed, and the lock is lost unless a retry succeeds in time"
+            : " was not renewed";
+    return Optional.of(what + ": " + failed.message());
+  }
+
+  private Optional<String> onReleaseOutcome(Hold hold, Operation.Outcome outcome) {
+    hold.renewal.onReleased();
+    if (outcome instanceof Operation.Failed failed && !failed.problem().endsGrant()) {
+      forget(hold, repeatRelease(hold.grant));
+      return Optional.of(" is not released yet: " + failed.message());
+    }
+    return Optional.empty();
+  }
+
+  private boolean repeatRelease(Grant grant) {
+    var release = new Request.Release(grant);
+    return leftovers.add(grant.resource(), () -> service.attempt(release, Leftovers.PATIENCE_MS));
   }
 
   private void release(Hold hold, CompletableFuture<Void> released) {
@@ -232,7 +264,7 @@ final class Keeper {
       hold.renewal.onReleaseFailed(problem, service.now());
     }
     boolean isGone = hold.renewal.state() == Renewal.State.ENDED;
-    forget(hold, isGone);
+    forget(hold, isGone || (Leftovers.needsRepeat(error) && repeatRelease(hold.grant)));
     if (holds.isEmpty()) {
       replaceTimer(null);
     }

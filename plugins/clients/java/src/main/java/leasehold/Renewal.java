@@ -22,11 +22,11 @@ final class Renewal {
     OVERDUE,
     /** The work has ended, and the grant is kept until its at-least time. */
     LINGERING,
-    /** The work has ended, and whoever ended it is releasing the grant. */
+    /** The release is under way. */
     RELEASING,
-    /** The grant is left to its TTL. The service may still have it. */
+    /** The grant is not renewed any more. The service may still have it. */
     ABANDONED,
-    /** The service has confirmed that the grant is gone. */
+    /** The grant is gone, or {@link Leftovers} repeats its release. */
     ENDED
   }
 
@@ -101,7 +101,7 @@ final class Renewal {
           State.OVERDUE,
           new Loss("the lock reached its maximum hold time (maxHold)", Problem.NONE, null));
     }
-    if (isScheduled() && validityLeftMs(now) <= 0) {
+    if (isRenewedForWork() && validityLeftMs(now) <= 0) {
       String why =
           lastFailure == null
               ? "no renewal was answered, or the process was paused"
@@ -125,25 +125,23 @@ final class Renewal {
 
   /** The time until {@link #advance} changes the state. */
   long untilChangeMs(Moment now) {
-    return isRenewedForWork()
-        ? Math.min(validityLeftMs(now), holdLeftMs(now))
-        : validityLeftMs(now);
+    return isRenewedForWork() ? Math.min(validityLeftMs(now), holdLeftMs(now)) : Millis.FOR_EVER;
   }
 
   /** The time until an operation is due. */
   long untilOperationMs(Moment now) {
-    if (!isScheduled() || traffic == Traffic.REFUSED) {
+    if (!isScheduled()) {
       return Millis.FOR_EVER;
     }
-    long untilAttemptMs = nextAttemptAfterMs - now.since(sent);
+    long validityLeftMs = validityLeftMs(now);
+    boolean isRenewable = traffic != Traffic.REFUSED && validityLeftMs > 0;
+    long untilRenewalMs = isRenewable ? nextAttemptAfterMs - now.since(sent) : Millis.FOR_EVER;
     if (isRenewedForWork()) {
-      return untilAttemptMs;
+      return untilRenewalMs;
     }
     long untilReleaseMs = untilReleaseMs(now);
-    if (validityLeftMs(now) <= untilReleaseMs) {
-      return untilAttemptMs;
-    }
-    return hasNothingPending() ? untilReleaseMs : Math.max(untilReleaseMs, untilAttemptMs);
+    boolean lastsUntilRelease = validityLeftMs > untilReleaseMs;
+    return lastsUntilRelease ? untilReleaseMs : Math.min(untilRenewalMs, untilReleaseMs);
   }
 
   /** A renewal may go a little early, so that many locks come to share few batches. */
@@ -157,14 +155,16 @@ final class Renewal {
    * one is due then.
    */
   Operation.Kind beginOperation(Moment now) {
+    if (!isRenewedForWork() && untilReleaseMs(now) <= 0) {
+      state = State.RELEASING;
+      return Operation.Kind.RELEASE;
+    }
     traffic = Traffic.IN_FLIGHT;
     nextAttemptAfterMs = now.since(sent) + Math.max(1, ttlMs / 4);
-    return isRenewedForWork() || untilReleaseMs(now) > 0
-        ? Operation.Kind.RENEW
-        : Operation.Kind.RELEASE;
+    return Operation.Kind.RENEW;
   }
 
-  /** The jitter, from 0 to 1, spreads the retries of different clients. */
+  /** Takes the outcome of a renewal. The jitter, from 0 to 1, spreads the retries of clients. */
   void onOutcome(Operation.Outcome outcome, Moment asked, Moment now, double jitter) {
     advance(now);
     if (!isScheduled()) {
@@ -175,8 +175,6 @@ final class Renewal {
       onRenewed(renewed.validForMs() - LEAD_MS, asked, now);
     } else if (outcome instanceof Operation.Failed failed) {
       onFailed(failed, now, jitter);
-    } else {
-      state = State.ENDED;
     }
   }
 
@@ -185,10 +183,8 @@ final class Renewal {
     advance(now);
     hasWorkEnded = true;
     boolean mustStay = atLeastMs > Math.max(0, now.since(began));
-    if (mustStay && isScheduled()) {
-      state = State.LINGERING;
-    } else if (!mustStay && state != State.ENDED) {
-      state = State.RELEASING;
+    if (state != State.ENDED) {
+      state = mustStay ? State.LINGERING : State.RELEASING;
     }
   }
 

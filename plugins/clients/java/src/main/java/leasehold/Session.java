@@ -30,12 +30,13 @@ final class Session {
     void abort(Supplier<RuntimeException> why);
   }
 
-  /** Each needs a connection. What goes beyond ends with the claim window or the TTL. */
+  /** Each needs a connection. What goes beyond waits among the leftovers. */
   private static final int CLEAN_UPS_MAX = 1_024;
 
   private final EventLoop loop;
   private final Workers workers;
   private final Service service;
+  private final Leftovers leftovers;
   private final Keeper keeper;
   private final String clientId;
   private final long timeoutMs;
@@ -54,7 +55,8 @@ final class Session {
     this.service = service;
     this.clientId = clientId;
     this.timeoutMs = timeoutMs;
-    keeper = new Keeper(loop, service);
+    leftovers = new Leftovers(loop);
+    keeper = new Keeper(loop, service, leftovers);
   }
 
   EventLoop loop() {
@@ -104,23 +106,26 @@ final class Session {
     return closing.await(limitMs, TimeUnit.MILLISECONDS);
   }
 
-  /** The future says whether nothing is left in the service. */
-  CompletableFuture<Boolean> cleanUp(Supplier<CompletableFuture<?>> work) {
+  /** Makes the first attempt at a clean-up. The future says false if it is left to a TTL. */
+  CompletableFuture<Boolean> cleanUp(
+      String resource,
+      Supplier<CompletableFuture<?>> first,
+      Supplier<CompletableFuture<?>> repeat) {
     if (!cleanUps.tryAcquire()) {
-      loop.log().debug("an abandoned acquire is not withdrawn: too many clean-ups are running");
-      return CompletableFuture.completedFuture(false);
+      return CompletableFuture.completedFuture(leftovers.add(resource, repeat));
     }
-    return work.get()
+    return first
+        .get()
         .handle(
             (done, error) -> {
               cleanUps.release();
               Throwable cause = Futures.unwrap(error);
-              // A repeat that is refused shows that there was no grant.
-              if (cause == null || cause instanceof NotAcquiredException) {
+              if (Leftovers.showsNoGrant(cause)) {
                 return true;
               }
-              loop.log().warn("withdrawing an abandoned acquire failed: " + cause.getMessage());
-              return false;
+              String message = "withdrawing an abandoned acquire of %s failed: %s";
+              loop.log().warn(message.formatted(Json.write(resource), cause.getMessage()));
+              return Leftovers.needsRepeat(cause) && leftovers.add(resource, repeat);
             });
   }
 
@@ -128,6 +133,7 @@ final class Session {
     CompletableFuture<Boolean> freed = beginShutdown();
     boolean isInTime = Futures.awaitUninterruptibly(freed, limitMs);
     keeper.abandonAll();
+    loop.execute(leftovers::close);
     loop.execute(service::close);
     workers.retire();
     return isInTime && freed.join();
@@ -139,7 +145,9 @@ final class Session {
       List<Call<?>> pending = List.copyOf(calls);
       var cleanedUp = Futures.allTrue(pending.stream().map(Call::finished).toList());
       pending.forEach(call -> call.abort(UnavailableException::closed));
-      shutdown = Futures.allTrue(List.of(keeper.stopAll(), cleanedUp));
+      var ended = Futures.allTrue(List.of(keeper.stopAll(), cleanedUp));
+      var repeated = ended.thenComposeAsync(done -> leftovers.freed(), loop);
+      shutdown = Futures.allTrue(List.of(ended, repeated));
     }
     return shutdown;
   }

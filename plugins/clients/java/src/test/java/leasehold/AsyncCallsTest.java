@@ -44,7 +44,7 @@ class AsyncCallsTest extends WithServer {
     client.lock("a").waitUpTo(ofHours(1)).acquireAsync();
     server.next();
     var freed = onThread(() -> client.close(ofMinutes(1)));
-    server.next().refuse(500, "internal");
+    server.next().refuse(403, "forbidden");
     assertFalse(freed.get());
   }
 

@@ -111,6 +111,15 @@ class RenewalTest {
   }
 
   @Test
+  void aGrantWhoseValidityHasEndedIsStillReleasedAfterAtLeast() {
+    renewal.keepAtLeast(20_000);
+    renewal.endWork(at(10_000));
+    assertEquals(10_000, renewal.untilOperationMs(at(10_000)));
+    renewal.advance(at(20_000));
+    assertEquals(Operation.Kind.RELEASE, renewal.beginOperation(at(20_000)));
+  }
+
+  @Test
   void whileItStopsItIsLostAndStillRenewed() {
     renewal.stopWork();
     answer(RENEWED, 3_000);

@@ -1,0 +1,109 @@
+package leasehold;
+
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
+
+/**
+ * Repeats releases and withdrawals, one at a time, until Leasehold answers or the client is closed.
+ * No clock can tell that a grant is gone, because a restart or a failover gives it its whole TTL
+ * again. Only the event loop uses it.
+ */
+final class Leftovers {
+  /** Bounds the memory of a client that is cut off for long. */
+  static final int ENTRIES_MAX = 10_000;
+
+  /** An attempt waits this long for its answer. */
+  static final long PATIENCE_MS = 2_500;
+
+  /**
+   * After a failure it pauses for one to two times this, so that clients do not return together.
+   */
+  private static final long PAUSE_MS = 500;
+
+  private record Entry(
+      String resource, Supplier<CompletableFuture<?>> attempt, CompletableFuture<Boolean> freed) {}
+
+  private final EventLoop loop;
+  private final Deque<Entry> entries = new ArrayDeque<>();
+  private boolean isClosed;
+
+  Leftovers(EventLoop loop) {
+    this.loop = loop;
+  }
+
+  /** Whether a request that ended so has left the state of its grant open. */
+  static boolean needsRepeat(Throwable error) {
+    return error instanceof UnavailableException
+        || (error instanceof LeaseholdException known && known.code().equals(Problem.SHED));
+  }
+
+  /** Whether a request that ended so shows that the service has no such grant. */
+  static boolean showsNoGrant(Throwable error) {
+    return error == null
+        || (error instanceof NotAcquiredException && !needsRepeat(error))
+        || (error instanceof LeaseholdException known && known.problem().endsGrant());
+  }
+
+  /** Returns false if the grant is left to its TTL instead. */
+  boolean add(String resource, Supplier<CompletableFuture<?>> attempt) {
+    if (isClosed) {
+      return false;
+    }
+    if (entries.size() == ENTRIES_MAX) {
+      String message = "the lock %s is left to its TTL, because %s releases wait to be repeated";
+      loop.log().warn(message.formatted(Json.write(resource), ENTRIES_MAX));
+      return false;
+    }
+    entries.add(new Entry(resource, attempt, new CompletableFuture<>()));
+    if (entries.size() == 1) {
+      pause();
+    }
+    return true;
+  }
+
+  /** Says whether all was freed that is in the queue now. */
+  CompletableFuture<Boolean> freed() {
+    return Futures.allTrue(entries.stream().map(Entry::freed).toList());
+  }
+
+  /** Leaves the rest to their TTL. */
+  void close() {
+    isClosed = true;
+    entries.forEach(entry -> entry.freed().complete(false));
+    entries.clear();
+  }
+
+  private void pause() {
+    loop.schedule(PAUSE_MS + Millis.random(PAUSE_MS), this::tryFirst);
+  }
+
+  private void tryFirst() {
+    if (!isClosed) {
+      CompletableFuture<?> attempt = entries.getFirst().attempt().get();
+      attempt.whenComplete((answer, error) -> onEnded(Futures.unwrap(error)));
+    }
+  }
+
+  private void onEnded(Throwable error) {
+    if (isClosed) {
+      return;
+    }
+    Entry entry = entries.removeFirst();
+    String name = Json.write(entry.resource());
+    boolean isFreed = showsNoGrant(error);
+    if (!isFreed) {
+      loop.log().debug("the lock " + name + " is still not freed: " + error.getMessage());
+    }
+    if (!isFreed && needsRepeat(error)) {
+      entries.addLast(entry);
+      pause();
+      return;
+    }
+    if (!entries.isEmpty()) {
+      loop.execute(this::tryFirst);
+    }
+    entry.freed().complete(isFreed);
+  }
+}
