@@ -1,7 +1,7 @@
 """Locks with fencing tokens from a Leasehold service. Times are seconds or timedeltas."""
 
 from ._client import Client
-from ._errors import Denied, LeaseholdError, LockLost, NotAcquired, Unavailable
+from ._errors import Denied, LeaseholdError, LockLost, NotAcquired, Reentered, Unavailable
 from ._guard import Guard
 from ._lock import Lock
 from ._multi_lock import MultiGuard, MultiLock
@@ -19,6 +19,7 @@ __all__ = [
     "MultiGuard",
     "MultiLock",
     "NotAcquired",
+    "Reentered",
     "Unavailable",
     "is_stale_token",
 ]

@@ -3,13 +3,14 @@
 A context variable alone would blame the innocent: a task inherits it, and a generator leaves it
 behind for whatever its thread does next. So a block counts only in the task that has entered it,
 and only while the frame of its `with` statement is on the stack. Each thread and each greenlet has
-a stack of its own.
+a stack of its own. Only `current_guard`, which blames nobody, also looks at inherited blocks.
 """
 
 import asyncio
 import contextlib
 import inspect
 import sys
+import threading
 from contextvars import ContextVar
 from types import FrameType
 from typing import TYPE_CHECKING
@@ -28,12 +29,11 @@ class Block:
     def __init__(self, guard: "Guard", owner: object) -> None:
         self.guard = guard
         self.owner = owner
-        self.task = current_task()
+        self.runner = _current_runner()
         self.frame = _frame_of_statement(sys._getframe(1))
         _entered.set((*_open_blocks(), self))
 
     def leave(self) -> None:
-        self.task = None
         self.frame = None
         _entered.set(_open_blocks())
 
@@ -43,12 +43,37 @@ def enclosing_guards(owner: object) -> list["Guard"]:
     blocks = [block for block in reversed(_entered.get()) if block.owner is owner]
     if not blocks:
         return []
+    stack = _stack()
+    runner = _current_runner()
+    return [block.guard for block in blocks if block.runner == runner and block.frame in stack]
+
+
+def current_guard(owner: object, resource: str | None) -> "Guard | None":
+    """That of the innermost block, which may be in the task or thread that has started this one."""
+    stack = _stack()
+    runner = _current_runner()
+    for block in reversed(_entered.get()):
+        if block.owner is not owner or resource not in (None, block.guard.resource):
+            continue
+        if block.frame in stack:
+            return block.guard
+        if block.runner != runner:
+            # Work that has outlived its block must not go on with the token of an outer one.
+            return block.guard if block.frame else None
+    return None
+
+
+def _current_runner() -> tuple[int, int]:
+    """The thread or greenlet, and the task. A block that has ended must not keep them alive."""
+    return threading.get_ident(), id(current_task())
+
+
+def _stack() -> set[FrameType]:
     stack = set()
     frame = inspect.currentframe()
     while frame and (frame := frame.f_back):
         stack.add(frame)
-    task = current_task()
-    return [block.guard for block in blocks if block.task is task and block.frame in stack]
+    return stack
 
 
 def _open_blocks() -> tuple[Block, ...]:

@@ -5,14 +5,15 @@ import ssl
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._blocks import enclosing_guards
+from ._blocks import current_guard
 from ._election import Candidate, election_metadata
 from ._errors import NOT_FREE, NotAcquired
 from ._guard import Guard
 from ._lock import Lock
 from ._multi_lock import MultiLock, lock_order
+from ._options import JobOptions, LockAllOptions
 from ._process import Process, current_process
 from ._requests import Leader, LockOptions
 from ._runtime import HOLDING_MAX, Runtime
@@ -30,9 +31,17 @@ from ._steps import run_blocking
 from ._transport import Service, Transport
 from ._worker import run_async
 
+if sys.version_info >= (3, 11):  # noqa: UP036
+    from typing import Unpack
+elif TYPE_CHECKING:
+    from typing_extensions import Unpack
+
 Self = TypeVar("Self", bound="Client")
 T = TypeVar("T")
 
+DEFAULT_TTL = 10
+# A job that would wait for its own caller is not free either.
+JOB_NOT_FREE = (*NOT_FREE, "would_deadlock")
 # The service takes no more.
 PERMITS_MAX = 1024
 # A validity is a little shorter than its TTL, and has to cover `at_least`.
@@ -77,7 +86,7 @@ class Client:
         self,
         resource: str,
         *,
-        ttl: Duration = 10,
+        ttl: Duration = DEFAULT_TTL,
         wait: Duration = 0,
         shared: bool | None = None,
         permits: int | None = None,
@@ -101,7 +110,7 @@ class Client:
         at_least = seconds("at_least", at_least, least=0)
         options = LockOptions(
             resource=resource,
-            ttl=max(seconds("ttl", ttl), at_least * AT_LEAST_MARGIN),
+            ttl=_ttl_covering(ttl, at_least),
             at_least=at_least,
             wait=seconds("wait", wait, least=0),
             shared=bool(shared or permits),
@@ -112,7 +121,7 @@ class Client:
         )
         return Lock(self._runtime, options, _guards(holding))
 
-    def lock_all(self, resources: Iterable[str], **options: Any) -> MultiLock:
+    def lock_all(self, resources: Iterable[str], **options: "Unpack[LockAllOptions]") -> MultiLock:
         """A request for 1 to 16 locks, all or none. Its guard has the guard of each by name.
 
         Takes the options of `lock`, except `permits`. They apply to each lock, and `wait` to all.
@@ -130,7 +139,7 @@ class Client:
         resource: str,
         task: Callable[[Guard], T],
         *,
-        ttl: Duration = 10,
+        ttl: Duration = DEFAULT_TTL,
         metadata: Mapping[str, str] | None = None,
     ) -> T | None:
         """Runs the task whenever this instance leads. It must watch its guard, and end at a loss.
@@ -145,7 +154,7 @@ class Client:
         resource: str,
         task: Callable[[Guard], Awaitable[T]],
         *,
-        ttl: Duration = 10,
+        ttl: Duration = DEFAULT_TTL,
         metadata: Mapping[str, str] | None = None,
     ) -> T | None:
         """Like `lead`. A loss cancels the task."""
@@ -162,7 +171,12 @@ class Client:
         return await self._runtime().leader_async(resource)
 
     def run_if_free(
-        self, resource: str, task: Callable[[Guard], object], *, at_least: Duration, **options: Any
+        self,
+        resource: str,
+        task: Callable[[Guard], object],
+        *,
+        at_least: Duration,
+        **options: "Unpack[JobOptions]",
     ) -> bool:
         """Runs the task unless the lock is held, and returns whether it did.
 
@@ -170,11 +184,12 @@ class Client:
         process dies: the TTL is raised to that. Takes the options of `lock`.
         """
         try:
-            guard = self.lock(resource, at_least=at_least, **options).acquire()
+            guard = self._job_lock(resource, at_least, options).acquire()
         except NotAcquired as error:
-            if error.code in NOT_FREE:
+            if error.code in JOB_NOT_FREE:
                 return False
             raise
+        _keep_at_least(guard, at_least)
         with guard:
             result = task(guard)
             if inspect.isawaitable(result):
@@ -192,15 +207,16 @@ class Client:
         task: Callable[[Guard], Awaitable[object]],
         *,
         at_least: Duration,
-        **options: Any,
+        **options: "Unpack[JobOptions]",
     ) -> bool:
         """Like `run_if_free`. A loss cancels the task."""
         try:
-            guard = await self.lock(resource, at_least=at_least, **options).acquire_async()
+            guard = await self._job_lock(resource, at_least, options).acquire_async()
         except NotAcquired as error:
-            if error.code in NOT_FREE:
+            if error.code in JOB_NOT_FREE:
                 return False
             raise
+        _keep_at_least(guard, at_least)
         async with guard:
             await task(guard)
         return True
@@ -208,11 +224,11 @@ class Client:
     def current_guard(self, resource: str | None = None) -> Guard:
         """The guard of the innermost block or decorated function that the caller is inside.
 
+        That includes the tasks and `to_thread` calls that the block has started, until it ends.
         Inside several locks, `resource` says which is meant.
         """
-        for guard in enclosing_guards(self._runtime().keeper):
-            if resource in (None, guard.resource):
-                return guard
+        if guard := current_guard(self._runtime().keeper, resource):
+            return guard
         lock = "a lock" if resource is None else f"the lock {resource!r}"
         raise RuntimeError(f"this thread or task is not inside {lock} of this client")
 
@@ -247,6 +263,16 @@ class Client:
     async def __aexit__(self, kind: object, error: object, trace: object) -> None:
         await self.shutdown_async()
 
+    def _job_lock(self, resource: str, at_least: Duration, options: JobOptions) -> Lock:
+        """An override of `lock` that was written for release 0.3.0 gets only a raised TTL."""
+        at_least = seconds("at_least", at_least, least=0)
+        owners = [each for each in (self, *type(self).__mro__) if each is not Client]
+        overrides = [vars(each)["lock"] for each in owners if "lock" in vars(each)]
+        if all(map(_takes_at_least, overrides)):
+            return self.lock(resource, at_least=at_least, **options)
+        options["ttl"] = _ttl_covering(options.get("ttl", DEFAULT_TTL), at_least)
+        return self.lock(resource, **options)
+
     def _candidate(
         self, resource: str, ttl: Duration, metadata: Mapping[str, str] | None
     ) -> Candidate:
@@ -263,6 +289,21 @@ class Client:
 
     def _new_service(self, process: Process) -> Service:
         return Transport(self._settings, process)
+
+
+def _ttl_covering(ttl: Duration, at_least: float) -> float:
+    return max(seconds("ttl", ttl), at_least * AT_LEAST_MARGIN)
+
+
+def _takes_at_least(method: Callable[..., Any]) -> bool:
+    parameters = inspect.signature(method).parameters.values()
+    return any(each.name == "at_least" or each.kind is each.VAR_KEYWORD for each in parameters)
+
+
+def _keep_at_least(guard: object, at_least: Duration) -> None:
+    """An override of `lock` may have dropped the option, or made up a guard of its own."""
+    if isinstance(guard, Guard):
+        guard._keep_at_least(seconds("at_least", at_least, least=0))
 
 
 def _check_resource(resource: object) -> None:

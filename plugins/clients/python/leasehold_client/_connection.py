@@ -24,6 +24,8 @@ READ_SIZE = 64 << 10
 SLOW_SEND = 0.004
 STATUS_LINE = re.compile(r"HTTP/1\.([01]) ([0-9]{3})(?: |$)")
 REFUSING_ALERT = re.compile(r"ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")
+# How the versions of OpenSSL word an answer to their greeting that is not TLS.
+NOT_TLS = re.compile("wrong.version.number|packet.length.too.long|record.layer.failure", re.I)
 LENGTH = re.compile("[0-9]{1,15}")
 CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;|$)")
 
@@ -32,11 +34,20 @@ class NetworkError(Exception):
     """The connection is of no more use. An error of the system is its cause."""
 
     @property
-    def is_about_certificate(self) -> bool:
+    def is_lasting(self) -> bool:
         """Whether we have refused the server's certificate, or it has refused ours."""
         if isinstance(self.__cause__, ssl.SSLCertVerificationError):
             return True
         return isinstance(self.__cause__, ssl.SSLError) and bool(REFUSING_ALERT.search(str(self)))
+
+
+class NotTls(NetworkError):
+    def __init__(self) -> None:
+        super().__init__("the server does not speak TLS on this port: use http://, not https://")
+
+    @property
+    def is_lasting(self) -> bool:
+        return True
 
 
 class TimedOut(NetworkError):
@@ -163,7 +174,12 @@ class Connection:
             raise network_error(error) from error
         self._sock = secured
         self._deadline = boot() + timeout
-        yield from self._when_ready(secured.do_handshake)
+        try:
+            yield from self._when_ready(secured.do_handshake)
+        except NetworkError as error:
+            if NOT_TLS.search(str(error)):
+                raise NotTls from error.__cause__
+            raise
 
     def open_tunnel(self, request: bytes, timeout: float) -> Steps[Response]:
         yield from self._send(request, timeout)

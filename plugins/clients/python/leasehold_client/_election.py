@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Generic, TypeVar
 
 from ._clock import boot
-from ._errors import LeaseholdError, LockLost, Misconfigured, NotAcquired, Unavailable
+from ._errors import LeaseholdError, LockLost, NotAcquired, Unavailable
 from ._guard import Guard
 from ._lock import Lock
 from ._log import log
@@ -135,7 +135,9 @@ class Term(Generic[T]):
 
 
 def _is_lasting(error: LeaseholdError) -> bool:
-    return isinstance(error, Misconfigured) or error.code == "would_deadlock"
+    if isinstance(error, Unavailable):
+        return error._is_misconfigured
+    return error.code == "would_deadlock"
 
 
 def _cancellations() -> int:

@@ -37,9 +37,8 @@ class Denied(LeaseholdError):
 class Unavailable(LeaseholdError):
     """No server could serve the call in time, or the client is shut down."""
 
-
-class Misconfigured(Unavailable):
-    """The client has met nothing but lasting failures, such as a bad certificate."""
+    #: Whether the client has met nothing but lasting failures, such as a bad certificate.
+    _is_misconfigured = False
 
 
 class LockLost(LeaseholdError):

@@ -6,7 +6,7 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Literal, TypeVar
+from typing import Any, Literal, TypeVar
 from urllib.parse import quote
 
 from ._blocks import Block, current_task
@@ -159,6 +159,10 @@ class BaseGuard(ABC):
             if loss := hold.renewal.loss:
                 raise LockLost(str(loss), loss.problem) from loss.__cause__
 
+    def _keep_at_least(self, at_least: float) -> None:
+        for hold in self._holds:
+            self._keeper.keep_at_least(hold, at_least)
+
     def _leave_block(self) -> None:
         while self._blocks:
             self._blocks.pop().leave()
@@ -211,8 +215,9 @@ class Guard(BaseGuard):
         #: Give it to the storage before the first read and with every write.
         self.token: int = hold.grant.id.token
         self.shared: bool = hold.grant.shared
-        #: The number of a semaphore's permit, from 0. Other locks have none.
-        self.slot: int | None = hold.grant.slot
+        #: The number of a semaphore's permit, from 0. Other locks have None. With `Any` in the
+        #: place of that, a type checker asks for no test of a permit's slot.
+        self.slot: int | Any = hold.grant.slot
 
     def __repr__(self) -> str:
         return f"<Guard {self.resource!r} token={self.token} {self.state}>"

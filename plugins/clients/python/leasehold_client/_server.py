@@ -89,7 +89,7 @@ class Server:
             if boot() >= ends:
                 break
         # A bad certificate at one address says more than that nothing listens at another.
-        raise max(errors, key=lambda error: error.is_about_certificate)
+        raise max(errors, key=lambda error: error.is_lasting)
 
     def _dial(self, address: Address, call: Call, timeout: float) -> Steps[Connection]:
         connection = Connection(address)

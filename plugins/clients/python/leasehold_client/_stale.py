@@ -1,6 +1,7 @@
 """Recognises a fence's refusal in the errors of database drivers, without importing any."""
 
 import re
+from collections import deque
 
 SQLSTATE = "LH001"
 # redis-py puts the command before an error in a pipeline, and some versions print it as a tuple.
@@ -10,20 +11,37 @@ REDIS_ERROR = re.compile(
     r"(',\))?",
     re.DOTALL,
 )
-# A chain of causes can be a cycle, and no real one is this long.
-CAUSES_MAX = 32
+# A group has an error for each of its tasks, and hardly any has this many.
+ERRORS_MAX = 10_000
 
 
 def is_stale_token(error: BaseException | None) -> bool:
-    """Whether the error, or a cause of it, is `stale_token` from the PostgreSQL or Redis fence."""
-    for _ in range(CAUSES_MAX):
-        if not isinstance(error, BaseException):
-            return False
-        if _is_refusal(error):
+    """Whether the error is `stale_token` from the PostgreSQL or Redis fence.
+
+    Its causes count too, and so do the members of an exception group.
+    """
+    unseen: deque[object] = deque([error])
+    # Causes can form a cycle. The errors are kept, so that no other gets the id of one.
+    seen: dict[int, BaseException] = {}
+    while unseen and len(seen) < ERRORS_MAX:
+        candidate = unseen.popleft()
+        if not isinstance(candidate, BaseException) or id(candidate) in seen:
+            continue
+        if _is_refusal(candidate):
             return True
-        # ORMs keep the driver's error in `orig`.
-        error = error.__cause__ or getattr(error, "orig", None)
+        seen[id(candidate)] = candidate
+        unseen.extend(_errors_behind(candidate))
     return False
+
+
+def _errors_behind(error: BaseException) -> list[object]:
+    # ORMs keep the driver's error in `orig`.
+    behind: list[object] = [error.__cause__, getattr(error, "orig", None)]
+    # Python 3.10 has groups only from a library, so they are known by their shape.
+    members = getattr(error, "exceptions", None)
+    if isinstance(members, tuple | list):
+        behind.extend(members)
+    return behind
 
 
 def _is_refusal(error: BaseException) -> bool:

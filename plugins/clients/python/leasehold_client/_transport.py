@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol, TypeVar
 from ._call import Call
 from ._clock import Instant, boot, now
 from ._connection import Connection, NetworkError, Response, TimedOut
-from ._errors import Json, LeaseholdError, Misconfigured, Unavailable, refusal
+from ._errors import Json, LeaseholdError, Unavailable, refusal
 from ._log import log
 from ._process import Process
 from ._requests import ForeignAnswer, MisdirectedAnswer, Request, read_problem
@@ -116,8 +116,9 @@ class Transport:
                 pause = failure.retry_after + self._process.random.uniform(0, BACKOFF * growth)
             if len(hopeless) == count or boot() + pause >= call.deadline:
                 message = f"no server could serve the request: {failure}"
-                kind = Unavailable if self._is_address_plausible else Misconfigured
-                raise kind(message, failure.problem) from failure.__cause__
+                unavailable = Unavailable(message, failure.problem)
+                unavailable._is_misconfigured = not self._is_address_plausible
+                raise unavailable from failure.__cause__
             log.debug("retrying %s in %.3f s: %r", request.path, pause, str(failure))
             yield from call.sleep_until(boot() + pause)
 
@@ -287,7 +288,7 @@ def _network_failure(server: Server, error: NetworkError) -> ServerFailure:
     if isinstance(error, TunnelRefused):
         return _foreign_failure(server, str(error), error.response)
     message = f"{server}: {error}"
-    return LastingFailure(message) if error.is_about_certificate else ServerFailure(message)
+    return LastingFailure(message) if error.is_lasting else ServerFailure(message)
 
 
 def _foreign_failure(server: Server, why: str, response: Response) -> ServerFailure:

@@ -56,6 +56,7 @@ def test_a_server_that_is_not_leasehold_fails_the_call(
     with pytest.raises(Unavailable, match="is not from Leasehold") as raised:
         client.run_if_free("a", Guard.check, at_least=0)
     assert raised.value.code is None
+    assert raised.type is Unavailable
 
 
 def test_the_next_server_is_tried_first(serve: Callable[..., Scripted]) -> None:
@@ -64,11 +65,12 @@ def test_the_next_server_is_tried_first(serve: Callable[..., Scripted]) -> None:
     assert Client([wrong.url, serve().url]).run_if_free("a", Guard.check, at_least=0)
 
 
-@pytest.mark.parametrize("code", ["would_deadlock", "conflict", "shed"])
-def test_only_held_means_not_free(server: Scripted, client: Client, code: str) -> None:
-    server.script("acquire", problem(409, "held"), problem(409, "wait_timeout"), problem(409, code))
-    assert not client.run_if_free("a", Guard.check, at_least=0)
-    assert not client.run_if_free("a", Guard.check, at_least=0, wait=1)
+@pytest.mark.parametrize("code", ["conflict", "shed"])
+def test_only_a_holder_means_not_free(server: Scripted, client: Client, code: str) -> None:
+    for not_free in ("held", "wait_timeout", "would_deadlock"):
+        server.script("acquire", problem(409, not_free))
+        assert not client.run_if_free("a", Guard.check, at_least=0, wait=1)
+    server.script("acquire", problem(409, code))
     with pytest.raises(NotAcquired):
         client.run_if_free("a", Guard.check, at_least=0)
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from leasehold_client import Client, Guard, Unavailable
 from leasehold_client._connection import Address, Connection
-from scripted import HOUR, PATIENCE, Scripted, due_soon, problem, reply
+from scripted import HOUR, PATIENCE, Scripted, due_soon, http, problem, reply
 
 
 @pytest.fixture
@@ -47,6 +47,21 @@ def test_a_refused_certificate_is_not_retried(
     assert isinstance(raised.value.__cause__, ssl.SSLError)
     # In TLS 1.3 a client learns of its refusal after it has sent, so a clean-up follows.
     assert len(handshakes) <= 2
+
+
+def test_https_to_a_plain_port_is_not_retried() -> None:
+    def answer_in_plain_http() -> None:
+        with listener.accept()[0] as connection:
+            connection.sendall(http(400, "Bad Request"))
+            has_failed.wait(PATIENCE)
+
+    has_failed = threading.Event()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=answer_in_plain_http).start()
+        client = Client(f"https://127.0.0.1:{listener.getsockname()[1]}", timeout=PATIENCE)
+        with pytest.raises(Unavailable, match="use http://"):
+            client.lock("a").acquire()
+        has_failed.set()
 
 
 def test_a_proxy_gets_the_whole_url_and_its_login(server: Scripted, dead_port: int) -> None:

@@ -6,9 +6,10 @@ import contextvars
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
+import leasehold_client
 import pytest
-from leasehold_client import Client, NotAcquired
-from scripted import Scripted, problem
+from leasehold_client import Client, Guard, NotAcquired
+from scripted import HOUR, PATIENCE, Scripted, problem
 
 
 def may_wait(client: Client, shared: bool = False) -> bool:
@@ -94,3 +95,59 @@ def test_only_the_task_of_the_block_is_refused(client: Client) -> None:
     asyncio.run(main())
     with client.lock("a"):
         assert asyncio.run(ask())
+
+
+def test_a_job_inside_its_own_lock_is_not_free(client: Client) -> None:
+    async def main() -> None:
+        async with client.lock("a", ttl=HOUR):
+            assert not client.run_if_free("a", Guard.check, at_least=0, wait=HOUR)
+            assert not await client.run_if_free_async(
+                "a", Guard.release_async, at_least=0, wait=HOUR
+            )
+
+    asyncio.run(main())
+
+
+def test_a_request_inside_itself_raises_an_error_that_can_be_imported(client: Client) -> None:
+    request = client.lock("a", ttl=HOUR)
+    with request, pytest.raises(leasehold_client.Reentered), request:
+        pass
+
+
+def test_what_a_block_starts_has_its_guard(client: Client) -> None:
+    async def ask(resource: str | None = None) -> Guard:
+        return client.current_guard(resource)
+
+    async def main() -> None:
+        async with client.lock("a", ttl=HOUR) as outer, client.lock("b", ttl=HOUR) as inner:
+            assert await asyncio.wait_for(ask(), PATIENCE) is inner
+            assert await asyncio.gather(ask("a"), ask("b")) == [outer, inner]
+            assert await asyncio.to_thread(client.current_guard) is inner
+
+    asyncio.run(main())
+    with client.lock("c", ttl=HOUR) as guard:
+        assert asyncio.run(ask()) is guard
+
+
+def test_a_task_that_outlives_its_block_gets_no_other_guard(client: Client) -> None:
+    async def ask() -> None:
+        assert client.current_guard("a").resource == "a"
+        with pytest.raises(RuntimeError, match="not inside a lock"):
+            client.current_guard()
+
+    async def main() -> None:
+        with client.lock("a", ttl=HOUR):
+            with client.lock("b", ttl=HOUR):
+                late = asyncio.create_task(ask())
+            await late
+
+    asyncio.run(main())
+
+
+def test_the_block_of_a_suspended_generator_is_not_current(client: Client) -> None:
+    def locked() -> Iterator[None]:
+        with client.lock("b", ttl=HOUR):
+            yield
+
+    with client.lock("a", ttl=HOUR) as guard:
+        assert [client.current_guard() for _ in locked()] == [guard]

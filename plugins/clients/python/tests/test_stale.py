@@ -48,3 +48,12 @@ def test_a_cycle_of_causes_ends() -> None:
     error = Exception()
     error.__cause__ = error
     assert not is_stale_token(error)
+
+
+def test_a_refusal_is_found_in_groups() -> None:
+    others = [OSError() for _ in range(1000)]
+    wrapped = error_with(__cause__=OSError(), orig=error_with(sqlstate="LH001"))
+    group = BaseExceptionGroup("outer", [*others, ExceptionGroup("inner", [wrapped])])
+    assert is_stale_token(group)
+    assert is_stale_token(error_with(__cause__=group))
+    assert not is_stale_token(ExceptionGroup("others", others))
