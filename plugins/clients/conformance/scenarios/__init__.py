@@ -13,6 +13,7 @@ SUBJECTS = [
     "validity",
     "connections",
     "dns",
+    "sockets",
     "election",
     "several",
     "semaphores",
