@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +24,10 @@ func TestAnAnswerThatIsNotTheRequestsIsRetriedOnANewConnection(t *testing.T) {
 		"gateway 429": answer(429, `{"code":"held"}`),
 		"gateway 500": answer(500, "<h1>Oops</h1>"),
 		"no leader":   problem(503, "no_leader", 0),
+		"huge": func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Filler", strings.Repeat("x", 5<<20))
+			grant("a", "me", api.Exclusive, 9000, foreignToken)(w, r)
+		},
 		"echo": func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Leasehold-Correlation-Id", "other")
 			grant("a", "me", api.Exclusive, 9000, foreignToken)(w, r)

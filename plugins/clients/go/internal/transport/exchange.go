@@ -17,7 +17,6 @@ import (
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/pool"
 )
 
 const (
@@ -33,6 +32,8 @@ const (
 type trip struct {
 	// peer is nil if no connection was made.
 	peer net.Addr
+	// wasConnecting is set if the exchange has ended before it had a connection.
+	wasConnecting bool
 	// wasStale is set if a connection from the pool turned out to be closed.
 	wasStale bool
 	// wasForwarded is set if the server does not lead.
@@ -62,7 +63,11 @@ func (s *server) exchange(
 	// An earlier start of the validity is safe, and a later one is not.
 	c.delivery.SentAt = clock.Now()
 	header, err := s.roundTrip(request, c.readAnswer)
-	result := trip{peer: connection.peer(), wasForwarded: header.Get("Leasehold-Leader") != ""}
+	result := trip{
+		peer:          connection.peer(),
+		wasConnecting: !connection.mayHaveSent(),
+		wasForwarded:  header.Get("Leasehold-Leader") != "",
+	}
 	if err == nil {
 		return result, nil
 	}
@@ -70,7 +75,7 @@ func (s *server) exchange(
 		c.delivery.InDoubt = c.delivery.InDoubt || problem.Status >= http.StatusInternalServerError
 		return result, problem
 	}
-	mayHaveArrived := connection.mayHaveSent() && !errors.Is(err, pool.ErrProxyLogin)
+	mayHaveArrived := !result.wasConnecting && !errors.Is(err, errProxyLogin)
 	c.delivery.InDoubt = c.delivery.InDoubt || mayHaveArrived
 	result.wasStale = header == nil && connection.wasReused() && ctx.Err() == nil
 	cause := cmp.Or(context.Cause(ctx), err)
@@ -135,16 +140,11 @@ func (s *server) roundTrip(
 		return nil, err
 	}
 	defer func() { _ = response.Body.Close() }()
-	data, err := io.ReadAll(io.LimitReader(response.Body, pool.MaxAnswerBytes))
+	data, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes))
 	if err != nil {
 		return response.Header, fmt.Errorf("reading the answer: %w", err)
 	}
-	err = read(request, response, data)
-	if isServerFailure(err) {
-		// This retires the connection before another request can take it.
-		s.pool.CloseIdleConnections()
-	}
-	return response.Header, err
+	return response.Header, read(request, response, data)
 }
 
 func (c *call) readAnswer(request *http.Request, response *http.Response, data []byte) error {
@@ -154,7 +154,7 @@ func (c *call) readAnswer(request *http.Request, response *http.Response, data [
 		return errMismatch
 	}
 	if response.StatusCode == http.StatusProxyAuthRequired {
-		return pool.ErrProxyLogin
+		return errProxyLogin
 	}
 	if response.StatusCode != http.StatusOK {
 		return decodeFailure(data, response.StatusCode)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/pool"
 )
 
 var (
@@ -19,7 +18,19 @@ var (
 		"check any proxy or cache between the client and the server")
 	// It is not context.DeadlineExceeded, which callers take for their own deadline.
 	errTimeout = errors.New("no answer from the server in time")
+	// It stands for a 407, with which a proxy passes nothing on.
+	errProxyLogin = errors.New("the proxy refuses the login with HTTP 407")
 )
+
+// tunnelError is a proxy's refusal of CONNECT.
+type tunnelError struct {
+	status int
+}
+
+func (e *tunnelError) Error() string {
+	return fmt.Sprintf("the proxy refuses CONNECT with HTTP %d %s",
+		e.status, http.StatusText(e.status))
+}
 
 // foreignError is the answer of something else than Leasehold, such as a gateway. It leaves the
 // body out, which may repeat the credential.
@@ -33,16 +44,16 @@ func (e *foreignError) Error() string {
 
 // isLasting reports whether a failure points to a wrong configuration, which no retry mends.
 func isLasting(err error) bool {
-	if errors.Is(err, pool.ErrProxyLogin) {
+	if errors.Is(err, errProxyLogin) {
 		return true
 	}
 	var foreign *foreignError
 	if errors.As(err, &foreign) {
 		return isLastingStatus(foreign.status)
 	}
-	var tunnel *pool.TunnelError
+	var tunnel *tunnelError
 	if errors.As(err, &tunnel) {
-		return isLastingStatus(tunnel.Status)
+		return isLastingStatus(tunnel.status)
 	}
 	var unverified *tls.CertificateVerificationError
 	return errors.As(err, &unverified) || isCertificateRefused(err)

@@ -2,20 +2,17 @@ package transport
 
 import (
 	"log/slog"
-	"net"
 	"net/http"
 	"net/url"
 	"sync/atomic"
-
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/pool"
 )
 
-// server is one configured URL. It has a pool of its own, which is dropped when it fails.
+// server is one configured URL. It has connections of its own, which are dropped when it fails.
 type server struct {
-	url  string
-	log  func() *slog.Logger
-	pool *pool.Pool
-	// roundTripper is the pool, or what the application has made of it.
+	url         string
+	log         func() *slog.Logger
+	connections *connections
+	// roundTripper is connections, or what the application has made of it.
 	roundTripper http.RoundTripper
 	// prober is nil if there is no other server to turn to.
 	prober    *prober
@@ -23,10 +20,10 @@ type server struct {
 }
 
 func newServer(base *url.URL, config Config) *server {
-	s := &server{url: base.String(), log: config.Log, pool: pool.New(base, config.Proxy, config.TLS)}
-	s.roundTripper = s.pool
+	s := &server{url: base.String(), log: config.Log, connections: newConnections(config)}
+	s.roundTripper = s.connections
 	if config.Wrap != nil {
-		s.roundTripper = config.Wrap(s.pool)
+		s.roundTripper = config.Wrap(s.connections)
 	}
 	if len(config.Servers) > 1 {
 		s.prober = newProber(s)
@@ -36,9 +33,13 @@ func newServer(base *url.URL, config Config) *server {
 
 // noteFailure makes the next attempt dial, because the idle connections may all lead to the same
 // dead machine.
-func (s *server) noteFailure(peer net.Addr, err error) {
-	s.pool.Avoid(peer)
-	s.closeIdleConnections()
+func (s *server) noteFailure(failed trip, err error) {
+	s.connections.dialer.Avoid(failed.peer)
+	// Closing would also end the handshake that is under way. It is left to the next attempt,
+	// because attempts that are shorter than a handshake would otherwise never get a connection.
+	if !failed.wasConnecting {
+		s.closeIdleConnections()
+	}
 	if s.isFailing.CompareAndSwap(false, true) {
 		s.log().Warn("leasehold: requests to a server are failing", "server", s.url, "error", err)
 	}
@@ -51,7 +52,7 @@ func (s *server) noteSuccess() {
 }
 
 func (s *server) closeIdleConnections() {
-	s.pool.CloseIdleConnections()
+	s.connections.CloseIdleConnections()
 	if own, ok := s.roundTripper.(interface{ CloseIdleConnections() }); ok {
 		own.CloseIdleConnections()
 	}

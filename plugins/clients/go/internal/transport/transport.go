@@ -153,7 +153,7 @@ func (t *Transport) attempt(
 	}
 	if isServerFailure(err) {
 		t.moveOn(s, true)
-		s.noteFailure(trip.peer, err)
+		s.noteFailure(trip, err)
 		return err
 	}
 	s.noteSuccess()

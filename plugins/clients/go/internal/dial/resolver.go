@@ -1,7 +1,8 @@
-package pool
+package dial
 
 import (
 	"context"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -12,25 +13,21 @@ const (
 	// A healthy name server answers this soon, so a name that has moved is followed at once.
 	// After that, the last good addresses are used.
 	lookupGrace = 20 * time.Millisecond
-	// It leaves the system's resolver time to turn to its other name servers.
+	// It leaves the system's resolver time to turn to its second name server, which takes 5 s.
+	firstLookupPatience = 7 * time.Second
+	// A lookup goes on so long for later connections, which covers three name servers.
 	lookupTimeout = 30 * time.Second
 )
 
-// resolver remembers the addresses of names, so that slow or failing DNS costs no lock.
+// resolver remembers the addresses of names, which package net does not. That is for the scenario
+// a_lock_outlives_a_failing_and_a_silent_name_server.
 type resolver struct {
-	lookupHost func(ctx context.Context, host string) ([]string, error)
+	// lookup joins a lookup of the same name that is under way.
+	lookup func(ctx context.Context, host string) ([]net.IPAddr, error)
 
 	mu sync.Mutex
 	// known has the last good addresses of each name. Those that have failed are last.
-	known   map[string][]string
-	running map[string]*lookup
-}
-
-type lookup struct {
-	began time.Time
-	done  chan struct{}
-	// err is set before done is closed.
-	err error
+	known map[string][]string
 }
 
 // resolve returns the addresses in the order in which to try them.
@@ -38,21 +35,25 @@ func (r *resolver) resolve(ctx context.Context, host string) ([]string, error) {
 	if _, err := netip.ParseAddr(host); err == nil || host == "" {
 		return []string{host}, nil
 	}
-	lookup := r.startLookup(host)
-	var isSlow <-chan time.Time
+	patience := firstLookupPatience
 	if len(r.addresses(host)) > 0 {
-		isSlow = time.After(lookupGrace - time.Since(lookup.began))
+		patience = lookupGrace
 	}
+	outcome := make(chan error, 1)
+	go func() { outcome <- r.refresh(host) }()
+
+	var err error
 	select {
+	case err = <-outcome:
+	case <-time.After(patience):
+		err = &net.DNSError{Err: "no answer in time", Name: host, IsTimeout: true}
 	case <-ctx.Done():
 		return nil, ctx.Err()
-	case <-isSlow:
-	case <-lookup.done:
-		if len(r.addresses(host)) == 0 {
-			return nil, lookup.err
-		}
 	}
-	return r.addresses(host), nil
+	if addresses := r.addresses(host); len(addresses) > 0 {
+		return addresses, nil
+	}
+	return nil, err
 }
 
 func (r *resolver) addresses(host string) []string {
@@ -61,36 +62,27 @@ func (r *resolver) addresses(host string) []string {
 	return slices.Clone(r.known[host])
 }
 
-// startLookup joins the lookup of that name if one is running.
-func (r *resolver) startLookup(host string) *lookup {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.running[host] == nil {
-		r.running[host] = &lookup{began: time.Now(), done: make(chan struct{})}
-		go r.run(host, r.running[host])
-	}
-	return r.running[host]
-}
-
-func (r *resolver) run(host string, l *lookup) {
-	defer close(l.done)
+func (r *resolver) refresh(host string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	found, err := r.lookupHost(ctx, host)
+	found, err := r.lookup(ctx, host)
+	if err != nil {
+		return err
+	}
+	var addresses []string
+	for _, address := range found {
+		addresses = append(addresses, address.String())
+	}
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.running, host)
-	if err != nil {
-		l.err = err
-		return
-	}
 	// New addresses come first, and the others keep their order.
 	old := r.known[host]
-	slices.SortStableFunc(found, func(a, b string) int {
+	slices.SortStableFunc(addresses, func(a, b string) int {
 		return slices.Index(old, a) - slices.Index(old, b)
 	})
-	r.known[host] = found
+	r.known[host] = addresses
+	return nil
 }
 
 // demote makes an address the last to be tried.

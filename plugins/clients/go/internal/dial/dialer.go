@@ -1,4 +1,6 @@
-package pool
+// Package dial opens the connections of an [net/http.Transport] where [net.Dialer] would cost a
+// lock. Each part names the conformance scenario that fails without it.
+package dial
 
 import (
 	"context"
@@ -10,34 +12,32 @@ import (
 
 const (
 	// It allows for one lost SYN, which is sent again after 1 s.
-	dialTimeout = 2 * time.Second
+	connectTimeout = 2 * time.Second
 	// An address has this head start on the next. It fits into a renewal's attempt at a TTL of 1 s.
 	headStart = 100 * time.Millisecond
 )
 
 // It replaces the error of package net, which passes for the caller's context.DeadlineExceeded.
-var errDialTimeout = errors.New("no connection was made in time")
+var errTimeout = errors.New("no connection was made in time")
 
-// dialer connects to whichever address of a name answers.
-type dialer struct {
+// Dialer connects to whichever address of a name answers.
+type Dialer struct {
 	resolver resolver
 	connect  func(ctx context.Context, network, address string) (net.Conn, error)
 	// latest is the address of the newest connection.
 	latest atomic.Pointer[string]
 }
 
-func newDialer() *dialer {
-	return &dialer{
-		resolver: resolver{
-			lookupHost: net.DefaultResolver.LookupHost,
-			known:      map[string][]string{},
-			running:    map[string]*lookup{},
-		},
-		connect: new(net.Dialer).DialContext,
+// New returns a dialer that knows no address yet.
+func New() *Dialer {
+	return &Dialer{
+		resolver: resolver{lookup: net.DefaultResolver.LookupIPAddr, known: map[string][]string{}},
+		connect:  new(net.Dialer).DialContext,
 	}
 }
 
-func (d *dialer) dial(ctx context.Context, network, target string) (net.Conn, error) {
+// DialContext is like [net.Dialer.DialContext].
+func (d *Dialer) DialContext(ctx context.Context, network, target string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(target)
 	if err != nil {
 		return nil, err
@@ -56,8 +56,9 @@ type dialResult struct {
 }
 
 // race dials the next address whenever one has failed or had its head start. The first connection
-// wins.
-func (d *dialer) race(
+// wins. Package net gives a dead address 2 s or more, for each connection anew. This is for the
+// scenario a_dead_first_address_is_passed_over_and_a_new_one_is_found.
+func (d *Dialer) race(
 	ctx context.Context, network string, addresses []string, port string,
 ) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -74,7 +75,7 @@ func (d *dialer) race(
 		}
 	}
 
-	timeout := time.NewTimer(dialTimeout)
+	timeout := time.NewTimer(connectTimeout)
 	defer timeout.Stop()
 	var failures []error
 	for next := 0; len(failures) < len(addresses); next++ {
@@ -93,7 +94,7 @@ func (d *dialer) race(
 		case <-isSlow:
 			d.resolver.demote(addresses[next])
 		case <-timeout.C:
-			return nil, errDialTimeout
+			return nil, errTimeout
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -101,9 +102,10 @@ func (d *dialer) race(
 	return nil, errors.Join(failures...)
 }
 
-// avoid demotes the address at which a request has failed. A request that failed in the TLS
-// handshake has no peer, and was most likely on the newest connection.
-func (d *dialer) avoid(peer net.Addr) {
+// Avoid makes new connections prefer the other addresses of a name, for the scenario
+// an_address_that_accepts_and_fails_is_passed_over. A request that has failed in the TLS handshake
+// has no peer, and was most likely on the newest connection.
+func (d *Dialer) Avoid(peer net.Addr) {
 	if tcp, ok := peer.(*net.TCPAddr); ok {
 		d.resolver.demote(tcp.IP.String())
 		return
