@@ -3,7 +3,6 @@ package leasehold
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -18,8 +17,6 @@ import (
 const (
 	// A long wait is sent in parts, because proxies cut a request that is silent for 30 s or more.
 	maxWaitPart = 25 * time.Second
-	// It is long enough to pass over a frozen server.
-	cleanUpTimeout = 2500 * time.Millisecond
 	// It keeps callers that were shed together from coming back together.
 	shedJitter = 100 * time.Millisecond
 	// The advice for a full queue rests on the last holds, and one long hold makes it far too long.
@@ -114,7 +111,9 @@ func (a *acquisition) run(ctx context.Context) (*Guard, error) {
 		return a.client.handOut(ctx, guard)
 	}
 	if a.needsCleanUp {
-		a.startCleanUp(ctx)
+		wasMisdirected := untilClosed.Err() == nil && !a.client.service.IsAddressPlausible()
+		w := &withdrawal{client: a.client, request: a.request, wasMisdirected: wasMisdirected}
+		w.start(ctx)
 	}
 	if untilClosed.Err() != nil {
 		return nil, cmp.Or(ctx.Err(), closedError())
@@ -215,43 +214,4 @@ func (a *acquisition) continuesWaiting(ctx context.Context, timeout *api.Problem
 		<-ctx.Done()
 	}
 	return !a.isLastPart
-}
-
-func (a *acquisition) startCleanUp(ctx context.Context) {
-	warn := func(err error) {
-		a.client.log().Warn("leasehold: withdrawing an abandoned acquire failed, "+
-			"so the lock may stay held until its TTL expires",
-			"resource", a.request.Resource, "error", err)
-	}
-	done, ok := a.client.activity.goCleanUp(func() {
-		if err := a.cleanUp(context.WithoutCancel(ctx)); err != nil {
-			warn(err)
-		}
-	})
-	if !ok {
-		warn(errors.New("too many clean-ups are running"))
-		return
-	}
-	if errors.Is(ctx.Err(), context.Canceled) {
-		awaitBriefly(done)
-	}
-}
-
-// cleanUp leaves the queue. If the request is not there, a repeat finds its grant.
-func (a *acquisition) cleanUp(ctx context.Context) error {
-	service := a.client.service
-	deadline := time.Now().Add(cleanUpTimeout)
-	wait := api.CancelWait{ClientID: a.request.ClientID, RequestID: a.request.RequestID}
-	wasQueued, err := service.CancelWait(ctx, wait, deadline)
-	if err != nil || wasQueued {
-		return err
-	}
-	grant, _, err := service.Acquire(ctx, func() api.Acquire { return a.request }, deadline)
-	if problem, ok := api.AsProblem(err); ok && (problem.Code == api.CodeHeld || problem.EndsGrant()) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return service.Release(ctx, grant.GrantID, deadline)
 }

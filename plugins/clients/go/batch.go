@@ -28,20 +28,26 @@ func sendBatch(service api.Service, jobs []job) *batchOutcome {
 	jitter := rand.Float64()
 	var outcome batchOutcome
 	for i, job := range jobs {
+		var result api.Result
+		if err == nil {
+			result = results[i]
+		}
+		if job.step.Verb == api.Release {
+			outcome.applyRelease(job.guard, result.Problem, err)
+			continue
+		}
 		job.guard.update(func(lease *renewal.Lease, now clock.Instant) {
 			wasFailing := lease.Failure() != nil
 			switch {
 			case err != nil:
 				// Even a refusal of the whole request says nothing about a grant.
 				lease.Failed(now, err, jitter)
-			case results[i].Problem != nil:
-				lease.Refused(now, results[i].Problem, jitter)
-			case job.step.Verb == api.Renew:
-				lease.Renewed(now, delivery.SentAt, results[i].ValidFor.Duration())
+			case result.Problem != nil:
+				lease.Refused(now, result.Problem, jitter)
 			default:
-				lease.Released()
+				lease.Renewed(now, delivery.SentAt, result.ValidFor.Duration())
 			}
-			outcome.add(job, lease, wasFailing)
+			outcome.addRenewal(job.guard, lease, wasFailing)
 		})
 	}
 	return &outcome
@@ -55,20 +61,33 @@ type batchOutcome struct {
 	heldAgain   tally
 }
 
-func (o *batchOutcome) add(job job, lease *renewal.Lease, wasFailing bool) {
+// applyRelease has even a refusal repeated, as a request of its own. Unlike a batch, that is
+// retried with a new credential.
+func (o *batchOutcome) applyRelease(g *Guard, problem *api.Problem, failure error) {
+	if problem != nil && !problem.EndsGrant() {
+		failure = problem
+	}
+	if failure == nil {
+		g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Released() })
+		return
+	}
+	o.unreleased.add(g, failure)
+	g.repeatRelease()
+	g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Abandon() })
+}
+
+func (o *batchOutcome) addRenewal(g *Guard, lease *renewal.Lease, wasFailing bool) {
 	failure := lease.Failure()
 	switch {
 	case lease.Phase().IsOver():
 	case failure == nil:
 		if wasFailing && lease.Phase() == renewal.Active {
-			o.heldAgain.add(job.guard, nil)
+			o.heldAgain.add(g, nil)
 		}
 	case wasFailing:
-		o.failedAgain.add(job.guard, failure)
-	case job.step.Verb == api.Release:
-		o.unreleased.add(job.guard, failure)
+		o.failedAgain.add(g, failure)
 	default:
-		o.uncertain.add(job.guard, failure)
+		o.uncertain.add(g, failure)
 	}
 }
 

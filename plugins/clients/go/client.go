@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
@@ -30,6 +31,7 @@ type Client struct {
 	service   api.Service
 	activity  *activity
 	scheduler *scheduler
+	leftovers *leftovers
 	// onGuard shows each new guard to the fake. It is nil in a real client.
 	onGuard func(*Guard)
 }
@@ -52,6 +54,7 @@ func newClient(service api.Service, config Config) *Client {
 		service:   service,
 		activity:  activity,
 		scheduler: newScheduler(service, activity, config.logger),
+		leftovers: newLeftovers(activity, config.logger),
 	}
 }
 
@@ -103,7 +106,8 @@ func withLoss(err, loss error) error {
 
 // Close shuts the client down. Waits and new requests fail with [ErrUnavailable], and every guard
 // is lost. Close then waits until the work under each lock has ended and released it, and until
-// cancelled calls have cleaned up. It renews the locks meanwhile.
+// cancelled calls have cleaned up and failed releases have got through. It renews the locks
+// meanwhile.
 //
 // It waits until the context ends, or for [Config.Timeout] if that has no deadline. A lock whose
 // work goes on is not released, and ends with its TTL. The result is nil if all locks were freed,
@@ -122,9 +126,12 @@ func (c *Client) Close(ctx context.Context) error {
 	c.activity.close()
 	c.scheduler.shutDown()
 	err := c.activity.wait(ctx)
-	if unfreed := c.scheduler.abandon(); len(unfreed) > 0 {
+	unfreed := append(c.scheduler.abandon(), c.leftovers.abandon()...)
+	slices.Sort(unfreed)
+	unfreed = slices.Compact(unfreed)
+	if len(unfreed) > 0 {
 		return fmt.Errorf("unreleased locks may stay held until their TTL expires (%d, such as %q): %w",
-			len(unfreed), unfreed[0].Resource(), cmp.Or(err, ErrUnavailable))
+			len(unfreed), unfreed[0], cmp.Or(err, ErrUnavailable))
 	}
 	if err != nil {
 		return fmt.Errorf("cancelled calls have not finished cleaning up: %w", err)

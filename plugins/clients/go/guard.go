@@ -31,6 +31,7 @@ type Guard struct {
 	grant        api.Grant
 	isReleased   atomic.Bool
 	isLossLogged atomic.Bool
+	isLeftover   atomic.Bool
 
 	mu    sync.Mutex
 	lease renewal.Lease

@@ -13,7 +13,8 @@ import (
 )
 
 // Release frees the lock, and returns [ErrLost] if it was lost first. A second call does nothing.
-// If the service cannot be reached within 5 s, that is logged, and the lock ends with its TTL.
+// If the service cannot be reached within 5 s, that is logged, and the release is repeated in the
+// background until the service answers or the client has closed.
 // In a task of [Client.RunIfFree], it frees the lock without waiting for atLeast.
 func (g *Guard) Release() error { return g.ReleaseContext(context.Background()) }
 
@@ -67,6 +68,10 @@ func (g *Guard) release(ctx context.Context, s snapshot) (pending <-chan struct{
 	}
 	loss = s.loss()
 	g.logLoss(loss)
+	if s.lease.Phase() == renewal.Kept {
+		// The scheduler has forgotten a lock that was lost for want of renewals.
+		g.client.scheduler.add(g)
+	}
 	if s.lease.Phase() != renewal.Releasing {
 		g.client.scheduler.reschedule(g)
 		return nil, loss
@@ -89,7 +94,7 @@ func (g *Guard) releaseInBackground(ctx context.Context) <-chan struct{} {
 }
 
 func (g *Guard) sendRelease(ctx context.Context) error {
-	// After its TTL the grant ends anyway.
+	// The caller is not kept for longer than the lock would last by itself.
 	timeout := min(g.grant.TTL.Duration(), transport.MaxAttempt)
 	return g.client.service.Release(ctx, g.grant.GrantID, time.Now().Add(timeout))
 }
@@ -99,6 +104,9 @@ func (g *Guard) recordRelease(err error) error {
 	defer g.client.scheduler.reschedule(g)
 	if err != nil && !endsGrant(err) {
 		g.client.log().Warn(messageReleaseFailed, "resource", g.Resource(), "error", err)
+		if !api.IsDefinite(err) {
+			g.repeatRelease()
+		}
 		g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Abandon() })
 		return nil
 	}
@@ -111,6 +119,23 @@ func (g *Guard) recordRelease(err error) error {
 	loss := lostError(g.Resource(), problem)
 	g.logLoss(loss)
 	return loss
+}
+
+// repeatRelease leaves a failed release to the client's queue. Call it before the lease is
+// abandoned, so that [Client.Close] always has something to wait for.
+func (g *Guard) repeatRelease() {
+	// The work may release a lock whose longest hold has failed to.
+	if !g.isLeftover.Swap(true) {
+		g.client.leftovers.add(leftover{g.Resource(), g.free})
+	}
+}
+
+func (g *Guard) free(ctx context.Context, deadline time.Time) error {
+	err := g.client.service.Release(ctx, g.grant.GrantID, deadline)
+	if err == nil || endsGrant(err) {
+		g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Released() })
+	}
+	return err
 }
 
 func endsGrant(err error) bool {

@@ -49,7 +49,7 @@ func newScheduler(service api.Service, activity *activity, log func() *slog.Logg
 	return s
 }
 
-// add looks after a new guard, unless the client has shut down.
+// add looks after a guard, unless the client has shut down.
 func (s *scheduler) add(g *Guard) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,8 +60,10 @@ func (s *scheduler) add(g *Guard) bool {
 		// Most locks are released before this, and are spared the cost of a longer sleep.
 		s.alarm.RingWithin(clock.ShortSleep)
 	}
-	s.guards[g] = struct{}{}
-	s.activity.begin()
+	if _, ok := s.guards[g]; !ok {
+		s.guards[g] = struct{}{}
+		s.activity.begin()
+	}
 	s.planLocked(g)
 	return true
 }
@@ -161,15 +163,15 @@ func (s *scheduler) shutDown() {
 	s.pass()
 }
 
-// abandon ends all renewals after a shutdown, and returns the guards that should have been freed.
-func (s *scheduler) abandon() []*Guard {
+// abandon ends all renewals after a shutdown, and returns the resources that were not freed.
+func (s *scheduler) abandon() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var unfreed []*Guard
+	var unfreed []string
 	for _, g := range s.closing {
 		state := g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Abandon() })
 		if state.lease.Phase() == renewal.Abandoned {
-			unfreed = append(unfreed, g)
+			unfreed = append(unfreed, g.Resource())
 		}
 	}
 	for g := range s.guards {

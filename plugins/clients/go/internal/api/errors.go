@@ -2,6 +2,7 @@ package api
 
 import (
 	"errors"
+	"net/http"
 	"time"
 )
 
@@ -42,6 +43,33 @@ func (p *Problem) EndsGrant() bool {
 		return true
 	}
 	return false
+}
+
+// IsPolicyFailure reports whether a policy has failed on this very request. Repeats would get the
+// caller held back.
+func (p *Problem) IsPolicyFailure() bool {
+	switch p.Reason {
+	case "trap", "cpu", "memory", "stack", "bad_value", "held_back":
+		return true
+	}
+	return false
+}
+
+// IsDefinite reports whether a call has ended with Leasehold's last word: a success, or a refusal
+// that a repeat would get too.
+func IsDefinite(err error) bool {
+	problem, ok := AsProblem(err)
+	if !ok {
+		return err == nil
+	}
+	return !IsPassingStatus(problem.Status) || problem.IsPolicyFailure()
+}
+
+// IsPassingStatus reports whether an HTTP status stands for a failure that may pass.
+func IsPassingStatus(status int) bool {
+	return status >= http.StatusInternalServerError ||
+		status == http.StatusRequestTimeout ||
+		status == http.StatusTooManyRequests
 }
 
 // AsProblem finds a refusal in the error's chain.

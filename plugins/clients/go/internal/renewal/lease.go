@@ -31,7 +31,7 @@ var (
 type Phase int
 
 const (
-	// Abandoned means that the client does nothing more, and the grant ends with its TTL.
+	// Abandoned means that the grant is no longer renewed. It ends with its TTL, or with a release.
 	Abandoned Phase = iota
 	// Active is the only phase in which work may rely on the lock.
 	Active
@@ -54,6 +54,10 @@ func (p Phase) IsOver() bool { return p == Abandoned || p == Left || p == Freed 
 
 // isScheduled reports whether the passing of time matters in this phase.
 func (p Phase) isScheduled() bool { return !p.IsOver() && p != Releasing }
+
+// isWorking reports whether the grant is renewed for its work. Only then does it matter that the
+// validity ends: a failover may prolong the grant, so a release is due all the same.
+func (p Phase) isWorking() bool { return p == Active || p == Stopping }
 
 // requestState says whether a renewal or release may be sent.
 type requestState int
@@ -127,7 +131,7 @@ func (l *Lease) Remaining(now clock.Instant) time.Duration {
 
 // UntilChange is how long it takes until time alone changes the phase.
 func (l *Lease) UntilChange(now clock.Instant) time.Duration {
-	if !l.phase.isScheduled() {
+	if !l.phase.isWorking() {
 		return api.Forever
 	}
 	return min(l.Validity(now), l.untilMaxHold(now))
@@ -140,7 +144,7 @@ func (l *Lease) Advance(now clock.Instant) {
 		l.grace = deadline{now, stopGrace}
 		l.lose(Overdue, ErrMaxHold)
 	}
-	if !l.phase.isScheduled() || l.Validity(now) > 0 {
+	if !l.phase.isWorking() || l.Validity(now) > 0 {
 		return
 	}
 	if l.failure != nil {
@@ -161,23 +165,24 @@ type Step struct {
 
 // Next returns the next request, if there is one to plan.
 func (l *Lease) Next(now clock.Instant) (Step, bool) {
-	if !l.phase.isScheduled() || l.request != idle {
+	if !l.phase.isScheduled() || l.request == inFlight {
 		return Step{}, false
 	}
-	isWorking := l.phase == Active || l.phase == Stopping
-	if isWorking || l.Validity(now) <= l.untilAtLeast(now) {
+	validity := l.Validity(now)
+	endsBeforeAtLeast := validity > 0 && validity <= l.untilAtLeast(now)
+	if l.request == idle && (l.phase.isWorking() || endsBeforeAtLeast) {
 		renew := Step{Verb: api.Renew, In: l.nextTry.left(now)}
 		if l.failure == nil {
 			renew.Slack = l.minInterval()
 		}
 		return renew, true
 	}
+	if l.phase.isWorking() {
+		return Step{}, false
+	}
 	release := Step{Verb: api.Release, In: l.untilAtLeast(now)}
 	if l.phase == Overdue {
 		release.In = max(release.In, l.grace.left(now))
-	}
-	if l.failure != nil {
-		release.In = max(release.In, l.nextTry.left(now))
 	}
 	return release, true
 }
@@ -187,6 +192,7 @@ func (l *Lease) Sending() { l.request = inFlight }
 
 // Renewed applies a renewal. It neither revives a lease nor shortens its validity.
 func (l *Lease) Renewed(now, sentAt clock.Instant, validFor time.Duration) {
+	l.request = idle
 	if l.phase.IsOver() {
 		return
 	}
@@ -195,11 +201,10 @@ func (l *Lease) Renewed(now, sentAt clock.Instant, validFor time.Duration) {
 		l.validity = renewed
 		l.failure = nil
 	}
-	l.request = idle
 	l.nextTry = deadline{now, max(l.untilRenewal(now), l.minInterval())}
 }
 
-// Failed applies a failure that says nothing about the grant. The jitter is between 0 and 1.
+// Failed applies a failed renewal that says nothing about the grant. The jitter is from 0 to 1.
 func (l *Lease) Failed(now clock.Instant, failure error, jitter float64) {
 	// A short TTL needs a short backoff, to leave room for a dozen attempts.
 	backoff := min(l.terms.TTL/40, maxBackoff)
@@ -211,7 +216,7 @@ func (l *Lease) Failed(now clock.Instant, failure error, jitter float64) {
 	l.nextTry = deadline{now, backoff + advice}
 }
 
-// Refused applies the service's refusal to renew or release this very grant.
+// Refused applies the service's refusal to renew this very grant.
 func (l *Lease) Refused(now clock.Instant, problem *api.Problem, jitter float64) {
 	switch {
 	case problem.EndsGrant():
@@ -236,7 +241,7 @@ func (l *Lease) EndWork(now clock.Instant) {
 		l.phase = Releasing
 	case l.isShutDown:
 		l.phase = Left
-	case l.phase != Abandoned:
+	default:
 		l.phase = Kept
 	}
 }
@@ -282,7 +287,7 @@ func (l *Lease) untilAtLeast(now clock.Instant) time.Duration {
 }
 
 func (l *Lease) untilMaxHold(now clock.Instant) time.Duration {
-	if l.terms.MaxHold == 0 || (l.phase != Active && l.phase != Stopping) {
+	if l.terms.MaxHold == 0 || !l.phase.isWorking() {
 		return api.Forever
 	}
 	return l.terms.MaxHold - now.Since(l.began)

@@ -124,6 +124,26 @@ func TestAKeptGrantIsRenewedUntilItsValidityCoversAtLeast(t *testing.T) {
 	expect.NoError(t, lease.Loss())
 }
 
+func TestAGrantIsReleasedAtTheEndOfAtLeastWhateverItsValidity(t *testing.T) {
+	terms := Terms{AtLeast: 20 * second}
+	kept := granted(terms)
+	kept.EndWork(at(second))
+	expectNext(t, &kept, ttl, api.Release, 11*second)
+	expect.Equal(t, kept.UntilChange(at(ttl)), api.Forever)
+
+	drained := granted(terms)
+	drained.Refused(at(3*second), &api.Problem{Code: "conflict", Reason: "draining"}, 0)
+	drained.EndWork(at(4 * second))
+	expectNext(t, &drained, 4*second, api.Release, 16*second)
+
+	lost := granted(terms)
+	lost.Sending()
+	lost.Advance(at(ttl))
+	lost.Renewed(at(ttl), at(8*second), validFor)
+	lost.EndWork(at(ttl))
+	expectNext(t, &lost, ttl, api.Release, 11*second)
+}
+
 func TestAShutdownRenewsUntilTheWorkEnds(t *testing.T) {
 	lease := granted(Terms{})
 	lease.ShutDown(at(second))

@@ -49,20 +49,14 @@ func isLasting(err error) bool {
 	}
 	var foreign *foreignError
 	if errors.As(err, &foreign) {
-		return isLastingStatus(foreign.status)
+		return !api.IsPassingStatus(foreign.status)
 	}
 	var tunnel *tunnelError
 	if errors.As(err, &tunnel) {
-		return isLastingStatus(tunnel.status)
+		return !api.IsPassingStatus(tunnel.status)
 	}
 	var unverified *tls.CertificateVerificationError
 	return errors.As(err, &unverified) || isCertificateRefused(err)
-}
-
-func isLastingStatus(status int) bool {
-	return status < http.StatusInternalServerError &&
-		status != http.StatusRequestTimeout &&
-		status != http.StatusTooManyRequests
 }
 
 // isCertificateRefused goes by the text, because crypto/tls does not export a peer's alerts.
@@ -88,9 +82,7 @@ func isServerFailure(err error) bool {
 
 // isTemporary reports whether the service may accept the same request a little later.
 func isTemporary(problem *api.Problem) bool {
-	switch problem.Reason {
-	case "trap", "cpu", "memory", "stack", "bad_value", "held_back":
-		// A policy has failed on this very request. Repeats would get the caller held back.
+	if problem.IsPolicyFailure() {
 		return false
 	}
 	return problem.Status == http.StatusRequestTimeout ||

@@ -1,0 +1,84 @@
+package leasehold
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/expect"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/renewal"
+)
+
+func TestAFailedLeftoverGoesToTheBackUntilItsAnswerIsDefinite(t *testing.T) {
+	t.Parallel()
+	queue := newLeftovers(newActivity(), slog.Default)
+	tries := make(chan string)
+	entry := func(name string, outcomes ...error) leftover {
+		return leftover{name, func(context.Context, time.Time) error {
+			tries <- name
+			outcome := outcomes[0]
+			outcomes = outcomes[1:]
+			return outcome
+		}}
+	}
+	queue.add(entry("a", &api.Problem{Status: 429}, nil))
+	queue.add(entry("b", &api.Problem{Status: 403}))
+	for _, name := range []string{"a", "b", "a"} {
+		expect.Equal(t, expect.Receive(t, tries), name)
+	}
+	expect.NoError(t, queue.activity.wait(context.Background()))
+	expect.Equal(t, len(queue.abandon()), 0)
+}
+
+func TestLeftoversAreBoundedAndEndWithTheClient(t *testing.T) {
+	var log bytes.Buffer
+	logger := slog.New(slog.NewTextHandler(&log, nil))
+	queue := newLeftovers(newActivity(), func() *slog.Logger { return logger })
+	hang := func(ctx context.Context, _ time.Time) error {
+		<-ctx.Done()
+		return io.EOF
+	}
+	for range maxLeftovers + 1 {
+		queue.add(leftover{"a", hang})
+	}
+	expect.Equal(t, len(queue.abandon()), maxLeftovers)
+	expect.NoError(t, queue.activity.wait(context.Background()))
+	expect.Equal(t, strings.Count(log.String(), "left to its TTL"), 1)
+}
+
+// releaser shows the verb of each request. On a slow machine at-least is over before the work ends,
+// and the release is then a request of its own.
+type releaser struct {
+	api.Service
+	verbs chan api.Verb
+}
+
+func (r releaser) Release(context.Context, api.GrantID, time.Time) error {
+	r.verbs <- api.Release
+	return nil
+}
+
+func (r releaser) Batch(
+	_ context.Context, batch api.Batch, _ time.Duration,
+) ([]api.Result, api.Delivery, error) {
+	r.verbs <- batch.Operations[0].Verb
+	return make([]api.Result, 1), api.Delivery{}, nil
+}
+
+func TestAJobThatHasLostItsLockReleasesItAfterAtLeast(t *testing.T) {
+	t.Parallel()
+	service := releaser{verbs: make(chan api.Verb, 1)}
+	client := newClient(service, Config{})
+	now := clock.Now()
+	expired := renewal.New(now, now, 0, renewal.Terms{TTL: time.Hour, AtLeast: time.Second})
+	guard := &Guard{client: client, lease: expired}
+	client.scheduler.add(guard)
+	expect.Is(t, guard.endTask(context.Background()), ErrLost)
+	expect.Equal(t, expect.Receive(t, service.verbs), api.Release)
+}

@@ -1,0 +1,79 @@
+package leasehold
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+)
+
+// It is long enough to pass over a frozen server.
+const cleanUpTimeout = 2500 * time.Millisecond
+
+var errTooManyCleanUps = errors.New("too many clean-ups are running")
+
+// withdrawal is the clean-up of an acquire that may have left a place in line or a grant.
+type withdrawal struct {
+	client *Client
+	// request has no wait.
+	request api.Acquire
+	// wasMisdirected is set if the client has only ever met what points to a wrong configuration.
+	// Repeats would be in vain then, and would hold up [Client.Close].
+	wasMisdirected bool
+	// grant is nil until it is found. Finding it again would renew it.
+	grant *api.GrantID
+}
+
+// start makes the first try in the background, with the values of the caller's context.
+func (w *withdrawal) start(ctx context.Context) {
+	done, ok := w.client.activity.goCleanUp(func() {
+		if err := w.free(context.WithoutCancel(ctx), time.Now().Add(cleanUpTimeout)); err != nil {
+			w.noteFailure(err)
+		}
+	})
+	if !ok {
+		w.noteFailure(errTooManyCleanUps)
+		return
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		awaitBriefly(done)
+	}
+}
+
+func (w *withdrawal) noteFailure(err error) {
+	w.client.log().Warn("leasehold: withdrawing an abandoned acquire failed, "+
+		"so the lock may stay held until its TTL expires",
+		"resource", w.request.Resource, "error", err)
+	if !api.IsDefinite(err) && !w.wasMisdirected {
+		w.client.leftovers.add(leftover{w.request.Resource, w.free})
+	}
+}
+
+func (w *withdrawal) free(ctx context.Context, deadline time.Time) error {
+	if w.grant == nil {
+		if err := w.leaveOrFindGrant(ctx, deadline); err != nil || w.grant == nil {
+			return err
+		}
+	}
+	return w.client.service.Release(ctx, *w.grant, deadline)
+}
+
+// leaveOrFindGrant leaves the queue. If the request is not there, a repeat of it finds its grant.
+func (w *withdrawal) leaveOrFindGrant(ctx context.Context, deadline time.Time) error {
+	service := w.client.service
+	wait := api.CancelWait{ClientID: w.request.ClientID, RequestID: w.request.RequestID}
+	wasQueued, err := service.CancelWait(ctx, wait, deadline)
+	if err != nil || wasQueued {
+		return err
+	}
+	grant, _, err := service.Acquire(ctx, func() api.Acquire { return w.request }, deadline)
+	if problem, ok := api.AsProblem(err); ok && (problem.Code == api.CodeHeld || problem.EndsGrant()) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	w.grant = &grant.GrantID
+	return nil
+}
