@@ -78,7 +78,7 @@ func (s *server) exchange(
 	mayHaveArrived := !result.wasConnecting && !errors.Is(err, errProxyLogin)
 	c.delivery.InDoubt = c.delivery.InDoubt || mayHaveArrived
 	result.wasStale = header == nil && connection.wasReused() && ctx.Err() == nil
-	cause := cmp.Or(context.Cause(ctx), err)
+	cause := cmp.Or(context.Cause(ctx), explain(err))
 	return result, &api.NoAnswerError{Server: s.url, Cause: cause, RetryAfter: retryAfter(header)}
 }
 

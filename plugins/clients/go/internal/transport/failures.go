@@ -20,6 +20,7 @@ var (
 	errTimeout = errors.New("no answer from the server in time")
 	// It stands for a 407, with which a proxy passes nothing on.
 	errProxyLogin = errors.New("the proxy refuses the login with HTTP 407")
+	errNoTLS      = errors.New("the port does not speak TLS, so use http:// in place of https://")
 )
 
 // tunnelError is a proxy's refusal of CONNECT.
@@ -44,7 +45,7 @@ func (e *foreignError) Error() string {
 
 // isLasting reports whether a failure points to a wrong configuration, which no retry mends.
 func isLasting(err error) bool {
-	if errors.Is(err, errProxyLogin) {
+	if errors.Is(err, errProxyLogin) || errors.Is(err, errNoTLS) {
 		return true
 	}
 	var foreign *foreignError
@@ -57,6 +58,16 @@ func isLasting(err error) bool {
 	}
 	var unverified *tls.CertificateVerificationError
 	return errors.As(err, &unverified) || isCertificateRefused(err)
+}
+
+// explain adds the remedy to a failure whose cause would not show it.
+func explain(err error) error {
+	// The error has the connection only if the very first bytes were not TLS.
+	var record tls.RecordHeaderError
+	if errors.As(err, &record) && record.Conn != nil {
+		return fmt.Errorf("%w: %w", errNoTLS, err)
+	}
+	return err
 }
 
 // isCertificateRefused goes by the text, because crypto/tls does not export a peer's alerts.
