@@ -74,9 +74,9 @@ func (c *Client) Do(ctx context.Context, resource string, options Options, task 
 	return run(ctx, guard, task)
 }
 
-// RunIfFree runs the task unless the lock is held, and returns whether it did. Any other refusal
-// is an error. Nobody gets the lock until atLeast after its start, even if the task fails or this
-// process dies: the TTL is raised to that.
+// RunIfFree runs the task unless the lock is held, and returns whether it did. A wait that would
+// deadlock counts as held, and any other refusal is an error. Nobody gets the lock until atLeast
+// after its start, even if the task fails or this process dies: the TTL is raised to that.
 func (c *Client) RunIfFree(
 	ctx context.Context, resource string, atLeast time.Duration, options Options, task Task,
 ) (bool, error) {

@@ -144,5 +144,9 @@ func isNotFree(err error) bool {
 	if !errors.Is(err, ErrNotAcquired) || !errors.As(err, &refusal) {
 		return false
 	}
-	return refusal.Code == api.CodeHeld || refusal.Code == api.CodeWaitTimeout
+	switch refusal.Code {
+	case api.CodeHeld, api.CodeWaitTimeout, api.CodeWouldDeadlock:
+		return true
+	}
+	return false
 }

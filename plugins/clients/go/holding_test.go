@@ -19,10 +19,12 @@ func TestALockInsideItselfIsRefusedAtOnce(t *testing.T) {
 			expect.Is(t, err, leasehold.ErrNotAcquired)
 			expect.Equal(t, expect.As[*leasehold.Error](t, err).Code, code)
 			expect.Contains(t, err.Error(), "not reentrant")
+
+			ran, err := client.RunIfFree(ctx, "a", 0, leasehold.Options{Wait: wait}, nothing)
+			expect.NoError(t, err)
+			expect.Equal(t, ran, false)
 		}
-		ran, err := client.RunIfFree(ctx, "a", 0, once, nothing)
-		expect.Equal(t, ran, false)
-		return err
+		return nil
 	}
 	expect.NoError(t, client.Do(ctx, "a", once, task))
 }
