@@ -147,7 +147,8 @@ func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
 		terms := renewal.Terms{TTL: grant.TTL.Duration(), MaxHold: a.options.MaxHold, AtLeast: a.atLeast}
 		lease := renewal.New(clock.Now(), delivery.SentAt, grant.ValidFor.Duration(), terms)
 		if lease.Phase() == renewal.Active {
-			return &Guard{client: a.client, grant: grant, lease: lease}, nil
+			origin := context.WithoutCancel(ctx)
+			return &Guard{client: a.client, grant: grant, origin: origin, lease: lease}, nil
 		}
 		// The validity has ended on the way. A repeat renews the grant.
 		a.needsCleanUp = true

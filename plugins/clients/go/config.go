@@ -44,8 +44,9 @@ type Config struct {
 	// Logger is [slog.Default] by default.
 	Logger *slog.Logger
 	// WrapTransport is called for each server with its RoundTripper, and returns the one to use.
-	// One that does not call base must see to TLS, the proxy and DNS itself, and should have the
-	// method CloseIdleConnections, which the client calls after a failure.
+	// The context of a request has the values of its caller's, and that of a renewal has none.
+	// A RoundTripper that does not call base must see to TLS, the proxy and DNS itself, and should
+	// have the method CloseIdleConnections, which the client calls after a failure.
 	WrapTransport func(base http.RoundTripper) http.RoundTripper
 }
 

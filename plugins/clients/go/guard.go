@@ -1,6 +1,7 @@
 package leasehold
 
 import (
+	"context"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -27,8 +28,10 @@ const (
 // Guard is a lock that is renewed until it is released or lost. Any goroutine may use it.
 // The zero value is lost.
 type Guard struct {
-	client       *Client
-	grant        api.Grant
+	client *Client
+	grant  api.Grant
+	// origin has the values of the acquire's context, for a release that is given no context.
+	origin       context.Context
 	isReleased   atomic.Bool
 	isLossLogged atomic.Bool
 	isLeftover   atomic.Bool

@@ -16,7 +16,8 @@ import (
 // If the service cannot be reached within 5 s, that is logged, and the release is repeated in the
 // background until the service answers or the client has closed.
 // In a task of [Client.RunIfFree], it frees the lock without waiting for atLeast.
-func (g *Guard) Release() error { return g.ReleaseContext(context.Background()) }
+// The request has the values of the context with which the lock was acquired, such as its trace.
+func (g *Guard) Release() error { return g.ReleaseContext(cmp.Or(g.origin, context.Background())) }
 
 // ReleaseContext is like [Guard.Release], but returns the context's error as soon as that ends.
 // The release is then finished in the background, and [Client.Close] waits for it.

@@ -50,8 +50,9 @@ func newClient() (*leasehold.Client, error) {
 		level = slog.LevelDebug
 	}
 	return leasehold.New(leasehold.Config{
-		Timeout: timeout,
-		Proxy:   os.Getenv("PROXY"),
-		Logger:  slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
+		Timeout:       timeout,
+		Proxy:         os.Getenv("PROXY"),
+		WrapTransport: newTracer,
+		Logger:        slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
 	})
 }

@@ -21,6 +21,7 @@ type order struct {
 	Resource  string     `json:"resource"`
 	Shared    bool       `json:"shared"`
 	ShedEarly bool       `json:"shed_early"`
+	Trace     string     `json:"trace"`
 	Hangs     bool       `json:"hangs"`
 	Holding   []string   `json:"holding"`
 	TTL       api.Millis `json:"ttl_ms"`
@@ -157,6 +158,7 @@ func (d *driver) options(o order) leasehold.Options {
 }
 
 func (d *driver) acquire(ctx context.Context, o order) (event, error) {
+	ctx = context.WithValue(ctx, traceKey{}, o.Trace)
 	if o.Deadline > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.Deadline.Duration())
