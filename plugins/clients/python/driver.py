@@ -8,6 +8,7 @@ import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
 from typing import Any
 
 from leasehold_client import (
@@ -35,6 +36,14 @@ KINDS: dict[type[BaseException], str] = {
     TimeoutError: "cancelled",
 }
 
+# Each order runs in a task of its own, and so has its own value.
+trace: ContextVar[str | None] = ContextVar("trace", default=None)
+
+
+def add_trace(headers: dict[str, str]) -> None:
+    if traceparent := trace.get():
+        headers["traceparent"] = traceparent
+
 
 def say(order: Order, event: str, **more: object) -> None:
     print(json.dumps({"id": order["id"], "event": event, **more}), flush=True)
@@ -57,6 +66,7 @@ class Driver:
         self._release_orders: dict[str, asyncio.Event] = {}
 
     async def obey(self, order: Order) -> None:
+        trace.set(order.get("trace"))
         try:
             await getattr(self, order["op"])(order)
         except tuple(KINDS) as error:
@@ -189,7 +199,7 @@ class Driver:
 async def main() -> None:
     logging.basicConfig(level=logging.DEBUG if os.environ.get("LOG") == "1" else logging.ERROR)
     timeout = int(os.environ["TIMEOUT_MS"]) / 1000
-    driver = Driver(Client(timeout=timeout, proxy=os.environ.get("PROXY")))
+    driver = Driver(Client(timeout=timeout, proxy=os.environ.get("PROXY"), headers=add_trace))
     lines = asyncio.StreamReader()
     protocol = asyncio.StreamReaderProtocol(lines)
     await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin)

@@ -5,17 +5,18 @@ import uuid
 
 from ._call import Call
 from ._clock import boot
-from ._errors import Denied, NotAcquired, Unavailable
+from ._errors import LeaseholdError, NotAcquired, Unavailable, is_definite
 from ._keeper import Hold, Keeper
+from ._leftovers import Leftover, says_no_grant
 from ._log import log
 from ._renewal import Renewal, time_left
-from ._requests import Acquire, CancelWait, Grant, Release
+from ._requests import Acquire, CancelWait, Grant, GrantId, Release
 from ._steps import Flag, Steps, Wait
 from ._transport import Service
 
 # Long enough to pass over a frozen server.
 CLEAN_UP = 2.5
-# Each takes a connection. Without its clean-up, a place or a grant still ends by itself.
+# Each takes a connection. Further ones take their turn among the leftovers.
 CLEAN_UPS_MAX = 2048
 # Spreads out callers that were turned away together.
 JITTER = 0.1
@@ -31,9 +32,10 @@ class Acquisition:
         self._service = service
         self._keeper = keeper
         self._wait_ends = request.wait_ends or boot()
-        self._call = Call(self._wait_ends + timeout)
+        self._call = Call(self._wait_ends + timeout, keeper.headers.for_caller())
         self._hold: Hold | None = None
         self._is_cleaning_up = False
+        self._unwanted_grant: GrantId | None = None
 
     def run(self) -> Steps[Hold]:
         try:
@@ -112,24 +114,39 @@ class Acquisition:
             self._keeper.clean_ups.spawn(self._clean_up())
 
     def _clean_up(self) -> Steps[None]:
-        resource = self._request.options.resource
         yield Wait(boot() + CLEAN_UP, (self.ended,))
         if self._hold:
             self._keeper.end_work(self._hold, keeps_at_least=False)
-            yield from self._keeper.release(self._hold)
-        elif self._call.is_in_doubt and self._keeper.clean_ups.count <= CLEAN_UPS_MAX:
+            yield from self._keeper.release(self._hold, self._call.headers)
+        elif self._call.is_in_doubt and self._keeper.clean_ups.count > CLEAN_UPS_MAX:
+            self._note_failed_withdrawal(Unavailable("too many clean-ups are under way"))
+        elif self._call.is_in_doubt:
             try:
-                yield from self._withdraw()
-            except NotAcquired:
-                log.debug("the request for %r has left no grant", resource)
-            except (Denied, Unavailable, ValueError) as error:
-                log.warning("cannot withdraw the acquire request for %r: %r", resource, str(error))
+                yield from self._withdraw(Call(boot() + CLEAN_UP, self._call.headers))
+            except (LeaseholdError, ValueError) as error:
+                self._note_failed_withdrawal(error)
 
-    def _withdraw(self) -> Steps[None]:
+    def _note_failed_withdrawal(self, error: Exception) -> None:
+        resource = self._request.options.resource
+        if says_no_grant(error):
+            log.debug("the request for %r has left no grant", resource)
+            return
+        leftover = Leftover(resource, self._withdraw)
+        is_repeated = not is_definite(error) and self._keeper.leftovers.add(leftover)
+        fate = "so that is repeated in the background" if is_repeated else "so it is left to expire"
+        log.warning(
+            "cannot withdraw the acquire request for %r, %s: %r", resource, fate, str(error)
+        )
+
+    def _withdraw(self, call: Call) -> Steps[None]:
         """Leaves the queue. If the request is not there, a repeat finds its grant."""
-        call = Call(boot() + CLEAN_UP)
-        cancel = CancelWait(self._request.client_id, self._request.request_id)
-        if not (yield from self._service.call(cancel, call)):
+        if self._unwanted_grant is None:
+            cancel = CancelWait(self._request.client_id, self._request.request_id)
+            if (yield from self._service.call(cancel, call)):
+                return
             repeat = dataclasses.replace(self._request, wait_ends=None, holding=())
             grant = yield from self._service.call(repeat, call)
-            yield from self._service.call(Release(grant.id), Call(boot() + CLEAN_UP))
+            self._unwanted_grant = grant.id
+            # The repeat has renewed the grant, so its release gets a time of its own.
+            call.deadline = boot() + CLEAN_UP
+        yield from self._service.call(Release(self._unwanted_grant), call)

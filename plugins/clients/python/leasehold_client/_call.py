@@ -5,6 +5,7 @@ import math
 from ._clock import boot
 from ._connection import Connection
 from ._errors import Unavailable
+from ._headers import Headers
 from ._steps import Flag, Steps, Wait
 
 # Even the last attempt before the deadline gets the time for a round trip.
@@ -14,8 +15,16 @@ ATTEMPT_MIN = 0.05
 class Call:
     """Another thread may abort it."""
 
-    def __init__(self, deadline: float = math.inf, *, is_renewal: bool = False) -> None:
+    def __init__(
+        self,
+        deadline: float = math.inf,
+        headers: Headers | None = None,
+        *,
+        is_renewal: bool = False,
+    ) -> None:
         self.deadline = deadline
+        #: The application's own.
+        self.headers = headers or {}
         self.is_renewal = is_renewal
         #: Whether an attempt may have taken effect.
         self.is_in_doubt = False

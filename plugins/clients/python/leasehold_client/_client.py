@@ -11,6 +11,7 @@ from ._blocks import current_guard
 from ._election import Candidate, election_metadata
 from ._errors import NOT_FREE, NotAcquired
 from ._guard import Guard
+from ._headers import AddHeaders, ExtraHeaders, Headers
 from ._lock import Lock
 from ._multi_lock import MultiLock, lock_order
 from ._options import JobOptions, LockAllOptions
@@ -55,6 +56,9 @@ class Client:
 
     `timeout` limits a call with its retries, beyond its wait for the lock. `proxy` is a URL like
     http://user:password@host:3128. `with` and `async with` shut the client down at their end.
+
+    `headers` go with every request. A function adds them to the dict that it gets, once for each
+    call and in its caller's context. For renewals it runs in nobody's context. It must not block.
     """
 
     def __init__(
@@ -68,6 +72,7 @@ class Client:
         tls: ssl.SSLContext | None = None,
         timeout: Duration = 15,
         proxy: str | None = None,
+        headers: Headers | AddHeaders | None = None,
     ) -> None:
         self._settings = Settings(
             servers=parse_servers(servers),
@@ -76,6 +81,7 @@ class Client:
             ca=None if tls else read_ca(ca_file),
             proxy=parse_proxy(proxy),
         )
+        self._extra_headers = ExtraHeaders(headers)
         self._client_id = client_id
         self._timeout = seconds("timeout", timeout)
         self._runtimes: dict[Process, Runtime] = {}
@@ -233,7 +239,7 @@ class Client:
         raise RuntimeError(f"this thread or task is not inside {lock} of this client")
 
     def close(self) -> None:
-        """Waits for clean-ups, and closes the idle connections. Locks stay held."""
+        """Waits up to 5 s for clean-ups, and closes the idle connections. Locks stay held."""
         if runtime := self._runtimes.get(current_process()):
             runtime.close()
 
@@ -241,7 +247,8 @@ class Client:
         """Ends all waits, and tells every guard that it is lost. Later acquires fail.
 
         Each lock is freed when its work has ended. Returns whether all were within `timeout`.
-        The others end with their TTL, since their work may still be running.
+        The others end with their TTL, since their work may still be running. Releases that have
+        failed are repeated until `timeout`, and no longer.
         """
         return run_blocking(self._runtime().shut_down(seconds("timeout", timeout, least=0)))
 
@@ -282,7 +289,8 @@ class Client:
     def _runtime(self) -> Runtime:
         process = current_process()
         if process not in self._runtimes:
-            runtime = Runtime(self._new_service(process), process, self._client_id, self._timeout)
+            service = self._new_service(process)
+            runtime = Runtime(service, process, self._extra_headers, self._client_id, self._timeout)
             # Of two threads that get here, both go on with the first one's.
             self._runtimes.setdefault(process, runtime)
         return self._runtimes[process]

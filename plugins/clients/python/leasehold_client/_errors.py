@@ -5,6 +5,9 @@ from typing import Any
 Json = dict[str, Any]
 
 NOT_FREE = ("held", "wait_timeout")
+ENDED = ("grant_ended", "lease_ended", "not_holder", "not_found")
+# A policy has failed on this very request. Repeats would get the caller held back.
+POLICY_FAILED = ("trap", "cpu", "memory", "stack", "bad_value", "held_back")
 
 
 class LeaseholdError(Exception):
@@ -43,6 +46,13 @@ class Unavailable(LeaseholdError):
 
 class LockLost(LeaseholdError):
     """The lock may be somebody else's. Work under it may be half done."""
+
+
+def is_definite(error: Exception) -> bool:
+    """Whether it is Leasehold's last word on a request, so that a repeat would be in vain."""
+    if isinstance(error, Unavailable):
+        return error.code in ENDED or error.problem.get("reason") in POLICY_FAILED
+    return not (isinstance(error, NotAcquired) and error.code == "shed")
 
 
 def refusal(problem: Json) -> Exception:

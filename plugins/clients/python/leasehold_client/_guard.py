@@ -16,7 +16,7 @@ from ._errors import LockLost
 from ._keeper import Hold, Keeper
 from ._process import current_process
 from ._settings import Duration
-from ._steps import Wait, block, run_blocking
+from ._steps import Steps, Wait, block, run_blocking
 from ._worker import run_async
 
 Self = TypeVar("Self", bound="BaseGuard")
@@ -89,7 +89,7 @@ class BaseGuard(ABC):
     def release(self) -> None:
         """Frees the lock, and raises LockLost if it was lost first. A second call does nothing.
 
-        If the service cannot be reached, the lock ends with its TTL.
+        If the service cannot be reached, the release is repeated in the background.
         """
         if self._release(keeps_at_least=False):
             self._raise_loss()
@@ -179,7 +179,7 @@ class BaseGuard(ABC):
             ended = self._end_work(keeps_at_least)
             if not ended:
                 return False
-            run_blocking(self._keeper.release_all(ended))
+            run_blocking(self._release_steps(ended))
         except BaseException:
             self._release_in_background(keeps_at_least)
             raise
@@ -189,7 +189,7 @@ class BaseGuard(ABC):
         ended = self._end_work(keeps_at_least)
         if not ended:
             return False
-        release = run_async(self._keeper.release_all(ended), self._keeper.clean_ups.spawn)
+        release = run_async(self._release_steps(ended), self._keeper.clean_ups.spawn)
         if timeout is None:
             await release
         else:
@@ -200,7 +200,10 @@ class BaseGuard(ABC):
     def _release_in_background(self, keeps_at_least: bool) -> None:
         if not self._is_inherited:
             self._end_work(keeps_at_least)
-            self._keeper.clean_ups.spawn(self._keeper.release_all(self._holds))
+            self._keeper.clean_ups.spawn(self._release_steps(self._holds))
+
+    def _release_steps(self, holds: Sequence[Hold]) -> Steps[None]:
+        return self._keeper.release_all(holds, self._keeper.headers.for_caller_or_none())
 
 
 class Guard(BaseGuard):

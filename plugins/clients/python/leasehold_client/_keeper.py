@@ -9,7 +9,9 @@ from functools import partial
 
 from ._call import Call
 from ._clock import Instant, boot
-from ._errors import LeaseholdError, LockLost, Unavailable
+from ._errors import LeaseholdError, LockLost, Unavailable, is_definite
+from ._headers import ExtraHeaders, Headers
+from ._leftovers import Leftover, Leftovers
 from ._log import log
 from ._process import CleanUps, Process
 from ._renewal import Renewal, State
@@ -31,6 +33,9 @@ ATTEMPT = 1 / 5
 YIELD = 0.002
 YIELD_INTERVAL = 0.02
 
+REPEATED = "releasing %s failed, and is repeated in the background: %r"
+LEFT_TO_TTL = "releasing %s failed, so the lock may stay held until its TTL expires: %r"
+
 
 @dataclass(eq=False)
 class Hold:
@@ -47,8 +52,10 @@ class Hold:
 
 
 class Keeper:
-    def __init__(self, service: Service, process: Process) -> None:
+    def __init__(self, service: Service, process: Process, headers: ExtraHeaders) -> None:
         self.process = process
+        self.headers = headers
+        self.leftovers = Leftovers(process, headers)
         self.clean_ups = CleanUps(process.clean_ups.spawn)
         self._service = service
         # It is reentrant, since a signal handler may release a lock.
@@ -117,20 +124,23 @@ class Keeper:
             hold.renewal.end_work(at, keeps_at_least)
             if not hold.renewal.loss:
                 hold.callbacks.clear()
+            if hold.renewal.state is State.RELEASING:
+                # A shutdown waits for the release of a lost lock too.
+                self._holds.add(hold)
             self._plan(hold, at)
         self._report([hold])
         return True
 
-    def release(self, hold: Hold) -> Steps[None]:
+    def release(self, hold: Hold, headers: Headers) -> Steps[None]:
         """Sends the release, if one is called for. It may be repeated after an interruption."""
         if hold.renewal.state is State.RELEASING:
-            call = Call(boot() + min(hold.grant.ttl, ATTEMPT_MAX))
+            call = Call(boot() + min(hold.grant.ttl, ATTEMPT_MAX), headers)
             try:
                 yield from self._service.call(Release(hold.grant.id), call)
             except LeaseholdError as error:
                 self._release_failed(hold, error)
             except ValueError as error:
-                self._release_failed(hold, _without_verdict(error))
+                self._release_failed(hold, error)
                 raise
             else:
                 with self._mutex:
@@ -139,7 +149,7 @@ class Keeper:
         if not self._holds and self.process.is_uwsgi_master:
             yield from self._park_scheduler()
 
-    def release_all(self, holds: Sequence[Hold]) -> Steps[None]:
+    def release_all(self, holds: Sequence[Hold], headers: Headers) -> Steps[None]:
         """The first goes last, so that its next holder finds the others free.
 
         The others go side by side, so that an outage does not cost a time-out for each.
@@ -147,10 +157,10 @@ class Keeper:
         if len(holds) > 1:
             others = CleanUps(self.clean_ups.spawn)
             for hold in holds[1:]:
-                others.spawn(self.release(hold))
+                others.spawn(self.release(hold, headers))
             yield from others.wait(boot() + ATTEMPT_MAX)
         if holds:
-            yield from self.release(holds[0])
+            yield from self.release(holds[0], headers)
 
     def _park_scheduler(self) -> Steps[None]:
         """uWSGI forks without Python's hooks, and a worker hangs if a thread wanted the GIL then.
@@ -164,17 +174,37 @@ class Keeper:
             if self.process.renewals.is_idle:
                 return
 
-    def _release_failed(self, hold: Hold, error: LeaseholdError) -> None:
+    def _release_failed(self, hold: Hold, error: LeaseholdError | ValueError) -> None:
+        if not is_definite(error):
+            self._repeat_releases([hold], error)
+            return
+        refusal = error if isinstance(error, LeaseholdError) else _without_verdict(error)
         with self._mutex:
-            at = self._service.now()
-            hold.renewal.release_failed(error, at)
+            hold.renewal.release_failed(refusal, self._service.now())
         self._report([hold])
         if hold.renewal.state is not State.ENDED:
-            _warn(
-                "releasing %s failed, so the lock may stay held until its TTL expires: %r",
-                [hold],
-                error,
-            )
+            _warn(LEFT_TO_TTL, [hold], error)
+
+    def _repeat_releases(self, holds: Sequence[Hold], why: Exception | None) -> None:
+        """Hands releases that have failed to the leftovers."""
+        taken = []
+        left = []
+        with self._mutex:
+            for hold in holds:
+                # Another release may have overtaken this one.
+                if hold.renewal.state is State.ENDED:
+                    continue
+                grant = hold.grant.id
+                free = partial(self._service.call, Release(grant))
+                if self.leftovers.add(Leftover(grant.resource, free)):
+                    hold.renewal.hand_over()
+                    taken.append(hold)
+                else:
+                    hold.renewal.give_up()
+                    left.append(hold)
+        self._report(holds)
+        _warn(REPEATED, taken, why)
+        _warn(LEFT_TO_TTL, left, why)
 
     def shut_down(self, deadline: float) -> Steps[bool]:
         """Tells all work to stop, and waits for its releases. Returns whether all is freed."""
@@ -274,16 +304,25 @@ class Keeper:
 
     def _send(self, batch: Batch, holds: Sequence[Hold]) -> Steps[None]:
         timeout = min(ATTEMPT_MAX, *(ATTEMPT * hold.grant.ttl for hold in holds))
+        headers = yield from self.headers.for_nobody(self.process, boot() + timeout)
+        call = Call(headers=headers, is_renewal=True)
         try:
-            outcomes = yield from self._service.attempt(batch, Call(is_renewal=True), timeout)
+            outcomes = yield from self._service.attempt(batch, call, timeout)
         except Exception as error:
             log.debug("a batch of %d operations has failed: %r", len(holds), str(error))
             outcomes = [_without_verdict(error)] * len(holds)
         were_well = [hold for hold in holds if not hold.renewal.failure]
         self._apply(holds, outcomes)
+        unreleased = [
+            hold
+            for hold, (operation, _) in zip(holds, batch.operations, strict=True)
+            if operation == "release" and hold.renewal.state is State.LINGERING
+        ]
+        if unreleased:
+            self._repeat_releases(unreleased, unreleased[0].renewal.failure)
         failing = [hold for hold in were_well if hold.renewal.failure and hold.renewal.is_scheduled]
         if failing:
-            message = "a renewal or release failed, so the state of %s is uncertain: %r"
+            message = "a renewal failed, so the state of %s is uncertain: %r"
             _warn(message, failing, failing[0].renewal.failure)
 
     def _apply(self, holds: Sequence[Hold], outcomes: Sequence[Outcome]) -> None:
@@ -313,6 +352,8 @@ def _without_verdict(error: Exception) -> Unavailable:
 
 def _warn(message: str, holds: Sequence[Hold], why: Exception | None) -> None:
     """Logs one line for any number of locks."""
+    if not holds:
+        return
     names = f"the lock {holds[0].grant.id.resource!r}"
     if len(holds) > 1:
         names += f" and {len(holds) - 1} more"

@@ -5,15 +5,14 @@ import itertools
 import os
 import random
 import sys
-import threading
 import uuid
 from collections.abc import Callable
 
 from ._clock import boot
 from ._steps import Flag, Steps, Wait, run_blocking
-from ._worker import Worker
+from ._worker import Worker, start_thread
 
-# No clean-up or release tries for longer.
+# No clean-up or release tries for longer in one go. An exit does not wait for its repeats.
 CLEAN_UP_WAIT = 5.0
 
 
@@ -54,7 +53,7 @@ class Process:
             function()
 
         try:
-            threading.Thread(target=function, daemon=True).start()
+            start_thread(function)
         except RuntimeError:
             self.calls.spawn(as_steps())
 

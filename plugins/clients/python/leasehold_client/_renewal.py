@@ -4,7 +4,7 @@ import enum
 import math
 
 from ._clock import Instant
-from ._errors import LeaseholdError, LockLost
+from ._errors import ENDED, LeaseholdError, LockLost
 from ._requests import Grant, Operation, Validity
 
 # The validity ends this much early, so that a timer that is a little late still reports in time.
@@ -20,7 +20,6 @@ BACKOFF = 1 / 20
 BACKOFF_MAX = 0.3
 # Advice to retry later must leave time for the retry.
 RETRY_AFTER_MAX = 1 / 3
-ENDED = {"grant_ended", "lease_ended", "not_holder", "not_found"}
 
 
 class State(enum.Enum):
@@ -28,13 +27,14 @@ class State(enum.Enum):
     HELD = enum.auto()
     #: The client shuts down. The work was told to stop, and the grant is renewed meanwhile.
     STOPPING = enum.auto()
-    #: The grant is kept until `at_least`, or the grace after `max_hold`, and then released.
+    #: The grant is kept until `at_least`, or the grace after `max_hold`, and then released. The
+    #: end of its validity does not spare that, since a restart of the service renews it.
     LINGERING = enum.auto()
     #: The work has ended, and its caller sends the release.
     RELEASING = enum.auto()
     #: The grant is not renewed, and may live on in the service until its TTL is over.
     EXPIRING = enum.auto()
-    #: The service has said that the grant is over.
+    #: The service has said that the grant is over, or the leftovers have taken its release.
     ENDED = enum.auto()
 
 
@@ -85,7 +85,7 @@ class Renewal:
             self._lose("the lock reached its maximum hold time (max_hold)")
             self.state = State.LINGERING
             self._release_at = max(at.boot + GRACE, self._keep_until)
-        if self.is_scheduled and self._validity_left(at) <= 0:
+        if self.state in (State.HELD, State.STOPPING) and self._validity_left(at) <= 0:
             why = self.failure or "this process has stalled, or the answer is late"
             self._lose(f"no renewal was confirmed in time ({why})", cause=self.failure)
             self.state = State.EXPIRING
@@ -93,7 +93,7 @@ class Renewal:
     def until_transition(self, at: Instant) -> float:
         """The time until `advance` has something to do."""
         if self.state is State.LINGERING:
-            return self._validity_left(at)
+            return math.inf
         return min(self._validity_left(at), self._hold_left(at))
 
     def until_due(self, at: Instant, early: float = 0) -> float:
@@ -105,9 +105,9 @@ class Renewal:
         if self.state is not State.LINGERING:
             return max(until_due, until_allowed)
         until_release = self._release_at - at.boot
-        if self._validity_left(at) <= until_release:
-            return max(until_due, until_allowed)
-        return max(until_release, until_allowed) if self.failure else until_release
+        if 0 < self._validity_left(at) <= until_release:
+            return min(max(until_due, until_allowed), until_release)
+        return until_release
 
     def until_renewal(self, at: Instant) -> float:
         """It is negative from when a renewal is due until one is confirmed."""
@@ -159,9 +159,15 @@ class Renewal:
     def released(self) -> None:
         self.state = State.ENDED
 
+    def hand_over(self) -> None:
+        self.state = State.ENDED
+
+    def give_up(self) -> None:
+        self.state = State.EXPIRING
+
     def release_failed(self, error: LeaseholdError, at: Instant) -> None:
         if error.code not in ENDED:
-            self.state = State.EXPIRING
+            self.give_up()
             return
         self.state = State.ENDED
         # An expiry after the validity has come after the work too.

@@ -9,6 +9,7 @@ from ._call import Call
 from ._clock import boot
 from ._errors import NOT_FREE, NotAcquired, Unavailable
 from ._guard import Guard
+from ._headers import ExtraHeaders
 from ._keeper import Keeper
 from ._process import CLEAN_UP_WAIT, Process
 from ._requests import Acquire, GrantId, Leader, LockOptions, ReadLeader, make_problem
@@ -22,11 +23,16 @@ HOLDING_MAX = 256
 
 class Runtime:
     def __init__(
-        self, service: Service, process: Process, client_id: str | None, timeout: float
+        self,
+        service: Service,
+        process: Process,
+        headers: ExtraHeaders,
+        client_id: str | None,
+        timeout: float,
     ) -> None:
         process.start()
         self.process = process
-        self.keeper = Keeper(service, process)
+        self.keeper = Keeper(service, process, headers)
         #: It is set when the shutdown begins.
         self.stopped = Flag()
         self._service = service
@@ -93,14 +99,17 @@ class Runtime:
         return is_named and self.keeper.has_work_under(resource)
 
     def leader(self, resource: str) -> Leader | None:
-        return run_blocking(self._read_leader(resource, Call(boot() + self._timeout)))
+        return run_blocking(self._read_leader(resource, self._new_call()))
 
     async def leader_async(self, resource: str) -> Leader | None:
-        call = Call(boot() + self._timeout)
+        call = self._new_call()
         try:
             return await run_async(self._read_leader(resource, call), self.process.calls.spawn)
         finally:
             call.abort()
+
+    def _new_call(self) -> Call:
+        return Call(boot() + self._timeout, self.keeper.headers.for_caller())
 
     def _read_leader(self, resource: str, call: Call) -> Steps[Leader | None]:
         self.stopped.listen(call.abort)
@@ -112,11 +121,15 @@ class Runtime:
             self.stopped.forget(call.abort)
 
     def close(self) -> None:
-        run_blocking(self.keeper.clean_ups.wait(boot() + CLEAN_UP_WAIT))
+        deadline = boot() + CLEAN_UP_WAIT
+        run_blocking(self.keeper.clean_ups.wait(deadline))
+        run_blocking(self.keeper.leftovers.wait(deadline))
         self._service.close_idle()
 
     def shut_down(self, timeout: float) -> Steps[bool]:
         deadline = boot() + timeout
+        leftovers = self.keeper.leftovers
+        given_up_earlier = leftovers.given_up
         self.stopped.set()
         acquisitions = self._acquisitions.copy()
         for acquisition in acquisitions:
@@ -125,8 +138,10 @@ class Runtime:
         for acquisition in acquisitions:
             yield Wait(deadline, (acquisition.ended,))
         is_clean = yield from self.keeper.clean_ups.wait(deadline)
+        is_none_left = yield from leftovers.wait(deadline)
+        leftovers.stop()
         self._service.close_idle()
-        return is_freed and is_clean
+        return is_freed and is_clean and is_none_left and leftovers.given_up == given_up_earlier
 
 
 def _excludes(guard: Guard, options: LockOptions) -> bool:

@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol, TypeVar
 from ._call import Call
 from ._clock import Instant, boot, now
 from ._connection import Connection, NetworkError, Response, TimedOut
-from ._errors import Json, LeaseholdError, Unavailable, refusal
+from ._errors import POLICY_FAILED, Json, LeaseholdError, Unavailable, refusal
 from ._log import log
 from ._process import Process
 from ._requests import ForeignAnswer, MisdirectedAnswer, Request, read_problem
@@ -27,8 +27,6 @@ AVOID = 30.0
 # The node needs a moment after a wait to say that it is over.
 WAIT_MARGIN_MS = 250
 OTHER_SERVER = {"no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full"}
-# A policy has failed on this very request. Repeats would get the caller held back.
-POLICY_FAILED = ("trap", "cpu", "memory", "stack", "bad_value", "held_back")
 
 
 class Service(Protocol):
@@ -196,7 +194,7 @@ class Transport:
             body = request.body()
             wait_ms = body.get("wait_ms", 0)
             timeout_ms = wait_ms + WAIT_MARGIN_MS if wait_ms else int(timeout * 1000)
-            headers = _headers(correlation_id, credential, timeout_ms)
+            headers = {**call.headers, **_headers(correlation_id, credential, timeout_ms)}
             text = json.dumps(body, ensure_ascii=False) if body else ""
             data = server.encode(request.method, request.target, headers, text.encode())
             # An earlier start of the validity is safe, and a later one is not.

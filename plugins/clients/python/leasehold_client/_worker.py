@@ -6,6 +6,7 @@ greenlet would take it for its own running loop.
 
 import asyncio
 import contextlib
+import contextvars
 import math
 import os
 import socket
@@ -45,7 +46,7 @@ class Worker:
     def start(self) -> None:
         with self._mutex:
             if not self._is_started:
-                threading.Thread(target=self._run, name=self._name, daemon=True).start()
+                start_thread(self._run, self._name)
                 self._is_started = True
 
     def enable_sockets(self) -> None:
@@ -123,6 +124,12 @@ class Worker:
             with contextlib.suppress(BlockingIOError):
                 reader.recv(4096)
         return ready
+
+
+def start_thread(function: Callable[[], object], name: str | None = None) -> None:
+    """Tracing libraries give a thread the context of its starter, who is some caller by chance."""
+    thread = threading.Thread(target=function, name=name, daemon=True)
+    contextvars.Context().run(thread.start)
 
 
 def run_async(steps: Steps[T], spawn: Callable[[Steps[None]], None]) -> "asyncio.Future[T]":

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 from leasehold_client import Client
+from leasehold_client._leftovers import Leftover, Leftovers
 from scripted import PATIENCE, Scripted
 
 
@@ -12,6 +13,23 @@ from scripted import PATIENCE, Scripted
 def no_variables(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in [name for name in os.environ if name.startswith("LEASEHOLD_")]:
         monkeypatch.delenv(name)
+
+
+@pytest.fixture(autouse=True)
+def no_lasting_repeats(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """They would write to the log of a later test, or reach its server."""
+    used: set[Leftovers] = set()
+    add = Leftovers.add
+
+    def add_and_note(leftovers: Leftovers, leftover: Leftover) -> bool:
+        used.add(leftovers)
+        return add(leftovers, leftover)
+
+    monkeypatch.setattr(Leftovers, "add", add_and_note)
+    monkeypatch.setattr("leasehold_client._leftovers.PAUSE_MAX", 0.01)
+    yield
+    for leftovers in used.copy():
+        leftovers.stop()
 
 
 @pytest.fixture
@@ -34,10 +52,15 @@ def server(serve: Callable[..., Scripted]) -> Scripted:
 
 
 @pytest.fixture
-def client(server: Scripted, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
-    # Tests count requests, so a slow machine must not make one time out.
-    for limit in ("_acquisition.CLEAN_UP", "_runtime.CLEAN_UP_WAIT", "_transport.ATTEMPT_MAX"):
+def long_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Tests count requests, so a slow machine must not make one time out."""
+    attempts = [f"{module}.ATTEMPT_MAX" for module in ("_keeper", "_leftovers", "_transport")]
+    for limit in ("_acquisition.CLEAN_UP", "_runtime.CLEAN_UP_WAIT", *attempts):
         monkeypatch.setattr(f"leasehold_client.{limit}", PATIENCE / 2)
+
+
+@pytest.fixture
+def client(server: Scripted, long_limits: None) -> Iterator[Client]:
     client = Client(server.url, timeout=PATIENCE)
     yield client
     client.close()

@@ -42,11 +42,9 @@ def test_a_refused_certificate_is_not_retried(
     tls.verify_mode = ssl.CERT_REQUIRED
     client = Client(serve(tls).url, ca_file=tmp_path / "ca.pem" if whose == "client" else None)
     with pytest.raises(Unavailable, match="CERTIFICATE") as raised:
-        client.lock("a").acquire()
-    client.close()
+        client.leader("a")
     assert isinstance(raised.value.__cause__, ssl.SSLError)
-    # In TLS 1.3 a client learns of its refusal after it has sent, so a clean-up follows.
-    assert len(handshakes) <= 2
+    assert len(handshakes) == 1
 
 
 def test_https_to_a_plain_port_is_not_retried() -> None:
@@ -164,7 +162,7 @@ def test_a_refused_proxy_login_needs_no_clean_up_of_its_own(
     server: Scripted, doubts: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     server.script("acquire", *[reply(502, "")] * doubts, reply(407, ""))
-    server.script("cancel-wait", reply(407, ""))
+    server.script("cancel-wait", problem(403, "forbidden"))
     client = Client(server.url, proxy=server.url)
     with pytest.raises(Unavailable, match="the proxy refuses the login"):
         client.lock("a").acquire()

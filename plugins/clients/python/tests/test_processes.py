@@ -10,7 +10,7 @@ from signal import SIGINT, SIGTERM
 
 import leasehold_client
 import pytest
-from scripted import PATIENCE, Scripted, due_soon, problem, silence
+from scripted import PATIENCE, Scripted, due_soon, problem, reply, silence
 
 GEVENT = "import gevent.monkey; gevent.monkey.patch_all()"
 NO_FORK_HOOKS = "import os; os.register_at_fork = lambda **_: None"
@@ -174,3 +174,47 @@ def test_a_broken_log_handler_stops_no_renewal(server: Scripted) -> None:
     server.script("renew", problem(503, "no_leader"))
     with running(server, code):
         server.wait_for("renew", 2)
+
+
+@pytest.mark.parametrize("first", ["", GEVENT])
+def test_a_failed_release_neither_passes_to_a_child_nor_delays_the_exit(
+    server: Scripted, first: str
+) -> None:
+    code = """
+        leasehold_client._process.CLEAN_UP_WAIT = 3600
+        client.lock("a", ttl=3600).acquire().release()
+        if os.fork():
+            os.wait()
+        else:
+            print(client.shutdown(timeout=3600), flush=True)
+            os._exit(0)
+    """
+    server.script("release", *[reply(404, "")] * 1000)
+    with running(server, code, first) as process:
+        assert output(process) == "True"
+        assert process.returncode == 0
+
+
+def test_the_threads_of_the_client_inherit_no_context(server: Scripted) -> None:
+    as_under_opentelemetry = """
+import contextvars, functools, threading
+trace = contextvars.ContextVar("trace", default="nobody")
+start = threading.Thread.start
+
+def start_in_this_context(thread):
+    thread.run = functools.partial(contextvars.copy_context().run, thread.run)
+    start(thread)
+
+threading.Thread.start = start_in_this_context
+"""
+    code = f"""
+        trace.set("first")
+        add = lambda headers: headers.update(trace=trace.get())
+        with leasehold_client.Client({server.url!r}, headers=add).lock("a", ttl=3600):
+            input()
+    """
+    server.script("acquire", due_soon)
+    with running(server, code, as_under_opentelemetry):
+        server.wait_for("renew")
+    assert server.seen["acquire"][0].headers["trace"] == "first"
+    assert server.seen["renew"][0].headers["trace"] == "nobody"

@@ -86,6 +86,16 @@ def test_at_least_renews_only_until_the_validity_covers_it() -> None:
     assert renewal.loss is None
 
 
+def test_at_least_ends_with_a_release_even_after_the_validity() -> None:
+    renewal = granted(at_least=11)
+    renewal.end_work(at(1), keeps_at_least=True)
+    renewal.failed(Unavailable("down"), at(8), jitter=1)
+    renewal.advance(at(10))
+    assert renewal.until_transition(at(10)) == math.inf
+    assert renewal.until_due(at(10)) == 1
+    assert renewal.begin_operation(at(11)) == "release"
+
+
 def test_a_shutdown_renews_for_the_work_but_never_releases_under_it() -> None:
     renewal = granted()
     renewal.shut_down(at(1))

@@ -1,0 +1,127 @@
+"""The application's own headers, such as a trace context or a gateway's key."""
+
+import inspect
+import re
+from collections.abc import Callable, Mapping
+
+from ._log import log
+from ._process import Process
+from ._steps import Flag, Steps, Wait
+
+Headers = Mapping[str, str]
+AddHeaders = Callable[[dict[str, str]], None]
+
+NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
+VALUE = re.compile(r"[\t -~]*")
+# The client sets these, or they would change how a request is framed.
+RESERVED = {
+    "accept-encoding",
+    "authorization",
+    "connection",
+    "content-encoding",
+    "content-length",
+    "content-type",
+    "expect",
+    "host",
+    "leasehold-correlation-id",
+    "leasehold-timeout-ms",
+    "proxy-authorization",
+    "transfer-encoding",
+    "upgrade",
+    "user-agent",
+}
+
+
+class ExtraHeaders:
+    def __init__(self, source: Headers | AddHeaders | None) -> None:
+        self._fixed: Headers = {}
+        self._add: AddHeaders | None = None
+        self._has_warned = False
+        if isinstance(source, Mapping):
+            self._fixed = _checked(source)
+        elif callable(source):
+            _check_function(source)
+            self._add = source
+        elif source is not None:
+            # The value may hold a secret.
+            raise ValueError(
+                f"headers must be a mapping or a function, not {type(source).__name__}"
+            )
+
+    def for_caller(self) -> Headers:
+        """Must run in the caller's thread and task, where its trace context is."""
+        if self._add is None:
+            return self._fixed
+        headers: dict[str, str] = {}
+        result: object = self._add(headers)
+        if result is not None and result is not headers:
+            raise ValueError(
+                "the function in headers must add to the dict that it gets, "
+                f"but has returned a {type(result).__name__}"
+            )
+        return _checked(headers)
+
+    def for_caller_or_none(self) -> Headers:
+        """For a request that must be sent even if the function fails, such as a release."""
+        try:
+            return self.for_caller()
+        except Exception as error:
+            self._note_failure(f"has raised {type(error).__name__}")
+            return {}
+
+    def for_nobody(self, process: Process, deadline: float) -> Steps[Headers]:
+        """For the client's own requests, which a gateway may want a key for too.
+
+        The function runs on the thread of the calls, which has no caller's context. If it blocks
+        there, it delays no report of a loss.
+        """
+        if self._add is None:
+            return self._fixed
+        headers: dict[str, str] = {}
+        made = Flag()
+
+        def make() -> Steps[None]:
+            yield Wait(0)
+            headers.update(self.for_caller_or_none())
+            made.set()
+
+        process.calls.spawn(make())
+        yield Wait(deadline, (made,))
+        if made.is_set:
+            return headers
+        self._note_failure("is late")
+        return {}
+
+    def _note_failure(self, what: str) -> None:
+        write = log.debug if self._has_warned else log.warning
+        self._has_warned = True
+        write("the function in headers %s, so a renewal or release goes without them", what)
+
+
+def _check_function(function: AddHeaders) -> None:
+    if inspect.iscoroutinefunction(function):
+        raise ValueError(f"headers={function!r} is an `async def`, and must be a plain function")
+    try:
+        inspect.signature(function).bind({})
+    except TypeError:
+        raise ValueError(
+            f"headers={function!r} must take one argument: the dict to add the headers to"
+        ) from None
+    except ValueError:
+        # Some built-in functions have no signature.
+        pass
+
+
+def _checked(headers: Headers) -> Headers:
+    """Returns a copy. No error shows a value, which may be a secret."""
+    copy = dict(headers)
+    for name, value in copy.items():
+        if not isinstance(name, str) or not NAME.fullmatch(name):
+            raise ValueError(f"headers has the key {name!r}, which is not the name of a header")
+        if name.lower() in RESERVED:
+            raise ValueError(f"headers has {name!r}, which only the client itself may set")
+        if not isinstance(value, str) or not VALUE.fullmatch(value):
+            raise ValueError(
+                f"the value of the header {name!r} is not one line of printable ASCII in a str"
+            )
+    return copy
