@@ -1,7 +1,10 @@
 // Lets the conformance runner drive this client.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { Console } from "node:console";
 import { once } from "node:events";
+import http from "node:http";
+import https from "node:https";
 import { createInterface } from "node:readline";
 import { Client } from "leasehold-client";
 import { now } from "./dist/cjs/clock.js";
@@ -16,6 +19,17 @@ const KINDS = {
   TimeoutError: "cancelled",
 };
 
+// A tracing library keeps its context and patches the requests in this way.
+const trace = new AsyncLocalStorage();
+for (const module of [http, https]) {
+  const { request } = module;
+  module.request = (options) => {
+    const traceparent = trace.getStore();
+    const headers = traceparent ? { ...options.headers, traceparent } : options.headers;
+    return request({ ...options, headers });
+  };
+}
+
 const client = new Client({
   timeoutMs: Number(process.env.TIMEOUT_MS),
   proxy: process.env.PROXY,
@@ -23,6 +37,7 @@ const client = new Client({
 });
 const guards = new Map();
 const cancels = new Map();
+const traces = new Map();
 /** The releases that a loss has caused, by guard. The order `release` reports their outcome. */
 const earlyReleases = new Map();
 
@@ -53,7 +68,7 @@ function lockOptions(order) {
 function onLoss(order, guard) {
   say(order.id, "lost", { detail: guard.signal.reason.message });
   if (order.hangs) return;
-  const release = guard.release();
+  const release = trace.run(order.trace, () => guard.release());
   release.catch(() => {});
   earlyReleases.set(guard, release);
 }
@@ -64,6 +79,7 @@ const operations = {
       ? await client.acquireAll(order.resources, lockOptions(order))
       : await client.acquire(order.resource, lockOptions(order));
     guards.set(order.id, guard);
+    traces.set(order.id, order.trace);
     guard.signal.addEventListener("abort", () => onLoss(order, guard));
     const { token, slot, headers, all } = guard;
     const tokens = all && Object.fromEntries(all.map((it) => [it.resource, it.token]));
@@ -88,7 +104,7 @@ const operations = {
   },
   async release({ id }) {
     const guard = guards.get(id);
-    await guard[Symbol.asyncDispose]();
+    await trace.run(traces.get(id), () => guard[Symbol.asyncDispose]());
     await earlyReleases.get(guard);
     say(id, "released");
   },
@@ -119,7 +135,7 @@ const operations = {
 
 async function carryOut(order) {
   try {
-    if (order.op in operations) await operations[order.op](order);
+    if (order.op in operations) await trace.run(order.trace, operations[order.op], order);
     else say(order.id, "unsupported");
   } catch (error) {
     const { code, holders, message: detail } = error;

@@ -2,7 +2,7 @@
 
 import { Candidate, electionRequest, type Leader, leaderAmong } from "./election.js";
 import { ignoreLoss, isAbortBy, NotAcquired, Unavailable } from "./errors.js";
-import { type Guard, LockGuard, type Task } from "./guard.js";
+import { type Guard, LockGuard, type Permit, type Task } from "./guard.js";
 import type { Hold } from "./hold.js";
 import { HttpService } from "./http/service.js";
 import { createLog, quote } from "./log.js";
@@ -16,6 +16,7 @@ import {
   type LeadOptions,
   type LockOptions,
   lockRequest,
+  type PermitOptions,
   refuseUnknown,
   sortedResources,
 } from "./options.js";
@@ -41,10 +42,18 @@ export class Client implements AsyncDisposable {
     this.#service = this.#scheduler.service;
   }
 
+  // Thanks to the type parameter P, here and below, an override that knows only Guard still fits.
+  /** Runs the task under a permit of the semaphore. */
+  request<T, P extends Permit = Permit>(
+    resource: string,
+    options: PermitOptions,
+    task: Task<T, P>,
+  ): Promise<T>;
   /**
    * Runs the task under the lock. Throws NotAcquired, Denied or Unavailable without running it, and
    * LockLost after it unless the task has thrown.
    */
+  request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T>;
   async request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T> {
     if (typeof task !== "function") {
       throw new TypeError("task is not a function: call request(resource, options, task)");
@@ -52,11 +61,22 @@ export class Client implements AsyncDisposable {
     return await this.#run(await this.acquire(resource, options), task, 0);
   }
 
+  /** Runs the task if the semaphore has a permit for it. */
+  runIfFree<P extends Permit = Permit>(
+    resource: string,
+    options: PermitOptions & { atLeastMs: number },
+    task: Task<unknown, P>,
+  ): Promise<boolean>;
   /**
    * Runs the task unless the lock is held, and returns whether it did. Nobody gets the lock until
    * `atLeastMs` after its start, even if the task fails or this process dies: the TTL is raised to
    * that.
    */
+  runIfFree(
+    resource: string,
+    options: LockOptions & { atLeastMs: number },
+    task: Task<unknown>,
+  ): Promise<boolean>;
   async runIfFree(
     resource: string,
     options: LockOptions & { atLeastMs: number },
@@ -70,14 +90,19 @@ export class Client implements AsyncDisposable {
     try {
       guard = await this.acquire(resource, lockOptions);
     } catch (error) {
-      if (error instanceof NotAcquired && saysNotFree(error.problem)) return false;
+      if (!(error instanceof NotAcquired)) throw error;
+      // A job that would wait for its own caller is not free either.
+      if (saysNotFree(error.problem) || error.code === "would_deadlock") return false;
       throw error;
     }
     await this.#run(guard, task, atLeastMs);
     return true;
   }
 
+  /** Takes a permit of the semaphore. */
+  acquire<P extends Permit = Permit>(resource: string, options: PermitOptions): Promise<P>;
   /** Takes the lock for `await using`. Without that, the caller must release it. */
+  acquire(resource: string, options?: LockOptions): Promise<Guard>;
   async acquire(resource: string, options: LockOptions = {}): Promise<Guard> {
     const hold = await this.#take(lockRequest(resource, options), options.signal);
     return new LockGuard(hold, this.#scheduler);
@@ -145,9 +170,9 @@ export class Client implements AsyncDisposable {
 
   /**
    * Shuts the client down: acquires fail as Unavailable, every guard is lost, and each lock is
-   * freed once its work has ended. Returns whether that was done in time. A lock whose work goes on
-   * ends with its TTL. So does one that is kept for `atLeastMs`, which counts as done. A second
-   * call has the result of the first.
+   * freed once its work has ended. Returns whether that was done in time. A lock whose work goes
+   * on, or whose release still fails, ends with its TTL. So does one that is kept for `atLeastMs`,
+   * which counts as done. A second call has the result of the first.
    */
   async close(options: CloseOptions = {}): Promise<boolean> {
     const timeoutMs = closeTimeoutMs(options);
@@ -262,12 +287,13 @@ export class Client implements AsyncDisposable {
     const areAllFreed = await Promise.race([drained, timedOut]);
     stopTimer(timer);
     this.#scheduler.stop();
-    this.#service.closeIdleConnections?.();
+    this.#service.close?.();
     return areAllFreed;
   }
 
   async #drain(): Promise<boolean> {
-    const results = await Promise.all([this.#scheduler.drain(), this.#service.finishCleanUps?.()]);
+    const releasing = this.#scheduler.drain();
+    const results = await Promise.all([releasing, this.#service.finishCleanUps?.(releasing)]);
     return !results.includes(false);
   }
 }

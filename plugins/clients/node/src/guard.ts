@@ -24,13 +24,18 @@ export interface Guard extends AsyncDisposable {
   check(): void;
   /**
    * Frees the lock, and throws a LockLost if it was lost first. A second call does nothing. If the
-   * service cannot be reached, the lock ends with its TTL.
+   * service cannot be reached, the release is repeated in the background.
    */
   release(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-export type Task<T> = (guard: Guard) => T | Promise<T>;
+/** The guard of a semaphore. */
+export interface Permit extends Guard {
+  readonly slot: number;
+}
+
+export type Task<T, G = Guard> = (guard: G) => T | Promise<T>;
 
 /** @internal Each look reads the clock, because no timer fires while the event loop is blocked. */
 export class LockGuard implements Guard {

@@ -67,14 +67,20 @@ export class Hold {
     this.#limits = { ...this.#limits, atLeastMs };
   }
 
+  isInUse(at: Instant): boolean {
+    return this.#isWorking && this.#maxHoldLeftMs(at) > 0;
+  }
+
+  /** For a lock that is no longer in use. */
+  releaseDueInMs(at: Instant): number {
+    return Math.max(this.#isWorking ? this.#graceLeftMs(at) : 0, this.atLeastLeftMs(at));
+  }
+
   nextStep(at: Instant): Step {
-    const atLeastLeftMs = this.atLeastLeftMs(at);
-    const isInUse = this.#isWorking && this.#maxHoldLeftMs(at) > 0;
-    if (isInUse || this.renewal.remainingMs(at) <= atLeastLeftMs) {
+    if (this.isInUse(at) || this.renewal.remainingMs(at) <= this.atLeastLeftMs(at)) {
       return { op: "renew", dueInMs: this.renewal.renewalDueInMs(at) };
     }
-    const graceLeftMs = this.#isWorking ? this.#graceLeftMs(at) : 0;
-    const dueInMs = Math.max(graceLeftMs, atLeastLeftMs, this.renewal.releaseAllowedInMs(at));
+    const dueInMs = Math.max(this.releaseDueInMs(at), this.renewal.releaseAllowedInMs(at));
     return { op: "release", dueInMs };
   }
 

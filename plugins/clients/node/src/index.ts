@@ -12,8 +12,14 @@ export {
   type Problem,
   Unavailable,
 } from "./errors.js";
-export type { Guard } from "./guard.js";
+export type { Guard, Permit } from "./guard.js";
 export type { Logger } from "./log.js";
-export type { ClientOptions, CloseOptions, LeadOptions, LockOptions } from "./options.js";
+export type {
+  ClientOptions,
+  CloseOptions,
+  LeadOptions,
+  LockOptions,
+  PermitOptions,
+} from "./options.js";
 export type { Guards } from "./several.js";
 export { isStaleToken } from "./stale.js";

@@ -46,6 +46,10 @@ export interface LockOptions {
   holding?: readonly Guard[];
 }
 
+export interface PermitOptions extends LockOptions {
+  permits: number;
+}
+
 export interface LeadOptions {
   /** The next instance leads this long after this process has died. 10 s by default. */
   ttlMs?: number;

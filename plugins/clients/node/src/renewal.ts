@@ -25,7 +25,7 @@ export type RenewalState =
   | "draining"
   /** The validity is over, though the service may still have the grant. This is final. */
   | "expired"
-  /** The service no longer has the grant. This is final. */
+  /** The service no longer has the grant, or its release is handed over. This is final. */
   | "ended";
 
 export interface Failure {
@@ -85,6 +85,11 @@ export class Renewal {
 
   markSending(): void {
     if (!this.isOver) this.#state = "sending";
+  }
+
+  /** Its release is repeated elsewhere from now on. */
+  handOver(): void {
+    this.#state = "ended";
   }
 
   /** `jitter` is a random number from 0 to 1. */

@@ -1,12 +1,14 @@
 // Renews and releases all locks of a client, with one timer.
 
 import { type Instant, steadyNow } from "./clock.js";
+import { withoutCaller } from "./context.js";
 import { LeaseholdError, LockLost, messageOf } from "./errors.js";
 import { Hold, type Limits } from "./hold.js";
 import { type Logger, quote } from "./log.js";
 import {
   detailOf,
   type Grant,
+  isDefinite,
   type Operation,
   type Outcome,
   saysGrantHasEnded,
@@ -24,6 +26,9 @@ const BATCHES_AT_ONCE = 4;
 const EARLY_SHARE = 1 / 10;
 /** With this share of the TTL for each, three attempts fit into what is left of a validity. */
 const TIMEOUT_SHARE = 1 / 5;
+
+/** What becomes of a release that has failed. */
+type Fate = "repeated" | "left";
 
 interface Shutdown {
   areAllFreed: boolean;
@@ -122,11 +127,8 @@ export class Scheduler {
   #judgeFailedRelease(hold: Hold, error: unknown): void {
     const name = quote(hold.grant.resource);
     if (!(error instanceof LeaseholdError && saysGrantHasEnded(error.problem))) {
-      this.log.warn(
-        `releasing the lock ${name} failed, so the lock may stay held until its TTL expires: ` +
-          messageOf(error),
-      );
-      this.#noteNotFreed();
+      const fate = isDefinite(error) ? this.#leaveToTtl(hold) : this.#repeatRelease(hold);
+      this.log.warn(releaseWarning(hold, fate, messageOf(error)));
       return;
     }
     // An expiry after the validity has come after the work too.
@@ -137,6 +139,19 @@ export class Scheduler {
     });
     this.#logLoss(loss);
     throw loss;
+  }
+
+  #repeatRelease(hold: Hold): Fate {
+    if (!this.service.repeatRelease?.(hold.grant)) return this.#leaveToTtl(hold);
+    hold.renewal.handOver();
+    this.#remove(hold);
+    return "repeated";
+  }
+
+  #leaveToTtl(hold: Hold): Fate {
+    this.#noteNotFreed();
+    this.#remove(hold);
+    return "left";
   }
 
   #wake(): void {
@@ -155,12 +170,22 @@ export class Scheduler {
   }
 
   #advanceAll(at: Instant): void {
+    const warnings: string[] = [];
     for (const hold of this.#holds) {
       hold.advance(at);
-      if (hold.renewal.state === "expired") this.#noteNotFreed();
-      const isLeftToTtl = this.#shutdown && !hold.isWorking && hold.atLeastLeftMs(at) > 0;
-      if (hold.renewal.isOver || isLeftToTtl) this.#remove(hold);
+      const { state, failure } = hold.renewal;
+      const isLeftForAtLeast = this.#shutdown && !hold.isWorking && hold.atLeastLeftMs(at) > 0;
+      if (state === "ended" || isLeftForAtLeast) {
+        this.#remove(hold);
+      } else if (state === "expired" && hold.isInUse(at)) {
+        this.#leaveToTtl(hold);
+      } else if (state === "expired" && hold.releaseDueInMs(at) <= 0) {
+        // The end of the validity does not spare the release, since a restart renews the grant.
+        const fate = this.#repeatRelease(hold);
+        if (failure) warnings.push(releaseWarning(hold, fate, detailOf(failure.problem)));
+      }
     }
+    this.#warnOnce(warnings);
   }
 
   #nextBatch(at: Instant): Hold[] {
@@ -198,18 +223,23 @@ export class Scheduler {
       const hadFailed = Boolean(renewal.failure);
       renewal.apply(outcomes[index]!, at, jitter);
       const { failure } = renewal;
-      if (failure && !hadFailed && !renewal.isOver) {
-        const what =
-          operations[index]!.op === "renew"
-            ? "is uncertain: a renewal failed, and the lock is lost unless a retry succeeds in time"
-            : "could not be released";
-        warnings.push(`the lock ${quote(grant.resource)} ${what}: ${detailOf(failure.problem)}`);
+      if (!failure || renewal.isOver) continue;
+      const why = detailOf(failure.problem);
+      if (operations[index]!.op === "release") {
+        warnings.push(releaseWarning(hold, this.#repeatRelease(hold), why));
+      } else if (!hadFailed) {
+        warnings.push(
+          `the lock ${quote(grant.resource)} is uncertain: a renewal failed, ` +
+            `and the lock is lost unless a retry succeeds in time: ${why}`,
+        );
       }
     }
     this.#warnOnce(warnings);
   }
 
   #sleepMs(hold: Hold, at: Instant): number {
+    const awaitsLateRelease = hold.renewal.state === "expired" && !hold.isInUse(at);
+    if (awaitsLateRelease) return hold.releaseDueInMs(at);
     // While no further batch may start, the end of one wakes the scheduler.
     if (this.#batchesUnderWay === BATCHES_AT_ONCE) return hold.changesInMs(at);
     return Math.min(hold.changesInMs(at), hold.nextStep(at).dueInMs);
@@ -221,7 +251,8 @@ export class Scheduler {
     const at = steadyNow() + sleepMs;
     if (!this.#alarm || at < this.#alarm.at) {
       this.#stopAlarm();
-      this.#alarm = { timer: startTimer(sleepMs, () => this.#wake()), at };
+      const timer = withoutCaller(() => startTimer(sleepMs, () => this.#wake()));
+      this.#alarm = { timer, at };
     }
     this.#updateKeepAlive();
   }
@@ -263,6 +294,14 @@ export class Scheduler {
     if (first === undefined) return;
     this.log.warn(others.length > 0 ? `${first} (and ${others.length} more locks)` : first);
   }
+}
+
+function releaseWarning({ grant }: Hold, fate: Fate, why: string): string {
+  const consequence =
+    fate === "repeated"
+      ? "and is repeated in the background"
+      : "so the lock may stay held until its TTL expires";
+  return `releasing the lock ${quote(grant.resource)} failed, ${consequence}: ${why}`;
 }
 
 function mayJoinBatch(hold: Hold, at: Instant): boolean {

@@ -1,7 +1,7 @@
 // What the client needs of the lock service. One implementation speaks HTTP, and one is the fake.
 
 import type { Instant } from "./clock.js";
-import type { Problem } from "./errors.js";
+import { LeaseholdError, NotAcquired, type Problem, Unavailable } from "./errors.js";
 import type { Guard } from "./guard.js";
 
 export type Mode = "exclusive" | "shared";
@@ -63,9 +63,15 @@ export interface Service {
   holders(resource: string, signal: AbortSignal): Promise<Holder[]>;
   /** Makes one attempt, and returns an outcome for each operation. */
   batch(operations: readonly Operation[], timeoutMs: number): Promise<Outcome[]>;
-  /** Waits for the clean-ups of failed acquires, and returns whether all have succeeded. */
-  finishCleanUps?(): Promise<boolean>;
-  closeIdleConnections?(): void;
+  /** Goes on with a failed release in the background. Returns false if it cannot take one more. */
+  repeatRelease?(grant: GrantId): boolean;
+  /**
+   * Waits for the clean-ups of failed acquires and for all repeats, and returns whether they have
+   * succeeded. Releases may add repeats until `releasing` is over.
+   */
+  finishCleanUps?(releasing: Promise<unknown>): Promise<boolean>;
+  /** Ends the repeats, and closes the idle connections. */
+  close?(): void;
 }
 
 /** The Unavailable errors of a client that has met nothing but lasting failures. */
@@ -77,6 +83,25 @@ export function saysGrantHasEnded({ code = "" }: Problem): boolean {
 
 export function saysNotFree({ code }: Problem): boolean {
   return code === "held" || code === "wait_timeout";
+}
+
+/** A policy has failed on this very request. Repeats would get the caller held back. */
+export function saysPolicyHasFailed({ reason = "" }: Problem): boolean {
+  return ["trap", "cpu", "memory", "stack", "bad_value", "held_back"].includes(reason);
+}
+
+/** Whether it is Leasehold's last word on a request, so that a repeat would be in vain. */
+export function isDefinite(error: unknown): boolean {
+  if (error instanceof Unavailable) {
+    return saysGrantHasEnded(error.problem) || saysPolicyHasFailed(error.problem);
+  }
+  return !(error instanceof NotAcquired && error.code === "shed");
+}
+
+/** Whether the answer to a release, or to the repeat of an acquire, shows that all is freed. */
+export function showsNoGrant(error: unknown): boolean {
+  if (!(error instanceof LeaseholdError)) return false;
+  return saysGrantHasEnded(error.problem) || saysNotFree(error.problem);
 }
 
 export function detailOf(problem: Problem): string {

@@ -2,8 +2,8 @@
 
 const STALE_SQLSTATE = "LH001";
 const STALE_REDIS_PREFIX = 'STALETOKEN {"code":"stale_token"';
-/** No real chain of causes is this long. */
-const CAUSES_MAX = 64;
+/** An AggregateError has a cause for each of its promises, and hardly any has this many. */
+const CAUSES_MAX = 10_000;
 /** Where errors keep the errors behind them. */
 const CAUSE_FIELDS = [
   "cause",

@@ -85,7 +85,7 @@ for (const doubts of [0, 1]) {
   test(`a refused proxy login after ${doubts} doubtful attempts has as many clean-ups`, async (t) => {
     const node = await MockNode.start(t);
     node.next("acquire-lock", answer(doubts ? 502 : 407, ""), answer(407, ""));
-    node.next("cancel-wait", answer(407, ""));
+    node.next("cancel-wait", answer(403, problem("forbidden")));
     const warnings: string[] = [];
     const logger = { debug() {}, info() {}, warn: (line: string) => warnings.push(line) };
     const client = new Client({ servers: node.url, proxy: node.url, logger });

@@ -116,6 +116,25 @@ test("a proxy gets absolute URLs and its login", async (t) => {
   assert.equal(headers["proxy-authorization"], `Basic ${btoa("me:p@ss")}`);
 });
 
+test("https to a plain port is not retried", async (t) => {
+  const node = await MockNode.start(t);
+  let connections = 0;
+  node.server.on("connection", () => (connections += 1));
+  const client = new Client({ servers: `https://127.0.0.1:${node.port}` });
+  await assert.rejects(client.acquire("r"), /Unavailable: .*use http:\/\//);
+  assert.equal(connections, 1);
+});
+
+test("a job that would deadlock is not free", async (t) => {
+  const node = await MockNode.start(t);
+  const client = new Client({ servers: node.url });
+  await using held = await client.acquire("r", LONG);
+  const job = { ...LONG, atLeastMs: 0, holding: [held] };
+  assert.equal(await client.runIfFree("r", job, () => {}), false);
+  node.next("acquire-lock", answer(409, problem("would_deadlock")));
+  assert.equal(await client.runIfFree("other", job, () => {}), false);
+});
+
 test("a refused tunnel ends even an endless wait", async (t) => {
   const proxy = await MockNode.start(t);
   proxy.server.on("connect", (_, socket) => socket.end("HTTP/1.1 407 No\r\n\r\n"));

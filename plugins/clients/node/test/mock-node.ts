@@ -8,7 +8,7 @@ import type { TestContext } from "node:test";
 
 export const HOUR = 3_600_000;
 
-type Route = "acquire-lock" | "release-lock" | "cancel-wait" | "batch" | "lock";
+type Route = "acquire-lock" | "release-lock" | "cancel-wait" | "batch" | "lock" | "livez";
 type Rule = (call: Call) => void;
 
 export interface Call {
@@ -108,6 +108,8 @@ export class MockNode {
         return { cancelled: true };
       case "lock":
         return { resource: "r", holders: [] };
+      case "livez":
+        return {};
       case "batch": {
         const results = (body.operations as { op: string }[]).map(({ op }) =>
           op === "renew"

@@ -142,5 +142,7 @@ test("a stale token is known by its code, also among the causes", () => {
   cycle.cause = cycle;
   assert.ok(isStaleToken(new Error("write", { cause: { original: { code: "LH001" } } })));
   assert.ok(isStaleToken(new AggregateError([cycle, new Error(reply)])));
+  const others = Array.from({ length: 1000 }, () => ({ code: "57014" }));
+  assert.ok(isStaleToken(new AggregateError([...others, new Error(reply)])));
   assert.deepEqual([cycle, { code: "LH002" }, "LH001", null, undefined].filter(isStaleToken), []);
 });

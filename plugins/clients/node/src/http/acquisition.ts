@@ -5,7 +5,7 @@ import { now, steadyNow } from "../clock.js";
 import { Denied, NotAcquired, Unavailable } from "../errors.js";
 import { type Logger, quote } from "../log.js";
 import { validityLeftMs } from "../renewal.js";
-import { type Grant, type LockRequest, saysGrantHasEnded, saysNotFree } from "../service.js";
+import type { Grant, LockRequest } from "../service.js";
 import { sleep } from "../timers.js";
 import {
   type AcquireBody,
@@ -14,7 +14,7 @@ import {
   cancelWaitRequest,
   releaseRequest,
 } from "./protocol.js";
-import { type Transport, withRoomForRetry } from "./transport.js";
+import { type CallLimits, type Transport, withRoomForRetry } from "./transport.js";
 
 /** A wait is sent in parts, because proxies cut a request that is silent for 30 s or more. */
 const PART_MAX_MS = 25_000;
@@ -41,6 +41,7 @@ export class Acquisition {
   #isLastPart = true;
   #sends = 0;
   #sendsOfPart = 0;
+  #unwantedGrant: Grant | undefined;
 
   constructor(transport: Transport, log: Logger, clientId: string, request: LockRequest) {
     this.#transport = transport;
@@ -82,18 +83,14 @@ export class Acquisition {
   }
 
   /** Leaves the queue. If the request is not there, a repeat finds its grant. */
-  async cleanUp(): Promise<void> {
-    const limits = withRoomForRetry(CLEAN_UP_MS);
+  async cleanUp(limits: CallLimits = withRoomForRetry(CLEAN_UP_MS)): Promise<void> {
     const call = <T>(it: ApiRequest<T>) => this.#transport.call({ request: () => it, ...limits });
-    const body = this.#bodyWithoutWait();
-    if (await call(cancelWaitRequest(body))) return;
-    try {
-      const grant = await call(acquireRequest(body));
-      await call(releaseRequest(grant));
-    } catch (error) {
-      const problem = error instanceof NotAcquired ? error.problem : {};
-      if (!saysNotFree(problem) && !saysGrantHasEnded(problem)) throw error;
+    if (!this.#unwantedGrant) {
+      const body = this.#bodyWithoutWait();
+      if (await call(cancelWaitRequest(body))) return;
+      this.#unwantedGrant = await call(acquireRequest(body));
     }
+    await call(releaseRequest(this.#unwantedGrant));
   }
 
   /** Throws the refusal if it is final. */

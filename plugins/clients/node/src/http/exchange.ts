@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { steadyNow } from "../clock.js";
 import { messageOf } from "../errors.js";
-import { startIoTimeout } from "../timers.js";
+import { type Lifetime, startIoTimeout } from "../timers.js";
 import type { Addresses } from "./addresses.js";
 import { AttemptFailure, type FailureKind } from "./failure.js";
 import type { DialOptions } from "./tunnel.js";
@@ -15,8 +15,10 @@ import type { DialOptions } from "./tunnel.js";
 const ANSWER_MAX = 4 * 1024 * 1024;
 /** How OpenSSL words the alerts of a server that refuses the client's certificate. */
 const CERTIFICATE_ALERT = /alert (\w+ )?certificate|alert unknown ca/;
+/** How its versions word an answer to their greeting that is not TLS. */
+const NOT_TLS = /wrong version number|packet length too long|record layer failure/;
 
-export interface HttpRequest {
+export interface HttpRequest extends Lifetime {
   readonly method: "GET" | "POST";
   readonly path: string;
   readonly headers?: http.OutgoingHttpHeaders;
@@ -101,6 +103,8 @@ export class Exchange {
     if (this.#state === "done") return;
     this.#state = "sent";
     this.#address = socket.remoteAddress;
+    // The pool undoes this for the next request.
+    if (this.#request.isBackground) socket.unref();
     this.#request.onSend?.();
     // The wait is no excuse for a server that does not even accept the connection.
     const waitLeftMs = this.#began + this.#request.waitMs - steadyNow();
@@ -111,11 +115,12 @@ export class Exchange {
   }
 
   #startTimeout(delayMs: number): () => void {
-    return startIoTimeout(delayMs, this.#request.timeoutMs, () => {
+    const expire = () => {
       const missing = this.#state === "sent" ? "answer from the server" : "connection";
       const elapsedMs = Math.round(steadyNow() - this.#began);
       this.fail(new AttemptFailure("timeout", `no ${missing} within ${elapsedMs} ms`));
-    });
+    };
+    return startIoTimeout(delayMs, this.#request.timeoutMs, expire, this.#request);
   }
 
   #read(incoming: http.IncomingMessage): void {
@@ -135,8 +140,14 @@ export class Exchange {
   }
 
   #onError(cause: Error): void {
-    if (cause instanceof AttemptFailure) this.fail(cause);
-    else this.fail(new AttemptFailure(this.#kindOf(cause), messageOf(cause), { cause }));
+    if (cause instanceof AttemptFailure) {
+      this.fail(cause);
+    } else if (this.#state === "connecting" && NOT_TLS.test(cause.message)) {
+      const message = "the server does not speak TLS on this port: use http://, not https://";
+      this.fail(new AttemptFailure("lasting", message, { cause }));
+    } else {
+      this.fail(new AttemptFailure(this.#kindOf(cause), messageOf(cause), { cause }));
+    }
   }
 
   #kindOf({ code, message }: NodeJS.ErrnoException): FailureKind {

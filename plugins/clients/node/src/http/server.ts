@@ -4,6 +4,7 @@ import http from "node:http";
 import https from "node:https";
 import type { SecureContextOptions } from "node:tls";
 import { urlToHttpOptions } from "node:url";
+import { withoutCaller } from "../context.js";
 import { startTimer } from "../timers.js";
 import { Addresses } from "./addresses.js";
 import { Exchange, type HttpRequest } from "./exchange.js";
@@ -70,7 +71,7 @@ export class Server {
     const forget = () => this.#waits.delete(wait);
     this.#waits.add(wait);
     wait.response.then(forget, forget);
-    if (!this.#isProbing) this.#scheduleProbe();
+    if (!this.#isProbing) withoutCaller(() => this.#scheduleProbe());
   }
 
   #scheduleProbe(): void {

@@ -2,15 +2,26 @@
 
 import { hostname } from "node:os";
 import { now, steadyNow } from "../clock.js";
-import { LeaseholdError, messageOf } from "../errors.js";
+import { LeaseholdError, messageOf, Unavailable } from "../errors.js";
 import { type Logger, quote } from "../log.js";
 import { callTimeoutMs, type ClientOptions } from "../options.js";
-import type { Grant, Holder, LockRequest, Operation, Outcome, Service } from "../service.js";
+import {
+  type Grant,
+  type GrantId,
+  type Holder,
+  isDefinite,
+  type LockRequest,
+  type Operation,
+  type Outcome,
+  type Service,
+  showsNoGrant,
+} from "../service.js";
 import { Acquisition } from "./acquisition.js";
+import { type Leftover, Leftovers } from "./leftovers.js";
 import { batchRequest, holdersRequest, releaseRequest } from "./protocol.js";
 import { Server } from "./server.js";
 import { readCredential, readProxy, readServers, readTls } from "./settings.js";
-import { ATTEMPT_MAX_MS, Transport, withRoomForRetry } from "./transport.js";
+import { ATTEMPT_MAX_MS, type CallLimits, Transport, withRoomForRetry } from "./transport.js";
 
 /** Each takes a connection. This is enough for a thousand waits that are cancelled together. */
 const CLEAN_UPS_MAX = 1024;
@@ -21,7 +32,9 @@ export class HttpService implements Service {
   readonly #transport: Transport;
   readonly #timeoutMs: number;
   readonly #log: Logger;
-  readonly #cleanUps = new Set<Promise<boolean>>();
+  readonly #cleanUps = new Set<Promise<void>>();
+  readonly #leftovers: Leftovers;
+  #cleanUpsGivenUp = 0;
   /** Whether one has failed or was skipped since there last was none under way. */
   #hasCleanUpFailed = false;
 
@@ -33,6 +46,7 @@ export class HttpService implements Service {
     this.#transport = new Transport(servers, readCredential(options, log), log);
     this.#timeoutMs = callTimeoutMs(options);
     this.#log = log;
+    this.#leftovers = new Leftovers(log);
   }
 
   async acquire(request: LockRequest, signal: AbortSignal): Promise<Grant> {
@@ -68,44 +82,52 @@ export class HttpService implements Service {
     }
   }
 
-  async finishCleanUps(): Promise<boolean> {
-    const hasFailed = this.#hasCleanUpFailed;
-    const results = await Promise.all(this.#cleanUps);
-    return !hasFailed && results.every(Boolean);
+  repeatRelease({ resource, token }: GrantId): boolean {
+    const request = () => releaseRequest({ resource, token });
+    const free = (limits: CallLimits) => this.#transport.call({ request, ...limits });
+    return this.#leftovers.add({ resource, free });
   }
 
-  closeIdleConnections(): void {
+  async finishCleanUps(releasing: Promise<unknown>): Promise<boolean> {
+    const countGivenUp = () => this.#cleanUpsGivenUp + this.#leftovers.refusals;
+    const givenUpEarlier = countGivenUp();
+    await Promise.all([releasing, ...this.#cleanUps]);
+    await this.#leftovers.drain();
+    return countGivenUp() === givenUpEarlier;
+  }
+
+  close(): void {
+    this.#leftovers.stop();
     this.#transport.closeIdleConnections();
   }
 
-  /** Its sockets and timers keep the process alive, so a short program leaves nothing behind. */
+  /** Its first try keeps the process alive, so a short program leaves nothing behind. */
   #startCleanUp(acquisition: Acquisition, { resource }: LockRequest): void {
+    const leftover: Leftover = { resource, free: (limits) => acquisition.cleanUp(limits) };
     if (this.#cleanUps.size >= CLEAN_UPS_MAX) {
-      this.#giveUpCleanUp(resource, "too many clean-ups are under way");
+      this.#noteFailedCleanUp(leftover, new Unavailable("too many clean-ups are under way"));
       return;
     }
-    const cleanUp = this.#cleanUp(acquisition, resource).finally(() => {
-      this.#cleanUps.delete(cleanUp);
-      if (this.#cleanUps.size === 0) this.#hasCleanUpFailed = false;
-    });
+    const cleanUp = acquisition
+      .cleanUp()
+      .catch((error: unknown) => this.#noteFailedCleanUp(leftover, error))
+      .finally(() => {
+        this.#cleanUps.delete(cleanUp);
+        if (this.#cleanUps.size === 0) this.#hasCleanUpFailed = false;
+      });
     this.#cleanUps.add(cleanUp);
   }
 
-  async #cleanUp(acquisition: Acquisition, resource: string): Promise<boolean> {
-    try {
-      await acquisition.cleanUp();
-      return true;
-    } catch (error) {
-      this.#giveUpCleanUp(resource, messageOf(error));
-      return false;
-    }
-  }
-
-  #giveUpCleanUp(resource: string, why: string): void {
+  #noteFailedCleanUp(leftover: Leftover, error: unknown): void {
+    if (showsNoGrant(error)) return;
+    const isRepeated = !isDefinite(error) && this.#leftovers.add(leftover);
+    if (!isRepeated) this.#cleanUpsGivenUp += 1;
+    const fate = isRepeated ? "so that is repeated in the background" : "so it is left to expire";
     // Of many that fail together, only the first is a warning.
     const level = this.#hasCleanUpFailed ? "debug" : "warn";
+    const name = quote(leftover.resource);
     this.#log[level](
-      `cannot withdraw the acquire request for ${quote(resource)}, so it is left to expire: ${why}`,
+      `cannot withdraw the acquire request for ${name}, ${fate}: ${messageOf(error)}`,
     );
     this.#hasCleanUpFailed = true;
   }

@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { now, steadyNow } from "../clock.js";
 import { type Problem, Unavailable } from "../errors.js";
 import type { Logger } from "../log.js";
-import { detailOf, lastingErrors } from "../service.js";
+import { detailOf, lastingErrors, saysPolicyHasFailed } from "../service.js";
 import { sleep } from "../timers.js";
 import type { Credential } from "./credential.js";
 import type { Exchange, HttpRequest } from "./exchange.js";
@@ -32,28 +32,22 @@ const NODE_FAILED = new Set<unknown>([
   "not_ready",
   "storage_full",
 ]);
-/** A policy has failed on this very request. Repeats would get the caller held back. */
-const POLICY_FAILED = new Set<unknown>([
-  "trap",
-  "cpu",
-  "memory",
-  "stack",
-  "bad_value",
-  "held_back",
-]);
 
-export interface Call<T> extends Partial<Pick<HttpRequest, "signal" | "onSend" | "isUrgent">> {
-  /** Each attempt makes its own, because a wait gets shorter. It must be safe to repeat. */
-  readonly request: () => ApiRequest<T>;
+export interface CallLimits extends Pick<HttpRequest, "signal" | "isBackground"> {
   /** On the steady clock. */
   readonly deadline: number;
   readonly attemptMaxMs?: number;
+}
+
+export interface Call<T> extends CallLimits, Partial<Pick<HttpRequest, "onSend" | "isUrgent">> {
+  /** Each attempt makes its own, because a wait gets shorter. It must be safe to repeat. */
+  readonly request: () => ApiRequest<T>;
   /** Takes back the last `onSend`: that request has not got past the proxy. */
   readonly onNotForwarded?: () => void;
 }
 
 /** The limits of a short call, in which a dead idle connection must not use up all the time. */
-export function withRoomForRetry(ms: number): Pick<Call<unknown>, "deadline" | "attemptMaxMs"> {
+export function withRoomForRetry(ms: number): CallLimits {
   return { deadline: steadyNow() + ms, attemptMaxMs: ms / 2 };
 }
 
@@ -103,7 +97,7 @@ export class Transport {
           throw error;
         }
         this.#log.debug(`retry in ${Math.round(pauseMs)} ms: ${server.url}: ${failure.message}`);
-        await sleep(pauseMs, call.signal);
+        await sleep(pauseMs, call.signal, call);
       }
     }
   }
@@ -129,7 +123,7 @@ export class Transport {
     if (answer.isOk) return answer.value;
     const { status, problem } = answer;
     const isRotated = status === 401 && (await this.#credential.reload()) !== credential;
-    const isBusy = (status === 408 || status === 503) && !POLICY_FAILED.has(problem.reason);
+    const isBusy = (status === 408 || status === 503) && !saysPolicyHasFailed(problem);
     if (isRotated || isBusy) throw new AttemptFailure("transient", detailOf(problem), { problem });
     throw refusalError(status, problem);
   }
@@ -182,7 +176,7 @@ function toHttp<T>(
   correlationId: string,
 ): HttpRequest {
   const { path, waitMs = 0 } = request;
-  const { signal, onSend, isUrgent = false, attemptMaxMs = ATTEMPT_MAX_MS } = call;
+  const { signal, onSend, isBackground, isUrgent = false, attemptMaxMs = ATTEMPT_MAX_MS } = call;
   const leftAfterWaitMs = Math.max(call.deadline - steadyNow() - waitMs, ATTEMPT_MIN_MS);
   const timeoutMs = Math.min(attempt.timeoutMs, leftAfterWaitMs, attemptMaxMs);
   const headers: HttpRequest["headers"] = {
@@ -194,7 +188,7 @@ function toHttp<T>(
   if (attempt.credential) headers.Authorization = `Bearer ${attempt.credential}`;
   const method = request.body ? "POST" : "GET";
   const body = request.body && JSON.stringify(request.body);
-  return { method, path, headers, body, waitMs, timeoutMs, isUrgent, signal, onSend };
+  return { method, path, headers, body, waitMs, timeoutMs, isUrgent, isBackground, signal, onSend };
 }
 
 function nodeFailureIn<T>(request: ApiRequest<T>, answer: Answer<T>): Problem | undefined {

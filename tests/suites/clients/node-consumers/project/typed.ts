@@ -1,7 +1,7 @@
 // The same code takes the client or the fake, and a guard or a stand-in.
 
-import { equal, ok, rejects } from "node:assert/strict";
-import { Client, type Guard, NotAcquired } from "leasehold-client";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { Client, type Guard, type LockOptions, NotAcquired } from "leasehold-client";
 import { FakeClient } from "leasehold-client/testing";
 
 const standIn: Guard = {
@@ -29,11 +29,47 @@ async function update(locks: Client): Promise<number> {
   return write(guard);
 }
 
+async function render(locks: Client): Promise<number[]> {
+  const slots: number[] = [];
+  await using first = await locks.acquire("typed/pool", { permits: 2 });
+  slots.push(first.slot);
+  await locks.request("typed/pool", { permits: 2 }, (permit) => slots.push(permit.slot));
+  const job = { permits: 2, atLeastMs: 0 };
+  await locks.runIfFree("typed/pool", job, (permit) => slots.push(permit.slot));
+  // @ts-expect-error Other locks have no slot.
+  await locks.request("typed", {}, (guard): number => guard.slot);
+  return slots;
+}
+
+/** It was written before permits had a type of their own. */
+class Overriding extends Client {
+  override acquire(resource: string, options?: LockOptions): Promise<Guard> {
+    return super.acquire(resource, options);
+  }
+
+  override request<T>(
+    resource: string,
+    options: LockOptions,
+    task: (guard: Guard) => T | Promise<T>,
+  ): Promise<T> {
+    return super.request(resource, options, task);
+  }
+
+  override runIfFree(
+    resource: string,
+    options: LockOptions & { atLeastMs: number },
+    task: (guard: Guard) => unknown,
+  ): Promise<boolean> {
+    return super.runIfFree(resource, options, task);
+  }
+}
+
 async function main(): Promise<void> {
-  await using client = new Client({ logger: console });
+  await using client = new Overriding({ logger: console });
   for (const locks of [client, new FakeClient()]) {
     const first = await update(locks);
     ok((await update(locks)) > first);
+    deepEqual(await render(locks), [0, 1, 1]);
     await using held = await locks.acquireAll(["typed/b", "typed/a"]);
     equal((await locks.leader("typed/a"))?.token, write(held.get("typed/a")));
   }

@@ -1,0 +1,99 @@
+// What an outage has kept the client from freeing is freed in the background.
+//
+// No clock ends an entry, because a restart or a failover gives a grant its whole TTL again.
+
+import { withoutCaller } from "../context.js";
+import { messageOf } from "../errors.js";
+import { type Logger, quote } from "../log.js";
+import { isDefinite, showsNoGrant } from "../service.js";
+import { sleep } from "../timers.js";
+import { ATTEMPT_MAX_MS, type CallLimits, withRoomForRetry } from "./transport.js";
+
+/** It bounds the memory of a long outage. Further grants are left to their TTL. */
+export const LEFTOVERS_MAX = 10_000;
+/** The pause doubles with each failure. Its bound is how soon a lock is free after an outage. */
+const PAUSE_FIRST_MS = 50;
+const PAUSE_MAX_MS = 2000;
+
+export interface Leftover {
+  readonly resource: string;
+  /** Makes one try, which is safe to repeat. */
+  free(limits: CallLimits): Promise<unknown>;
+}
+
+export class Leftovers {
+  readonly #log: Logger;
+  /** An entry stays at the front while it is tried. */
+  readonly #queue: Leftover[] = [];
+  readonly #stop = new AbortController();
+  /** It runs only while there are entries. */
+  #loop: Promise<void> | undefined;
+  #refusals = 0;
+
+  constructor(log: Logger) {
+    this.#log = log;
+  }
+
+  /** How many the service has refused for good. */
+  get refusals(): number {
+    return this.#refusals;
+  }
+
+  /** Returns whether it is taken. Either way, the one warning is the caller's to give. */
+  add(leftover: Leftover): boolean {
+    if (this.#stop.signal.aborted || this.#queue.length >= LEFTOVERS_MAX) return false;
+    this.#queue.push(leftover);
+    this.#loop ??= withoutCaller(() => this.#workOff());
+    return true;
+  }
+
+  /** Waits until none is left, or until `stop`. */
+  async drain(): Promise<void> {
+    await this.#loop;
+  }
+
+  /** Leaves the remaining grants to their TTLs. */
+  stop(): void {
+    const count = this.#queue.length;
+    if (count > 0) {
+      this.#log.warn(`the shutdown leaves locks to their TTL; releases still failing: ${count}`);
+    }
+    this.#stop.abort();
+  }
+
+  async #workOff(): Promise<void> {
+    // The first entry has just failed, and a process that is about to end should dial no more.
+    let failures = 1;
+    while (this.#queue.length > 0 && !this.#stop.signal.aborted) {
+      if (failures > 0) await this.#pauseAfter(failures);
+      const isSettled = await this.#settle(this.#queue[0]!);
+      const leftover = this.#queue.shift()!;
+      if (!isSettled) this.#queue.push(leftover);
+      failures = isSettled ? 0 : failures + 1;
+    }
+    this.#loop = undefined;
+  }
+
+  #pauseAfter(failures: number): Promise<void> {
+    const pauseMs = Math.min(PAUSE_FIRST_MS * 2 ** (failures - 1), PAUSE_MAX_MS);
+    return sleep((pauseMs * (1 + Math.random())) / 2, undefined, { isBackground: true });
+  }
+
+  /** Returns whether Leasehold has given a definite answer. */
+  async #settle({ resource, free }: Leftover): Promise<boolean> {
+    const { signal } = this.#stop;
+    try {
+      await free({ ...withRoomForRetry(ATTEMPT_MAX_MS), signal, isBackground: true });
+    } catch (error) {
+      if (signal.aborted || !isDefinite(error)) {
+        this.#log.debug(`cannot free the lock ${quote(resource)} yet: ${messageOf(error)}`);
+        return false;
+      }
+      if (!showsNoGrant(error)) {
+        this.#refusals += 1;
+        this.#log.info(`the lock ${quote(resource)} is left to its TTL: ${messageOf(error)}`);
+      }
+    }
+    return true;
+  }
+}
