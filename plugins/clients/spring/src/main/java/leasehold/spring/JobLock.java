@@ -98,6 +98,11 @@ public final class JobLock {
     return job;
   }
 
+  /** Unlike the callback of {@link #onLost}, the action must not block. */
+  void whenLost(Runnable action) {
+    lost.thenRun(action);
+  }
+
   /** Moves the deadline, unless the lock is lost. */
   synchronized boolean extend(Duration atMost) {
     if (isOverdue() || guard.state() == Guard.State.LOST) {

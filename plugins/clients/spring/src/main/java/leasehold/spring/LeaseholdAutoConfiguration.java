@@ -13,8 +13,16 @@ import org.springframework.util.StringUtils;
 @AutoConfiguration
 @EnableConfigurationProperties(LeaseholdProperties.class)
 public class LeaseholdAutoConfiguration {
-  /** Spring closes it after the beans that depend on it, so those can release their locks. */
-  @Bean(destroyMethod = "close")
+  static final String CLIENT_BEAN = "leaseholdClient";
+
+  @Bean
+  static Shutdown leaseholdShutdown() {
+    ExitLog.install();
+    return new Shutdown();
+  }
+
+  /** {@link Shutdown} closes it after the beans that depend on it, which can so release locks. */
+  @Bean(name = CLIENT_BEAN, destroyMethod = "")
   @ConditionalOnMissingBean
   Client leaseholdClient(LeaseholdProperties properties) {
     Client.Builder builder = Client.builder();

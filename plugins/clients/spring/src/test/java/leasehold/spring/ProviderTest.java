@@ -3,6 +3,7 @@ package leasehold.spring;
 import static java.time.Duration.ZERO;
 import static java.time.Duration.ofHours;
 import static java.time.Duration.ofMillis;
+import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -10,6 +11,8 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.logging.Logger;
+import leasehold.DeniedException;
 import leasehold.FakeService;
 import leasehold.LockLostException;
 import leasehold.UnavailableException;
@@ -88,15 +91,62 @@ class ProviderTest {
   }
 
   @Test
-  void theLockStaysIfTheMarkerCannotBeSet() {
+  void theLockStaysUntilTheMarkerCanBeSet() throws InterruptedException {
     SimpleLock lock = lock("a", LONG, LONG);
     fake.refuse("jobs/a#at-least", new UnavailableException("down"));
     lock.unlock();
     assertThat(fake.held()).containsExactly("jobs/a");
+
+    fake.allow("jobs/a#at-least");
+    fake.client().lock("jobs/a").waitUpTo(LONG).acquire().close();
+    assertThat(fake.held()).containsExactly("jobs/a#at-least");
+  }
+
+  @Test
+  void theLockStaysNoLongerThanLockAtLeastForIfTheMarkerIsDenied() throws InterruptedException {
+    SimpleLock lock = lock("a", LONG, ofMillis(200));
+    fake.refuse("jobs/a#at-least", new DeniedException("no"));
+    lock.unlock();
+    fake.client().lock("jobs/a").waitUpTo(LONG).acquire().close();
+    assertThat(fake.held()).isEmpty();
+  }
+
+  @Test
+  void anExtensionCanShortenLockAtLeastFor() {
+    lock("a", LONG, LONG).extend(LONG, ZERO).orElseThrow().unlock();
+    assertThat(fake.held()).isEmpty();
+  }
+
+  @Test
+  void aJobRunsAlthoughTheMarkerForDelayedInstancesIsDenied() {
+    fake.refuse("jobs/a#just-ran", new DeniedException("no"));
+    lock("a", LONG, ofSeconds(59));
+    assertThat(fake.held()).containsExactly("jobs/a");
+  }
+
+  @Test
+  void aJobDoesNotBeginIfItsLockWasLostWhileAMarkerWasAskedFor() {
+    fake.refuse("jobs/a#just-ran", new UnavailableException("down"));
+    Logger log = Logger.getLogger("leasehold");
+    // The warning of that failure is the last thing that happens before the job would begin.
+    log.setFilter(
+        line -> {
+          if (line.getMessage().contains("a delayed instance may repeat")) {
+            fake.lose("jobs/a");
+          }
+          return true;
+        });
+    try {
+      assertThatThrownBy(() -> lock("a", LONG, ofSeconds(59)))
+          .hasCauseInstanceOf(LockLostException.class);
+    } finally {
+      log.setFilter(null);
+    }
   }
 
   @Test
   void aJobCannotBeNamedLikeAMarker() {
     assertThatThrownBy(() -> lock("a#at-least", LONG, ZERO)).hasMessageContaining("reserved");
+    assertThatThrownBy(() -> lock("a#just-ran", LONG, ZERO)).hasMessageContaining("reserved");
   }
 }

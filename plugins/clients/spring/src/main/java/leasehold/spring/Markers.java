@@ -1,0 +1,103 @@
+package leasehold.spring;
+
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import leasehold.Client;
+import leasehold.LeaseholdException;
+import leasehold.NotAcquiredException;
+
+/**
+ * Locks that nobody works under, and that only show for some time that a job has run. A marker
+ * stays for its time even if the process ends. It is shared, so that it can have a successor
+ * without a gap.
+ */
+final class Markers {
+  /** Runs a task later, on a thread that may block. */
+  interface Scheduler {
+    void schedule(Duration delay, Runnable task);
+  }
+
+  /** Covers what is left of {@code lockAtLeastFor} after the job. */
+  static final String AT_LEAST = "#at-least";
+
+  /** Tells an instance whose request was delayed that the job has run in the meantime. */
+  static final String JUST_RAN = "#just-ran";
+
+  /** The service's default bound. */
+  static final Duration TTL_MAX = Duration.ofHours(24);
+
+  /** A shorter TTL could end before a slow answer has arrived. */
+  private static final Duration TTL_MIN = Duration.ofSeconds(2);
+
+  /** Up to this time, the twenty-fifth that the client adds to the TTL is at most 3 s. */
+  private static final Duration SINGLE_MAX = Duration.ofSeconds(75);
+
+  private static final System.Logger LOG = System.getLogger("leasehold");
+
+  private final Client client;
+  private final Scheduler scheduler;
+
+  Markers(Client client) {
+    this(client, Markers::onNewThread);
+  }
+
+  Markers(Client client, Scheduler scheduler) {
+    this.client = client;
+    this.scheduler = scheduler;
+  }
+
+  /** The thread is a daemon, so it never keeps the process from exiting. */
+  static void onNewThread(Duration delay, Runnable task) {
+    Thread thread = new Thread(null, task, "leasehold-marker", 0, false);
+    thread.setDaemon(true);
+    CompletableFuture.delayedExecutor(delay.toNanos(), NANOSECONDS, Runnable::run)
+        .execute(thread::start);
+  }
+
+  boolean isSet(String marker) throws InterruptedException {
+    return !client.lock(marker).runIfFree(Duration.ZERO, guard -> {});
+  }
+
+  /**
+   * Keeps the marker for this time.
+   *
+   * <p>The client makes the TTL longer than the time for which it keeps a lock, and the TTL is what
+   * counts once the process has ended. So a long marker gets its exact time as the TTL, is released
+   * a little before that, and has a successor for the rest.
+   */
+  void set(String marker, Duration time) throws InterruptedException {
+    if (time.compareTo(SINGLE_MAX) <= 0) {
+      take(marker, TTL_MIN, time);
+      return;
+    }
+    long askedNanos = System.nanoTime();
+    Duration ttl = time.compareTo(TTL_MAX) > 0 ? TTL_MAX : time;
+    // With a twentieth to spare, the client neither raises the TTL nor renews it.
+    take(marker, ttl, ttl.minus(ttl.dividedBy(20)));
+    scheduler.schedule(ttl.dividedBy(2), () -> setSuccessor(marker, time, askedNanos));
+  }
+
+  private void setSuccessor(String marker, Duration time, long askedNanos) {
+    Duration rest = time.minusNanos(System.nanoTime() - askedNanos);
+    if (rest.toMillis() <= 0) {
+      return;
+    }
+    try {
+      set(marker, rest);
+    } catch (InterruptedException | LeaseholdException error) {
+      LOG.log(Level.DEBUG, "retrying the successor of \"" + marker + "\": " + error);
+      // These pauses leave many attempts in time, and few in all if the client is closed.
+      Duration pause = rest.dividedBy(20).plusSeconds(1);
+      scheduler.schedule(pause, () -> setSuccessor(marker, time, askedNanos));
+    }
+  }
+
+  private void take(String marker, Duration ttl, Duration time) throws InterruptedException {
+    if (!client.lock(marker).shared().ttl(ttl).runIfFree(time, guard -> {})) {
+      throw new NotAcquiredException("the lock \"" + marker + "\" is held");
+    }
+  }
+}

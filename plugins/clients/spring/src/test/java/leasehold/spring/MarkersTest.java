@@ -1,0 +1,55 @@
+package leasehold.spring;
+
+import static java.time.Duration.ofDays;
+import static java.time.Duration.ofHours;
+import static java.time.Duration.ofMinutes;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.Queue;
+import leasehold.Client;
+import leasehold.FakeService;
+import leasehold.UnavailableException;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+class MarkersTest {
+  private record Step(Duration delay, Runnable task) {}
+
+  private final Queue<Step> steps = new ArrayDeque<>();
+
+  private Markers markersOf(Client client) {
+    return new Markers(client, (delay, task) -> steps.add(new Step(delay, task)));
+  }
+
+  @Test
+  void aSuccessorOverlapsAMarkerAndKeepsToTheLongestTtl(@TempDir Path data) throws Exception {
+    try (Node node = Node.start(data);
+        Client client = node.client()) {
+      markersOf(client).set("m", ofDays(7));
+      Step successor = steps.remove();
+      assertThat(successor.delay()).isEqualTo(ofHours(12));
+      successor.task().run();
+      assertThat(node.expiries("m"))
+          .hasSize(2)
+          .allSatisfy(left -> assertThat(left).isBetween(ofHours(23), ofHours(24)));
+    }
+  }
+
+  @Test
+  void aSuccessorIsTriedAgainInTime() throws InterruptedException {
+    FakeService fake = new FakeService();
+    markersOf(fake.client()).set("m", ofHours(1));
+    fake.lose("m");
+    fake.refuse("m", new UnavailableException("down"));
+    steps.remove().task().run();
+
+    Step retry = steps.remove();
+    assertThat(retry.delay()).isLessThan(ofMinutes(5));
+    fake.allow("m");
+    retry.task().run();
+    assertThat(fake.held()).containsExactly("m");
+  }
+}
