@@ -95,6 +95,7 @@ def _parse_headers(lines: list[str]) -> dict[str, str]:
 class Connection:
     def __init__(self, address: Address) -> None:
         self.address = address
+        self.opened_at = boot()
         self.is_reusable = True
         #: Whether its answers come without a correlation id, as from a node of 0.3.0.
         self.lacks_echo = False

@@ -65,7 +65,9 @@ class Server:
             return None
 
     def give_back(self, connection: Connection) -> None:
-        if connection.is_reusable and len(self._idle) < IDLE_MAX:
+        # One that was in use at a failure may lead to the same dead machine as the idle ones.
+        is_trusted = connection.opened_at >= self.failed_at
+        if connection.is_reusable and is_trusted and len(self._idle) < IDLE_MAX:
             self._idle.append(connection)
         else:
             connection.close()

@@ -84,8 +84,12 @@ export class Exchange {
 
   /** Closes the connection, and lets the next one go to another address of the name. */
   discardConnection(): void {
-    this.#outgoing.socket?.destroy();
+    this.closeConnection();
     this.#addresses.tryLast(this.#address ?? this.#addresses.first);
+  }
+
+  closeConnection(): void {
+    this.#outgoing.socket?.destroy();
   }
 
   #awaitConnection(socket: Socket): void {

@@ -33,6 +33,7 @@ export class Server {
   readonly #addresses = new Addresses();
   readonly #waits = new Set<Exchange>();
   #isProbing = false;
+  #drops = 0;
 
   constructor(url: URL, tls: SecureContextOptions, proxy: HttpProxy | undefined) {
     const basePath = url.pathname.replace(/\/+$/, "");
@@ -59,7 +60,19 @@ export class Server {
       lookup: this.#addresses.lookup(request.isUrgent),
       autoSelectFamily: true,
     };
-    return new Exchange(request, options, this.#addresses);
+    const exchange = new Exchange(request, options, this.#addresses);
+    const earlierDrops = this.#drops;
+    const closeIfDropped = () => {
+      if (this.#drops > earlierDrops) exchange.closeConnection();
+    };
+    exchange.response.then(closeIfDropped, closeIfDropped);
+    return exchange;
+  }
+
+  /** Closes the idle connections now, and those in use when they have their answer. */
+  dropConnections(): void {
+    this.#drops += 1;
+    this.closeIdleConnections();
   }
 
   closeIdleConnections(): void {

@@ -161,10 +161,10 @@ export class Transport {
     }
   }
 
-  /** The idle connections may lead to the same dead node, while a new one reaches another. */
+  /** The other connections may lead to the same dead node, while a new one reaches another. */
   #avoid(server: Server, exchange: Exchange, why: string): void {
     exchange.discardConnection();
-    server.closeIdleConnections();
+    server.dropConnections();
     this.#failover.noteFailure(server, why);
   }
 }
