@@ -2,13 +2,14 @@
 
 import asyncio
 
-from proxy import BAD_GATEWAY, hang_up, page, pass_on, problem
+from proxy import BAD_GATEWAY, Call, hang_up, page, pass_on, problem
 from scene import HOUR_MS, ROOMY_TTL_MS, Scene, scenario
-from stage import until
+from stage import Json, until
 
 METADATA = {"zone": "Zürich 1"}
 ELECTION_MARK = {"leasehold.election": "true"}
 NOT_FOUND = page(404, "<h1>Not Found</h1>")
+FROZEN = problem(403, "policy_denied")
 # Backoff sends some dozens of requests during the outage, and a busy loop thousands.
 MOST_TRIES_IN_AN_OUTAGE = 200
 
@@ -61,6 +62,38 @@ async def only_a_lasting_error_ends_a_candidacy(s: Scene) -> None:
 
     proxy.next("acquire", problem(429, "shed", retry_after_ms=20))
     proxy.next("acquire", problem(409, "wait_timeout"))
+    client.tell("lead", **s.ask(ttl_ms=HOUR_MS))
+    await client.hear(event="leading")
+
+
+@scenario
+async def a_leader_outlasts_a_freeze(s: Scene) -> None:
+    def has_warned() -> bool:
+        lines = client.log().splitlines()
+        return any("standing for election again" in line and "denied" in line for line in lines)
+
+    proxy = await s.proxy()
+    client = await s.driver(proxy, LOG=1, TIMEOUT_MS=HOUR_MS)
+    client.tell("lead", **s.ask(ttl_ms=ROOMY_TTL_MS))
+    first = await client.hear(event="leading")
+    proxy.next("acquire", FROZEN, times=2)
+    await s.free({"resource": s.resource, "token": first["token"]})
+    await client.hear(event="stopped")
+    await client.hear(event="leading")
+    assert has_warned()
+
+
+@scenario
+async def a_standby_outlasts_a_freeze_that_begins_after_its_start(s: Scene) -> None:
+    async def deny_later(call: Call) -> Json | None:
+        await asyncio.sleep(time_out + 0.5)
+        return await FROZEN(call)
+
+    proxy = await s.proxy()
+    time_out = 2
+    client = await s.driver(proxy, TIMEOUT_MS=time_out * 1000)
+    proxy.next("acquire", deny_later)
+    proxy.next("acquire", FROZEN)
     client.tell("lead", **s.ask(ttl_ms=HOUR_MS))
     await client.hear(event="leading")
 

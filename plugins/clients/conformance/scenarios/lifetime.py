@@ -1,8 +1,10 @@
 """How long a lock stays: the longest hold, at-least, forks and shutdown."""
 
+import asyncio
 import time
+from collections.abc import Awaitable
 
-from proxy import withhold_answer
+from proxy import BAD_GATEWAY, pass_on, withhold_answer
 from scene import (
     HOUR_MS,
     ROOMY_TTL_MS,
@@ -39,6 +41,32 @@ async def a_run_keeps_the_lock_at_least_so_long_even_if_its_process_ends(s: Scen
             await client.stop()
         await s.free(await s.rival(wait_ms=60_000))
         assert time.monotonic() - began >= 4
+
+
+@scenario
+async def a_delayed_try_runs_its_job_only_if_nobody_has_run_it_meanwhile(s: Scene) -> None:
+    async def try_after_outage(outage: Awaitable[object]) -> bool:
+        earlier = len(proxy.seen("acquire"))
+        proxy.otherwise = BAD_GATEWAY
+        client.tell("once", **s.ask(ttl_ms=HOUR_MS, at_least_ms=100))
+        await until("it has begun to ask", lambda: len(proxy.seen("acquire")) > earlier)
+        await outage
+        await asyncio.sleep(1.5)
+        proxy.otherwise = pass_on
+        return bool((await client.hear(event="ran"))["ran"])
+
+    async def run_elsewhere() -> None:
+        await s.free(await s.rival(wait_ms=60_000))
+
+    proxy = await s.proxy()
+    client = await s.driver(proxy, TIMEOUT_MS=HOUR_MS)
+    await run_elsewhere()
+    # That run is long over when the first try begins.
+    await asyncio.sleep(3)
+    assert await try_after_outage(asyncio.sleep(0))
+    await s.until_released(s.resource, times=2)
+    assert not await try_after_outage(run_elsewhere())
+    await s.until_released(s.resource, times=4)
 
 
 @scenario
