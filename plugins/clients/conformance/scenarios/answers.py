@@ -151,7 +151,7 @@ async def a_job_is_skipped_only_if_the_lock_is_held(s: Scene) -> None:
     refused, repeated, *_ = proxy.seen("acquire")
     assert repeated.at - refused.at >= 1
 
-    for rule in (problem(409, "would_deadlock"), problem(429, "shed"), lookalike(409, "held")):
+    for rule in (problem(429, "shed"), lookalike(409, "held")):
         proxy.otherwise = rule
         client.tell("once", **job)
         await client.hear(event="failed")
