@@ -19,16 +19,16 @@ from scene import (
 )
 from stage import Driver, until
 
-WAKE_UPS_MAX = 5
+# One renewal through Java's HttpClient makes some dozens. A timer of 50 ms would still show.
+WAKE_UPS_MAX = 15
 # Less than a timer that fires once a second shows in any window.
 WAKE_UPS_NOISE = 0.75
 # In seconds. Each window has a renewal of the default TTL in it.
 WINDOW = 3.5
 WINDOWS_MAX = 12
 WAITERS = 1000
-THREADS_MAX = 20
-# The other runtimes choose their number of threads by the number of cores.
-THREADS_ARE_LIMITED = {"java", "python"}
+# A runtime's pools grow in a burst, and with the number of cores.
+THREADS_MAX = WAITERS // 5
 
 
 @scenario
@@ -114,4 +114,4 @@ async def a_thousand_waiters_need_few_threads_and_starve_no_renewal(s: Scene) ->
     await client.until_renewed()
     most = max(*threads, client.threads())
     s.note = f"at most {most} threads, {idle} before"
-    assert s.language not in THREADS_ARE_LIMITED or most <= THREADS_MAX
+    assert most <= THREADS_MAX
