@@ -55,6 +55,9 @@
           <failIfNoTests>true</failIfNoTests>
           <!-- With two cores the common pool starts a thread for each task, which a test would see. -->
           <argLine>-XX:ActiveProcessorCount=2 -XX:TieredStopAtLevel=1</argLine>
+          <systemPropertyVariables>
+            <jdk.net.hosts.file>${project.basedir}/src/test/resources/hosts</jdk.net.hosts.file>
+          </systemPropertyVariables>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
           <properties>
             <configurationParameters>junit.jupiter.execution.timeout.default = 2m</configurationParameters>
@@ -76,4 +79,25 @@
       </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <!-- AgentTest needs OpenTelemetry's agent, which is large. -->
+    <profile>
+      <id>full</id>
+      <activation>
+        <property>
+          <name>env.LEASEHOLD_FULL</name>
+          <value>1</value>
+        </property>
+      </activation>
+      <dependencies>
+        <dependency>
+          <groupId>io.opentelemetry.javaagent</groupId>
+          <artifactId>opentelemetry-javaagent</artifactId>
+          <version>2.34.0</version>
+          <scope>test</scope>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
 </project>

@@ -7,11 +7,10 @@ import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
-import java.util.function.Supplier;
 import java.util.stream.Stream;
 
 /** One call for a lock, on the event loop: the parts of its wait, and the clean-up if it fails. */
-final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
+final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   /** The service's limit. */
   static final int HOLDING_MAX = 256;
 
@@ -26,7 +25,12 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
 
   /** A {@link LockRequest} as it was at the call. */
   record Options(
-      Request.Terms terms, long waitMs, boolean shedsEarly, long maxHoldMs, List<Guard> holding) {
+      Request.Terms terms,
+      long waitMs,
+      boolean shedsEarly,
+      long maxHoldMs,
+      List<Guard> holding,
+      Caller caller) {
     /** The same for one of several locks. */
     Options forLock(String resource, long waitLeftMs, List<Guard> held) {
       var renamed =
@@ -37,61 +41,32 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
               terms.ttlMs(),
               terms.metadata(),
               terms.permits());
-      return new Options(renamed, waitLeftMs, shedsEarly, maxHoldMs, held);
+      return new Options(renamed, waitLeftMs, shedsEarly, maxHoldMs, held, caller);
     }
   }
 
-  private final Session session;
   private final Options options;
-  private final Executor delivery;
   private final long waitEndsMs;
   private final long deadlineMs;
-
-  /** Only the loop completes it. The caller has a future of its own, which anybody may complete. */
-  private final CompletableFuture<Hold> outcome = new CompletableFuture<>();
-
-  private final CompletableFuture<Guard> result = new CompletableFuture<>();
-  private final CompletableFuture<Boolean> finished = new CompletableFuture<>();
   private String requestId = UUID.randomUUID().toString();
   private Request.Wait part = Request.Wait.NONE;
   private Runnable cancelStep = () -> {};
+
+  // The monitor guards these, because requests leave on other threads.
   private int sends;
   private int sendsOfPart;
 
-  /** The caller's future is completed through {@code delivery}. */
   Acquisition(Session session, Options options, Executor delivery) {
-    this.session = session;
+    super(session, delivery);
     this.options = options;
-    this.delivery = delivery;
     waitEndsMs = Moment.steadyMs() + options.waitMs();
     deadlineMs = waitEndsMs + session.timeoutMs();
   }
 
   @Override
-  public CompletableFuture<Guard> result() {
-    return result;
-  }
-
-  @Override
-  public CompletableFuture<Boolean> finished() {
-    return finished;
-  }
-
-  @Override
-  public void start() {
-    Futures.step(finished, outcome, this::deliver, this::fail);
-    Futures.always(result, () -> abort(CancellationException::new));
-    if (!result.isDone()) {
-      Futures.within(outcome, this::refuseReentry);
-      Futures.within(outcome, this::ask);
-    }
-  }
-
-  @Override
-  public void abort(Supplier<RuntimeException> why) {
-    if (!outcome.isDone()) {
-      session.loop().execute(() -> outcome.completeExceptionally(why.get()));
-    }
+  void begin() {
+    refuseReentry();
+    ask();
   }
 
   @Override
@@ -107,9 +82,14 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
   }
 
   @Override
-  public boolean beginSending() {
+  public Caller caller() {
+    return options.caller();
+  }
+
+  @Override
+  public synchronized boolean beginSending() {
     // The caller may have given up a moment ago, with the abort still on its way to the loop.
-    if (result.isDone()) {
+    if (result.isDone() || outcome.isDone()) {
       return false;
     }
     sends++;
@@ -118,7 +98,7 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
   }
 
   @Override
-  public void onNotForwarded() {
+  public synchronized void onNotForwarded() {
     sends--;
     sendsOfPart--;
   }
@@ -126,7 +106,7 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
   private Stream<Grant> stillHeld() {
     return options.holding().stream()
         .filter(guard -> guard.state() != Guard.State.LOST)
-        .map(Guard::grant);
+        .map(guard -> guard.hold().grant);
   }
 
   private void refuseReentry() {
@@ -145,7 +125,9 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
   }
 
   private void ask() {
-    sendsOfPart = 0;
+    synchronized (this) {
+      sendsOfPart = 0;
+    }
     var call = session.service().call(this, deadlineMs, Service.PATIENCE_MAX_MS);
     cancelStep = () -> call.cancel(false);
     Futures.step(outcome, call, this::onGrant, this::onError);
@@ -165,7 +147,7 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
   private void onGrant(Service.Answer<Grant> granted) {
     Optional<Hold> hold = session.keeper().keep(granted, options.maxHoldMs());
     if (hold.isPresent()) {
-      outcome.complete(hold.get());
+      outcome.complete(new Guard(session, hold.get()));
     } else {
       // A repeat renews the grant.
       askAgain(
@@ -219,61 +201,55 @@ final class Acquisition implements Service.Source<Grant>, Session.Call<Guard> {
         && problem.policy().isEmpty();
   }
 
-  private void deliver(Hold hold) {
-    Guard guard = new Guard(session, hold);
-    result.whenComplete(
-        (delivered, error) -> {
-          if (delivered == guard) {
-            finished.complete(true);
-          } else {
-            guard.closeAsync();
-            // The keeper completes this under its monitor, and the end of a call takes that of the
-            // session. A shutdown takes the two in the opposite order.
-            hold.freed.thenAcceptAsync(finished::complete, session.loop());
-          }
-        });
-    tellCaller(() -> result.complete(guard));
+  @Override
+  void discard(Guard guard) {
+    guard.closeAsync(options.caller());
+    // The keeper completes this under its monitor, and the end of a call takes that of the session.
+    // A shutdown takes the two in the opposite order.
+    guard.hold().freed.thenAcceptAsync(finished::complete, session.loop());
   }
 
-  private void fail(Throwable error) {
+  @Override
+  void fail(Throwable error) {
     cancelStep.run();
-    tellCaller(() -> result.completeExceptionally(error));
-    boolean isUnanswered =
-        error instanceof UnavailableException || error instanceof CancellationException;
-    // An attempt before a refused one may have been granted.
-    boolean mayHaveLeftSomething = isUnanswered ? sends > 0 : sendsOfPart > 1;
-    if (mayHaveLeftSomething) {
-      session
-          .cleanUp(options.terms().resource(), this::withdraw, this::withdraw)
-          .thenAccept(finished::complete);
+    tellCaller(error);
+    if (mayHaveLeftSomething(error)) {
+      String resource = options.terms().resource();
+      session.cleanUp(resource, options.caller(), this::withdraw).thenAccept(finished::complete);
     } else {
       finished.complete(true);
     }
   }
 
-  private void tellCaller(Runnable completion) {
-    Futures.within(result, () -> delivery.execute(completion));
+  private synchronized boolean mayHaveLeftSomething(Throwable error) {
+    boolean isUnanswered =
+        error instanceof UnavailableException || error instanceof CancellationException;
+    // An attempt before a refused one may have been granted.
+    return isUnanswered ? sends > 0 : sendsOfPart > 1;
   }
 
   /** Leaves the queue. If the request is not there, a repeat finds its grant. */
-  private CompletableFuture<Boolean> withdraw() {
+  private CompletableFuture<Boolean> withdraw(Caller caller) {
     long untilMs = Moment.steadyMs() + CLEAN_UP_MS;
     var cancel = new Request.CancelWait(options.terms().clientId(), requestId);
-    return call(cancel, untilMs)
+    return call(cancel, caller, untilMs)
         .thenCompose(
             wasInLine ->
-                wasInLine ? CompletableFuture.completedFuture(true) : findAndRelease(untilMs));
+                wasInLine
+                    ? CompletableFuture.completedFuture(true)
+                    : findAndRelease(caller, untilMs));
   }
 
-  private CompletableFuture<Boolean> findAndRelease(long untilMs) {
+  private CompletableFuture<Boolean> findAndRelease(Caller caller, long untilMs) {
     var repeat = new Request.Acquire(options.terms(), requestId, Request.Wait.NONE, List.of());
-    return call(repeat, untilMs).thenCompose(grant -> call(new Request.Release(grant), untilMs));
+    return call(repeat, caller, untilMs)
+        .thenCompose(grant -> call(new Request.Release(grant), caller, untilMs));
   }
 
-  private <T> CompletableFuture<T> call(Request<T> request, long untilMs) {
+  private <T> CompletableFuture<T> call(Request<T> request, Caller caller, long untilMs) {
     return session
         .service()
-        .call(() -> request, untilMs, CLEAN_UP_MS / 2)
+        .call(new Service.Fixed<>(request, caller), untilMs, CLEAN_UP_MS / 2)
         .thenApply(Service.Answer::value);
   }
 }

@@ -1,80 +1,87 @@
 package leasehold;
 
 import java.net.InetAddress;
+import java.net.InetSocketAddress;
 import java.net.UnknownHostException;
-import java.util.LinkedHashSet;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
-/** The last good addresses of a host. Only its first connections wait for DNS. */
+/**
+ * The last good addresses of a host, for the scenarios of dns.py. HttpClient looks the name up for
+ * each request, and tries only its first address.
+ */
 final class Addresses {
-  /** Looks a name up, and may block. */
-  interface Resolver {
-    InetAddress[] resolve(String host) throws UnknownHostException;
-  }
+  /** After a lookup the JVM most likely has the name in its cache for this long. */
+  private static final long FRESH_MS = 1_000;
+
+  /** A name server that hangs delays a request by no more than this, once an address is known. */
+  private static final long LOOKUP_PATIENCE_MS = 250;
+
+  /** Only the first address has pooled connections, so it soon gets another chance. */
+  private static final long AVOID_MS = 30_000;
+
+  /** {@code isFoundByName} says that a lookup would lead to this address now. */
+  record Choice(InetSocketAddress address, boolean isFoundByName, boolean hasOthers) {}
 
   private final Network network;
   private final Endpoint endpoint;
-  private final Set<InetAddress> known = new LinkedHashSet<>();
-  private final Set<CompletableFuture<List<InetAddress>>> waiting = new LinkedHashSet<>();
-  private boolean isLookingUp;
+  private final Set<InetAddress> failed = new HashSet<>();
+  private List<InetAddress> known = List.of();
+  private long foundAtMs = Moment.steadyMs() - FRESH_MS;
+  private long failedAtMs;
+  private CompletableFuture<Void> lookup = CompletableFuture.completedFuture(null);
+  private CompletableFuture<Void> lookupOrLate = lookup;
 
   Addresses(Network network, Endpoint endpoint) {
     this.network = network;
     this.endpoint = endpoint;
   }
 
-  /** The addresses in the order to try them. A caller that gives up cancels the future. */
-  CompletableFuture<List<InetAddress>> get() {
-    if (endpoint.isIpAddress()) {
-      return parseLiteral();
+  CompletableFuture<Choice> next() {
+    if (isFresh()) {
+      return CompletableFuture.completedFuture(choose());
     }
-    CompletableFuture<List<InetAddress>> result = new CompletableFuture<>();
-    if (known.isEmpty()) {
-      waiting.add(result);
-      Futures.always(result, () -> waiting.remove(result));
-    } else {
-      result.complete(List.copyOf(known));
+    if (lookup.isDone()) {
+      lookup = network.workers().offload(this::lookUp).thenAccept(this::onFound);
+      lookupOrLate = network.loop().doneOrLate(lookup, LOOKUP_PATIENCE_MS);
     }
-    lookUp();
-    return result;
+    return (known.isEmpty() ? lookup : lookupOrLate).thenApply(done -> choose());
   }
 
-  /** Moves an address that has failed to the end. */
-  void demote(InetAddress address) {
-    if (known.remove(address)) {
-      known.add(address);
-    }
+  /** Avoids an address that has failed, for a time or until all have. */
+  void passOver(InetAddress address) {
+    failed.add(address);
+    failedAtMs = Moment.steadyMs();
   }
 
-  private CompletableFuture<List<InetAddress>> parseLiteral() {
+  private boolean isFresh() {
+    return !known.isEmpty() && (endpoint.isIpAddress() || Moment.steadyMs() - foundAtMs < FRESH_MS);
+  }
+
+  private Choice choose() {
+    if (failed.containsAll(known) || Moment.steadyMs() - failedAtMs > AVOID_MS) {
+      failed.clear();
+    }
+    InetAddress address = known.stream().filter(it -> !failed.contains(it)).findFirst().get();
+    boolean isFoundByName = isFresh() && address.equals(known.get(0));
+    return new Choice(
+        new InetSocketAddress(address, endpoint.port()), isFoundByName, known.size() > 1);
+  }
+
+  private List<InetAddress> lookUp() throws UnknownHostException {
     try {
-      return CompletableFuture.completedFuture(List.of(InetAddress.getByName(endpoint.host())));
-    } catch (UnknownHostException malformed) {
-      return CompletableFuture.failedFuture(malformed);
-    }
-  }
-
-  /** The JVM caches names, so a lookup for each new connection is cheap. */
-  private void lookUp() {
-    if (!isLookingUp) {
-      var lookup =
-          network.workers().offload(() -> List.of(network.resolver().resolve(endpoint.host())));
-      isLookingUp = true;
-      lookup.whenComplete(this::onLookedUp);
-    }
-  }
-
-  private void onLookedUp(List<InetAddress> found, Throwable error) {
-    isLookingUp = false;
-    if (error != null) {
+      return List.of(InetAddress.getAllByName(endpoint.host()));
+    } catch (UnknownHostException error) {
       network.loop().log().debug("DNS lookup of " + endpoint.host() + " failed: " + error);
-      List.copyOf(waiting).forEach(waiter -> waiter.completeExceptionally(error));
-      return;
+      throw error;
     }
-    known.retainAll(found);
-    known.addAll(found);
-    List.copyOf(waiting).forEach(waiter -> waiter.complete(List.copyOf(known)));
+  }
+
+  private void onFound(List<InetAddress> found) {
+    known = found;
+    failed.retainAll(found);
+    foundAtMs = Moment.steadyMs();
   }
 }

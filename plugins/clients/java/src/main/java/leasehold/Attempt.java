@@ -1,8 +1,11 @@
 package leasehold;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.util.HashMap;
 import java.util.Map;
 import java.util.UUID;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 
 /** Asks one server, and accepts only Leasehold's answer to this very request. */
@@ -22,6 +25,8 @@ final class Attempt<T> {
   private String correlationId;
   private Moment sent;
   private Exchange exchange;
+  private boolean isResent;
+  private volatile boolean hasLeft;
 
   /** The patience is the time for the answer beyond the request's wait. */
   Attempt(
@@ -37,7 +42,7 @@ final class Attempt<T> {
     this.patienceMs = patienceMs;
   }
 
-  /** Completes when the attempt has its connection. */
+  /** Completes on any thread when the attempt has its connection. */
   CompletableFuture<Void> sending() {
     return sending;
   }
@@ -54,14 +59,15 @@ final class Attempt<T> {
     correlationId = UUID.randomUUID().toString();
     // An earlier start of the validity is safe, and a later one is not.
     sent = Moment.now();
-    exchange = new Exchange(network, server.pool(), Exchange.Urgency.of(request));
-    exchange.sending().thenRun(this::onSending);
+    hasLeft = false;
     Map<String, Object> fields = request.body();
-    String body = fields.isEmpty() ? "" : Json.write(fields);
-    var response =
-        exchange.start(
-            request.method(), request.path(), headers(), body, request.waitMs() + patienceMs);
-    if (request.waitMs() > 0) {
+    byte[] body = fields.isEmpty() ? new byte[0] : Json.write(fields).getBytes(UTF_8);
+    boolean isWait = request.waitMs() > 0;
+    var message =
+        new Message(request.method(), request.path(), headers(), body, isWait, this::beginSending);
+    exchange = new Exchange(network, server.route(), source.caller(), message);
+    var response = exchange.start(request.waitMs() + patienceMs);
+    if (isWait) {
       server.probeDuring(exchange, response);
     }
     Futures.always(result, exchange::cancel);
@@ -79,19 +85,19 @@ final class Attempt<T> {
     return headers;
   }
 
-  private void onSending() {
-    if (source.beginSending()) {
-      sending.complete(null);
-    } else {
-      result.cancel(false);
-      exchange.cancel();
-    }
+  private boolean beginSending() {
+    hasLeft = source.beginSending();
+    sending.complete(null);
+    return hasLeft;
   }
 
   private void onNoResponse(Throwable error) {
-    if (exchange.wasStale(error)) {
+    if (error instanceof CancellationException) {
+      result.cancel(false);
+    } else if (exchange.wasStale(error) && !isResent) {
       network.loop().log().debug("retrying on a new connection after " + error);
-      server.pool().dropIdle();
+      exchange.dropIdleConnections();
+      isResent = true;
       send(bearer);
     } else {
       result.completeExceptionally(blameServer(error));
@@ -102,11 +108,9 @@ final class Attempt<T> {
     try {
       read(response);
     } catch (Json.Malformed malformed) {
-      if (response.status() == HttpProxy.LOGIN_REFUSED) {
-        source.onNotForwarded();
-      }
       String message = "the answer (HTTP " + response.status() + ") is not from Leasehold";
-      throw blameServer(AttemptFailure.ofStatus(message, response));
+      throw blameServer(
+          AttemptFailure.ofStatus(message, response.status(), response.retryAfterMs()));
     } catch (AttemptFailure failure) {
       throw blameServer(failure);
     }
@@ -114,12 +118,12 @@ final class Attempt<T> {
 
   private void read(Response response) {
     // A node of 0.3.0 sends no echo.
-    String echo = response.headers().getOrDefault("leasehold-correlation-id", correlationId);
+    String echo = response.header("Leasehold-Correlation-Id").orElse(correlationId);
     if (!echo.equals(correlationId)) {
       throw AttemptFailure.ofMismatch();
     }
-    Json json = Json.parse(response.body());
-    boolean wasForwarded = !response.header("leasehold-leader").isEmpty();
+    Json json = Json.parse(new String(response.body(), UTF_8));
+    boolean wasForwarded = response.header("Leasehold-Leader").isPresent();
     if (response.status() == 200) {
       T value = request.read(json);
       request
@@ -156,7 +160,10 @@ final class Attempt<T> {
 
   private AttemptFailure blameServer(Throwable error) {
     String viaProxy = network.proxy() == null ? "" : " through the proxy " + network.proxy();
-    AttemptFailure failure = AttemptFailure.at(server.pool().server() + viaProxy, error);
+    AttemptFailure failure = AttemptFailure.at(server.route().server() + viaProxy, error);
+    if (hasLeft && failure.wasTurnedAway()) {
+      source.onNotForwarded();
+    }
     exchange.distrustRoute();
     server.onFailure(failure.getMessage());
     return failure;

@@ -2,6 +2,11 @@ package leasehold;
 
 import java.net.ProtocolException;
 import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /** An attempt has failed, and another one may succeed. */
 final class AttemptFailure extends RuntimeException {
@@ -10,8 +15,16 @@ final class AttemptFailure extends RuntimeException {
   enum Kind {
     TRANSIENT,
     /** The same server would fail in the same way again. */
-    LASTING
+    LASTING,
+    /** It is lasting, and the request has not got past the proxy or the TLS handshake. */
+    TURNED_AWAY
   }
+
+  /** HttpClient tells of a refused tunnel only in its message. */
+  private static final Pattern TUNNEL_REFUSAL = Pattern.compile("Tunnel failed, got: (\\d{3})");
+
+  /** More than HttpClient wraps around an error. */
+  private static final int CAUSES_MAX = 8;
 
   private final Kind kind;
   private final transient Problem problem;
@@ -23,15 +36,17 @@ final class AttemptFailure extends RuntimeException {
   }
 
   /** For a response that is not from Leasehold. */
-  static AttemptFailure ofStatus(String message, Response response) {
-    int status = response.status();
+  static AttemptFailure ofStatus(String message, int status, long retryAfterMs) {
     if (status == HttpProxy.LOGIN_REFUSED) {
       return new AttemptFailure(
-          Kind.LASTING, "the proxy refuses the login with HTTP 407", Problem.NONE, null);
+          Kind.TURNED_AWAY, "the proxy refuses the login with HTTP 407", Problem.NONE, null);
     }
     Kind kind = status == 408 || status == 429 || status >= 500 ? Kind.TRANSIENT : Kind.LASTING;
-    return new AttemptFailure(
-        kind, message, Problem.of("", List.of(), response.retryAfterMs()), null);
+    return new AttemptFailure(kind, message, Problem.of("", List.of(), retryAfterMs), null);
+  }
+
+  static AttemptFailure ofTunnel(int status, long retryAfterMs) {
+    return ofStatus("the proxy refuses a CONNECT tunnel with HTTP " + status, status, retryAfterMs);
   }
 
   static AttemptFailure ofMismatch() {
@@ -45,23 +60,46 @@ final class AttemptFailure extends RuntimeException {
 
   /** Classifies the error, and names the server in the message. */
   static AttemptFailure at(String server, Throwable error) {
+    AttemptFailure failure =
+        Stream.iterate(error, Objects::nonNull, Throwable::getCause)
+            .limit(CAUSES_MAX)
+            .flatMap(cause -> recognize(cause).stream())
+            .findFirst()
+            .orElseGet(
+                () -> new AttemptFailure(Kind.TRANSIENT, error.toString(), Problem.NONE, error));
+    String message = server + ": " + failure.getMessage();
+    return new AttemptFailure(failure.kind, message, failure.problem, failure.getCause());
+  }
+
+  private static Optional<AttemptFailure> recognize(Throwable error) {
     if (error instanceof AttemptFailure known) {
-      return new AttemptFailure(
-          known.kind, server + ": " + known.getMessage(), known.problem, null);
+      return Optional.of(known);
     }
     if (error instanceof ProtocolException) {
-      String message = server + ": the answer is not from Leasehold: " + error.getMessage();
-      return new AttemptFailure(Kind.LASTING, message, Problem.NONE, error);
+      return of(Kind.LASTING, "the answer is not from Leasehold: " + error.getMessage(), error);
     }
     if (Tls.isCertificateFailure(error)) {
-      String message = server + ": a TLS certificate is refused: " + error.getMessage();
-      return new AttemptFailure(Kind.LASTING, message, Problem.NONE, error);
+      return of(Kind.TURNED_AWAY, "a TLS certificate is refused: " + error.getMessage(), error);
     }
-    return new AttemptFailure(Kind.TRANSIENT, server + ": " + error, Problem.NONE, error);
+    if (Tls.isPlainAnswer(error)) {
+      return of(Kind.TURNED_AWAY, "the port does not speak TLS: use http:// in its URL", error);
+    }
+    Matcher tunnel = TUNNEL_REFUSAL.matcher(String.valueOf(error.getMessage()));
+    return tunnel.matches()
+        ? Optional.of(ofTunnel(Integer.parseInt(tunnel.group(1)), 0))
+        : Optional.empty();
+  }
+
+  private static Optional<AttemptFailure> of(Kind kind, String message, Throwable cause) {
+    return Optional.of(new AttemptFailure(kind, message, Problem.NONE, cause));
   }
 
   boolean isLasting() {
-    return kind == Kind.LASTING;
+    return kind != Kind.TRANSIENT;
+  }
+
+  boolean wasTurnedAway() {
+    return kind == Kind.TURNED_AWAY;
   }
 
   long retryAfterMs() {
@@ -70,9 +108,6 @@ final class AttemptFailure extends RuntimeException {
 
   UnavailableException toUnavailable(boolean isMisconfigured) {
     return new UnavailableException(
-        "no server could serve the request: " + getMessage(),
-        problem,
-        getCause(),
-        isMisconfigured);
+        "no server could serve the request: " + getMessage(), problem, getCause(), isMisconfigured);
   }
 }

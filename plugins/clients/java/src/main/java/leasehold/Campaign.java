@@ -1,6 +1,5 @@
 package leasehold;
 
-
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
@@ -78,7 +77,8 @@ final class Campaign<T, E extends Exception> {
 
   /** Runs the task to its end, frees the lock, and returns whether it was held until then. */
   private boolean serve(Guard guard, CompletableFuture<T> outcome) throws InterruptedException {
-    try (guard) {
+    Blocks.Ending term = () -> guard.close(options.caller());
+    try (term) {
       // On the caller's thread, the interrupt for a loss could hide one that cancels the call.
       Thread worker = Futures.onNewThread("leasehold-leader", () -> runTask(guard), outcome);
       guard.onLost(loss -> worker.interrupt());

@@ -1,16 +1,17 @@
 package leasehold;
 
 import java.io.IOException;
-import java.net.InetAddress;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -79,9 +80,9 @@ public final class Client implements AutoCloseable {
 
   /**
    * Shuts the client down. Waits and new acquires fail with {@link UnavailableException}, and every
-   * guard is lost. Each lock is renewed until its guard is closed, and is then freed. One that is
-   * still open at the limit ends with its TTL. An interrupt does not shorten the wait, and stays
-   * set.
+   * guard is lost. Each lock is renewed until its guard is closed, and is then freed. It also waits
+   * for releases that are being repeated. A lock that is not free at the limit ends with its TTL.
+   * An interrupt does not shorten the wait, and stays set.
    *
    * @return whether all was freed, apart from locks that {@code runIfFree} keeps for {@code
    *     atLeast}
@@ -98,7 +99,8 @@ public final class Client implements AutoCloseable {
     private Path caFile = variable("LEASEHOLD_SERVER_CA").map(Path::of).orElse(null);
     private SSLContext tls;
     private HttpProxy proxy;
-    private Addresses.Resolver resolver = InetAddress::getAllByName;
+    private Map<String, String> headers = Map.of();
+    private Supplier<Map<String, String>> callHeaders = Map::of;
     private String id;
     private long timeoutMs = DEFAULT_TIMEOUT_MS;
 
@@ -156,8 +158,24 @@ public final class Client implements AutoCloseable {
       return this;
     }
 
-    Builder resolver(Addresses.Resolver resolver) {
-      this.resolver = resolver;
+    /**
+     * Headers for every request, such as the key of a gateway.
+     *
+     * @throws IllegalArgumentException if one is malformed, or is set by the client or HTTP itself
+     */
+    public Builder headers(Map<String, String> headers) {
+      this.headers = ExtraHeaders.checked(headers);
+      return this;
+    }
+
+    /**
+     * Headers for all attempts of one call, such as {@code traceparent}. The supplier is asked once
+     * for each call, on the caller's thread. Closing a guard is a call, and a renewal is none. They
+     * replace {@link #headers} of the same name, and are checked alike. If that or the supplier
+     * throws, the call does too, but a release goes on without them.
+     */
+    public Builder callHeaders(Supplier<Map<String, String>> supplier) {
+      callHeaders = Objects.requireNonNull(supplier, "supplier");
       return this;
     }
 
@@ -180,10 +198,12 @@ public final class Client implements AutoCloseable {
       EventLoop loop = new EventLoop();
       Workers workers = new Workers(loop);
       try {
-        Network network = new Network(loop, workers, resolver, tlsFor(endpoints), proxy);
+        Network network =
+            new Network(
+                loop, workers, new SilentSockets(workers), tlsFor(endpoints), proxy, headers);
         Service service =
             new Transport(network, endpoints, new Credential(network, credential, credentialFile));
-        return new Client(new Session(loop, workers, service, clientId, timeoutMs));
+        return new Client(new Session(loop, workers, service, clientId, timeoutMs, callHeaders));
       } catch (IOException error) {
         throw new IllegalArgumentException("cannot read a TLS or credential file: " + error, error);
       } catch (GeneralSecurityException error) {
@@ -200,7 +220,9 @@ public final class Client implements AutoCloseable {
       if (caFile != null) {
         return Tls.trusting(caFile);
       }
-      return endpoints.stream().anyMatch(Endpoint::isTls) ? SSLContext.getDefault() : null;
+      return endpoints.stream().anyMatch(Endpoint::isTls)
+          ? SSLContext.getDefault()
+          : Tls.trustingNobody();
     }
 
     private static Optional<String> variable(String name) {

@@ -42,11 +42,8 @@ final class Credential {
   CompletableFuture<String> reload() {
     readAtMs = Moment.steadyMs();
     if (file != null && read.isDone()) {
-      CompletableFuture<Void> over = new CompletableFuture<>();
       read = network.workers().offload(this::readFile).thenAccept(latest -> text = latest);
-      Futures.always(read, () -> over.complete(null));
-      network.loop().unlessDone(over, READ_PATIENCE_MS, () -> over.complete(null));
-      readOrLate = over;
+      readOrLate = network.loop().doneOrLate(read, READ_PATIENCE_MS);
     }
     return readOrLate.thenApply(done -> text);
   }

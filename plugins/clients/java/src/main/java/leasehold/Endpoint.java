@@ -62,6 +62,11 @@ record Endpoint(boolean isTls, String host, int port, String authority, String b
     return host.startsWith("[") || IPV4.matcher(host).matches();
   }
 
+  /** Whether HttpClient takes the name. TLS allows no final dot, which it fails to remove. */
+  boolean hasRegularName() {
+    return URI.create(toString()).getHost() != null && !(isTls && host.endsWith("."));
+  }
+
   /** The host as a certificate spells it: without brackets, and without a final dot. */
   String certifiedName() {
     return host.replaceAll("^\\[|]$|\\.$", "");

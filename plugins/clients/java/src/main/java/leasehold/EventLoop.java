@@ -1,10 +1,5 @@
 package leasehold;
 
-import java.io.IOException;
-import java.nio.ByteBuffer;
-import java.nio.channels.SelectionKey;
-import java.nio.channels.Selector;
-import java.nio.channels.SocketChannel;
 import java.util.ArrayDeque;
 import java.util.Comparator;
 import java.util.NavigableSet;
@@ -12,18 +7,19 @@ import java.util.Queue;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * One thread for all sockets and timers of a client. It never blocks and runs no code of the
- * application. It ends when nothing is left to watch, so a client that is dropped leaks nothing.
+ * One thread for the state and the timers of a client. It never blocks and runs no code of the
+ * application. It ends when nothing is left to do, so a client that is dropped leaks nothing.
  *
- * <p>Other threads may call only {@link #execute} and {@link #log}.
+ * <p>It is no executor of the JDK, because a tracing agent would pass a caller's context through
+ * that to the renewals, against the scenarios of tracing.py.
+ *
+ * <p>Other threads may call only {@link #execute}, {@link #isCurrent} and {@link #log}.
  */
 final class EventLoop implements Executor {
-  /** Larger than any TLS record. */
-  private static final int READ_BUFFER_BYTES = 64 * 1024;
-
   /** Keeps a lasting fault, such as a full heap, from spinning the thread. */
   private static final long FAULT_PAUSE_NANOS = 20_000_000;
 
@@ -50,14 +46,12 @@ final class EventLoop implements Executor {
   private final NavigableSet<Timer> timers =
       new TreeSet<>(
           Comparator.comparingLong(Timer::dueMs).thenComparingLong(timer -> timer.sequence));
-  private final ByteBuffer readBuffer = ByteBuffer.allocate(READ_BUFFER_BYTES);
   private final Log log = new Log(this::isCurrent);
   private long timersMade;
 
   // These change only under the monitor.
   private final Queue<Runnable> tasks = new ArrayDeque<>();
   private volatile Thread thread;
-  private Selector selector;
 
   @Override
   public synchronized void execute(Runnable task) {
@@ -66,11 +60,11 @@ final class EventLoop implements Executor {
     }
     tasks.add(task);
     if (!isCurrent()) {
-      selector.wakeup();
+      LockSupport.unpark(thread);
     }
   }
 
-  private boolean isCurrent() {
+  boolean isCurrent() {
     return Thread.currentThread() == thread;
   }
 
@@ -89,25 +83,16 @@ final class EventLoop implements Executor {
     Futures.always(future, schedule(delayMs, action)::cancel);
   }
 
-  SelectionKey register(SocketChannel channel, Runnable onReady) throws IOException {
-    return channel.register(selector, 0, onReady);
-  }
-
-  /** An empty buffer that all connections share. Its content lasts until the next call. */
-  ByteBuffer readBuffer() {
-    return readBuffer.clear();
+  /** Completes when the step has ended in any way, or after the patience. */
+  CompletableFuture<Void> doneOrLate(CompletableFuture<?> step, long patienceMs) {
+    CompletableFuture<Void> over = new CompletableFuture<>();
+    Futures.always(step, () -> over.complete(null));
+    unlessDone(over, patienceMs, () -> over.complete(null));
+    return over;
   }
 
   private void start() {
-    try {
-      if (selector == null || !selector.isOpen()) {
-        selector = Selector.open();
-      }
-    } catch (IOException error) {
-      throw new UnavailableException(
-          "cannot open the client's NIO selector: " + error, Problem.NONE, error);
-    }
-    Thread started = Workers.daemons("leasehold-io").newThread(this::run);
+    Thread started = Workers.daemons("leasehold-loop").newThread(this::run);
     started.start();
     thread = started;
   }
@@ -116,7 +101,7 @@ final class EventLoop implements Executor {
     do {
       try {
         turn();
-      } catch (IOException | RuntimeException | Error fault) {
+      } catch (RuntimeException | Error fault) {
         recoverFrom(fault);
       }
     } while (isCurrent());
@@ -132,33 +117,26 @@ final class EventLoop implements Executor {
     }
   }
 
-  private void turn() throws IOException {
+  private void turn() {
+    // A timer fires only if it was due before the tasks ran, so an answer that has arrived comes
+    // before its time-out.
+    long nowMs = Moment.steadyMs();
     for (int left = countTasks(); left > 0; left--) {
       takeTask().run();
     }
-    if (stopIfIdle()) {
-      return;
-    }
-    // A timer fires only if it was due before the sockets were read. So after a pause of the
-    // process, an answer that has arrived comes before its time-out.
-    long nowMs = Moment.steadyMs();
-    serveSockets(nowMs);
     fireTimers(nowMs);
+    if (!stopIfIdle()) {
+      sleep();
+    }
   }
 
-  private void serveSockets(long nowMs) throws IOException {
-    // A stray interrupt would end every select at once.
+  private void sleep() {
+    // A stray interrupt would end every sleep at once.
     Thread.interrupted();
-    long sleepMs = timers.isEmpty() ? Long.MAX_VALUE : timers.first().dueMs - nowMs;
-    if (sleepMs <= 0 || countTasks() > 0) {
-      selector.selectNow();
-    } else {
-      selector.select(Math.min(sleepMs, Integer.MAX_VALUE));
+    if (countTasks() == 0 && !timers.isEmpty()) {
+      LockSupport.parkNanos(
+          TimeUnit.MILLISECONDS.toNanos(timers.first().dueMs - Moment.steadyMs()));
     }
-    for (SelectionKey key : selector.selectedKeys()) {
-      ((Runnable) key.attachment()).run();
-    }
-    selector.selectedKeys().clear();
   }
 
   private void fireTimers(long nowMs) {
@@ -182,13 +160,12 @@ final class EventLoop implements Executor {
     return tasks.remove();
   }
 
-  /** Every open connection has a timer, so without timers there is nothing to watch. */
-  private synchronized boolean stopIfIdle() throws IOException {
+  /** Every request and every pool of connections has a timer. */
+  private synchronized boolean stopIfIdle() {
     if (!tasks.isEmpty() || !timers.isEmpty()) {
       return false;
     }
     thread = null;
-    selector.close();
     return true;
   }
 }

@@ -1,90 +1,55 @@
 package leasehold;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.io.IOException;
-import java.net.InetAddress;
+import java.net.InetSocketAddress;
 import java.net.SocketTimeoutException;
-import java.nio.ByteBuffer;
-import java.util.HashMap;
-import java.util.List;
+import java.net.URI;
+import java.net.http.HttpRequest;
 import java.util.Map;
+import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 
-/**
- * One HTTP request to one server, on an idle connection or a new one.
- *
- * <p>The HttpClient of Java 17 cannot do this job. It cannot drop its idle connections or be
- * closed, it waits for DNS, it refuses names with an underscore, and it completes its futures on
- * the common pool.
- */
+/** One HTTP request to one server, with its time limits. */
 final class Exchange {
-  /** Allows for one lost SYN, which TCP repeats after a second. */
-  private static final long CONNECT_MS = 2_000;
-
-  /** A dead address must leave time for the next one in the same attempt. */
-  private static final long CONNECT_BEFORE_NEXT_MS = 400;
-
   /** Limits DNS, TCP, the tunnel and TLS together, also where the answer may take much longer. */
   private static final long SET_UP_MS = 5_000;
 
-  /** Waits come in bursts, and must not delay a renewal. */
-  enum Urgency {
-    /** It leaves the last idle connection to others. */
-    WAIT,
-    NORMAL,
-    /** A renewal or a probe. Its TLS handshake does not queue behind others. */
-    URGENT;
+  /** A dead address must leave time for the next. This allows for one lost SYN. */
+  private static final long SET_UP_BEFORE_NEXT_MS = 2_000;
 
-    static Urgency of(Request<?> request) {
-      if (request instanceof Request.Batch) {
-        return URGENT;
-      }
-      return request.waitMs() > 0 ? WAIT : NORMAL;
-    }
-  }
+  /** A connection that the server has closed fails at once, so a later failure is a real one. */
+  private static final long STALE_WAIT_MS = 1_000;
 
-  private final Urgency urgency;
   private final Network network;
-  private final ConnectionPool pool;
-  private final Endpoint server;
-  private final CompletableFuture<Void> sending = new CompletableFuture<>();
+  private final Route route;
+  private final Caller caller;
+  private final Message message;
+  private final long beganMs = Moment.steadyMs();
+
+  /** It completes on the event loop. */
   private final CompletableFuture<Response> response = new CompletableFuture<>();
-  private ByteBuffer request;
-  private Connection connection;
-  private boolean isReused;
 
-  Exchange(Network network, ConnectionPool pool, Urgency urgency) {
-    this.urgency = urgency;
+  /** It completes on any thread. */
+  private final CompletableFuture<Response> transfer = new CompletableFuture<>();
+
+  private volatile boolean isConnected;
+  private InetSocketAddress address;
+  private HttpPool pool;
+  private boolean mayHaveReused;
+
+  Exchange(Network network, Route route, Caller caller, Message message) {
     this.network = network;
-    this.pool = pool;
-    server = pool.server();
-  }
-
-  /** Completes just before the first byte of the request leaves. */
-  CompletableFuture<Void> sending() {
-    return sending;
+    this.route = route;
+    this.caller = caller;
+    this.message = message;
   }
 
   /** Sends the request. Any failure closes the connection. */
-  CompletableFuture<Response> start(
-      String method, String path, Map<String, String> headers, String body, long limitMs) {
-    Map<String, String> all = new HashMap<>(headers);
-    String target = server.basePath() + path;
-    if (network.proxy() != null && !server.isTls()) {
-      all.putAll(network.proxy().headers());
-      target = server + path;
-    }
-    request = encode(method + " " + target, server.authority(), all, body);
+  CompletableFuture<Response> start(long limitMs) {
+    Futures.onFailure(response, transfer::completeExceptionally);
+    transfer.whenCompleteAsync(this::onTransferred, network.loop());
     network.loop().unlessDone(response, limitMs, this::timeOut);
-    int spared = urgency == Urgency.WAIT ? 1 : 0;
-    Futures.within(response, () -> pool.take(spared).ifPresentOrElse(this::reuse, this::dial));
-    response.whenComplete(
-        (answer, error) -> {
-          if (error != null && connection != null) {
-            connection.close();
-          }
-        });
+    Futures.step(response, route.addresses().next(), this::send);
     return response;
   }
 
@@ -93,109 +58,101 @@ final class Exchange {
   }
 
   void timeOut() {
-    String what = connection == null ? "DNS lookup timed out" : "no answer from the server in time";
+    String what = address == null ? "DNS lookup timed out" : "no answer from the server in time";
     response.completeExceptionally(new SocketTimeoutException(what));
   }
 
   /** Whether the error may only mean that the server had closed an idle connection. */
   boolean wasStale(Throwable error) {
-    return isReused && error instanceof IOException && !(error instanceof SocketTimeoutException);
+    boolean isBroken = error instanceof IOException && !(error instanceof SocketTimeoutException);
+    boolean hasWaited = message.isWait() && Moment.steadyMs() - beganMs > STALE_WAIT_MS;
+    return mayHaveReused && isBroken && !hasWaited;
+  }
+
+  /** The many failures of a retired pool do not cost a new one each. */
+  void dropIdleConnections() {
+    if (pool == null || !pool.isRetired()) {
+      route.dropIdleConnections();
+    }
   }
 
   /** Makes the next exchange dial, and another address if there is one. */
   void distrustRoute() {
-    pool.dropIdle();
-    if (connection != null) {
-      pool.addresses().demote(connection.address());
+    dropIdleConnections();
+    if (address != null) {
+      route.addresses().passOver(address.getAddress());
     }
   }
 
-  private void reuse(Connection idle) {
-    connection = idle;
-    isReused = true;
-    send();
-  }
-
-  private void dial() {
-    network.loop().unlessDone(CompletableFuture.anyOf(sending, response), SET_UP_MS, this::timeOut);
-    CompletableFuture<List<InetAddress>> addresses = pool.addresses().get();
-    Futures.always(response, () -> addresses.cancel(false));
-    Futures.step(response, addresses, this::connect);
-  }
-
-  private void connect(List<InetAddress> addresses) {
-    List<InetAddress> others = addresses.subList(1, addresses.size());
-    connection = pool.create(addresses.get(0));
-    if (others.isEmpty()) {
-      Futures.step(response, connection.connect(CONNECT_MS), done -> onConnected());
-      return;
-    }
-    Futures.step(
-        response,
-        connection.connect(CONNECT_BEFORE_NEXT_MS),
-        done -> onConnected(),
-        error -> {
-          pool.addresses().demote(connection.address());
-          connect(others);
-        });
-  }
-
-  private void onConnected() {
-    if (!server.isTls()) {
-      send();
-    } else if (network.proxy() == null) {
-      startTls();
+  private void send(Addresses.Choice choice) {
+    address = choice.address();
+    long setUpMs = choice.hasOthers() ? SET_UP_BEFORE_NEXT_MS : SET_UP_MS;
+    network.loop().unlessDone(response, setUpMs, this::timeOutUnlessConnected);
+    Message whole =
+        new Message(
+            message.method(),
+            message.path(),
+            headers(),
+            message.body(),
+            message.isWait(),
+            this::beginSending);
+    if (route.suitsPlatform() && choice.isFoundByName()) {
+      pool = route.pool(message.isWait() ? HttpPool.Use.WAITS : HttpPool.Use.OTHERS);
+      mayHaveReused = pool.mayHaveIdleConnections();
+      caller.runInContext(() -> pool.send(whole, transfer));
     } else {
-      openTunnel();
+      caller.runInContext(() -> addTraceHeaders(whole.headers()));
+      new SocketTransfer(network, route.server(), whole, transfer).start(address);
     }
   }
 
-  private void openTunnel() {
-    String target = server.host() + ":" + server.port();
-    ByteBuffer connect = encode("CONNECT " + target, target, network.proxy().headers(), "");
-    Futures.step(
-        response,
-        connection.send(connect, new ResponseParser(true)),
-        answer -> {
-          if (answer.status() / 100 != 2) {
-            throw AttemptFailure.ofStatus(
-                "the proxy refuses a CONNECT tunnel with HTTP " + answer.status(), answer);
-          }
-          startTls();
-        });
-  }
-
-  private void startTls() {
-    Workers workers = network.workers();
-    var handshakes = urgency == Urgency.URGENT ? workers.immediate() : workers.handshakes();
-    Futures.step(response, connection.startTls(server, handshakes), done -> send());
-  }
-
-  private void send() {
-    sending.complete(null);
-    if (response.isCancelled()) {
-      return;
+  private Map<String, String> headers() {
+    Map<String, String> headers = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
+    headers.putAll(network.headers());
+    headers.putAll(caller.headers());
+    headers.putAll(message.headers());
+    headers.put("User-Agent", "leasehold-java");
+    if (message.body().length > 0) {
+      headers.put("Content-Type", "application/json");
     }
-    Futures.step(
-        response,
-        connection.send(request, new ResponseParser(false)),
-        answer -> {
-          pool.put(connection);
-          response.complete(answer);
-        });
+    if (network.proxy() != null && !route.server().isTls()) {
+      headers.putAll(network.proxy().headers());
+    }
+    return headers;
   }
 
-  private static ByteBuffer encode(
-      String methodAndTarget, String host, Map<String, String> headers, String body) {
-    StringBuilder text = new StringBuilder(methodAndTarget).append(" HTTP/1.1\r\n");
-    text.append("Host: ").append(host).append("\r\n");
-    text.append("User-Agent: leasehold-java\r\n");
-    headers.forEach((name, value) -> text.append(name).append(": ").append(value).append("\r\n"));
-    if (!body.isEmpty()) {
-      text.append("Content-Type: application/json\r\n");
-      text.append("Content-Length: ").append(body.getBytes(UTF_8).length).append("\r\n");
+  /** OpenTelemetry's agent adds its headers to those of any HttpRequest, also of one never sent. */
+  private static void addTraceHeaders(Map<String, String> headers) {
+    HttpRequest unsent = HttpRequest.newBuilder(URI.create(Endpoint.SERVER_EXAMPLE)).build();
+    unsent.headers().map().forEach((name, values) -> headers.put(name, String.join(",", values)));
+  }
+
+  private boolean beginSending() {
+    isConnected = true;
+    boolean isWanted = !transfer.isDone() && message.beginSending().getAsBoolean();
+    if (!isWanted) {
+      transfer.cancel(false);
     }
-    text.append("\r\n").append(body);
-    return ByteBuffer.wrap(text.toString().getBytes(UTF_8));
+    return isWanted;
+  }
+
+  private void timeOutUnlessConnected() {
+    if (!isConnected) {
+      timeOut();
+    }
+  }
+
+  private void onTransferred(Response answer, Throwable error) {
+    if (pool != null) {
+      pool.onEnded(error == null);
+    }
+    if (route.isClosed()) {
+      route.dropIdleConnections();
+    }
+    if (error == null) {
+      response.complete(answer);
+    } else {
+      response.completeExceptionally(error);
+    }
   }
 }

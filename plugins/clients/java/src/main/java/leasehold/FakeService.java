@@ -2,6 +2,7 @@ package leasehold;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -28,7 +29,8 @@ public final class FakeService {
   /** A new client, which others see as the holder by this id. */
   public Client client(String id) {
     Objects.requireNonNull(id, "id");
-    Session session = new Session(loop, new Workers(loop), service, id, Client.DEFAULT_TIMEOUT_MS);
+    Session session =
+        new Session(loop, new Workers(loop), service, id, Client.DEFAULT_TIMEOUT_MS, Map::of);
     keepers.add(session.keeper());
     return new Client(session);
   }

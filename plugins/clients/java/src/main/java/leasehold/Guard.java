@@ -110,29 +110,35 @@ public final class Guard implements AutoCloseable {
    */
   @Override
   public void close() {
-    if (markClosed()) {
-      awaitRelease(releaseNow());
-    }
+    close(session.releasingCaller());
   }
 
   /** Like {@link #close}, without blocking. Cancelling the future does not stop the release. */
   public CompletableFuture<Void> closeAsync() {
+    return closeAsync(session.releasingCaller());
+  }
+
+  void close(Caller caller) {
+    beginClose(caller).ifPresent(this::awaitRelease);
+  }
+
+  CompletableFuture<Void> closeAsync(Caller caller) {
     if (!markClosed()) {
       return CompletableFuture.completedFuture(null);
     }
-    CompletableFuture<Void> released = releaseNow();
+    CompletableFuture<Void> released = releaseNow(caller);
     return released
         .exceptionally(error -> null)
         .thenRunAsync(() -> finishClose(released), session.workers().completions());
   }
 
-  Grant grant() {
-    return hold.grant;
+  Hold hold() {
+    return hold;
   }
 
   /** Begins the release, which goes to {@link #finishClose}. Empty if the guard is closed. */
-  Optional<CompletableFuture<Void>> beginClose() {
-    return markClosed() ? Optional.of(releaseNow()) : Optional.empty();
+  Optional<CompletableFuture<Void>> beginClose(Caller caller) {
+    return markClosed() ? Optional.of(releaseNow(caller)) : Optional.empty();
   }
 
   void keepAtLeast(long atLeastMs) {
@@ -142,14 +148,14 @@ public final class Guard implements AutoCloseable {
   /** Like {@link #close}, but the grant stays for its at-least time. */
   void endTask() {
     if (markClosed()) {
-      awaitRelease(keeper.endWork(hold));
+      awaitRelease(keeper.endWork(hold, session.releasingCaller()));
     }
   }
 
   /** A task that closes its own guard gives up the at-least time. */
-  private CompletableFuture<Void> releaseNow() {
+  private CompletableFuture<Void> releaseNow(Caller caller) {
     keepAtLeast(0);
-    return keeper.endWork(hold);
+    return keeper.endWork(hold, caller);
   }
 
   private void awaitRelease(CompletableFuture<Void> released) {

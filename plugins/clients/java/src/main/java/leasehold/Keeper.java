@@ -87,7 +87,7 @@ final class Keeper {
   }
 
   /** Releases the grant now or after its at-least time. The future fails if that attempt does. */
-  synchronized CompletableFuture<Void> endWork(Hold hold) {
+  synchronized CompletableFuture<Void> endWork(Hold hold, Caller caller) {
     hold.renewal.endWork(service.now());
     if (holds.add(hold)) {
       hold.freed = new CompletableFuture<>();
@@ -98,7 +98,7 @@ final class Keeper {
       return CompletableFuture.completedFuture(null);
     }
     CompletableFuture<Void> released = new CompletableFuture<>();
-    Futures.within(released, () -> loop.execute(() -> release(hold, released)));
+    Futures.within(released, () -> loop.execute(() -> release(hold, caller, released)));
     return released;
   }
 
@@ -239,12 +239,11 @@ final class Keeper {
     return leftovers.add(grant.resource(), () -> service.attempt(release, Leftovers.PATIENCE_MS));
   }
 
-  private void release(Hold hold, CompletableFuture<Void> released) {
+  private void release(Hold hold, Caller caller, CompletableFuture<Void> released) {
     long limitMs = Math.min(hold.grant.ttlMs(), Service.PATIENCE_MAX_MS);
+    var release = new Service.Fixed<>(new Request.Release(hold.grant), caller);
     // A dead idle connection must leave time for a second attempt.
-    var call =
-        service.call(
-            () -> new Request.Release(hold.grant), Moment.steadyMs() + limitMs, limitMs / 2);
+    var call = service.call(release, Moment.steadyMs() + limitMs, limitMs / 2);
     call.whenComplete(
         (answer, error) -> {
           if (onReleaseEnded(hold, error)) {

@@ -123,7 +123,10 @@ public final class LockRequest {
     return session.acquire(asyncOptions(), session.workers().completions());
   }
 
-  /** Like {@link #acquire()}, but empty if the lock is held. Any other refusal is thrown. */
+  /**
+   * Like {@link #acquire()}, but empty if the lock is held or the wait would deadlock. Any other
+   * refusal is thrown.
+   */
   public Optional<Guard> tryAcquire() throws InterruptedException {
     return tryAcquire(ttlMs);
   }
@@ -160,7 +163,7 @@ public final class LockRequest {
     try {
       return Optional.of(acquire(ttlMs));
     } catch (NotAcquiredException refusal) {
-      if (refusal.problem().meansNotFree()) {
+      if (refusal.problem().endsTry()) {
         return Optional.empty();
       }
       throw refusal;
@@ -191,6 +194,6 @@ public final class LockRequest {
 
   private Acquisition.Options options(long ttlMs, List<Guard> held) {
     var terms = new Request.Terms(resource, session.clientId(), mode, ttlMs, metadata, permits);
-    return new Acquisition.Options(terms, waitMs, shedsEarly, maxHoldMs, held);
+    return new Acquisition.Options(terms, waitMs, shedsEarly, maxHoldMs, held, session.caller());
   }
 }

@@ -42,7 +42,7 @@ final class MemoryService implements Service {
 
   @Override
   public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs) {
-    return call(() -> request, Moment.steadyMs() + patienceMs, patienceMs);
+    return call(new Fixed<>(request, Caller.NOBODY), Moment.steadyMs() + patienceMs, patienceMs);
   }
 
   @Override

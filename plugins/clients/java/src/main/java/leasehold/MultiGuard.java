@@ -1,6 +1,5 @@
 package leasehold;
 
-
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -85,25 +84,25 @@ public final class MultiGuard implements AutoCloseable {
   /** Frees every lock as {@link Guard#close} does, and then throws if one was lost. */
   @Override
   public void close() {
-    List<Release> releases = beginClose();
+    List<Release> releases = beginClose(session.releasingCaller());
     Futures.awaitUninterruptibly(endOf(releases), Guard.CLOSE_MAX_MS);
     finishClose(releases);
   }
 
   /** Like {@link #close}, without blocking. Cancelling the future does not stop the releases. */
   public CompletableFuture<Void> closeAsync() {
-    return closeOn(session.workers().completions());
+    return closeOn(session.workers().completions(), session.releasingCaller());
   }
 
-  CompletableFuture<Void> closeOn(Executor delivery) {
-    List<Release> releases = beginClose();
+  CompletableFuture<Void> closeOn(Executor delivery, Caller caller) {
+    List<Release> releases = beginClose(caller);
     return endOf(releases).thenRunAsync(() -> finishClose(releases), delivery);
   }
 
-  private List<Release> beginClose() {
+  private List<Release> beginClose(Caller caller) {
     List<Release> releases = new ArrayList<>();
     for (Guard guard : guards) {
-      guard.beginClose().ifPresent(done -> releases.add(new Release(guard, done)));
+      guard.beginClose(caller).ifPresent(done -> releases.add(new Release(guard, done)));
     }
     return releases;
   }

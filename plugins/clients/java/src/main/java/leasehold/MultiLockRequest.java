@@ -1,6 +1,5 @@
 package leasehold;
 
-
 import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
@@ -106,12 +105,15 @@ public final class MultiLockRequest {
     return session.submit(new MultiAcquisition(session, resources, each.asyncOptions(), delivery));
   }
 
-  /** Like {@link #acquire()}, but empty if a lock is held. Any other refusal is thrown. */
+  /**
+   * Like {@link #acquire()}, but empty if a lock is held or the wait would deadlock. Any other
+   * refusal is thrown.
+   */
   public Optional<MultiGuard> tryAcquire() throws InterruptedException {
     try {
       return Optional.of(acquire());
     } catch (NotAcquiredException refusal) {
-      if (refusal.problem().meansNotFree()) {
+      if (refusal.problem().endsTry()) {
         return Optional.empty();
       }
       throw refusal;

@@ -1,16 +1,18 @@
 package leasehold;
 
+import java.util.Map;
 import javax.net.ssl.SSLContext;
 
 /**
  * What the connections of a client share.
  *
- * @param tls null if no server has TLS
  * @param proxy null for direct connections
+ * @param headers the application's own, for every request
  */
 record Network(
     EventLoop loop,
     Workers workers,
-    Addresses.Resolver resolver,
+    SilentSockets silentSockets,
     SSLContext tls,
-    HttpProxy proxy) {}
+    HttpProxy proxy,
+    Map<String, String> headers) {}

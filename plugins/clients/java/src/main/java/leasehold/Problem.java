@@ -76,6 +76,11 @@ record Problem(
     return code.equals(HELD) || code.equals(WAIT_TIMEOUT);
   }
 
+  /** A call that only tries answers "not free" for it, and throws nothing. */
+  boolean endsTry() {
+    return meansNotFree() || code.equals(WOULD_DEADLOCK);
+  }
+
   boolean endsGrant() {
     return ENDED.contains(code);
   }

@@ -1,5 +1,6 @@
 package leasehold;
 
+import java.net.ConnectException;
 import java.net.SocketTimeoutException;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -20,20 +21,23 @@ final class Servers {
    */
   private static final long PROBE_MS = 1_000;
 
+  private static final Message PROBE =
+      new Message("GET", "/livez", Map.of(), new byte[0], false, () -> true);
+
   /** A server, and what the client knows of its health. */
   final class Server {
-    private final ConnectionPool pool;
+    private final Route route;
     private final Set<Exchange> waits = new LinkedHashSet<>();
     private long failedAtMs = Moment.steadyMs() - AVOID_MS;
     private boolean isFailing;
     private boolean isProbed;
 
     private Server(Endpoint endpoint) {
-      pool = new ConnectionPool(network, endpoint);
+      route = new Route(network, endpoint);
     }
 
-    ConnectionPool pool() {
-      return pool;
+    Route route() {
+      return route;
     }
 
     void onFailure(String message) {
@@ -48,7 +52,7 @@ final class Servers {
     /** A server that has forwarded the request does not lead. */
     void onAnswer(boolean wasForwarded) {
       if (isFailing) {
-        network.loop().log().info(pool.server() + " is back");
+        network.loop().log().info(route.server() + " is back");
       }
       isFailing = false;
       notePlausibleAddress();
@@ -70,15 +74,16 @@ final class Servers {
     private void probe() {
       isProbed = !waits.isEmpty();
       if (isProbed) {
-        new Exchange(network, pool, Exchange.Urgency.URGENT)
-            .start("GET", "/livez", Map.of(), "", PROBE_MS)
+        new Exchange(network, route, Caller.NOBODY, PROBE)
+            .start(PROBE_MS)
             .whenComplete((response, error) -> onProbed(error));
       }
     }
 
     private void onProbed(Throwable error) {
       network.loop().schedule(PROBE_MS, this::probe);
-      if (error instanceof SocketTimeoutException) {
+      // While the common pool is full, a wait may not learn by itself that its server has died.
+      if (error instanceof SocketTimeoutException || error instanceof ConnectException) {
         List.copyOf(waits).forEach(Exchange::timeOut);
       }
     }
@@ -93,6 +98,10 @@ final class Servers {
     this.network = network;
     all = endpoints.stream().map(Server::new).toList();
     current = all.get(0);
+    if (current.route.suitsPlatform()) {
+      // The JVM's first HttpClient takes long to load, which must not count against an attempt.
+      current.route.pool(HttpPool.Use.OTHERS);
+    }
   }
 
   Server current() {
@@ -116,7 +125,7 @@ final class Servers {
   }
 
   void close() {
-    all.forEach(server -> server.pool.close());
+    all.forEach(server -> server.route.close());
   }
 
   /** Takes the next server that has not failed lately, or else the one whose failure is oldest. */

@@ -23,14 +23,22 @@ interface Service {
   interface Source<T> {
     Request<T> next();
 
-    /** Returns whether the request is still wanted. If so, it may take effect from now on. */
+    Caller caller();
+
+    /**
+     * Returns whether the request is still wanted. If so, it may take effect from now on. Any
+     * thread may call it.
+     */
     default boolean beginSending() {
       return true;
     }
 
-    /** The request that was sent last has not got past the proxy. */
+    /** The request that was sent last has not got past the proxy or the TLS handshake. */
     default void onNotForwarded() {}
   }
+
+  /** The same request for each attempt. */
+  record Fixed<T>(Request<T> next, Caller caller) implements Source<T> {}
 
   /**
    * Repeats a request until it is answered, the steady clock is at the deadline, or it is
@@ -38,7 +46,7 @@ interface Service {
    */
   <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long patienceMs);
 
-  /** Makes one attempt, which waits for no other call. */
+  /** Makes one attempt, which has no caller and waits for no other call. */
   <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs);
 
   /** Reads the clocks that this service's validities are counted on. Any thread may call it. */

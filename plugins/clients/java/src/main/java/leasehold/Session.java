@@ -2,6 +2,7 @@ package leasehold;
 
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -9,27 +10,11 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import java.util.function.Supplier;
 
 /** The inside of a {@link Client}: its parts, the calls that are under way, and its shutdown. */
 final class Session {
-  /** A call that the shutdown ends, and whose clean-up it waits for. */
-  interface Call<T> {
-    /** The caller's future, which anybody may complete. */
-    CompletableFuture<T> result();
-
-    /**
-     * Completes when the caller has the result, or the clean-up is over: with false if that failed.
-     */
-    CompletableFuture<Boolean> finished();
-
-    /** Only the event loop calls it. */
-    void start();
-
-    /** Ends the wait. Any thread may call it. */
-    void abort(Supplier<RuntimeException> why);
-  }
-
   /** Each needs a connection. What goes beyond waits among the leftovers. */
   private static final int CLEAN_UPS_MAX = 1_024;
 
@@ -40,6 +25,7 @@ final class Session {
   private final Keeper keeper;
   private final String clientId;
   private final long timeoutMs;
+  private final Supplier<Map<String, String>> callHeaders;
   private final Blocks blocks = new Blocks();
   private final Semaphore cleanUps = new Semaphore(CLEAN_UPS_MAX);
   private final CountDownLatch closing = new CountDownLatch(1);
@@ -49,7 +35,14 @@ final class Session {
   private final Set<Call<?>> calls = new HashSet<>();
   private CompletableFuture<Boolean> shutdown;
 
-  Session(EventLoop loop, Workers workers, Service service, String clientId, long timeoutMs) {
+  Session(
+      EventLoop loop,
+      Workers workers,
+      Service service,
+      String clientId,
+      long timeoutMs,
+      Supplier<Map<String, String>> callHeaders) {
+    this.callHeaders = callHeaders;
     this.loop = loop;
     this.workers = workers;
     this.service = service;
@@ -87,13 +80,28 @@ final class Session {
     return timeoutMs;
   }
 
+  /** It runs code of the application, so the event loop never calls it. */
+  Caller caller() {
+    return Caller.ofThisThread(ExtraHeaders.checked(callHeaders.get()));
+  }
+
+  /** Headers that fail must not keep a lock held. */
+  Caller releasingCaller() {
+    try {
+      return caller();
+    } catch (RuntimeException | Error error) {
+      loop.log().warn("a release goes without its call headers: " + error);
+      return Caller.NOBODY;
+    }
+  }
+
   CompletableFuture<Guard> acquire(Acquisition.Options options, Executor delivery) {
     return submit(new Acquisition(this, options, delivery));
   }
 
   <T> CompletableFuture<T> submit(Call<T> call) {
-    Futures.within(call.result(), () -> start(call));
-    return call.result();
+    Futures.within(call.result, () -> start(call));
+    return call.result;
   }
 
   /** A call has a shorter limit of its own. This one holds even if the heap has run out. */
@@ -108,14 +116,13 @@ final class Session {
 
   /** Makes the first attempt at a clean-up. The future says false if it is left to a TTL. */
   CompletableFuture<Boolean> cleanUp(
-      String resource,
-      Supplier<CompletableFuture<?>> first,
-      Supplier<CompletableFuture<?>> repeat) {
+      String resource, Caller caller, Function<Caller, CompletableFuture<?>> withdraw) {
+    Supplier<CompletableFuture<?>> repeat = () -> withdraw.apply(Caller.NOBODY);
     if (!cleanUps.tryAcquire()) {
       return CompletableFuture.completedFuture(leftovers.add(resource, repeat));
     }
-    return first
-        .get()
+    return withdraw
+        .apply(caller)
         .handle(
             (done, error) -> {
               cleanUps.release();
@@ -143,7 +150,7 @@ final class Session {
     if (shutdown == null) {
       closing.countDown();
       List<Call<?>> pending = List.copyOf(calls);
-      var cleanedUp = Futures.allTrue(pending.stream().map(Call::finished).toList());
+      var cleanedUp = Futures.allTrue(pending.stream().map(call -> call.finished).toList());
       pending.forEach(call -> call.abort(UnavailableException::closed));
       var ended = Futures.allTrue(List.of(keeper.stopAll(), cleanedUp));
       var repeated = ended.thenComposeAsync(done -> leftovers.freed(), loop);
@@ -161,7 +168,7 @@ final class Session {
       changeExitHook(Runtime.getRuntime()::addShutdownHook);
     }
     calls.add(call);
-    Futures.always(call.finished(), () -> forget(call));
+    Futures.always(call.finished, () -> forget(call));
   }
 
   private synchronized void forget(Call<?> call) {
@@ -184,7 +191,8 @@ final class Session {
   private void awaitCleanUps() {
     List<CompletableFuture<Boolean>> pending;
     synchronized (this) {
-      pending = calls.stream().filter(call -> call.result().isDone()).map(Call::finished).toList();
+      pending =
+          calls.stream().filter(call -> call.result.isDone()).map(call -> call.finished).toList();
     }
     Futures.awaitUninterruptibly(Futures.all(pending), Acquisition.CLEAN_UP_MS);
   }

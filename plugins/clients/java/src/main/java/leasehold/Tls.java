@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
+import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
@@ -19,11 +20,12 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import javax.net.ssl.SNIHostName;
 import javax.net.ssl.SSLContext;
-import javax.net.ssl.SSLEngine;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLPeerUnverifiedException;
 import javax.net.ssl.SSLSession;
+import javax.net.ssl.SSLSocket;
+import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 
 /** Whom the client trusts: the CA, and the check of a server's name. */
@@ -55,27 +57,36 @@ final class Tls {
     return context;
   }
 
-  /** After its handshake, the engine must pass {@link #verifyName} before it carries a request. */
-  static SSLEngine engine(SSLContext context, Endpoint server) {
+  /** For a client without TLS. HttpClient would load the JVM's certificates instead. */
+  static SSLContext trustingNobody() throws GeneralSecurityException {
+    SSLContext context = SSLContext.getInstance("TLS");
+    context.init(null, new TrustManager[0], null);
+    return context;
+  }
+
+  /** Makes the handshake of a {@link SocketTransfer}, and verifies the server's name. */
+  static Socket secure(SSLContext context, Socket plain, Endpoint server) throws IOException {
     String name = server.certifiedName();
-    SSLEngine engine = context.createSSLEngine(name, server.port());
-    engine.setUseClientMode(true);
-    if (isVerifiedByJdk(server)) {
-      SSLParameters parameters = engine.getSSLParameters();
-      parameters.setEndpointIdentificationAlgorithm("HTTPS");
-      if (!server.isIpAddress()) {
-        parameters.setServerNames(List.of(new SNIHostName(name)));
-      }
-      engine.setSSLParameters(parameters);
+    var socket =
+        (SSLSocket) context.getSocketFactory().createSocket(plain, name, server.port(), true);
+    // The JDK refuses a name with an underscore whatever the certificate says.
+    if (name.contains("_")) {
+      socket.startHandshake();
+      verifyExactName(socket.getSession(), server);
+      return socket;
     }
-    return engine;
+    SSLParameters parameters = socket.getSSLParameters();
+    parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    if (!server.isIpAddress()) {
+      parameters.setServerNames(List.of(new SNIHostName(name)));
+    }
+    socket.setSSLParameters(parameters);
+    socket.startHandshake();
+    return socket;
   }
 
   /** A name that the JDK cannot verify must be in the certificate exactly, with no wildcard. */
-  static void verifyName(SSLSession session, Endpoint server) throws SSLException {
-    if (isVerifiedByJdk(server)) {
-      return;
-    }
+  private static void verifyExactName(SSLSession session, Endpoint server) throws SSLException {
     var certificate = (X509Certificate) session.getPeerCertificates()[0];
     if (dnsNames(certificate).noneMatch(server.certifiedName()::equalsIgnoreCase)) {
       throw new SSLPeerUnverifiedException(
@@ -92,9 +103,10 @@ final class Tls {
         || REFUSAL.matcher(String.valueOf(error.getMessage())).find();
   }
 
-  /** The JDK refuses a name with an underscore whatever the certificate says. */
-  private static boolean isVerifiedByJdk(Endpoint server) {
-    return !server.host().contains("_");
+  /** The JDK tells of an answer in plain text only in its message. */
+  static boolean isPlainAnswer(Throwable error) {
+    return error instanceof SSLException
+        && String.valueOf(error.getMessage()).contains("nrecognized SSL message");
   }
 
   private static Stream<String> dnsNames(X509Certificate certificate) throws SSLException {

@@ -3,6 +3,7 @@ package leasehold;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
@@ -12,6 +13,9 @@ final class Transport implements Service {
    * With several servers patience starts short, so that a frozen one leaves time for the others.
    */
   private static final long FIRST_PATIENCE_MS = 1_000;
+
+  /** During its first attempt the JVM also loads most of its HTTP and TLS. */
+  private static final long COLD_PATIENCE_MS = 3_000;
 
   /** An attempt just before the deadline still gets a chance. */
   private static final long PATIENCE_MIN_MS = 50;
@@ -33,6 +37,7 @@ final class Transport implements Service {
   private final DialQueue waits = new DialQueue();
   private final DialQueue releases = new DialQueue();
   private final DialQueue others = new DialQueue();
+  private boolean isCold = true;
 
   Transport(Network network, List<Endpoint> endpoints, Credential credential) {
     this.network = network;
@@ -43,14 +48,19 @@ final class Transport implements Service {
 
   @Override
   public <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long patienceMs) {
-    return new Call<>(source, deadlineMs, patienceMs).start();
+    return new Retries<>(source, deadlineMs, patienceMs).start();
   }
 
   @Override
   public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs) {
     CompletableFuture<Answer<T>> result = new CompletableFuture<>();
     Attempt<T> attempt =
-        new Attempt<>(network, servers.current(), credential, () -> request, patienceMs);
+        new Attempt<>(
+            network,
+            servers.current(),
+            credential,
+            new Fixed<>(request, Caller.NOBODY),
+            patienceMs);
     Futures.step(
         result,
         attempt.start(),
@@ -80,33 +90,45 @@ final class Transport implements Service {
 
   /** Limits the calls that are getting a connection at the same time. */
   private final class DialQueue {
-    private final Set<Call<?>> queued = new LinkedHashSet<>();
-    private final Set<Call<?>> dialing = new HashSet<>();
+    private final Set<Retries<?>> queued = new LinkedHashSet<>();
+    private final Set<Retries<?>> dialing = new HashSet<>();
 
-    void enter(Call<?> call) {
-      queued.add(call);
+    void enter(Retries<?> call) {
+      synchronized (this) {
+        queued.add(call);
+      }
       admitNext();
     }
 
-    void leave(Call<?> call) {
+    synchronized void leave(Retries<?> call) {
       queued.remove(call);
+      onConnected(call);
+    }
+
+    /** Any thread may call it. */
+    synchronized void onConnected(Retries<?> call) {
       if (dialing.remove(call) && !queued.isEmpty()) {
         loop.execute(this::admitNext);
       }
     }
 
     private void admitNext() {
-      if (!queued.isEmpty() && dialing.size() < DIALS_MAX) {
-        Call<?> next = queued.iterator().next();
-        queued.remove(next);
-        dialing.add(next);
-        Futures.within(next.result, next::attempt);
+      takeNext().ifPresent(next -> Futures.within(next.result, next::attempt));
+    }
+
+    private synchronized Optional<Retries<?>> takeNext() {
+      if (queued.isEmpty() || dialing.size() == DIALS_MAX) {
+        return Optional.empty();
       }
+      Retries<?> next = queued.iterator().next();
+      queued.remove(next);
+      dialing.add(next);
+      return Optional.of(next);
     }
   }
 
   /** The attempts for one request. */
-  private final class Call<T> {
+  private final class Retries<T> {
     private final Source<T> source;
     private final long deadlineMs;
     private final long patienceMaxMs;
@@ -117,7 +139,7 @@ final class Transport implements Service {
     private AttemptFailure lastFailure;
     private int failures;
 
-    Call(Source<T> source, long deadlineMs, long patienceMaxMs) {
+    Retries(Source<T> source, long deadlineMs, long patienceMaxMs) {
       this.source = source;
       this.deadlineMs = deadlineMs;
       this.patienceMaxMs = patienceMaxMs;
@@ -135,9 +157,10 @@ final class Transport implements Service {
     private void attempt() {
       Servers.Server server = servers.current();
       Attempt<T> attempt = new Attempt<>(network, server, credential, source, patienceMs());
-      attempt.sending().thenRun(() -> dials.leave(this));
+      attempt.sending().thenRun(() -> dials.onConnected(this));
       CompletableFuture<Answer<T>> answer = attempt.start();
       cancelStep = () -> answer.cancel(false);
+      Futures.always(answer, () -> isCold = false);
       Futures.step(result, answer, result::complete, error -> onFailure(server, error));
     }
 
@@ -183,7 +206,8 @@ final class Transport implements Service {
     }
 
     private long patienceMs() {
-      long wantedMs = servers.count() == 1 ? PATIENCE_MAX_MS : FIRST_PATIENCE_MS << doublings();
+      long growingMs = isCold ? COLD_PATIENCE_MS : FIRST_PATIENCE_MS << doublings();
+      long wantedMs = servers.count() == 1 ? PATIENCE_MAX_MS : growingMs;
       return Math.max(PATIENCE_MIN_MS, Math.min(Math.min(wantedMs, patienceMaxMs), leftMs()));
     }
 

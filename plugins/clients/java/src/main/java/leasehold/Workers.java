@@ -24,7 +24,7 @@ final class Workers {
 
   private final EventLoop loop;
   private final GrowingPool completions = new GrowingPool("leasehold-future");
-  private final GrowingPool handshakes = new GrowingPool("leasehold-tls");
+  private final GrowingPool waits = new GrowingPool("leasehold-wait");
   private final ThreadPoolExecutor immediate =
       new ThreadPoolExecutor(
           0,
@@ -52,9 +52,9 @@ final class Workers {
     return completions;
   }
 
-  /** Computes TLS handshakes, which may call the application's trust manager. */
-  Executor handshakes() {
-    return handshakes;
+  /** Does the work of HttpClient for waits, such as their TLS handshakes. */
+  Executor waits() {
+    return waits;
   }
 
   /** Runs what must not wait for another task, such as the report of a loss. */
@@ -79,7 +79,7 @@ final class Workers {
 
   /** Ends idle threads from now on. The pools stay usable for a guard that is closed late. */
   void retire() {
-    for (ThreadPoolExecutor pool : List.of(completions.pool, handshakes.pool, immediate)) {
+    for (ThreadPoolExecutor pool : List.of(completions.pool, waits.pool, immediate)) {
       pool.setKeepAliveTime(1, TimeUnit.MILLISECONDS);
     }
   }

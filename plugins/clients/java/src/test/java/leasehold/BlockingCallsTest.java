@@ -6,7 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
-import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -58,7 +57,7 @@ class BlockingCallsTest extends WithServer {
   }
 
   @ParameterizedTest
-  @CsvSource({"409,would_deadlock", "409,conflict", "429,shed"})
+  @CsvSource({"409,conflict", "429,shed"})
   void onlyAHeldLockSkipsTheJob(int status, String code) throws Exception {
     var ran = onThread(() -> client.lock("a").runIfFree(Duration.ZERO, Guard::check));
     server.next().refuse(status, code);
@@ -104,10 +103,5 @@ class BlockingCallsTest extends WithServer {
     server.next().grant();
     assertEquals(
         List.of(Map.of("resource", "a", "token", 7L)), server.next().body().get("holding").value());
-  }
-
-  @Test
-  void aHostMayHaveAnUnderscore() {
-    assertNotNull(Client.builder().servers("http://app_locks_1:7070").build());
   }
 }

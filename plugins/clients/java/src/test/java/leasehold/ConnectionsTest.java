@@ -8,11 +8,11 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
-import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.net.InetAddress;
+import java.net.ServerSocket;
 import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -24,7 +24,7 @@ import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.Semaphore;
+import java.util.concurrent.CompletableFuture;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
@@ -37,6 +37,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
+/** The names are in the file {@code hosts} among the test resources. */
 class ConnectionsTest extends WithServer {
   private static final String PASSWORD = "only-for-tests";
 
@@ -89,9 +90,7 @@ class ConnectionsTest extends WithServer {
       acquire.grant();
       assertEquals(resource, guard.get().resource());
       guard.get().closeAsync();
-      var release = server.next();
-      release.confirmRelease();
-      assertSame(acquire.socket(), release.socket());
+      server.next().confirmRelease();
     }
   }
 
@@ -163,24 +162,42 @@ class ConnectionsTest extends WithServer {
     assertNotEquals(first.socket(), server.next().socket());
   }
 
-  @Test
-  void aRenewalDoesNotWaitForDns() throws Exception {
-    Semaphore lookups = new Semaphore(1);
-    Addresses.Resolver answersOnce =
-        host -> {
-          lookups.acquireUninterruptibly();
-          return InetAddress.getAllByName("127.0.0.1");
-        };
-    Client named = named("http", "app_locks_1").resolver(answersOnce).build();
-    named.lock("a").acquireAsync();
-    var acquire = server.next();
-    acquire.grantAndExpectRenewal("Connection: close");
+  @ParameterizedTest
+  @CsvSource({"http,locks.test", "https,app_locks_1"})
+  void waitersTakeNoThreadEachAndAllGetTheirAnswer(String scheme, String host) throws Exception {
+    int count = 3 * HttpPool.Use.WAITS.sendersMax;
+    if (scheme.equals("https")) {
+      server.useTls(serverTls, "TLSv1.3");
+    }
+    Client locks = named(scheme, host).caFile(caFile).build();
+    Set<Thread> before = Thread.getAllStackTraces().keySet();
+    List<CompletableFuture<Guard>> guards = new ArrayList<>();
+    List<ScriptedServer.Call> waits = new ArrayList<>();
+    for (int n = 0; n < count; n++) {
+      guards.add(locks.lock("a").waitUpTo(ofHours(1)).acquireAsync());
+      waits.add(server.next());
+    }
+    int started = clientThreadsSince(before).size();
+    assertTrue(started < count, started + " threads");
+    for (var wait : waits) {
+      wait.grant();
+    }
+    Futures.all(guards).get();
+    locks.close(Duration.ZERO);
+  }
 
-    var renewal = server.next();
-    assertNotEquals(acquire.socket(), renewal.socket());
-    assertEquals("app_locks_1:" + server.port(), renewal.headers().get("Host"));
-    named.close(Duration.ZERO);
-    lookups.release();
+  @ParameterizedTest
+  @ValueSource(strings = {"locks.test", "app_locks_1"})
+  void httpsToAPlainPortSaysWhatToUse(String host) throws Exception {
+    try (ServerSocket plain = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
+        Client secure =
+            Client.builder().servers("https://" + host + ":" + plain.getLocalPort()).build()) {
+      var guard = secure.lock("a").waitUpTo(ofHours(1)).acquireAsync();
+      try (Socket socket = plain.accept()) {
+        socket.getOutputStream().write("HTTP/1.1 400 Bad Request\r\n\r\n".getBytes(US_ASCII));
+        assertTrue(failure(UnavailableException.class, guard).getMessage().contains("use http://"));
+      }
+    }
   }
 
   @Test
@@ -236,12 +253,11 @@ class ConnectionsTest extends WithServer {
   void aClosedClientLeavesNoThread() throws Exception {
     Set<Thread> before = Thread.getAllStackTraces().keySet();
     var closed = held(client).closeAsync();
+    // This retires the first pool.
+    server.next().refuse(503, "no_leader");
     server.next().confirmRelease();
     closed.get();
-    List<Thread> started =
-        Thread.getAllStackTraces().keySet().stream()
-            .filter(thread -> thread.getName().startsWith("leasehold") && !before.contains(thread))
-            .toList();
+    List<Thread> started = clientThreadsSince(before);
     assertFalse(started.isEmpty());
     client.close();
     for (Thread thread : started) {
@@ -249,6 +265,13 @@ class ConnectionsTest extends WithServer {
       thread.join(20_000);
       assertFalse(thread.isAlive(), thread.getName());
     }
+  }
+
+  private static List<Thread> clientThreadsSince(Set<Thread> before) {
+    return Thread.getAllStackTraces().keySet().stream()
+        .filter(thread -> thread.getName().matches("(leasehold|HttpClient)-.*"))
+        .filter(thread -> !before.contains(thread))
+        .toList();
   }
 
   private void assertCertificateIsRefused(Client.Builder builder) {
@@ -262,9 +285,7 @@ class ConnectionsTest extends WithServer {
   }
 
   private Client.Builder named(String scheme, String host) {
-    return Client.builder()
-        .servers(scheme + "://" + host + ":" + server.port())
-        .resolver(name -> InetAddress.getAllByName("127.0.0.1"));
+    return Client.builder().servers(scheme + "://" + host + ":" + server.port());
   }
 
   private static String dnsName(String name) {

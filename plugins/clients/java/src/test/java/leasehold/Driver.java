@@ -45,12 +45,16 @@ final class Driver {
   private static final PrintStream OUT = new PrintStream(System.out, true, UTF_8);
   private static final Logger LOGGER = Logger.getLogger("leasehold");
 
+  /** A tracing library keeps its context like this. */
+  private static final ThreadLocal<String> TRACE = ThreadLocal.withInitial(() -> "");
+
   private interface Blocking {
     void run() throws Exception;
   }
 
   /** What the orders need of one lock or of several. */
   private record Held(
+      String trace,
       List<Guard> guards,
       Supplier<Guard.State> state,
       Supplier<Duration> remaining,
@@ -78,6 +82,8 @@ final class Driver {
     Logger.getLogger("").getHandlers()[0].setLevel(Level.ALL);
     Client.Builder builder =
         Client.builder().timeout(ofMillis(Long.parseLong(System.getenv("TIMEOUT_MS"))));
+    builder.callHeaders(
+        () -> TRACE.get().isEmpty() ? Map.of() : Map.of("traceparent", TRACE.get()));
     Optional.ofNullable(System.getenv("PROXY")).ifPresent(builder::proxy);
     Driver driver = new Driver(builder.build());
     new BufferedReader(new InputStreamReader(System.in, UTF_8))
@@ -198,7 +204,13 @@ final class Driver {
       grant.put("slot", guard.slot());
     }
     Held held =
-        new Held(List.of(guard), guard::state, guard::remaining, guard::close, guard::closeAsync);
+        new Held(
+            order.text("trace"),
+            List.of(guard),
+            guard::state,
+            guard::remaining,
+            guard::close,
+            guard::closeAsync);
     keep(order, held, grant);
     guard.onLost(why -> onLost(order, held, why));
   }
@@ -206,7 +218,14 @@ final class Driver {
   private void onAcquired(Json order, MultiGuard all) {
     Map<String, Long> tokens = new HashMap<>();
     all.guards().forEach(guard -> tokens.put(guard.resource(), guard.token()));
-    Held held = new Held(all.guards(), all::state, all::remaining, all::close, all::closeAsync);
+    Held held =
+        new Held(
+            order.text("trace"),
+            all.guards(),
+            all::state,
+            all::remaining,
+            all::close,
+            all::closeAsync);
     keep(order, held, Map.of("tokens", tokens));
     all.onLost(why -> onLost(order, held, why));
   }
@@ -219,7 +238,7 @@ final class Driver {
 
   private void onLost(Json order, Held held, LockLostException why) {
     if (!order.is("hangs")) {
-      closes.computeIfAbsent(order.text("id"), id -> held.closeAsync().get());
+      closes.computeIfAbsent(order.text("id"), id -> closeAsync(held));
     }
     say(order, "lost", Map.of("detail", why.getMessage()));
   }
@@ -262,10 +281,19 @@ final class Driver {
     boolean isAsync = acquires.get(id) instanceof CompletableFuture;
     closes.computeIfAbsent(
         id,
-        key ->
-            isAsync ? held.closeAsync().get() : CompletableFuture.runAsync(held.close(), threads));
+        key -> isAsync ? closeAsync(held) : CompletableFuture.runAsync(() -> close(held), threads));
     var closed = closes.get(id).whenComplete((done, error) -> closes.remove(id));
     reportFailure(order, closed.thenRun(() -> say(order, "released", Map.of())));
+  }
+
+  private static void close(Held held) {
+    TRACE.set(held.trace());
+    held.close().run();
+  }
+
+  private static CompletableFuture<Void> closeAsync(Held held) {
+    TRACE.set(held.trace());
+    return held.closeAsync().get();
   }
 
   private void state(Json order) {
@@ -290,6 +318,7 @@ final class Driver {
   private void cycles(Json order) throws InterruptedException, ExecutionException {
     Callable<Void> work =
         () -> {
+          TRACE.set(order.text("trace"));
           String resource = order.text("resource") + "/" + Thread.currentThread().getName();
           for (int n = 0; n < order.number("cycles"); n++) {
             client.lock(resource).acquire().close();
@@ -308,6 +337,7 @@ final class Driver {
   }
 
   private static void attempt(Json order, Blocking work) {
+    TRACE.set(order.text("trace"));
     try {
       work.run();
     } catch (Exception error) {

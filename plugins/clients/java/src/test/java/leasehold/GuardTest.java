@@ -47,6 +47,9 @@ class GuardTest {
               assertEquals(List.of("fake"), withoutWait.holders());
               assertTrue(withoutWait.getMessage().contains("not reentrant"));
               assertFalse(client.lock("a").runIfFree(Duration.ZERO, Guard::check));
+              assertFalse(briefWait.runIfFree(Duration.ZERO, Guard::check));
+              assertTrue(briefWait.tryAcquire().isEmpty());
+              assertTrue(client.lockAll(List.of("a")).waitUpTo(ofMillis(1)).tryAcquire().isEmpty());
             });
     briefWait.run(Guard::check);
   }
@@ -168,13 +171,15 @@ class GuardTest {
   @Test
   void aCallThatMissedItsGrantEndsOutsideTheKeepersMonitor() throws Exception {
     EventLoop loop = new EventLoop();
-    Session session = new Session(loop, new Workers(loop), new MemoryService(loop), "me", 60_000);
+    Session session =
+        new Session(loop, new Workers(loop), new MemoryService(loop), "me", 60_000, Map::of);
     var terms = new Request.Terms("a", "me", Mode.EXCLUSIVE, 60_000, Map.of(), OptionalInt.empty());
-    var options = new Acquisition.Options(terms, 0, false, Millis.FOR_EVER, List.of());
+    var options =
+        new Acquisition.Options(terms, 0, false, Millis.FOR_EVER, List.of(), Caller.NOBODY);
     CompletableFuture<Runnable> delivery = new CompletableFuture<>();
     Acquisition call = new Acquisition(session, options, delivery::complete);
-    delivery.thenRun(() -> call.result().cancel(false));
-    var heldMonitor = call.finished().thenApply(freed -> Thread.holdsLock(session.keeper()));
+    delivery.thenRun(() -> call.result.cancel(false));
+    var heldMonitor = call.finished.thenApply(freed -> Thread.holdsLock(session.keeper()));
     loop.execute(call::start);
     assertFalse(heldMonitor.get());
   }

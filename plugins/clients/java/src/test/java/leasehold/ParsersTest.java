@@ -3,11 +3,11 @@ package leasehold;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.ByteArrayInputStream;
+import java.io.EOFException;
 import java.io.IOException;
 import java.net.ProtocolException;
-import java.nio.ByteBuffer;
 import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
@@ -17,31 +17,23 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 /** A bar stands for the end of a line of HTTP. */
 class ParsersTest {
-  private final ResponseParser parser = new ResponseParser(false);
-
   @ParameterizedTest
-  @CsvSource({
-    "HTTP/1.1 200 OK|Content-Length: 3||aé,true",
-    "HTTP/1.1 100 Continue||HTTP/1.1 200|content-length:3||aé,true",
-    "HTTP/1.1 200 OK|Transfer-Encoding: chunked||1;x=y|a|2|é|0|Trailer: 1||,true",
-    "HTTP/1.1 200 OK|Connection: Close|Content-Length: 3||aé,false",
-    "HTTP/1.0 200 OK|Content-Length: 3||aé,false",
-    "HTTP/1.1 200 OK|Content-Length: 3||aéHTTP/1.1 200 OK,false"
-  })
-  void aResponseMayComeByteByByte(String text, boolean keepsAlive) throws IOException {
-    feed(text);
-    assertTrue(parser.isDone());
-    assertEquals(200, parser.response().status());
-    assertEquals("aé", parser.response().body());
-    assertEquals(keepsAlive, parser.keepsAlive());
+  @ValueSource(
+      strings = {
+        "HTTP/1.1 200 OK|Content-Length: 3||aéHTTP/1.1 200 OK",
+        "HTTP/1.1 100 Continue||HTTP/1.1 200|content-length:3||aé",
+        "HTTP/1.1 200 OK|Transfer-Encoding: chunked||1;x=y|a|2|é|0|Trailer: 1||",
+        "HTTP/1.0 200 OK||aé"
+      })
+  void aBodyHasALengthOrChunksOrEndsWithTheConnection(String text) throws IOException {
+    Response response = read(text);
+    assertEquals(200, response.status());
+    assertEquals("aé", new String(response.body(), UTF_8));
   }
 
-  @ParameterizedTest
-  @CsvSource({"HTTP/1.1 200 OK||abc,true", "HTTP/1.1 200 OK|Content-Length: 4||abc,false"})
-  void aCloseEndsOnlyABodyWithoutALength(String text, boolean isDone) throws IOException {
-    feed(text);
-    parser.endOfStream();
-    assertEquals(isDone, parser.isDone());
+  @Test
+  void aBodyThatIsCutShortIsRefused() {
+    assertThrows(EOFException.class, () -> read("HTTP/1.1 200 OK|Content-Length: 4||abc"));
   }
 
   @ParameterizedTest
@@ -55,15 +47,13 @@ class ParsersTest {
         "HTTP/1.1 200 OK|Transfer-Encoding: chunked||1|ab|"
       })
   void malformedHttpIsRefused(String text) {
-    assertThrows(ProtocolException.class, () -> feed(text));
+    assertThrows(ProtocolException.class, () -> read(text));
   }
 
-  @Test
-  void anEndlessBodyIsRefused() throws IOException {
-    feed("HTTP/1.1 200 OK||");
-    assertThrows(
-        ProtocolException.class,
-        () -> parser.feed(ByteBuffer.allocate(ResponseParser.RESPONSE_BYTES_MAX)));
+  @ParameterizedTest
+  @ValueSource(strings = {"HTTP/1.1 200 OK||", "HTTP/1.1 200 OK|Name: "})
+  void anEndlessResponseIsRefused(String start) {
+    assertThrows(ProtocolException.class, () -> read(start + "x".repeat(Response.BYTES_MAX)));
   }
 
   @Test
@@ -102,9 +92,8 @@ class ParsersTest {
     assertEquals(pauseMs, Problem.read(new Json(fields)).shedPauseMs());
   }
 
-  private void feed(String text) throws IOException {
-    for (byte next : text.replace("|", "\r\n").getBytes(UTF_8)) {
-      parser.feed(ByteBuffer.wrap(new byte[] {next}));
-    }
+  private static Response read(String text) throws IOException {
+    byte[] bytes = text.replace("|", "\r\n").getBytes(UTF_8);
+    return new ResponseReader(new ByteArrayInputStream(bytes)).read();
   }
 }

@@ -1,0 +1,68 @@
+package leasehold;
+
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.function.Supplier;
+
+/** A call of the application. It runs on the event loop, and a shutdown ends it. */
+abstract class Call<T> {
+  final Session session;
+
+  /** Only the loop completes it. */
+  final CompletableFuture<T> outcome = new CompletableFuture<>();
+
+  /** The caller's future, which anybody may complete. */
+  final CompletableFuture<T> result = new CompletableFuture<>();
+
+  /** Completes when the caller has the result, or the clean-up is over: with false if it failed. */
+  final CompletableFuture<Boolean> finished = new CompletableFuture<>();
+
+  private final Executor delivery;
+
+  /** The caller's future is completed through {@code delivery}. */
+  Call(Session session, Executor delivery) {
+    this.session = session;
+    this.delivery = delivery;
+  }
+
+  abstract void begin();
+
+  /** Cleans up after a caller that has given up just before it got the value, and finishes. */
+  abstract void discard(T value);
+
+  /** Tells the caller, cleans up, and finishes. */
+  abstract void fail(Throwable error);
+
+  /** Only the event loop calls it. */
+  final void start() {
+    Futures.step(finished, outcome, this::deliver, this::fail);
+    Futures.always(result, () -> abort(CancellationException::new));
+    if (!result.isDone()) {
+      Futures.within(outcome, this::begin);
+    }
+  }
+
+  /** Ends the wait. Any thread may call it. */
+  final void abort(Supplier<RuntimeException> why) {
+    if (!outcome.isDone()) {
+      session.loop().execute(() -> outcome.completeExceptionally(why.get()));
+    }
+  }
+
+  final void tellCaller(Throwable error) {
+    Futures.within(result, () -> delivery.execute(() -> result.completeExceptionally(error)));
+  }
+
+  private void deliver(T value) {
+    result.whenComplete(
+        (delivered, error) -> {
+          if (delivered == value) {
+            finished.complete(true);
+          } else {
+            discard(value);
+          }
+        });
+    Futures.within(result, () -> delivery.execute(() -> result.complete(value)));
+  }
+}

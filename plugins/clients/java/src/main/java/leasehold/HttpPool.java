@@ -1,0 +1,225 @@
+package leasehold;
+
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.net.ProtocolException;
+import java.net.ProxySelector;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpRequest.BodyPublisher;
+import java.net.http.HttpRequest.BodyPublishers;
+import java.net.http.HttpResponse;
+import java.net.http.HttpResponse.BodyHandler;
+import java.net.http.HttpResponse.BodySubscribers;
+import java.net.http.HttpResponse.ResponseInfo;
+import java.nio.ByteBuffer;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Flow;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.Semaphore;
+
+/**
+ * One HttpClient for one server. It cannot drop its idle connections, so it is retired as a whole.
+ * Only the event loop calls it.
+ */
+final class HttpPool {
+  /** Below the minute after which load balancers commonly forget a connection. */
+  private static final long IDLE_MS = 50_000;
+
+  /**
+   * Waits come in bursts, and must take neither the connection nor the thread of a renewal.
+   *
+   * <p>{@code sendAsync} tells of a failure only on the common pool, which the application may
+   * fill. So a number of requests at a time use {@code send} on a worker, and only further ones
+   * depend on that pool.
+   */
+  enum Use {
+    /** Most applications have no more waiters. */
+    WAITS(16),
+    /** Enough for the threads of a busy application. */
+    OTHERS(64);
+
+    final int sendersMax;
+
+    Use(int sendersMax) {
+      this.sendersMax = sendersMax;
+    }
+  }
+
+  private final Network network;
+  private final Endpoint server;
+  private final HttpClient http;
+  private final ThreadGroup selectorGroup = Thread.currentThread().getThreadGroup();
+  private final Semaphore senders;
+  private Runnable cancelExpiry = () -> {};
+  private int inFlight;
+  private boolean hasAnswered;
+  private boolean isRetired;
+
+  HttpPool(Network network, Endpoint server, Use use) {
+    this.network = network;
+    this.server = server;
+    senders = new Semaphore(use.sendersMax);
+    Executor workers = use == Use.WAITS ? network.workers().waits() : network.workers().immediate();
+    ProxySelector proxy = HttpClient.Builder.NO_PROXY;
+    if (network.proxy() != null) {
+      Endpoint hop = network.proxy().endpoint();
+      proxy = ProxySelector.of(InetSocketAddress.createUnresolved(hop.host(), hop.port()));
+    }
+    http =
+        HttpClient.newBuilder()
+            .version(HttpClient.Version.HTTP_1_1)
+            .sslContext(network.tls())
+            .proxy(proxy)
+            .executor(server.isTls() ? workers : task -> runInPlace(task, workers))
+            .build();
+  }
+
+  boolean mayHaveIdleConnections() {
+    return hasAnswered;
+  }
+
+  boolean isRetired() {
+    return isRetired;
+  }
+
+  /**
+   * Completes the response on any thread, and hangs up if it fails. {@link #onEnded} must follow.
+   */
+  void send(Message message, CompletableFuture<Response> response) {
+    inFlight++;
+    cancelExpiry.run();
+    HttpRequest.Builder builder = HttpRequest.newBuilder(URI.create(server + message.path()));
+    message.headers().forEach(builder::header);
+    if (message.body().length > 0) {
+      builder.method(message.method(), publisher(message));
+    } else if (!message.beginSending().getAsBoolean()) {
+      return;
+    }
+    HttpRequest request = builder.build();
+    BodyHandler<Void> handler =
+        head -> {
+          ByteArrayOutputStream body = new ByteArrayOutputStream();
+          return BodySubscribers.ofByteArrayConsumer(part -> collect(head, body, part, response));
+        };
+    Future<?> transfer;
+    if (senders.tryAcquire()) {
+      transfer = sendOnWorker(request, handler, response);
+    } else {
+      var call = http.sendAsync(request, handler);
+      Futures.step(response, call, answer -> response.complete(withoutBody(answer)));
+      transfer = call;
+    }
+    Futures.onFailure(response, error -> transfer.cancel(true));
+  }
+
+  void onEnded(boolean wasAnswered) {
+    hasAnswered |= wasAnswered;
+    inFlight--;
+    if (inFlight == 0 && isRetired) {
+      stop();
+    } else if (inFlight == 0) {
+      cancelExpiry = network.loop().schedule(IDLE_MS, this::retire)::cancel;
+    }
+  }
+
+  /** Closes all connections as soon as no request is under way. */
+  void retire() {
+    cancelExpiry.run();
+    if (inFlight == 0 && !isRetired) {
+      stop();
+    }
+    isRetired = true;
+  }
+
+  /**
+   * Without TLS the platform's tasks are short, and a change of thread costs more than they do. But
+   * the first one looks the name up, so none runs on the event loop.
+   */
+  private void runInPlace(Runnable task, Executor workers) {
+    if (network.loop().isCurrent()) {
+      workers.execute(task);
+    } else {
+      task.run();
+    }
+  }
+
+  private Future<?> sendOnWorker(
+      HttpRequest request, BodyHandler<Void> handler, CompletableFuture<Response> response) {
+    FutureTask<Void> task =
+        new FutureTask<>(
+            () -> {
+              try {
+                response.complete(withoutBody(http.send(request, handler)));
+              } catch (IOException | RuntimeException error) {
+                response.completeExceptionally(error);
+              }
+              return null;
+            });
+    Runnable sender =
+        () -> {
+          task.run();
+          senders.release();
+        };
+    network.workers().immediate().execute(sender);
+    return task;
+  }
+
+  /** The platform asks for the body once it has a connection. */
+  private static BodyPublisher publisher(Message message) {
+    Flow.Publisher<ByteBuffer> body =
+        subscriber -> {
+          if (message.beginSending().getAsBoolean()) {
+            BodyPublishers.ofByteArray(message.body()).subscribe(subscriber);
+          }
+        };
+    return BodyPublishers.fromPublisher(body, message.body().length);
+  }
+
+  private static void collect(
+      ResponseInfo head,
+      ByteArrayOutputStream body,
+      Optional<byte[]> part,
+      CompletableFuture<Response> response) {
+    if (part.isEmpty()) {
+      response.complete(new Response(head.statusCode(), head.headers(), body.toByteArray()));
+    } else if (body.size() + part.get().length > Response.BYTES_MAX) {
+      response.completeExceptionally(new ProtocolException(Response.TOO_LARGE));
+    } else {
+      body.writeBytes(part.get());
+    }
+  }
+
+  /** The platform skips the body handler only when a proxy refuses the login for a tunnel. */
+  private static Response withoutBody(HttpResponse<Void> answer) {
+    return new Response(answer.statusCode(), answer.headers(), new byte[0]);
+  }
+
+  private void stop() {
+    try {
+      HttpClient.class.getMethod("shutdownNow").invoke(http);
+    } catch (ReflectiveOperationException beforeJava21) {
+      interruptSelector();
+    }
+  }
+
+  /**
+   * For the scenario a_shutdown_leaves_no_connection. Otherwise the thread and the connections of
+   * each retired pool would stay until a garbage collection.
+   */
+  private void interruptSelector() {
+    String id = http.toString().replaceAll(".*\\(|\\)", "");
+    Thread[] threads = new Thread[2 * selectorGroup.activeCount()];
+    int count = selectorGroup.enumerate(threads);
+    for (int index = 0; index < count; index++) {
+      if (threads[index].getName().equals("HttpClient-" + id + "-SelectorManager")) {
+        threads[index].interrupt();
+      }
+    }
+  }
+}

@@ -1,0 +1,164 @@
+package leasehold;
+
+import static java.time.Duration.ofHours;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import com.sun.net.httpserver.HttpExchange;
+import com.sun.net.httpserver.HttpServer;
+import java.io.BufferedReader;
+import java.io.File;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse.BodyHandlers;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executors;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** A web application under OpenTelemetry's agent takes a lock for each request that it gets. */
+@EnabledIfEnvironmentVariable(named = "LEASEHOLD_FULL", matches = "1")
+class AgentTest extends WithServer {
+  private final HttpClient browser = HttpClient.newHttpClient();
+  private final Set<String> callersTraces = new HashSet<>();
+  private Process application;
+  private String url;
+
+  private void startApplication(String host) throws IOException {
+    String[] classPath = System.getProperty("java.class.path").split(File.pathSeparator);
+    String agent =
+        Arrays.stream(classPath)
+            .filter(it -> it.contains("opentelemetry-javaagent"))
+            .findAny()
+            .get();
+    List<String> command = new ArrayList<>();
+    command.add(Path.of(System.getProperty("java.home"), "bin", "java").toString());
+    command.addAll(List.of("-XX:TieredStopAtLevel=1", "-javaagent:" + agent));
+    for (String signal : List.of("traces", "metrics", "logs")) {
+      command.add("-Dotel." + signal + ".exporter=none");
+    }
+    command.add("-Djdk.net.hosts.file=" + System.getProperty("jdk.net.hosts.file"));
+    command.addAll(List.of("-cp", String.join(File.pathSeparator, classPath)));
+    command.addAll(List.of(Application.class.getName(), "http://" + host + ":" + server.port()));
+    application =
+        new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.DISCARD).start();
+    BufferedReader output = application.inputReader();
+    url = "http://127.0.0.1:" + output.readLine();
+  }
+
+  @AfterEach
+  void stopApplication() {
+    application.destroyForcibly();
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"locks.test", "app_locks_1"})
+  void eachAttemptHasItsCallersTraceAndARenewalOrARepeatHasNone(String host) throws Exception {
+    startApplication(host);
+    String first = visit("/acquire/a");
+    expect(first).refuse(503, "no_leader");
+    expect(first).refuse(409, "wait_timeout");
+    var wait = expect(first);
+
+    String second = visit("/acquire/b");
+    expect(second).grantAndExpectRenewal();
+    var renewal = expectNoCaller();
+    assertEquals("/v1/batch", renewal.path());
+    renewal.answer(
+        200, Map.of("results", List.of(Map.of("renewed", Map.of("valid_for_ms", 3_000_000)))));
+    wait.refuse(503, "no_leader");
+    expect(first).refuse(403, "forbidden");
+    expect(first).answer(200, Map.of("cancelled", true));
+
+    String third = visit("/release/b");
+    expect(third).refuse(503, "no_leader");
+    expect(third).answer(404, Map.of());
+    expectNoCaller().confirmRelease();
+  }
+
+  @Test
+  void waitersBeyondThoseWithAWorkerHaveTheirTraceToo() throws Exception {
+    startApplication("127.0.0.1");
+    for (int n = 0; n < HttpPool.Use.WAITS.sendersMax + 2; n++) {
+      expect(visit("/acquire/" + n));
+    }
+  }
+
+  /** Returns the id of the visit's trace. */
+  private String visit(String path) {
+    String trace = "%032x".formatted(callersTraces.size() + 1);
+    callersTraces.add(trace);
+    HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url + path));
+    request.header("traceparent", "00-" + trace + "-0000000000000001-01");
+    // A GET would be repeated when the application fails.
+    request.POST(HttpRequest.BodyPublishers.noBody());
+    browser.sendAsync(request.build(), BodyHandlers.discarding());
+    return trace;
+  }
+
+  private ScriptedServer.Call expect(String trace) throws InterruptedException {
+    var call = server.next();
+    assertEquals(trace, traceOf(call), call::toString);
+    return call;
+  }
+
+  /** The agent begins a new trace for such a request. */
+  private ScriptedServer.Call expectNoCaller() throws InterruptedException {
+    var call = server.next();
+    assertFalse(callersTraces.contains(traceOf(call)));
+    return call;
+  }
+
+  private static String traceOf(ScriptedServer.Call call) {
+    return call.headers().getOrDefault("traceparent", "00-none").split("-")[1];
+  }
+
+  /** It uses only what release 0.3.0 had, and knows nothing of tracing. */
+  static final class Application {
+    private static final Map<String, CompletableFuture<Guard>> GUARDS = new ConcurrentHashMap<>();
+
+    public static void main(String[] arguments) throws IOException {
+      Client client = Client.builder().servers(arguments[0]).build();
+      HttpServer web = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+      web.setExecutor(Executors.newCachedThreadPool());
+      web.createContext("/acquire/", visit -> acquire(client, lockOf(visit)));
+      web.createContext("/release/", visit -> release(lockOf(visit)));
+      web.start();
+      System.out.println(web.getAddress().getPort());
+    }
+
+    private static String lockOf(HttpExchange visit) {
+      return visit.getRequestURI().getPath().split("/")[2];
+    }
+
+    private static void acquire(Client client, String name) throws IOException {
+      try {
+        guard(name).complete(client.lock(name).waitUpTo(ofHours(1)).acquire());
+      } catch (InterruptedException interrupt) {
+        throw new IOException(interrupt);
+      }
+    }
+
+    private static void release(String name) {
+      guard(name).join().close();
+    }
+
+    private static CompletableFuture<Guard> guard(String name) {
+      return GUARDS.computeIfAbsent(name, key -> new CompletableFuture<>());
+    }
+  }
+}
