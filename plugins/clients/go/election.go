@@ -45,7 +45,8 @@ type Leader struct {
 
 // Lead waits for the lock without a time limit, and runs the task while it holds it. At a loss it
 // ends the task's context, waits until the task has returned, and joins the queue again. It
-// outlasts outages, and fails only with an error that no retry mends, such as [ErrDenied].
+// outlasts outages, and fails only with an error that no retry mends, such as [ErrDenied]. A
+// policy's denial is one only before the first term, and within [Config.Timeout] from the call.
 //
 // If the task returns while it leads, Lead releases the lock and returns the task's error. The end
 // of the context and [Client.Close] stop the task, and release the lock once it has returned.
@@ -58,14 +59,16 @@ func (c *Client) Lead(ctx context.Context, resource string, options LeadOptions,
 		return err
 	}
 	lockOptions := options.lockOptions()
+	startEnds := time.Now().Add(c.timeout)
 	for {
-		guard, err := c.campaign(ctx, resource, lockOptions)
+		guard, err := c.campaign(ctx, resource, lockOptions, startEnds)
 		if err != nil && c.activity.isClosed() {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
+		startEnds = time.Now()
 		wasLost, err := runTerm(ctx, guard, task)
 		if !wasLost {
 			return cmp.Or(err, ctx.Err())
@@ -77,17 +80,22 @@ func (c *Client) Lead(ctx context.Context, resource string, options LeadOptions,
 	}
 }
 
-// campaign asks for the lock until it is granted, or asking again is of no use.
-func (c *Client) campaign(ctx context.Context, resource string, options Options) (*Guard, error) {
+// campaign asks for the lock until it is granted, or asking again is of no use. A policy that
+// denies after startEnds is a freeze or a quota, and no mistake of the caller.
+func (c *Client) campaign(
+	ctx context.Context, resource string, options Options, startEnds time.Time,
+) (*Guard, error) {
 	for backoff := firstElectionBackoff; ; backoff = min(2*backoff, maxElectionBackoff) {
 		guard, err := c.Acquire(ctx, resource, options)
-		if err == nil || !c.isTemporary(err) {
+		isFrozen := codeOf(err) == api.CodePolicyDenied && !time.Now().Before(startEnds)
+		if !isFrozen && !c.isTemporary(err) {
 			return guard, err
 		}
 		pause := backoff/2 + rand.N(backoff/2)
 		level := slog.LevelDebug
 		// The warning about the server names only the first failure of an outage.
-		if errors.Is(err, ErrUnavailable) && !c.activity.isClosed() {
+		isOutage := errors.Is(err, ErrUnavailable) && !c.activity.isClosed()
+		if isOutage || isFrozen {
 			level = slog.LevelWarn
 		}
 		c.log().Log(ctx, level, "leasehold: standing for election again",
@@ -103,8 +111,7 @@ func (c *Client) campaign(ctx context.Context, resource string, options Options)
 }
 
 func (c *Client) isTemporary(err error) bool {
-	var refusal *Error
-	if errors.As(err, &refusal) && refusal.Code == api.CodeWouldDeadlock {
+	if codeOf(err) == api.CodeWouldDeadlock {
 		return false
 	}
 	isOutage := errors.Is(err, ErrUnavailable) && c.service.IsAddressPlausible()

@@ -140,13 +140,18 @@ func kindOf(status int) error {
 
 // isNotFree reports whether an acquire has failed only because somebody holds the lock.
 func isNotFree(err error) bool {
-	var refusal *Error
-	if !errors.Is(err, ErrNotAcquired) || !errors.As(err, &refusal) {
-		return false
-	}
-	switch refusal.Code {
+	switch codeOf(err) {
 	case api.CodeHeld, api.CodeWaitTimeout, api.CodeWouldDeadlock:
-		return true
+		return errors.Is(err, ErrNotAcquired)
 	}
 	return false
+}
+
+// codeOf returns the service's code in an error, or "".
+func codeOf(err error) string {
+	var refusal *Error
+	if errors.As(err, &refusal) {
+		return refusal.Code
+	}
+	return ""
 }

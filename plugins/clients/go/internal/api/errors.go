@@ -12,6 +12,7 @@ const (
 	CodeWaitTimeout   = "wait_timeout"
 	CodeWouldDeadlock = "would_deadlock"
 	CodeShed          = "shed"
+	CodePolicyDenied  = "policy_denied"
 	CodeGrantEnded    = "grant_ended"
 )
 
