@@ -77,14 +77,23 @@ func (c *Client) Do(ctx context.Context, resource string, options Options, task 
 // RunIfFree runs the task unless the lock is held, and returns whether it did. A wait that would
 // deadlock counts as held, and any other refusal is an error. Nobody gets the lock until atLeast
 // after its start, even if the task fails or this process dies: the TTL is raised to that.
+//
+// An exclusive try that an outage has delayed reads the lock's history. It returns false if the
+// atLeast of another run has reached into the delay, and an error if the read fails.
 func (c *Client) RunIfFree(
 	ctx context.Context, resource string, atLeast time.Duration, options Options, task Task,
 ) (bool, error) {
+	began := time.Now()
 	guard, err := c.acquire(ctx, resource, options, atLeast)
 	if isNotFree(err) {
 		return false, nil
 	}
 	if err != nil {
+		return false, err
+	}
+	hasRun, err := c.hasRunMeanwhile(ctx, guard, options, atLeast, time.Since(began))
+	if hasRun || err != nil {
+		guard.releaseUnused(ctx)
 		return false, err
 	}
 	return true, run(ctx, guard, task)

@@ -61,6 +61,12 @@ func (g *Guard) endTask(ctx context.Context) (loss error) {
 	return loss
 }
 
+// releaseUnused frees a lock under which no work has run, without waiting for atLeast.
+func (g *Guard) releaseUnused(ctx context.Context) {
+	g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.WaiveAtLeast() })
+	_ = g.endTask(ctx) // Without work, a loss does no harm.
+}
+
 // release follows the end of the work. If the context leaves the release to the background,
 // pending is a channel that is closed at its end.
 func (g *Guard) release(ctx context.Context, s snapshot) (pending <-chan struct{}, loss error) {

@@ -77,6 +77,11 @@ func (s service) Holders(
 	return holders, nil
 }
 
+// GapBefore lets every job run, because the fake keeps no history.
+func (service) GapBefore(context.Context, api.GrantID, time.Time) (time.Duration, error) {
+	return api.NoEarlierGrant, nil
+}
+
 func (s service) Batch(
 	_ context.Context, batch api.Batch, _ time.Duration,
 ) ([]api.Result, api.Delivery, error) {

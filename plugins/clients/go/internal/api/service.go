@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/hex"
+	"math"
 	"math/rand/v2"
 	"time"
 
@@ -22,6 +23,9 @@ type Service interface {
 	CancelWait(ctx context.Context, request CancelWait, deadline time.Time) (bool, error)
 	Release(ctx context.Context, grant GrantID, deadline time.Time) error
 	Holders(ctx context.Context, resource string, deadline time.Time) ([]LockHolder, error)
+	// GapBefore returns the time between the grant and the one before it in its lock's history.
+	// That is [NoEarlierGrant] if there is none, and zero if the grant is not the newest.
+	GapBefore(ctx context.Context, grant GrantID, deadline time.Time) (time.Duration, error)
 	// Batch makes one attempt, and returns a result for each operation.
 	Batch(ctx context.Context, batch Batch, timeout time.Duration) ([]Result, Delivery, error)
 	// IsAddressPlausible reports whether any attempt has ended otherwise than by a lasting failure.
@@ -40,6 +44,9 @@ type Delivery struct {
 
 // Forever outlasts any process, and is short enough that a sum of two does not overflow.
 const Forever = 100 * 365 * 24 * time.Hour
+
+// NoEarlierGrant is longer than any gap between two grants.
+const NoEarlierGrant time.Duration = math.MaxInt64
 
 // Millis is a duration as the service spells it.
 type Millis int64

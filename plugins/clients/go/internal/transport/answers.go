@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"strings"
+	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 )
@@ -63,6 +64,32 @@ func decodeHolders(data []byte, resource string) ([]api.LockHolder, error) {
 		}
 	}
 	return answer.Holders, nil
+}
+
+// decodeGap reads a lock's history, which has the newest grant first.
+func decodeGap(data []byte, own api.GrantID) (time.Duration, error) {
+	var answer struct {
+		Items []struct {
+			api.GrantID
+			GrantedAt time.Time `json:"granted_at"`
+		} `json:"items"`
+	}
+	if err := json.Unmarshal(data, &answer); err != nil || answer.Items == nil {
+		return 0, errForeignOK
+	}
+	grants := answer.Items
+	for _, grant := range grants {
+		if grant.Resource != own.Resource || grant.GrantedAt.IsZero() {
+			return 0, errForeignOK
+		}
+	}
+	switch {
+	case len(grants) == 0 || grants[0].Token != own.Token:
+		return 0, nil
+	case len(grants) == 1:
+		return api.NoEarlierGrant, nil
+	}
+	return grants[0].GrantedAt.Sub(grants[1].GrantedAt), nil
 }
 
 func decodeCancelled(data []byte) (bool, error) {

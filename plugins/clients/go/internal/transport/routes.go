@@ -84,6 +84,23 @@ func (t *Transport) Holders(
 	return holders, err
 }
 
+// GapBefore implements [api.Service].
+func (t *Transport) GapBefore(
+	ctx context.Context, grant api.GrantID, deadline time.Time,
+) (time.Duration, error) {
+	var gap time.Duration
+	c := call{
+		path: "/v1/grants?limit=2&resource=" + url.QueryEscape(grant.Resource),
+		body: fixedBody(nil),
+		decode: func(data []byte) (err error) {
+			gap, err = decodeGap(data, grant)
+			return err
+		},
+	}
+	err := t.retry(ctx, &c, deadline)
+	return gap, err
+}
+
 // Batch implements [api.Service].
 func (t *Transport) Batch(
 	ctx context.Context, batch api.Batch, timeout time.Duration,
