@@ -12,11 +12,12 @@ from ._election import Candidate, election_metadata
 from ._errors import NOT_FREE, NotAcquired
 from ._guard import Guard
 from ._headers import AddHeaders, ExtraHeaders, Headers
+from ._late_try import JobTry
 from ._lock import Lock
 from ._multi_lock import MultiLock, lock_order
 from ._options import JobOptions, LockAllOptions
 from ._process import Process, current_process
-from ._requests import Leader, LockOptions
+from ._requests import Leader, LockOptions, ReadLeader
 from ._runtime import HOLDING_MAX, Runtime
 from ._settings import (
     FOREVER,
@@ -152,6 +153,7 @@ class Client:
 
         If the task ends while it leads, the call ends with its result or error. After a shutdown
         it returns None. It outlasts outages, and raises only errors that a retry cannot mend.
+        A policy's denial ends it only before its first term, and within the client's `timeout`.
         """
         return self._candidate(resource, ttl, metadata).lead(task)
 
@@ -169,12 +171,12 @@ class Client:
     def leader(self, resource: str) -> Leader | None:
         """Who holds the lock exclusively, if anybody. A dead leader shows until its TTL ends."""
         _check_resource(resource)
-        return self._runtime().leader(resource)
+        return self._runtime().read(ReadLeader(resource))
 
     async def leader_async(self, resource: str) -> Leader | None:
         """Like `leader`."""
         _check_resource(resource)
-        return await self._runtime().leader_async(resource)
+        return await self._runtime().read_async(ReadLeader(resource))
 
     def run_if_free(
         self,
@@ -188,13 +190,21 @@ class Client:
 
         Nobody gets the lock until `at_least` after its start, even if the task fails or this
         process dies: the TTL is raised to that. Takes the options of `lock`.
+
+        An exclusive try that took a second or more reads the lock's history, and returns False if
+        another run's `at_least` reached into that time. If that read fails, it raises the error.
         """
+        at_least = seconds("at_least", at_least, least=0)
+        lock = self._job_lock(resource, at_least, options)
+        job_try = JobTry(lock, at_least)
         try:
-            guard = self._job_lock(resource, at_least, options).acquire()
+            guard = lock.acquire()
         except NotAcquired as error:
             if error.code in JOB_NOT_FREE:
                 return False
             raise
+        if not job_try.confirm(guard):
+            return False
         _keep_at_least(guard, at_least)
         with guard:
             result = task(guard)
@@ -216,12 +226,17 @@ class Client:
         **options: "Unpack[JobOptions]",
     ) -> bool:
         """Like `run_if_free`. A loss cancels the task."""
+        at_least = seconds("at_least", at_least, least=0)
+        lock = self._job_lock(resource, at_least, options)
+        job_try = JobTry(lock, at_least)
         try:
-            guard = await self._job_lock(resource, at_least, options).acquire_async()
+            guard = await lock.acquire_async()
         except NotAcquired as error:
             if error.code in JOB_NOT_FREE:
                 return False
             raise
+        if not await job_try.confirm_async(guard):
+            return False
         _keep_at_least(guard, at_least)
         async with guard:
             await task(guard)
@@ -270,9 +285,8 @@ class Client:
     async def __aexit__(self, kind: object, error: object, trace: object) -> None:
         await self.shutdown_async()
 
-    def _job_lock(self, resource: str, at_least: Duration, options: JobOptions) -> Lock:
+    def _job_lock(self, resource: str, at_least: float, options: JobOptions) -> Lock:
         """An override of `lock` that was written for release 0.3.0 gets only a raised TTL."""
-        at_least = seconds("at_least", at_least, least=0)
         owners = [each for each in (self, *type(self).__mro__) if each is not Client]
         overrides = [vars(each)["lock"] for each in owners if "lock" in vars(each)]
         if all(map(_takes_at_least, overrides)):
@@ -284,7 +298,7 @@ class Client:
         self, resource: str, ttl: Duration, metadata: Mapping[str, str] | None
     ) -> Candidate:
         lock = self.lock(resource, ttl=ttl, wait=FOREVER, metadata=election_metadata(metadata))
-        return Candidate(self._runtime(), lock)
+        return Candidate(self._runtime(), lock, self._timeout)
 
     def _runtime(self) -> Runtime:
         process = current_process()
@@ -308,10 +322,10 @@ def _takes_at_least(method: Callable[..., Any]) -> bool:
     return any(each.name == "at_least" or each.kind is each.VAR_KEYWORD for each in parameters)
 
 
-def _keep_at_least(guard: object, at_least: Duration) -> None:
+def _keep_at_least(guard: object, at_least: float) -> None:
     """An override of `lock` may have dropped the option, or made up a guard of its own."""
     if isinstance(guard, Guard):
-        guard._keep_at_least(seconds("at_least", at_least, least=0))
+        guard._keep_at_least(at_least)
 
 
 def _check_resource(resource: object) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Generic, TypeVar
 
 from ._clock import boot
-from ._errors import LeaseholdError, LockLost, NotAcquired, Unavailable
+from ._errors import Denied, LeaseholdError, LockLost, NotAcquired, Unavailable
 from ._guard import Guard
 from ._lock import Lock
 from ._log import log
@@ -34,16 +34,18 @@ def election_metadata(metadata: Mapping[str, str] | None) -> dict[str, str]:
 
 
 class Candidate:
-    def __init__(self, runtime: Runtime, lock: Lock) -> None:
+    def __init__(self, runtime: Runtime, lock: Lock, timeout: float) -> None:
         self._runtime = runtime
         self._lock = lock
+        # A policy that denies after this is a freeze or a quota, and no mistake of the caller.
+        self._start_ends = boot() + timeout
         self._backoff = BACKOFF
 
     def lead(self, task: Callable[[Guard], T]) -> T | None:
         if not callable(task) or inspect.iscoroutinefunction(task):
             raise TypeError(f"lead needs a function, not {task!r}; lead_async takes an `async def`")
         while guard := self._stand():
-            term: Term[T] = Term(guard)
+            term: Term[T] = self._begin_term(guard)
             with contextlib.suppress(LockLost), guard, term.running():
                 term.result = task(guard)
             if inspect.iscoroutine(term.result):
@@ -58,7 +60,7 @@ class Candidate:
             raise TypeError(f"lead_async needs a function, not {task!r}")
         earlier_cancellations = _cancellations()
         while guard := await self._stand_async():
-            term: Term[T] = Term(guard)
+            term: Term[T] = self._begin_term(guard)
             with contextlib.suppress(LockLost):
                 async with guard:
                     with term.running():
@@ -76,8 +78,8 @@ class Candidate:
         while not self._runtime.stopped.is_set:
             try:
                 return self._lock.acquire()
-            except (NotAcquired, Unavailable) as error:
-                if _is_lasting(error):
+            except (Denied, NotAcquired, Unavailable) as error:
+                if self._is_lasting(error):
                     raise
                 run_blocking(self._pause_after(error))
         return None
@@ -87,11 +89,22 @@ class Candidate:
         while not self._runtime.stopped.is_set:
             try:
                 return await self._lock.acquire_async()
-            except (NotAcquired, Unavailable) as error:
-                if _is_lasting(error):
+            except (Denied, NotAcquired, Unavailable) as error:
+                if self._is_lasting(error):
                     raise
                 await run_async(self._pause_after(error), self._runtime.process.calls.spawn)
         return None
+
+    def _begin_term(self, guard: Guard) -> "Term[T]":
+        self._start_ends = boot()
+        return Term(guard)
+
+    def _is_lasting(self, error: LeaseholdError) -> bool:
+        if isinstance(error, Denied):
+            return error.code != "policy_denied" or boot() < self._start_ends
+        if isinstance(error, Unavailable):
+            return error._is_misconfigured
+        return error.code == "would_deadlock"
 
     def _pause_after(self, error: LeaseholdError) -> Steps[None]:
         jitter = self._runtime.process.random.uniform(0.5, 1)
@@ -99,7 +112,7 @@ class Candidate:
         self._backoff = min(2 * self._backoff, BACKOFF_MAX)
         # The warning about the server names only the first failure of an outage.
         is_outage = isinstance(error, Unavailable) and not self._runtime.stopped.is_set
-        write = log.warning if is_outage else log.debug
+        write = log.warning if is_outage or isinstance(error, Denied) else log.debug
         write("standing for election again in %.3f s: %r", pause, str(error))
         yield Wait(boot() + pause, (self._runtime.stopped,))
 
@@ -132,12 +145,6 @@ class Term(Generic[T]):
         if self._error is not None:
             raise self._error
         return self.result
-
-
-def _is_lasting(error: LeaseholdError) -> bool:
-    if isinstance(error, Unavailable):
-        return error._is_misconfigured
-    return error.code == "would_deadlock"
 
 
 def _cancellations() -> int:

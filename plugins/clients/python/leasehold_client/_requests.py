@@ -1,9 +1,11 @@
 """The requests of the HTTP API. Each knows its body, and checks its answer."""
 
+import math
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import ClassVar, Generic, Literal, NamedTuple, TypeVar
 from urllib.parse import quote
 
@@ -187,6 +189,35 @@ def _leader(holder: Json) -> Leader:
 
 
 @dataclass
+class ReadGap(Request[float]):
+    """The seconds between a grant and the one before it, by the service's clock.
+
+    It is infinite for the first grant, and 0 if somebody else has had the lock since.
+    """
+
+    method = "GET"
+    path = "/v1/grants"
+
+    grant: GrantId
+
+    @property
+    def target(self) -> str:
+        return f"{self.path}?resource={quote(self.grant.resource, safe='')}&limit=2"
+
+    def body(self) -> Json:
+        return {}
+
+    def read(self, answer: object, sent: Instant) -> float:
+        newest_first = _field(answer, "items", list)
+        if any(_field(item, "resource", str) != self.grant.resource for item in newest_first):
+            raise MisdirectedAnswer
+        times = [_time(item, "granted_at") for item in newest_first]
+        if not newest_first or _number(newest_first[0], "token") != self.grant.token:
+            return 0
+        return times[0] - times[1] if len(times) > 1 else math.inf
+
+
+@dataclass
 class CancelWait(Request[bool]):
     path = "/v1/cancel-wait"
 
@@ -260,6 +291,15 @@ def make_problem(status: int, code: str, detail: str, **more: object) -> Json:
 
 def _validity(answer: object, sent: Instant) -> Validity:
     return Validity(sent, _number(answer, "valid_for_ms") / 1000)
+
+
+def _time(answer: object, name: str) -> float:
+    # Python 3.10 does not read the Z.
+    text = _field(answer, name, str).removesuffix("Z") + "+00:00"
+    try:
+        return datetime.fromisoformat(text).timestamp()
+    except ValueError:
+        raise ForeignAnswer from None
 
 
 def _number(answer: object, name: str, least: int = 0) -> int:

@@ -3,6 +3,7 @@
 import contextlib
 import socket
 from collections.abc import Iterator, Sequence
+from typing import TypeVar
 
 from ._acquisition import Acquisition
 from ._call import Call
@@ -12,10 +13,12 @@ from ._guard import Guard
 from ._headers import ExtraHeaders
 from ._keeper import Keeper
 from ._process import CLEAN_UP_WAIT, Process
-from ._requests import Acquire, GrantId, Leader, LockOptions, ReadLeader, make_problem
+from ._requests import Acquire, GrantId, LockOptions, Request, make_problem
 from ._steps import Flag, Steps, Wait, run_blocking
 from ._transport import Service
 from ._worker import run_async
+
+T = TypeVar("T")
 
 # The service takes no longer list.
 HOLDING_MAX = 256
@@ -98,23 +101,23 @@ class Runtime:
         is_named = refusal.code in NOT_FREE and self._client_id in refusal.holders
         return is_named and self.keeper.has_work_under(resource)
 
-    def leader(self, resource: str) -> Leader | None:
-        return run_blocking(self._read_leader(resource, self._new_call()))
+    def read(self, request: Request[T]) -> T:
+        return run_blocking(self._read(request, self._new_call()))
 
-    async def leader_async(self, resource: str) -> Leader | None:
+    async def read_async(self, request: Request[T]) -> T:
         call = self._new_call()
         try:
-            return await run_async(self._read_leader(resource, call), self.process.calls.spawn)
+            return await run_async(self._read(request, call), self.process.calls.spawn)
         finally:
             call.abort()
 
     def _new_call(self) -> Call:
         return Call(boot() + self._timeout, self.keeper.headers.for_caller())
 
-    def _read_leader(self, resource: str, call: Call) -> Steps[Leader | None]:
+    def _read(self, request: Request[T], call: Call) -> Steps[T]:
         self.stopped.listen(call.abort)
         try:
-            return (yield from self._service.call(ReadLeader(resource), call))
+            return (yield from self._service.call(request, call))
         except NotAcquired as shed:
             raise Unavailable(str(shed), shed.problem) from None
         finally:

@@ -11,7 +11,7 @@ from ._client import Client
 from ._clock import Instant, boot
 from ._errors import Json, LeaseholdError, NotAcquired
 from ._process import Process
-from ._requests import Acquire, Batch, GrantId, ReadLeader, Release, Request, make_problem
+from ._requests import Acquire, Batch, GrantId, ReadGap, ReadLeader, Release, Request, make_problem
 from ._settings import FOREVER
 from ._steps import Flag, Steps
 from ._transport import Service
@@ -113,6 +113,9 @@ class _MemoryService:
         if isinstance(request, ReadLeader):
             call.check()
             return self._read_lock(request.resource)
+        if isinstance(request, ReadGap):
+            # It keeps no history, so each grant looks like the first.
+            return {"items": [{**request.grant._asdict(), "granted_at": "1970-01-01T00:00:00Z"}]}
         # No request is ever in doubt and no grant needs a renewal, which leaves late releases.
         assert isinstance(request, Batch)
         released = [self.release(grant) for _, grant in request.operations]

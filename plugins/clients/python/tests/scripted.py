@@ -90,6 +90,7 @@ class Scripted(ThreadingHTTPServer):
         self.seen: dict[str, list[Seen]] = defaultdict(list)
         self._rules: dict[str, list[Rule]] = defaultdict(list)
         self._ttls: dict[int, int] = {}
+        self._last_grant: Json = {}
         self._tokens = itertools.count(1)
         self._arrived = threading.Condition()
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
@@ -127,7 +128,11 @@ class Scripted(ThreadingHTTPServer):
         if verb == "acquire":
             token = next(self._tokens)
             self._ttls[token] = body["ttl_ms"]
-            return body | {"token": token, "valid_for_ms": body["ttl_ms"]}
+            self._last_grant = body | {"token": token, "valid_for_ms": body["ttl_ms"]}
+            return self._last_grant
+        if verb == "grants":
+            # On a slow machine, any job may read the history.
+            return {"items": [self._last_grant | {"granted_at": "2030-01-01T00:00:00.000Z"}]}
         return {"released": True} if verb == "release" else {"cancelled": True}
 
     def _result(self, operation: Json) -> Json:

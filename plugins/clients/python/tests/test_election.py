@@ -1,12 +1,13 @@
 """When a candidate stands again, when it gives up, and what an observer is told."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 
 import pytest
 from leasehold_client import Client, Denied, Guard, Leader, LockLost, NotAcquired, Unavailable
 from leasehold_client.testing import FakeClient
-from scripted import PATIENCE, Rule, Scripted, problem, reply
+from scripted import PATIENCE, Rule, Scripted, altered, problem, reply
 
 Lead = Callable[[Client, str, Callable[[Guard], object]], object]
 
@@ -75,6 +76,27 @@ def test_a_lasting_error_ends_the_call(
     server.script("acquire", rule)
     with pytest.raises(error):
         lead(client, "a", Guard.check)
+
+
+@both_styles
+@pytest.mark.parametrize("code", ["policy_denied", "forbidden", "unauthenticated"])
+def test_after_a_term_it_outlasts_only_the_denial_of_a_policy(
+    server: Scripted, client: Client, lead: Lead, code: str
+) -> None:
+    denial = problem(401 if code == "unauthenticated" else 403, code)
+    server.script("acquire", altered(), denial)
+    server.script("release", problem(410, "grant_ended", how="forced"))
+
+    def task(guard: Guard) -> int:
+        with contextlib.suppress(LockLost):
+            guard.release()
+        return guard.token
+
+    if code == "policy_denied":
+        assert lead(client, "a", task) == 3
+    else:
+        with pytest.raises(Denied, match=code):
+            lead(client, "a", task)
 
 
 def test_a_task_that_nobody_awaits_is_an_error() -> None:
