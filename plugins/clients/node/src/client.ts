@@ -5,6 +5,7 @@ import { ignoreLoss, isAbortBy, NotAcquired, Unavailable } from "./errors.js";
 import { type Guard, LockGuard, type Permit, type Task } from "./guard.js";
 import type { Hold } from "./hold.js";
 import { HttpService } from "./http/service.js";
+import { JobTry } from "./late-try.js";
 import { createLog, quote } from "./log.js";
 import {
   checkClientOptions,
@@ -71,6 +72,9 @@ export class Client implements AsyncDisposable {
    * Runs the task unless the lock is held, and returns whether it did. Nobody gets the lock until
    * `atLeastMs` after its start, even if the task fails or this process dies: the TTL is raised to
    * that.
+   *
+   * An exclusive try that took a second or more reads the lock's history, and returns false if
+   * another run's `atLeastMs` reached into that time. If that read fails, it throws the error.
    */
   runIfFree(
     resource: string,
@@ -86,6 +90,7 @@ export class Client implements AsyncDisposable {
     if (typeof task !== "function") {
       throw new TypeError("task is not a function: call runIfFree(resource, options, task)");
     }
+    const jobTry = new JobTry(lockOptions, atLeastMs);
     let guard: Guard;
     try {
       guard = await this.acquire(resource, lockOptions);
@@ -95,6 +100,9 @@ export class Client implements AsyncDisposable {
       if (saysNotFree(error.problem) || error.code === "would_deadlock") return false;
       throw error;
     }
+    const readGapMs = () =>
+      this.#untilClosed(options.signal, (signal) => this.#service.gapMs(guard, signal));
+    if (!(await jobTry.confirm(guard, readGapMs))) return false;
     await this.#run(guard, task, atLeastMs);
     return true;
   }
@@ -137,7 +145,8 @@ export class Client implements AsyncDisposable {
   /**
    * Waits for the lock without a time limit, and runs the task while it holds it. At a loss it
    * aborts the guard's signal, waits until the task has ended, and joins the queue again. It
-   * outlasts outages, and fails only with an error that no retry mends, such as Denied.
+   * outlasts outages, and fails only with an error that no retry mends, such as Denied. A policy's
+   * denial ends it only before its first term, and within the client's `timeoutMs`.
    *
    * If the task ends while it leads, the call ends with its result. The option `signal` and `close`
    * stop the task, and free the lock once it has ended. After `close` the result is undefined.

@@ -1,7 +1,8 @@
 // Leader election: the leader is the exclusive holder of a lock, and its token is the term.
 
 import { inspect } from "node:util";
-import { isAbortBy, messageOf, NotAcquired, Unavailable } from "./errors.js";
+import { steadyNow } from "./clock.js";
+import { Denied, isAbortBy, messageOf, NotAcquired, Unavailable } from "./errors.js";
 import { LockGuard, type Task } from "./guard.js";
 import type { Hold } from "./hold.js";
 import { quote } from "./log.js";
@@ -48,18 +49,23 @@ export class Candidate {
   readonly #scheduler: Scheduler;
   readonly #take: () => Promise<Hold>;
   readonly #signal: AbortSignal;
+  /** A policy that denies after this is a freeze or a quota, and no mistake of the caller. */
+  #startEnds: number;
 
   constructor(scheduler: Scheduler, take: () => Promise<Hold>, signal: AbortSignal) {
     this.#scheduler = scheduler;
     this.#take = take;
     this.#signal = signal;
+    this.#startEnds = steadyNow() + scheduler.service.timeoutMs;
   }
 
   /** Returns how the task has ended while it led, or undefined once the signal has aborted. */
   async run<T>(task: Task<T>): Promise<PromiseSettledResult<T> | undefined> {
     try {
       for (;;) {
-        const outcome = await this.#runTerm(await this.#campaign(), task);
+        const hold = await this.#campaign();
+        this.#startEnds = steadyNow();
+        const outcome = await this.#runTerm(hold, task);
         if (outcome) return outcome;
       }
     } catch (error) {
@@ -74,15 +80,24 @@ export class Candidate {
       try {
         return await this.#take();
       } catch (error) {
-        if (this.#signal.aborted || !isTemporary(error)) throw error;
+        if (this.#signal.aborted || !this.#isTemporary(error)) throw error;
         const pauseMs = Math.round((backoffMs * (1 + Math.random())) / 2);
         const message = `standing for election again in ${pauseMs} ms: ${messageOf(error)}`;
         // The warning about the server names only the first failure of an outage.
-        if (error instanceof Unavailable) this.#scheduler.log.warn(message);
+        const needsWarning = error instanceof Unavailable || error instanceof Denied;
+        if (needsWarning) this.#scheduler.log.warn(message);
         else this.#scheduler.log.debug(message);
         await sleep(pauseMs, this.#signal);
       }
     }
+  }
+
+  #isTemporary(error: unknown): boolean {
+    if (error instanceof Denied) {
+      return error.code === "policy_denied" && steadyNow() >= this.#startEnds;
+    }
+    if (error instanceof NotAcquired) return error.code !== "would_deadlock";
+    return error instanceof Unavailable && !lastingErrors.has(error);
   }
 
   /** Returns undefined if the term has ended before the task. */
@@ -112,9 +127,4 @@ export class Candidate {
       `the leader's task for ${name} failed after its leadership ended: ${messageOf(error)}`,
     );
   }
-}
-
-function isTemporary(error: unknown): boolean {
-  if (error instanceof NotAcquired) return error.code !== "would_deadlock";
-  return error instanceof Unavailable && !lastingErrors.has(error);
 }

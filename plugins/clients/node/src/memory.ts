@@ -2,6 +2,7 @@
 
 import { type Instant, steadyNow } from "./clock.js";
 import { NotAcquired } from "./errors.js";
+import { callTimeoutMs } from "./options.js";
 import type {
   Grant,
   GrantId,
@@ -27,6 +28,7 @@ interface Lock {
 
 export class MemoryService implements Service {
   readonly clientId = "fake";
+  readonly timeoutMs = callTimeoutMs({});
   readonly refusals = new Map<string, Error | "held">();
   /** Only locks with a holder are here. */
   readonly #locks = new Map<string, Lock>();
@@ -58,6 +60,11 @@ export class MemoryService implements Service {
 
   async holders(resource: string): Promise<Holder[]> {
     return [...(this.#locks.get(resource)?.holders.values() ?? [])];
+  }
+
+  /** It keeps no history, so each grant looks like the first. */
+  async gapMs(): Promise<number> {
+    return Infinity;
   }
 
   async batch(operations: readonly Operation[]): Promise<Outcome[]> {

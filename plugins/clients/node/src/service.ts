@@ -56,11 +56,18 @@ export type Outcome =
 
 export interface Service {
   readonly clientId: string;
+  /** The limit of a call with its retries. */
+  readonly timeoutMs: number;
   /** The clock of its validities. */
   now(): Instant;
   acquire(request: LockRequest, signal: AbortSignal): Promise<Grant>;
   release(grant: Grant): Promise<void>;
   holders(resource: string, signal: AbortSignal): Promise<Holder[]>;
+  /**
+   * The time between a grant and the one before it, by the service's clock. It is infinite for the
+   * first grant, and 0 if somebody else has had the lock since.
+   */
+  gapMs(grant: GrantId, signal: AbortSignal): Promise<number>;
   /** Makes one attempt, and returns an outcome for each operation. */
   batch(operations: readonly Operation[], timeoutMs: number): Promise<Outcome[]>;
   /** Goes on with a failed release in the background. Returns false if it cannot take one more. */

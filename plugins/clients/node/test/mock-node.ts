@@ -8,7 +8,8 @@ import type { TestContext } from "node:test";
 
 export const HOUR = 3_600_000;
 
-type Route = "acquire-lock" | "release-lock" | "cancel-wait" | "batch" | "lock" | "livez";
+type Route =
+  "acquire-lock" | "release-lock" | "cancel-wait" | "batch" | "lock" | "grants" | "livez";
 type Rule = (call: Call) => void;
 
 export interface Call {
@@ -108,6 +109,11 @@ export class MockNode {
         return { cancelled: true };
       case "lock":
         return { resource: "r", holders: [] };
+      case "grants": {
+        // On a slow machine, any job may read the history.
+        const newest = this.seen("acquire-lock").at(-1)?.usual;
+        return { items: [{ ...newest, granted_at: "2030-01-01T00:00:00.000Z" }] };
+      }
       case "livez":
         return {};
       case "batch": {

@@ -87,6 +87,23 @@ test("a semaphore never loses its limit", async (t) => {
   }
 });
 
+test("after a term, a candidate outlasts only the denial of a policy", async (t) => {
+  const node = await MockNode.start(t);
+  await using locks = new Client({ servers: node.url, timeoutMs: HOUR });
+  for (const [status, code] of [
+    [403, "forbidden"],
+    [401, "unauthenticated"],
+  ] as const) {
+    const refusals = [answer(403, problem("policy_denied")), answer(status, problem(code))];
+    node.next("acquire-lock", (call) => call.reply(200, call.usual), ...refusals);
+    node.next("release-lock", answer(410, problem("grant_ended", { how: "forced" })));
+    await assert.rejects(
+      locks.lead("r", { ttlMs: HOUR }, () => {}),
+      { name: "Denied", code },
+    );
+  }
+});
+
 test("a leader stands again once its task has ended, until the shutdown", async () => {
   const locks = new FakeClient();
   const events: string[] = [];

@@ -18,6 +18,11 @@ const PROBLEM_TYPE = "urn:leasehold:problem:";
 
 type Json = Readonly<Record<string, unknown>>;
 
+/** A grant in the history. */
+interface GrantRecord extends GrantId {
+  readonly grantedAt: number;
+}
+
 export interface RequestKey {
   readonly client_id: string;
   readonly request_id: string;
@@ -75,6 +80,23 @@ export function holdersRequest(resource: string): ApiRequest<Holder[]> {
       }
       const holders = json.holders.map(readHolder);
       return holders.every((holder) => holder !== undefined) ? holders : undefined;
+    },
+  };
+}
+
+export function gapRequest({ resource, token }: GrantId): ApiRequest<number> {
+  return {
+    path: `/v1/grants?resource=${encodeURIComponent(resource)}&limit=2`,
+    read({ items }) {
+      if (!Array.isArray(items)) return undefined;
+      const records = items.map(readRecord);
+      if (!records.every((record) => record !== undefined)) return undefined;
+      if (records.some((record) => record.resource !== resource)) {
+        throw new AttemptFailure("transient", "the answer is for another resource");
+      }
+      const [newest, before] = records;
+      if (newest?.token !== token) return 0;
+      return before ? newest.grantedAt - before.grantedAt : Infinity;
     },
   };
 }
@@ -155,6 +177,13 @@ function readHolder(holder: unknown): Holder | undefined {
   if (mode !== "exclusive" && mode !== "shared") return undefined;
   if (!Object.values(pairs).every(isText)) return undefined;
   return { clientId: client_id, token, mode, metadata: pairs as Holder["metadata"] };
+}
+
+function readRecord(item: unknown): GrantRecord | undefined {
+  const { resource, token, granted_at } = asObject(item);
+  if (!isText(resource) || !isCount(token) || !isText(granted_at)) return undefined;
+  const grantedAt = Date.parse(granted_at);
+  return isCount(grantedAt) ? { resource, token, grantedAt } : undefined;
 }
 
 function readOutcome(result: unknown, op: Operation["op"], sent: Instant): Outcome | undefined {

@@ -18,7 +18,7 @@ import {
 } from "../service.js";
 import { Acquisition } from "./acquisition.js";
 import { type Leftover, Leftovers } from "./leftovers.js";
-import { batchRequest, holdersRequest, releaseRequest } from "./protocol.js";
+import { batchRequest, gapRequest, holdersRequest, releaseRequest } from "./protocol.js";
 import { Server } from "./server.js";
 import { readCredential, readProxy, readServers, readTls } from "./settings.js";
 import { ATTEMPT_MAX_MS, type CallLimits, Transport, withRoomForRetry } from "./transport.js";
@@ -28,9 +28,9 @@ const CLEAN_UPS_MAX = 1024;
 
 export class HttpService implements Service {
   readonly clientId: string;
+  readonly timeoutMs: number;
   readonly now = now;
   readonly #transport: Transport;
-  readonly #timeoutMs: number;
   readonly #log: Logger;
   readonly #cleanUps = new Set<Promise<void>>();
   readonly #leftovers: Leftovers;
@@ -44,7 +44,7 @@ export class HttpService implements Service {
     const servers = readServers(options).map((url) => new Server(url, tls, proxy));
     this.clientId = options.clientId ?? `${hostname()}/${process.pid}`;
     this.#transport = new Transport(servers, readCredential(options, log), log);
-    this.#timeoutMs = callTimeoutMs(options);
+    this.timeoutMs = callTimeoutMs(options);
     this.#log = log;
     this.#leftovers = new Leftovers(log);
   }
@@ -52,7 +52,7 @@ export class HttpService implements Service {
   async acquire(request: LockRequest, signal: AbortSignal): Promise<Grant> {
     const acquisition = new Acquisition(this.#transport, this.#log, this.clientId, request);
     try {
-      return await acquisition.run(this.#timeoutMs, signal);
+      return await acquisition.run(this.timeoutMs, signal);
     } catch (error) {
       if (acquisition.needsCleanUp(error, signal)) this.#startCleanUp(acquisition, request);
       throw error;
@@ -66,7 +66,13 @@ export class HttpService implements Service {
 
   async holders(resource: string, signal: AbortSignal): Promise<Holder[]> {
     const request = () => holdersRequest(resource);
-    const deadline = steadyNow() + this.#timeoutMs;
+    const deadline = steadyNow() + this.timeoutMs;
+    return await this.#transport.call({ request, deadline, signal });
+  }
+
+  async gapMs(grant: GrantId, signal: AbortSignal): Promise<number> {
+    const request = () => gapRequest(grant);
+    const deadline = steadyNow() + this.timeoutMs;
     return await this.#transport.call({ request, deadline, signal });
   }
 
