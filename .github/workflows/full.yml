@@ -33,6 +33,7 @@ jobs:
           - long-openapi
           - long-browser
           - long-clients
+          - shedlock
           - long-monitoring
           - kubernetes
           - systemd

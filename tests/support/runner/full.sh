@@ -4,7 +4,7 @@
 SCHEDULED_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     faults-killed faults-frozen faults-leader faults-network faults-other
     upgrade old-copies proof proof-controls chaos
-    long-openapi long-browser long-clients long-monitoring kubernetes systemd postgres stores
+    long-openapi long-browser long-clients shedlock long-monitoring kubernetes systemd postgres stores
     bite portable rustdoc advisories packages)
 # These assert speeds, so they need a quiet machine.
 MEASURING_PARTS=(comparisons distance benchmarks client-speed semaphores overload endurance)
@@ -146,7 +146,7 @@ run_long_tests() {
         faults-leader) long_faults "test(::partitions::the_leader)" ;;
         faults-network) long_faults "test(::partitions::) - test(::the_leader)" ;;
         faults-other) long_faults "not test(/::(killed|frozen|members|partitions|chaos)::/)" ;;
-        upgrade) with_last_release experiment "test(upgrade::)" ;;
+        upgrade) with_last_release experiment "test(upgrade::) | test(fairness::)" ;;
         old-copies) long_tests "binary(cluster) & test(/^(rollback|rivals)::/)" ;;
         proof) experiment "test(proof::with_the_fence)" ;;
         proof-controls) experiment "test(proof::) - test(with_the_fence)" ;;
@@ -164,6 +164,7 @@ run_full_part() {
             suite node-consumers "$CLIENT_NEEDS" tests/suites/clients/run consumers
             suite released-node "$CLIENT_NEEDS" with_last_release conformance_on_released_node
             ;;
+        shedlock) suite "$1" "$CLIENT_NEEDS, PostgreSQL" tests/suites/clients/run shedlock ;;
         long-monitoring) alert_drills long-alert-drills ;;
         client-speed) suite "$1" "Node.js, Go, Java" client_speed ;;
         semaphores) suite "$1" "$(needs_of "$1")" semaphores ;;

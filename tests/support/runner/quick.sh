@@ -50,6 +50,7 @@ python_lints() {
         mypy plugins/clients/python/leasehold_client "$release"/*.py || return
     done
     mypy tests/suites/{bite,kubernetes} tests/suites/packaging/rig.py tests/suites/clients/test_tutorial.py || return
+    mypy plugins/clients/spring/trial || return
     # Only the full tier installs the drivers of the stores.
     mypy --ignore-missing-imports tests/suites/stores
 }
@@ -68,7 +69,7 @@ workflow_lints() {
 
 # These need no node, so they run during its build.
 suites_without_a_node() {
-    if runs clients || runs long-clients; then
+    if runs clients || runs long-clients || runs shedlock; then
         suite client-builds "$CLIENT_NEEDS" tests/suites/clients/run build
     fi
     if runs clients; then

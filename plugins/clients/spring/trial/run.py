@@ -1,0 +1,60 @@
+#!/usr/bin/env python3
+"""Compares our ShedLock provider with JDBC's under faults, and tries Actuator on both Boots."""
+
+import argparse
+import os
+import sys
+import tempfile
+from pathlib import Path
+
+import actuator
+import faults
+from application import HERE, build
+
+TOP = HERE.parents[3]
+BUILT = [TOP / f"plugins/clients/{name}/target/classes" for name in ("spring", "java")]
+BOOTS = {"Boot 3": ["actuator"], "Boot 4": ["actuator", "boot4"]}
+
+
+def read_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--binary", type=Path, default=TOP / "target/debug/leasehold")
+    parser.add_argument(
+        "--starter",
+        default=os.pathsep.join(map(str, BUILT)),
+        help="the class path of the starter and the client; by default their Maven builds",
+    )
+    parser.add_argument("--maven-repository", type=Path, default=TOP / "target/tools/maven")
+    parser.add_argument("--only", choices=["compile", "faults", "actuator"])
+    parser.add_argument("--keep", type=Path, help="a new directory for the logs and the data")
+    return parser.parse_args()
+
+
+def run(options: argparse.Namespace, home: Path) -> bool:
+    def class_path(directory: Path, profiles: list[str]) -> str:
+        directory.mkdir()
+        return build(directory / "classes", options.maven_repository, options.starter, profiles)
+
+    binary = options.binary.resolve()
+    if options.only in (None, "actuator"):
+        for boot, profiles in BOOTS.items():
+            print(f"Actuator on {boot}:")
+            actuator.check(home / boot, binary, class_path(home / boot, profiles))
+    if options.only == "actuator":
+        return True
+    plain = class_path(home / "faults", [])
+    return options.only == "compile" or faults.compare(home / "faults", binary, plain)
+
+
+def main() -> int:
+    options = read_options()
+    with tempfile.TemporaryDirectory() as temporary:
+        home = (options.keep or Path(temporary)).resolve()
+        home.mkdir(exist_ok=True)
+        # PostgreSQL may run as another user.
+        home.chmod(0o755)
+        return 0 if run(options, home) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
