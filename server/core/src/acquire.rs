@@ -32,7 +32,7 @@ impl Step<'_> {
             return Outcome::Refused(refusal);
         }
         let lock = self.state.locks.get(&request.resource);
-        if lock.is_none_or(|lock| lock.is_free_for(request)) {
+        if lock.is_none_or(|lock| self.state.is_free_for(lock, request)) {
             let has_queue = lock.is_some_and(|lock| lock.queue.is_some());
             return self.grant_at_once(request, owner, fingerprint, has_queue);
         }
@@ -331,17 +331,14 @@ impl Step<'_> {
     }
 }
 
-impl Lock {
-    /// Whether no holder and no earlier waiter blocks the request.
-    fn is_free_for(&self, request: &Acquire) -> bool {
-        let first = self.queue.as_ref().and_then(|queue| queue.attached.first_key_value());
-        let no_waiter_ahead =
-            first.is_none_or(|((Reverse(priority), _), _)| *priority < request.priority);
-        no_waiter_ahead && self.admits(request.mode, request.permits)
-    }
-}
-
 impl State {
+    /// Whether no holder and no earlier waiter blocks the request.
+    fn is_free_for(&self, lock: &Lock, request: &Acquire) -> bool {
+        let next = self.next_in_turn(lock);
+        let no_waiter_ahead = next.is_none_or(|(Reverse(priority), _)| priority < request.priority);
+        no_waiter_ahead && lock.admits(request.mode, request.permits)
+    }
+
     /// A request without metadata always fits.
     pub(crate) fn has_room_for(&self, metadata: Option<&crate::command::Metadata>) -> bool {
         let bytes = metadata_bytes(metadata);

@@ -9,7 +9,7 @@
 //!
 //! Source: the wait-for graph of database lock managers (Gray and Reuter 1993).
 
-use crate::command::{Acquire, Basis, Mode};
+use crate::command::{Acquire, Basis, Command, Mode};
 use crate::ids::{LeaseId, TicketId};
 use crate::machine::Step;
 use crate::name::{Owner, ResourceName};
@@ -18,7 +18,7 @@ use crate::queue::queue_key;
 use crate::row::Ticket;
 use crate::state::{Content, Item, Lease, QueueKey, State};
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ impl Step<'_> {
         self.state.find_cycle_of(&own, wait)
     }
 
-    /// The cycle that reattaching a ticket would close. Searches ignored it while it was detached.
+    /// The cycle through a ticket that reattaches. A grant that skipped it may have closed one.
     pub(crate) fn cycle_of_ticket(&self, ticket: &Ticket) -> Option<Vec<CycleStep>> {
         let mut own: BTreeSet<LeaseId> =
             ticket.behalf.iter().flat_map(|ids| ids.iter().copied()).collect();
@@ -152,6 +152,10 @@ impl State {
         let mut steps_left = self.limits.walk_max as usize;
         let mut seen = BTreeSet::new();
         let mut reached: Vec<Reached<'a>> = Vec::new();
+        // An exclusive wait leads to all holders and all earlier tickets, so no other wait needs to visit
+        // those again. Otherwise a long queue would use up the steps. Older logs count every visit.
+        let skips_visited = self.head.command_version >= Command::SIXTH;
+        let mut visited_up_to: BTreeMap<&ResourceName, QueueKey> = BTreeMap::new();
         let mut waits = vec![new];
         let mut next = 0;
         loop {
@@ -160,7 +164,14 @@ impl State {
                 if wait.from.is_some() && wait.is_behind(&new) {
                     return Some(path(&reached, wait));
                 }
-                for lease in self.blocking(wait) {
+                let visited = visited_up_to.get(wait.resource).copied();
+                if visited >= Some(wait.key) {
+                    continue;
+                }
+                if skips_visited && wait.mode == Mode::Exclusive {
+                    visited_up_to.insert(wait.resource, wait.key);
+                }
+                for lease in self.blocking(wait, visited) {
                     steps_left = steps_left.checked_sub(1)?;
                     let Some(lease) = lease else { continue };
                     if own(lease) {
@@ -174,7 +185,9 @@ impl State {
             let here = reached.get(next)?.lease;
             for ticket in self.waits_of(here) {
                 steps_left = steps_left.checked_sub(1)?;
-                waits.extend(ticket.attached.then(|| Wait::of(ticket, Some(next))));
+                if ticket.attached || self.counts_detached() {
+                    waits.push(Wait::of(ticket, Some(next)));
+                }
             }
             next += 1;
         }
@@ -182,20 +195,25 @@ impl State {
 
     /// Whether the new wait's priority puts it ahead of existing waiters.
     fn goes_before_others(&self, new: &Wait<'_>) -> bool {
-        let queue = self.locks.get(new.resource).and_then(|lock| lock.queue.as_ref());
-        queue.is_some_and(|queue| {
-            queue.attached.range((Bound::Excluded(new.key), Bound::Unbounded)).next().is_some()
+        let waiters = self.locks.get(new.resource).and_then(|lock| self.waiters(lock));
+        waiters.is_some_and(|waiters| {
+            waiters.range((Bound::Excluded(new.key), Bound::Unbounded)).next().is_some()
         })
     }
 
     /// The leases that block a wait. A compatible ticket yields `None`, since it still costs a
-    /// step.
-    fn blocking<'a>(&'a self, wait: Wait<'a>) -> impl Iterator<Item = Option<LeaseId>> + use<'a> {
+    /// step. With `visited`, the holders and the tickets before that place are left out.
+    fn blocking<'a>(
+        &'a self,
+        wait: Wait<'a>,
+        visited: Option<QueueKey>,
+    ) -> impl Iterator<Item = Option<LeaseId>> + use<'a> {
         let lock = self.locks.get(wait.resource);
-        let held = lock.filter(|lock| !lock.is_compatible_with(wait.mode));
+        let held = lock.filter(|lock| visited.is_none() && !lock.is_compatible_with(wait.mode));
         let holders = held.into_iter().flat_map(|lock| lock.holders.iter());
-        let queue = lock.and_then(|lock| lock.queue.as_ref());
-        let earlier = queue.into_iter().flat_map(move |queue| queue.attached.range(..wait.key));
+        let waiters = lock.and_then(|lock| self.waiters(lock));
+        let places = (visited.map_or(Bound::Unbounded, Bound::Included), Bound::Excluded(wait.key));
+        let earlier = waiters.into_iter().flat_map(move |waiters| waiters.range(places));
         let tickets = earlier.map(move |((_, id), other)| {
             let ticket = self.tickets.get(id).filter(|_| clash(wait.mode, *other));
             ticket.map(|ticket| ticket.lease)
@@ -203,7 +221,7 @@ impl State {
         holders.map(|token| self.grants.get(&token).map(|grant| grant.lease)).chain(tickets)
     }
 
-    /// The tickets that block a lease's owner while they are attached.
+    /// The tickets that block a lease's owner.
     fn waits_of(&self, lease: LeaseId) -> impl Iterator<Item = &Ticket> {
         let single = match self.leases.get(&lease).map(|lease| lease.content) {
             Some(Content::Single(Item::Ticket(id))) => Some(id),

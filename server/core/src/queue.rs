@@ -1,13 +1,17 @@
 //! A resource's queue: joining, ageing, granting and leaving.
+//!
+//! A ticket is detached between two parts of a long wait, and after a change of leader. It gets no
+//! grant then, because its client may be gone. While the lock is held, nobody passes it either: readers
+//! that overlap would keep a writer out for ever. A free lock skips it, and so never stands idle.
 
-use crate::command::{EndedHow, LeftHow};
+use crate::command::{Command, EndedHow, LeftHow};
 use crate::ids::TicketId;
 use crate::machine::Step;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{EventKind, Outcome, Refusal};
 use crate::principals::{Used, metadata_bytes};
 use crate::row::{Got, Ticket};
-use crate::state::{Item, Lock, Queue, QueueKey, Request, RequestKey};
+use crate::state::{Item, Lock, Queue, QueueKey, Request, RequestKey, State, Tickets};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -18,14 +22,13 @@ pub(crate) fn queue_key(ticket: &Ticket) -> QueueKey {
 impl Step<'_> {
     /// Grants from the head of the queue while the holders admit it.
     ///
-    /// Call it whenever a grant ends or a ticket leaves or reattaches. It skips detached tickets,
-    /// so a lock never goes to a disconnected client.
+    /// Call it whenever a grant ends or a ticket leaves or reattaches.
     pub(crate) fn grant_waiters(&mut self, resource: &ResourceName) {
         while let Some((ticket, admitted)) = self.first_in_queue(resource) {
             if self.state.live_lease(ticket.lease).is_err() {
                 // The ticket of a partly ended lease must neither be granted nor block others.
                 self.end_ticket(&ticket, LeftHow::LeaseEnded);
-            } else if admitted {
+            } else if admitted && ticket.attached {
                 self.leave_queue(&ticket);
                 self.overtake(resource, ticket.priority, ticket.id);
                 self.grant_ticket(&ticket);
@@ -43,20 +46,19 @@ impl Step<'_> {
         }
     }
 
-    /// The first attached ticket, and whether the holders admit it.
+    /// The ticket whose turn is next, and whether the holders admit it.
     fn first_in_queue(&self, resource: &ResourceName) -> Option<(Arc<Ticket>, bool)> {
         let lock = self.state.locks.get(resource)?;
-        let ((_, id), _) = lock.queue.as_ref()?.attached.first_key_value()?;
-        let ticket = self.state.tickets.get(id)?;
+        let (_, id) = self.state.next_in_turn(lock)?;
+        let ticket = self.state.tickets.get(&id)?;
         Some((ticket.clone(), lock.admits(ticket.mode, ticket.permits)))
     }
 
     /// Whether this ticket is granted as soon as it is attached.
     pub(crate) fn would_be_next(&self, ticket: &Ticket) -> bool {
         let Some(lock) = self.state.locks.get(&ticket.resource) else { return false };
-        let first = lock.queue.as_ref().and_then(|queue| queue.attached.first_key_value());
-        lock.admits(ticket.mode, ticket.permits)
-            && first.is_none_or(|(key, _)| *key > queue_key(ticket))
+        let is_first = self.state.next_in_turn(lock).is_none_or(|next| next >= queue_key(ticket));
+        is_first && lock.admits(ticket.mode, ticket.permits)
     }
 
     pub(crate) fn join_queue(&mut self, ticket: Arc<Ticket>) {
@@ -245,6 +247,26 @@ impl Step<'_> {
         self.end_ticket(&ticket, LeftHow::Cancelled);
         self.grant_waiters(&ticket.resource);
         Outcome::Done { more: false }
+    }
+}
+
+impl State {
+    /// Whether a detached ticket counts as a waiter. Logs of earlier versions need the earlier rule.
+    pub(crate) fn counts_detached(&self) -> bool {
+        self.head.command_version >= Command::SIXTH
+    }
+
+    /// The tickets that count as waiters.
+    pub(crate) fn waiters<'a>(&self, lock: &'a Lock) -> Option<&'a Tickets> {
+        let queue = lock.queue.as_ref()?;
+        Some(if self.counts_detached() { &queue.all } else { &queue.attached })
+    }
+
+    /// The place of the ticket that no later request may pass.
+    pub(crate) fn next_in_turn(&self, lock: &Lock) -> Option<QueueKey> {
+        let is_free = lock.holders.is_empty();
+        let tickets = if is_free { &lock.queue.as_ref()?.attached } else { self.waiters(lock)? };
+        tickets.keys().next().copied()
     }
 }
 

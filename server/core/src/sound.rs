@@ -37,7 +37,7 @@ pub enum Breach {
     LooseGrant(Token),
     /// A ticket and its lock, lease or request do not refer to each other.
     LooseTicket(TicketId),
-    /// The first attached ticket could have been granted.
+    /// The ticket whose turn it is could have been granted.
     Sleeper(TicketId),
     /// A lease's counts or its ending mark are wrong.
     WrongLease(LeaseId),
@@ -113,11 +113,12 @@ impl LockTable {
         if queue.attached.keys().any(|key| !queue.all.contains_key(key)) || queue.all.is_empty() {
             found.push(Breach::IdleLock(name.clone()));
         }
-        if let Some(((_, id), mode)) = queue.attached.first_key_value()
-            && let Some(ticket) = self.state.tickets.get(id)
-            && lock.admits(*mode, ticket.permits)
+        if let Some((_, id)) = self.state.next_in_turn(lock)
+            && let Some(ticket) = self.state.tickets.get(&id)
+            && ticket.attached
+            && lock.admits(ticket.mode, ticket.permits)
         {
-            found.push(Breach::Sleeper(*id));
+            found.push(Breach::Sleeper(id));
         }
     }
 

@@ -68,12 +68,15 @@ pub(crate) enum Holders {
 /// Sorts waiters: the highest priority first, then the earliest arrival.
 pub(crate) type QueueKey = (Reverse<u8>, TicketId);
 
+/// Tickets of one resource, in the order of its queue.
+pub(crate) type Tickets = BTreeMap<QueueKey, Mode>;
+
 /// The waiters of one resource.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Queue {
-    pub(crate) all: BTreeMap<QueueKey, Mode>,
+    pub(crate) all: Tickets,
     /// The attached tickets. They are kept apart, so that granting never scans detached ones.
-    pub(crate) attached: BTreeMap<QueueKey, Mode>,
+    pub(crate) attached: Tickets,
     /// Whether any ticket here ever had a priority. Without one, no waiter overtakes another.
     pub(crate) mixed: bool,
 }

@@ -39,6 +39,8 @@ pub(crate) struct HistorySeed {
     pub(crate) tight: bool,
     /// Without priorities, queues are in order of arrival.
     pub(crate) priorities: bool,
+    /// Otherwise it begins with the first command version, which may rise.
+    begins_with_newest: bool,
     pub(crate) entries: Vec<EntrySeed>,
 }
 
@@ -63,8 +65,15 @@ pub(crate) fn histories(max: usize) -> impl Strategy<Value = HistorySeed> {
     let commands = prop_oneof![4 => prop::collection::vec(seed.clone(), 1..2), 1 => prop::collection::vec(seed, 2..5)];
     let entry = (prop::bool::weighted(0.02), 0u16..200, commands)
         .prop_map(|(term, ms, commands)| EntrySeed { term, ms, commands });
-    (any::<bool>(), any::<bool>(), prop::collection::vec(entry, 1..max))
-        .prop_map(|(tight, priorities, entries)| HistorySeed { tight, priorities, entries })
+    let entries = prop::collection::vec(entry, 1..max);
+    (any::<bool>(), any::<bool>(), any::<bool>(), entries).prop_map(
+        |(tight, priorities, begins_with_newest, entries)| HistorySeed {
+            tight,
+            priorities,
+            begins_with_newest,
+            entries,
+        },
+    )
 }
 
 /// Bounds so small that a short history meets all of them.
@@ -95,6 +104,7 @@ pub(crate) struct Drawer {
     header: Header,
     next_lease: u128,
     priorities: bool,
+    begins_with_newest: bool,
 }
 
 impl Drawer {
@@ -103,6 +113,7 @@ impl Drawer {
             header: Header { term: 1, at_ms: 1_000 },
             next_lease: 1,
             priorities: seed.priorities,
+            begins_with_newest: seed.begins_with_newest,
         }
     }
 
@@ -110,7 +121,11 @@ impl Drawer {
     pub(crate) fn entry(&mut self, seed: &EntrySeed, table: &LockTable) -> (Header, Vec<Command>) {
         self.header.term += u64::from(seed.term);
         self.header.at_ms += u64::from(seed.ms);
-        let commands = seed.commands.iter().map(|seed| self.command(*seed, table)).collect();
+        let mut commands = Vec::new();
+        if self.begins_with_newest && table.command_version() < Command::NEWEST {
+            commands.push(Command::RaiseCommandVersion { to: Command::NEWEST });
+        }
+        commands.extend(seed.commands.iter().map(|seed| self.command(*seed, table)));
         (self.header, commands)
     }
 
@@ -176,7 +191,9 @@ impl Drawer {
                 cluster: ClusterId(1 + u128::from(seed.flags % 2)),
                 limits: Box::new(new_limits(seed, table.limits())),
             },
-            96..97 if seed.pick % 7 == 1 => Command::RaiseCommandVersion { to: seed.flags % 4 },
+            96..97 if seed.pick % 7 == 1 => {
+                Command::RaiseCommandVersion { to: seed.flags % (Command::NEWEST + 1) }
+            }
             96..97 if seed.pick % 7 == 2 => {
                 Command::RaiseTokenFloor { floor: u64::from(seed.flags % 64) }
             }

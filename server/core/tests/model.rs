@@ -15,8 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+/// Enough to meet the rarest event, a deadlock at a reattachment.
+const FULL_CASES: u32 = 12_000;
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: if crate::full_tier() { 12_000 } else { 1_200 }, max_shrink_iters: 20_000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: if crate::full_tier() { FULL_CASES } else { 1_200 }, max_shrink_iters: 20_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn a_random_history_is_what_the_naive_table_says(seed in histories(120)) {
@@ -27,20 +30,7 @@ proptest! {
 /// Checks the coverage of the generator.
 #[test]
 fn random_histories_meet_every_outcome_and_event() {
-    let mut runner = TestRunner::deterministic();
-    let mut met = BTreeSet::new();
-    for _ in 0..3_000 {
-        let seed = histories(120).new_tree(&mut runner).expect("no filter rejects").current();
-        let mut table = LockTable::new(limits(seed.tight));
-        let mut drawer = Drawer::new(&seed);
-        for entry in &seed.entries {
-            let (header, commands) = drawer.entry(entry, &table);
-            let applied = table.apply(header, &commands);
-            met.extend(applied.outcomes.iter().map(|outcome| kind_of(&show::outcome(outcome))));
-            met.extend(applied.events.iter().map(|event| kind_of(&show::event(event))));
-        }
-    }
-    let wanted = [
+    let mut missed = vec![
         "again",
         "would deadlock",
         "full queue",
@@ -84,8 +74,23 @@ fn random_histories_meet_every_outcome_and_event() {
         "trimmed",
         "catalog put",
     ];
-    let missed: Vec<&str> =
-        wanted.into_iter().filter(|word| !met.iter().any(|kind| kind.contains(word))).collect();
+    let mut runner = TestRunner::deterministic();
+    for _ in 0..FULL_CASES {
+        let seed = histories(120).new_tree(&mut runner).expect("no filter rejects").current();
+        let mut table = LockTable::new(limits(seed.tight));
+        let mut drawer = Drawer::new(&seed);
+        let mut met = BTreeSet::new();
+        for entry in &seed.entries {
+            let (header, commands) = drawer.entry(entry, &table);
+            let applied = table.apply(header, &commands);
+            met.extend(applied.outcomes.iter().map(|outcome| kind_of(&show::outcome(outcome))));
+            met.extend(applied.events.iter().map(|event| kind_of(&show::event(event))));
+        }
+        missed.retain(|word| !met.iter().any(|kind| kind.contains(word)));
+        if missed.is_empty() {
+            break;
+        }
+    }
     assert!(missed.is_empty(), "never met: {missed:?}");
 }
 
@@ -120,6 +125,7 @@ fn check(seed: &HistorySeed) -> Result<(), TestCaseError> {
             .or_else(|| table.sound().first().map(|breach| format!("unsound: {breach}")))
             .or_else(|| watch.events(&applied, header, &before))
             .or_else(|| watch.line(&applied, &before, &table, &commands, seed.priorities))
+            .or_else(|| passed_in_a_held_lock(&applied, &before, seed))
             .or_else(|| pages::difference(&table, &naive))
             .or_else(|| {
                 (table.command_version() != naive.command_version())
@@ -243,6 +249,41 @@ impl Watch {
         }
         None
     }
+}
+
+/// While a lock stays held, no later request passes a waiter of its priority, whether that is attached or
+/// away. It is judged from the events alone. Priorities are left to the naive table, since they change
+/// without an event.
+fn passed_in_a_held_lock(
+    applied: &Applied,
+    before: &LockTable,
+    seed: &HistorySeed,
+) -> Option<String> {
+    if seed.priorities || before.command_version() < Command::SIXTH {
+        return None;
+    }
+    let mut holders: BTreeMap<_, _> = before.grants().map(|it| (it.token, &it.resource)).collect();
+    let mut waiters: BTreeMap<_, _> = before.tickets().map(|it| (it.id, &it.resource)).collect();
+    for event in &applied.events {
+        match &event.kind {
+            EventKind::Queued { ticket, resource, .. } => drop(waiters.insert(*ticket, resource)),
+            EventKind::Left { ticket, .. } => drop(waiters.remove(ticket)),
+            EventKind::Ended(record) => drop(holders.remove(&record.grant.token)),
+            EventKind::Granted { grant, .. } => {
+                let arrival = grant.ticket.unwrap_or(TicketId(u64::MAX));
+                let was_held = holders.values().any(|resource| **resource == grant.resource);
+                let mut earlier = waiters.range(..arrival);
+                let passed = earlier.find(|(_, resource)| ***resource == grant.resource);
+                if was_held && let Some((ticket, _)) = passed {
+                    return Some(format!("#{} passed ticket {ticket} in a held lock", grant.token));
+                }
+                waiters.remove(&arrival);
+                holders.insert(grant.token, &grant.resource);
+            }
+            _ => {}
+        }
+    }
+    None
 }
 
 /// A repeat returns the same grant or ticket and has no other effect.

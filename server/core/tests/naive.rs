@@ -220,8 +220,19 @@ impl Naive {
         line
     }
 
+    /// Whether others have to reckon with this ticket.
+    fn counts(&self, ticket: &Ticket) -> bool {
+        ticket.attached || self.command_version >= 6
+    }
+
+    /// Whether those behind this ticket have to wait for it.
+    fn holds_back(&self, ticket: &Ticket) -> bool {
+        let is_held = !self.holders(&ticket.resource).is_empty();
+        ticket.attached || (is_held && self.counts(ticket))
+    }
+
     fn first(&self, resource: &ResourceName) -> Option<&Ticket> {
-        self.line(resource).into_iter().find(|ticket| ticket.attached)
+        self.line(resource).into_iter().find(|ticket| self.holds_back(ticket))
     }
 
     fn ticket(&self, id: TicketId) -> Option<Ticket> {

@@ -4,6 +4,7 @@ mod auto_ids;
 mod bootstrap;
 mod client;
 mod copies;
+mod fairness;
 mod faults;
 mod forwarding;
 mod health;

@@ -16,8 +16,11 @@ impl Command {
     pub const FOURTH: u16 = 4;
     /// Adds [`Acquire::permits`](super::Acquire::permits).
     pub const FIFTH: u16 = 5;
+    /// Adds no command. A detached ticket keeps later requests out of a lock that is held, and counts
+    /// in deadlock detection.
+    pub const SIXTH: u16 = 6;
     /// The highest version that this build applies.
-    pub const NEWEST: u16 = Self::FIFTH;
+    pub const NEWEST: u16 = Self::SIXTH;
 
     /// Drops display-only fields that are too new for `command_version`, so that a cluster keeps granting
     /// during an upgrade.

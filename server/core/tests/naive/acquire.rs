@@ -84,7 +84,7 @@ impl Naive {
     pub(super) fn attach(&mut self, ticket: &Ticket, asked: &Acquire) -> Result<Outcome, Refusal> {
         let resource = ticket.resource.clone();
         let before_it = self.line(&resource).into_iter().take_while(|other| other.id != ticket.id);
-        let next = before_it.filter(|other| other.attached).count() == 0
+        let next = before_it.filter(|other| self.holds_back(other)).count() == 0
             && self.admitted(&resource, ticket.mode, ticket.permits);
         if !asked.wait && !next {
             return Err(self.blockers(&resource));
@@ -333,7 +333,7 @@ impl Naive {
         while let Some(first) = self.first(resource).cloned() {
             if self.living(first.lease).is_err() {
                 self.ticket_left(&first, LeftHow::LeaseEnded);
-            } else if self.admitted(resource, first.mode, first.permits) {
+            } else if first.attached && self.admitted(resource, first.mode, first.permits) {
                 self.grant(&first, Some(first.id));
             } else {
                 return;

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 impl Naive {
     pub(crate) fn cycle(&self, new: &Ticket, own: BTreeSet<LeaseId>) -> Option<Vec<CycleStep>> {
         let waits: Vec<&Ticket> =
-            self.tickets.iter().filter(|one| one.attached && one.id != new.id).collect();
+            self.tickets.iter().filter(|one| self.counts(one) && one.id != new.id).collect();
         let step = |ticket: &Ticket| CycleStep {
             owner: ticket.owner.clone(),
             resource: ticket.resource.clone(),
@@ -45,7 +45,7 @@ impl Naive {
         let line = self
             .tickets
             .iter()
-            .filter(|one| one.attached && one.id != wait.id && stands_before(one, wait));
+            .filter(|one| self.counts(one) && one.id != wait.id && stands_before(one, wait));
         holders.chain(line.map(|one| one.lease)).collect()
     }
 }

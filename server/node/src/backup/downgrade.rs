@@ -1,6 +1,6 @@
 //! Backups that earlier releases can read.
 //!
-//! Version 5 of the commands stores nothing until a semaphore is used.
+//! Version 6 of the commands stores nothing, and version 5 nothing until a semaphore is used.
 //! Version 4 stores audit records, which version 3 can hold by their names. So a
 //! backup is of version 3 at most, unless a domain has a share, or a binding an exception or a way
 //! to count. What version 2 stores is only for display, so a backup for release 0.1.0 restores the
@@ -18,8 +18,10 @@ use std::sync::Arc;
 
 /// The command version of a backup of `state`, if possible one that the `first_release` can read.
 pub(super) fn command_version(state: &Frozen, first_release: bool) -> u16 {
-    let needed = if state.head().has_used_permits || state.command_version() > Command::FIFTH {
+    let needed = if state.command_version() > Command::SIXTH {
         state.command_version()
+    } else if state.head().has_used_permits {
+        Command::FIFTH
     } else if state.has_shares() || has_new_binding(state.catalog()) {
         Command::FOURTH
     } else if first_release && state.catalog().version() == 0 {

@@ -11,6 +11,7 @@ pub(super) const PREFIX: &str = "f/";
 /// The release of this resource is the last event of a trial.
 pub(super) const END: &str = "f/end";
 /// The semaphore. Requests name one to three permits, so it is often full and their numbers differ.
+/// Some want it for themselves alone.
 const POOL: &str = "f/pool";
 /// The timeout of an attempt, on top of its `wait_ms`.
 const SLACK: Duration = Duration::from_secs(2);
@@ -74,10 +75,10 @@ impl<'a> Worker<'a> {
             _ if self.is_hasty => (format!("{PREFIX}hasty/{}", random.below(3)), false),
             0..6 => (format!("{PREFIX}x/{}", random.below(5)), false),
             6..8 => (format!("{PREFIX}m/{}", random.below(2)), random.chance(70)),
-            8..11 => (POOL.to_owned(), true),
+            8..11 => (POOL.to_owned(), random.chance(90)),
             _ => (format!("{PREFIX}own/{}", self.who), false),
         };
-        let permits = (resource == POOL).then(|| 1 + random.below(3));
+        let permits = (resource == POOL && shared).then(|| 1 + random.below(3));
         let wait = Duration::from_millis([0, 300, 1_000, 2_000][random.below(4) as usize]);
         let ttl = Duration::from_millis(1_600 + random.below(1_400));
         Request { resource, request: request.to_string(), shared, permits, wait, ttl }

@@ -194,5 +194,9 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: &impl Fn(&mut Tri
         drop(ending);
         events
     });
+    // The last release lets readers pass a waiter that is away.
+    if std::env::var_os("LEASEHOLD_RELEASED_BIN").is_none() {
+        scene.history.judge_fairness(&events);
+    }
     verdict::judge(cluster, &scene.history, &events);
 }

@@ -32,6 +32,10 @@ use tokio::sync::Notify;
 /// A quorum round or a commit that takes longer than this counts as an outage.
 pub(crate) const SILENT: Duration = Duration::from_secs(1);
 
+/// A new leader keeps an absent waiter for its TTL, but no longer than this, since it holds back those
+/// behind it. No request waits for longer, so every live client has noticed the change by then.
+const RECONNECT_MAX_MS: u64 = 60_000;
+
 /// The leader's memory.
 #[derive(Debug)]
 pub(crate) struct Hub {
@@ -159,13 +163,13 @@ impl Hub {
                 Some(at)
             }
         };
-        // The old leader's connections are gone. A ticket with a request id stays for its TTL, and
-        // gets no grant until its client reconnects.
+        // The old leader's connections are gone. A ticket with a request id stays, and gets no grant
+        // until its client reconnects.
         for ticket in table.tickets() {
             let (id, attachment) = (ticket.id, ticket.attachment);
             let ttl_ms = table.lease(ticket.lease).map_or(0, |(_, ttl_ms)| ttl_ms);
-            let window_ends =
-                now + Duration::from_millis(ttl_ms.max(table.limits().claim_window_ms));
+            let window_ms = ttl_ms.min(RECONNECT_MAX_MS).max(table.limits().claim_window_ms);
+            let window_ends = now + Duration::from_millis(window_ms);
             match (&ticket.request_id, ticket.attached) {
                 (None, _) => memory.due.add(now, Due::Leave { ticket: id, attachment }),
                 (Some(_), true) => {
@@ -352,7 +356,8 @@ impl Memory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use leasehold_core::command::{Header, OpenLease};
+    use crate::codec::samples;
+    use leasehold_core::command::{Acquire, Basis, Header, Mode, OpenLease};
     use leasehold_core::{ClientId, Command, Limits, Owner, Principal};
 
     const LEASE: LeaseId = LeaseId(7);
@@ -386,6 +391,28 @@ mod tests {
         assert!(hub.memory().is_renewing(LEASE));
         drop(dropped);
         assert!(!hub.memory().is_renewing(LEASE));
+    }
+
+    #[test]
+    fn an_absent_waiter_with_a_long_ttl_holds_others_back_for_a_minute_at_most() {
+        let acquire = |client, lease| {
+            let basis = Basis::Single { lease: LeaseId(lease), ttl_ms: 3_600_000 };
+            let sample = samples::acquire("r");
+            let owner = Owner { client: ClientId::parse(client).expect("a name"), ..sample.owner };
+            let mode = Mode::Exclusive;
+            Command::Acquire(Box::new(Acquire { owner, basis, mode, ttl_cap_ms: None, ..sample }))
+        };
+        let detach = Command::Detach { ticket: TicketId(1), attachment: 1, term: 1 };
+        let mut table = LockTable::new(Limits::default());
+        table.apply(
+            Header { term: 1, at_ms: 1 },
+            &[acquire("holder", 1), acquire("gone", 2), detach],
+        );
+        let hub = Hub::new(&Metrics::new(&prometheus::Registry::new()).expect("new names"));
+        hub.begin(2, Instant::now(), &table);
+
+        let due = hub.memory().due.pop(Instant::now() + Duration::from_secs(60));
+        assert!(matches!(due, Some(Due::Leave { .. })), "{due:?}");
     }
 
     #[test]

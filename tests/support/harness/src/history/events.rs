@@ -8,7 +8,8 @@ use super::Windows;
 use super::record::by_token;
 
 /// The events that end a grant. A record's `how` uses the same names.
-const ENDS: [&str; 6] = ["released", "expired", "forced", "revoked", "passed_on", "restored"];
+pub(super) const ENDS: [&str; 6] =
+    ["released", "expired", "forced", "revoked", "passed_on", "restored"];
 
 pub(super) fn judge(windows: &Windows, events: &[Value], records: &[Value]) -> Vec<String> {
     let mut replay = Replay::default();

@@ -4,9 +4,10 @@
 //! sends the release or its validity ends. Validity counts from *sending* the request.
 //!
 //! `windows` checks mutual exclusion, `permits` semaphores, `record` the service's grant records,
-//! `events` a watch stream.
+//! `events` a watch stream, and `fairness` the order of its grants.
 
 mod events;
+mod fairness;
 mod permits;
 mod record;
 mod windows;
@@ -181,6 +182,11 @@ impl History {
     pub fn judge_events(&self, events: &[Value], records: &[Value]) {
         let found = events::judge(&lock(&self.windows), events, records);
         found.into_iter().for_each(|text| self.report(text));
+    }
+
+    /// Checks that nobody in such a stream passes a waiter while the lock stays held.
+    pub fn judge_fairness(&self, events: &[Value]) {
+        fairness::judge(events).into_iter().for_each(|text| self.report(text));
     }
 
     /// How many grants were recorded.
