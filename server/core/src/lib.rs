@@ -24,6 +24,7 @@
 
 mod acquire;
 mod administer;
+pub mod ahead;
 pub mod catalog;
 pub mod client_position;
 mod clients;

@@ -10,9 +10,7 @@ use crate::name::{Owner, Principal, RequestId, ResourceName};
 use crate::outcome::{Bound as BoundOf, Grant, Refusal};
 use crate::principals::Used;
 use crate::row::{Got, LostGrant, Ticket};
-use crate::semaphore::has_room;
 use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
-use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -180,41 +178,6 @@ impl LockTable {
     #[must_use]
     pub fn queue_max(&self, resource: &ResourceName) -> u32 {
         self.state.queue_max(resource)
-    }
-
-    /// The holds that must end before a waiter is granted, the present one included. Readers in a
-    /// row count as one, as far as their permits go. Without a `ticket` the waiter is new.
-    #[must_use]
-    pub fn holds_ahead(
-        &self,
-        resource: &ResourceName,
-        mode: Mode,
-        permits: Option<u16>,
-        priority: u8,
-        ticket: Option<TicketId>,
-    ) -> usize {
-        /// Bounds the time of the read. A longer wait is underestimated.
-        const WAITERS_MAX: usize = 4_096;
-        let Some(lock) = self.state.locks.get(resource) else { return 0 };
-        let own = (Reverse(priority), ticket.unwrap_or(TicketId(u64::MAX)));
-        let ahead = lock.queue.iter().flat_map(|queue| queue.attached.range(..own));
-        let ahead = ahead.take(WAITERS_MAX).map(|((_, id), mode)| match mode {
-            Mode::Exclusive => (*mode, None),
-            Mode::Shared => (*mode, self.ticket(*id).and_then(|ticket| ticket.permits)),
-        });
-        let mut holds = 0;
-        let mut holders = lock.holders.len();
-        let mut is_shared = lock.shared;
-        for (mode, permits) in ahead.chain([(mode, permits)]) {
-            let joins = is_shared && mode == Mode::Shared && has_room(holders, permits);
-            if holders > 0 && !joins {
-                holds += 1;
-                holders = 0;
-            }
-            holders += 1;
-            is_shared = mode == Mode::Shared;
-        }
-        holds
     }
 
     /// The catalog.

@@ -14,6 +14,7 @@
 //! Most use the scenario language: `line` parses commands, `print` writes them and `show` writes
 //! results. Any failure can thus be pasted as a scenario.
 
+mod ahead;
 mod catalog;
 mod cost;
 mod draw;

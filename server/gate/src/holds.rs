@@ -29,6 +29,17 @@ pub struct Prediction {
     pub at_most: Duration,
 }
 
+impl Prediction {
+    /// The same for a pool in which any of so many holders can make room. Their releases come that much
+    /// more often, and their deviations even out.
+    #[must_use]
+    pub fn among(self, holders: usize) -> Self {
+        let holders = u32::try_from(holders).unwrap_or(u32::MAX).max(1);
+        let margin = self.at_most.saturating_sub(self.wait) / holders;
+        Self { hold: self.hold / holders, wait: self.wait, at_most: self.wait + margin }
+    }
+}
+
 impl<R> Default for Holds<R> {
     fn default() -> Self {
         Self { recent: BTreeMap::new(), older: BTreeMap::new() }

@@ -66,3 +66,12 @@ fn the_margin_grows_with_the_spread_of_the_holds() {
     assert_eq!(at_most(&[200; 6]), 1_890.0);
     assert_eq!(at_most(&[300, 300, 300, 100, 100, 100]), 1_890.0 + 450.0);
 }
+
+#[test]
+fn uneven_holds_hardly_delay_the_next_permit_of_a_large_pool() {
+    let holds = after(&[1_000, 9_000, 2_000, 8_000, 1_000, 9_000]);
+    let alone = holds.predict(&0, 1, Duration::from_secs(8)).expect("there is a history");
+    assert!(alone.at_most > Duration::from_secs(4), "{alone:?}");
+    assert_eq!(alone.among(1), alone);
+    assert!(alone.among(24).at_most < Duration::from_millis(500));
+}

@@ -9,6 +9,7 @@ use super::groups::Groups;
 use super::teams::{Booking, Teams};
 use crate::answer::OverQuota;
 use crate::team::Team;
+use leasehold_core::ahead::Place;
 use leasehold_core::command::{Acquire, Basis, Mode, OpenLease};
 use leasehold_core::outcome::{Bound, Refusal};
 use leasehold_core::{LockTable, Owner, Used};
@@ -309,14 +310,7 @@ impl Quota {
 }
 
 fn waits(table: &LockTable, request: &Acquire) -> bool {
-    request.wait
-        && table.holds_ahead(
-            &request.resource,
-            request.mode,
-            request.permits,
-            request.priority,
-            None,
-        ) > 0
+    request.wait && table.ahead(&request.resource, Place::of_request(request)).holds > 0
 }
 
 /// The refusal of a waiter behind `ahead` contenders in flight, whose client has `own` waiters in flight.

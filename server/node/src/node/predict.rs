@@ -3,9 +3,9 @@
 use super::Node;
 use crate::answer::{Call, Failure, Wait, WaitRefused};
 use crate::runtime;
+use leasehold_core::ahead::{Ahead, Place};
 use leasehold_core::command::{Acquire, Mode};
 use leasehold_core::outcome::{Bound, Refusal};
-use leasehold_core::row::Ticket;
 use leasehold_core::{LockTable, ResourceName};
 use leasehold_gate::Prediction;
 use std::time::Duration;
@@ -15,27 +15,26 @@ const RETRY_FULL_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(3_600);
 
 impl Node {
-    /// The wait of a ticket, or of a new exclusive request. `None` if there is none, or nothing is known.
+    /// The wait at a place in the queue. `None` if there is none, or nothing is known.
     pub(crate) fn predict(
         &self,
         table: &LockTable,
         resource: &ResourceName,
-        ticket: Option<&Ticket>,
+        place: Place,
     ) -> Option<Prediction> {
-        let ahead = match ticket {
-            Some(it) => table.holds_ahead(resource, it.mode, it.permits, it.priority, Some(it.id)),
-            None => table.holds_ahead(resource, Mode::Exclusive, None, 0, None),
-        };
-        self.predict_behind(table, resource, ahead)
+        self.predict_behind(table, resource, table.ahead(resource, place))
     }
 
     fn predict_behind(
         &self,
         table: &LockTable,
         resource: &ResourceName,
-        ahead: usize,
+        ahead: Ahead,
     ) -> Option<Prediction> {
-        self.hub().memory().ages.predict(table, resource, ahead).filter(|_| ahead > 0)
+        if ahead.holds == 0 {
+            return None;
+        }
+        self.hub().memory().ages.predict(table, resource, ahead)
     }
 
     /// The wait of a new request behind the queue and `unapplied` contenders.
@@ -45,11 +44,12 @@ impl Node {
         request: &Acquire,
         unapplied: usize,
     ) -> Option<Prediction> {
-        let Acquire { resource, mode, permits, priority, .. } = request;
-        // Those may be readers too, or have a lower priority.
-        let unapplied = if *mode == Mode::Exclusive && *priority == 0 { unapplied } else { 0 };
-        let ahead = table.holds_ahead(resource, *mode, *permits, *priority, None) + unapplied;
-        self.predict_behind(table, resource, ahead)
+        let mut ahead = table.ahead(&request.resource, Place::of_request(request));
+        // Otherwise those may share the lock with it, or have a lower priority.
+        if request.mode == Mode::Exclusive && request.priority == 0 {
+            ahead.holds += unapplied;
+        }
+        self.predict_behind(table, &request.resource, ahead)
     }
 
     /// Refuses a new request that the lock will not reach in time.

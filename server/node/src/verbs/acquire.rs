@@ -57,6 +57,7 @@ use crate::node::predict::fits_after;
 use crate::runtime;
 use crate::verbs::admit::Sent;
 use crate::verbs::pending::{Applied, PendingAcquire};
+use leasehold_core::ahead::Place;
 use leasehold_core::command::{Acquire, LeftHow};
 use leasehold_core::outcome::{Blockers, Outcome, Refusal};
 use leasehold_core::row::Ticket;
@@ -326,8 +327,9 @@ impl Node {
         let table = self.table();
         let ticket = table.ticket(id).cloned();
         let position = ticket.as_ref().and_then(|ticket| table.position(ticket)).unwrap_or(1);
-        let prediction =
-            ticket.as_ref().and_then(|ticket| self.predict(&table, &ticket.resource, None));
+        let prediction = ticket.as_ref().and_then(|ticket| {
+            self.predict(&table, &ticket.resource, Place::last(ticket.mode, ticket.permits))
+        });
         let view = ticket.and_then(|ticket| table.lock_view(&ticket.resource, Blockers::SHOWN));
         drop(table);
 

@@ -2,6 +2,8 @@
 
 use crate::answer::{AtRevision, Failure, FenceStatus, LeaseStatus, LockStatus, WaiterStatus};
 use crate::node::Node;
+use leasehold_core::ahead::Place;
+use leasehold_core::command::Mode;
 use leasehold_core::outcome::Refusal;
 use leasehold_core::row::Ticket;
 use leasehold_core::{LeaseId, ResourceName, Token};
@@ -22,7 +24,7 @@ impl Node {
         let (view, prediction, highest, revision) = {
             let table = self.table();
             let view = table.lock_view(&resource, queue_shown);
-            let prediction = self.predict(&table, &resource, None);
+            let prediction = self.predict(&table, &resource, Place::last(Mode::Exclusive, None));
             (view, prediction, table.highest_live_token(&resource), table.revision())
         };
         let last_token = match highest {

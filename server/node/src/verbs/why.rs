@@ -3,7 +3,9 @@
 use crate::answer::{AtRevision, Failure, Holder, WaiterStatus};
 use crate::node::Node;
 use crate::verbs::read::waiter;
+use leasehold_core::ahead::Place;
 use leasehold_core::client_position::{ClientPosition, Subject};
+use leasehold_core::command::Mode;
 use leasehold_core::{ResourceName, Scope};
 
 /// A client's position on a resource, with the leader's deadlines.
@@ -37,7 +39,11 @@ impl Node {
         let table = self.table();
         let client_position = table.client_position_within(&resource, &subject, scope);
         let revision = table.revision();
-        let prediction = self.predict(&table, &resource, client_position.ticket.as_deref());
+        let place = match &client_position.ticket {
+            Some(ticket) => Place::of_ticket(ticket),
+            None => Place::last(Mode::Exclusive, None),
+        };
+        let prediction = self.predict(&table, &resource, place);
         let prediction = prediction.filter(|_| client_position.grants.is_empty());
         drop(table);
         let now_ms = self.wall_clock_ms();

@@ -3,6 +3,7 @@
 
 use crate::metrics::{Ending, LockEvents};
 use crate::runtime;
+use leasehold_core::ahead::Ahead;
 use leasehold_core::command::EndedHow;
 use leasehold_core::outcome::{Event, EventKind, Grant};
 use leasehold_core::{LockTable, ResourceName, TicketId, Token};
@@ -106,15 +107,17 @@ impl Ages {
         self.grants.get(&grant.token).copied().or_else(|| self.inherited(grant)).map(runtime::since)
     }
 
-    /// The wait for a lock behind so many holds.
+    /// The wait for a lock behind these holds.
     pub(crate) fn predict(
         &self,
         table: &LockTable,
         resource: &ResourceName,
-        ahead: usize,
+        ahead: Ahead,
     ) -> Option<Prediction> {
-        let held = table.holders(resource).next().and_then(|grant| self.of_grant(grant));
-        self.holds.predict(resource, ahead, held.unwrap_or_default())
+        let first = ahead.first.and_then(|token| table.grant(token));
+        let held = first.and_then(|grant| self.of_grant(grant)).unwrap_or_default();
+        let prediction = self.holds.predict(resource, ahead.holds, held)?;
+        Some(prediction.among(ahead.side_by_side))
     }
 
     fn inherited(&self, grant: &Grant) -> Option<Instant> {
