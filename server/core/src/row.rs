@@ -209,10 +209,21 @@ impl Grant {
     }
 }
 
+impl crate::command::Acquire {
+    /// Whether it stands for a leader election.
+    #[must_use]
+    pub fn is_candidacy(&self) -> bool {
+        marks_election(self.metadata.as_ref())
+    }
+}
+
+/// The metadata key whose value `true` marks an election.
+pub const ELECTION: &str = "leasehold.election";
+
 /// Clients mark an election in the metadata, because a node of any release accepts that.
 fn marks_election(metadata: Option<&Metadata>) -> bool {
     let mut pairs = metadata.into_iter().flat_map(|pairs| pairs.iter());
-    pairs.any(|(key, value)| &**key == "leasehold.election" && &**value == "true")
+    pairs.any(|(key, value)| &**key == ELECTION && &**value == "true")
 }
 
 /// The request behind a live ticket or grant.

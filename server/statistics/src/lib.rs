@@ -46,7 +46,7 @@ use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_node::{Granted, LogStage, Node, Topic};
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{
-    self, ChangeKind, Code, Gate, HealthReport, Performance, Problem, Refusals, Stage, Time,
+    self, ChangeKind, Gate, HealthReport, Performance, Problem, Refusals, Stage, Time,
 };
 use merge::Merged;
 use prometheus::Registry;
@@ -248,7 +248,7 @@ impl Statistics {
     /// Counts every operation of a request that was refused as a whole. A caller cannot put its names
     /// among those of another scope.
     pub fn refused(&self, body: &[u8], cause: &Cause<'_>, scope: Option<&Scope>) {
-        if cause.code == Code::WaitTimeout && cause.policy.is_none() && refusal::keeps_place(body) {
+        if refusal::is_part_of_waiting(body, cause) {
             return;
         }
         for subject in Subject::all_in(body) {

@@ -2,6 +2,7 @@
 
 use super::figures::Reason;
 use crate::series::SHED_REASONS;
+use leasehold_core::row::ELECTION;
 use leasehold_core::{ClientId, ResourceName, Token};
 use leasehold_node::Operation;
 use leasehold_wire::api::parse::without_bom;
@@ -9,6 +10,7 @@ use leasehold_wire::api::{Batch, Code, KeepAliveMany, Problem, RefusalKind};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 const WORDS_BYTES_MAX: usize = 256;
 
@@ -30,12 +32,28 @@ struct Names<T: Default = IgnoredAny> {
     client_id: String,
     operations: Vec<T>,
     lease_ids: Vec<IgnoredAny>,
-    keep_place: bool,
 }
 
-/// Whether a request is a part of a longer wait.
-pub(crate) fn keeps_place(body: &[u8]) -> bool {
-    serde_json::from_slice::<Names>(without_bom(body)).is_ok_and(|names| names.keep_place)
+/// What tells that an acquire will be sent again, however long it takes.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Patience {
+    keep_place: bool,
+    metadata: Option<BTreeMap<String, String>>,
+}
+
+/// Whether this answer is an ordinary step of a long wait: the end of one part, or a standby that
+/// finds no room behind the others.
+pub(crate) fn is_part_of_waiting(body: &[u8], cause: &Cause<'_>) -> bool {
+    let patience = || serde_json::from_slice::<Patience>(without_bom(body)).unwrap_or_default();
+    match cause.code {
+        Code::WaitTimeout => cause.policy.is_none() && patience().keep_place,
+        Code::Shed => {
+            let metadata = patience().metadata.unwrap_or_default();
+            metadata.get(ELECTION).is_some_and(|value| value == "true")
+        }
+        _ => false,
+    }
 }
 
 impl Subject {

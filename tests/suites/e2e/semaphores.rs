@@ -129,3 +129,24 @@ fn the_wait_of_a_standby_does_not_count_for_the_alert() {
     drop(other);
     eventually("the older standby does not", is_zero);
 }
+
+#[test]
+fn standbys_beyond_a_full_queue_raise_no_warning() {
+    let server = crate::configured().flag("--queue-max", 1).start();
+    let mut client = server.client();
+    let standby = json!({"wait_ms": 60_000, "metadata": {"leasehold.election": "true"}});
+    let ordinary = json!({"wait_ms": 60_000});
+    for (resource, terms) in [("election/leader", standby), ("jobs/nightly", ordinary)] {
+        client.acquire(&ask(resource, "holder", 3_600_000)).token();
+        let request = with(ask(resource, "waiter", 60_000), terms);
+        let _first = server.enqueue(&request, 1);
+        for _ in 0..20 {
+            client.acquire(&request).problem(429, "shed");
+        }
+    }
+
+    eventually("the others do", || client.concern("always_shed").is_some());
+    let attention = client.get("/v1/attention").ok().to_string();
+    assert!(!attention.contains("election"), "{attention}");
+    assert_eq!(client.get("/v1/health").ok()["shed"], 20);
+}

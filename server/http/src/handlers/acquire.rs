@@ -24,6 +24,7 @@ struct Asked {
     resource: ResourceName,
     client: ClientId,
     keep_place: bool,
+    is_candidacy: bool,
 }
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
@@ -129,6 +130,8 @@ fn count(app: &App, request: &Request<'_>, asked: &Asked, acquired: &Result<Gran
         Ok(granted) => app.statistics.granted(granted, request.call.received.elapsed()),
         // The end of one part of a longer wait is no refusal.
         Err(error) if asked.keep_place && error.problem.code == Code::WaitTimeout => {}
+        // Nor is it a loss that a standby finds no room behind hundreds of others.
+        Err(error) if asked.is_candidacy && error.problem.code == Code::Shed => {}
         Err(error) => app.statistics.note_refusal(&asked.resource, &asked.client, &error.problem),
     }
 }
@@ -140,8 +143,12 @@ fn render(granted: &Granted) -> Answer {
 
 impl Asked {
     fn of(command: &Acquire) -> Self {
-        let Acquire { resource, owner, keep_place, .. } = command;
-        Self { resource: resource.clone(), client: owner.client.clone(), keep_place: *keep_place }
+        Self {
+            resource: command.resource.clone(),
+            client: command.owner.client.clone(),
+            keep_place: command.keep_place,
+            is_candidacy: command.is_candidacy(),
+        }
     }
 }
 
