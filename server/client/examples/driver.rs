@@ -21,6 +21,11 @@ struct Driver {
     several: Mutex<HashMap<String, Guards>>,
 }
 
+tokio::task_local! {
+    /// Stands in for the current span of a tracing library.
+    static TRACE: Option<String>;
+}
+
 /// Reports the end of a leader's task, which is stopped by being dropped.
 struct Term(Value);
 
@@ -34,6 +39,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let runtime = tokio::runtime::Runtime::new()?;
     let mut builder = Client::builder()
         .servers(var("LEASEHOLD_SERVER")?.split(','))
+        .trace_context(|| TRACE.try_with(Clone::clone).ok().flatten())
         .budget(Duration::from_millis(var("TIMEOUT_MS")?.parse()?));
     builder = var("LEASEHOLD_CREDENTIAL").into_iter().fold(builder, |it, text| it.credential(text));
     builder = var("LEASEHOLD_CREDENTIAL_FILE")
@@ -55,6 +61,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         several: Mutex::default(),
     };
     let (driver, mut running): (&'static Driver, _) = (Box::leak(Box::new(driver)), HashMap::new());
+    let mut traces = HashMap::new();
     for line in std::io::stdin().lines() {
         let order: Value = serde_json::from_str(&line?)?;
         let id = order["id"].to_string();
@@ -62,10 +69,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             running.get(&id).map(tokio::task::JoinHandle::abort);
             say(&order, json!({"event": "failed", "kind": "cancelled"}));
         } else {
+            if let Some(trace) = order["trace"].as_str() {
+                traces.insert(id.clone(), trace.to_owned());
+            }
+            let trace = traces.get(&id).cloned();
             let answer = async move {
                 say(&order, driver.obey(&order).await.unwrap_or_else(|it| failed(&it)))
             };
-            running.insert(id, runtime.spawn(answer));
+            running.insert(id, runtime.spawn(TRACE.scope(trace, answer)));
         }
     }
     std::process::exit(0)

@@ -248,7 +248,8 @@ impl Acquire {
     /// before its end.
     ///
     /// # Errors
-    /// Like [`Acquire::guard`], but a lock that is held gives `None`.
+    /// Like [`Acquire::guard`], but a lock that is held gives `None`. So does one that was held for
+    /// `at_least` while an outage delayed this try.
     pub async fn run_if_free<T>(
         mut self,
         at_least: Duration,
@@ -259,10 +260,24 @@ impl Acquire {
         }
         self.at_least = Some(at_least);
         let client = self.client.clone();
+        let is_exclusive_try = self.wait.is_zero() && self.wanted_mode() == Mode::Exclusive;
+        let asked = Instant::now();
         let guard = match self.guard().await {
-            Err(Error::Held(_) | Error::WaitTimeout(_)) => return Ok(None),
+            Err(Error::Held(_) | Error::WaitTimeout(_) | Error::WouldDeadlock(_)) => {
+                return Ok(None);
+            }
             guard => guard?,
         };
+        if is_exclusive_try {
+            let has_run = client
+                .has_run_meanwhile(guard.resource(), guard.token(), at_least, asked.elapsed())
+                .await;
+            if !matches!(has_run, Ok(false)) {
+                // A failed release is logged and repeated.
+                let _ = guard.release().await;
+                return has_run.map(|_| None);
+            }
+        }
         let value = nesting::inside(client, &guard, task(&guard)).await;
         Ok(Some((value, guard.belief().lost_now())))
     }
@@ -469,18 +484,25 @@ impl Drop for Cleanup<'_> {
 }
 
 async fn leave(acquire: Acquire, request_id: String, _pending: Pending) {
-    let (client, resource) = (acquire.client.with_budget(CLEANUP_BUDGET), &acquire.resource);
+    let client = acquire.client.with_budget(CLEANUP_BUDGET);
+    let resource = acquire.resource.clone();
+    let attempt = move |client| undo(client, acquire.clone(), request_id.clone());
+    if let Err(error) = attempt(client.clone()).await {
+        client.free_later(&resource, &error, attempt);
+    }
+}
+
+/// Fails if a ticket or a grant may still be there.
+async fn undo(client: Client, acquire: Acquire, request_id: String) -> Result<(), Error> {
     if let Ok(true) = client.cancel_wait(&request_id).await {
-        return;
+        return Ok(());
     }
     // Not queued: the request was granted, refused or lost. Repeat it and release any grant.
-    let Ok(find) = acquire.call(&request_id, Duration::ZERO, false) else { return };
-    let deadline = Instant::now() + CLEANUP_BUDGET;
+    let find = acquire.call(&request_id, Duration::ZERO, false)?;
+    let deadline = Instant::now() + client.budget;
     match client.run_until(&find, deadline, &|done| acquire.read_grant(done)).await {
-        Ok(granted) => client.release_unseen(resource, granted.token).await,
-        Err(error) if acquire.leaves_something(&error) => {
-            client.inner.shutdown.release_failed(resource, &error.into())
-        }
-        Err(_) => {}
+        Ok(granted) => client.release(&acquire.resource, granted.token).await.map(drop),
+        Err(error) if acquire.leaves_something(&error) => Err(error.into()),
+        Err(_) => Ok(()),
     }
 }

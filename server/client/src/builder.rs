@@ -3,11 +3,12 @@
 use crate::client::{Client, Inner, SPAN_MAX, Times};
 use crate::credential::{Credential, Source};
 use crate::error::Error;
+use crate::leftovers::Leftovers;
 use crate::memory::Memory;
 use crate::proxy::Proxy;
 use crate::servers::Servers;
 use crate::shutdown::Shutdown;
-use crate::transport::{OnWarning, Transport};
+use crate::transport::{OnWarning, TraceContext, Transport};
 use leasehold_util::reload::Reloaded;
 use leasehold_util::{pem, tls};
 use rustls::RootCertStore;
@@ -27,6 +28,7 @@ pub struct Builder {
     proxy: Option<String>,
     memory: Option<Arc<Memory>>,
     on_warning: OnWarning,
+    trace_context: Option<TraceContext>,
     times: Times,
 }
 
@@ -48,6 +50,7 @@ impl Default for Builder {
             proxy: None,
             memory: None,
             on_warning,
+            trace_context: None,
             times,
         }
     }
@@ -156,6 +159,15 @@ impl Builder {
         self
     }
 
+    /// Gives each request the W3C `traceparent` that `current` returns in the task that makes the call.
+    /// What runs in the background, such as renewals and the release of a dropped guard, has a task of
+    /// its own.
+    #[must_use]
+    pub fn trace_context(mut self, current: fn() -> Option<String>) -> Self {
+        self.trace_context = Some(current);
+        self
+    }
+
     /// The limit of a call with all retries, excluding the wait in the queue. Default 15 s.
     #[must_use]
     pub fn budget(mut self, budget: Duration) -> Self {
@@ -235,11 +247,13 @@ impl Builder {
         let mut transport =
             Transport::new(self.times.connect, tls, proxy, credential, self.on_warning);
         transport.memory = self.memory;
+        transport.trace_context = self.trace_context;
         let inner = Inner {
             servers,
             transport,
             times: self.times,
             shutdown: Shutdown::default(),
+            leftovers: Leftovers::default(),
             has_certificate,
             searching: false.into(),
         };

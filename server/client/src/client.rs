@@ -1,5 +1,6 @@
 //! The handle, and what all its calls share.
 
+use crate::leftovers::Leftovers;
 use crate::servers::Servers;
 use crate::shutdown::Shutdown;
 use crate::transport::Transport;
@@ -43,6 +44,7 @@ pub(crate) struct Inner {
     pub(crate) transport: Transport,
     pub(crate) times: Times,
     pub(crate) shutdown: Shutdown,
+    pub(crate) leftovers: Leftovers,
     pub(crate) has_certificate: bool,
     /// Set during a search for the leader and the pause after it.
     pub(crate) searching: AtomicBool,

@@ -79,14 +79,17 @@ impl Lead {
     ///
     /// # Errors
     /// Only those that last, such as [`Error::Invalid`], [`Error::Denied`], and
-    /// [`Error::Transport`] if the URL or certificate has been wrong from the start.
+    /// [`Error::Transport`] if the URL or certificate has been wrong from the start. A policy's denial
+    /// counts only before the first term, and within the client's budget from the call.
     pub async fn run<T>(self, mut task: impl AsyncFnMut(&Guard) -> T) -> Result<Option<T>, Error> {
+        let mut start_ends = Instant::now() + self.client.budget;
         loop {
             let guard = tokio::select! {
                 biased;
                 _ = self.client.inner.shutdown.begun() => return Ok(None),
-                guard = self.elected() => guard?,
+                guard = self.elected(start_ends) => guard?,
             };
+            start_ends = Instant::now();
             let value = tokio::select! {
                 // After a pause both are ready, and the task must not take another step.
                 biased;
@@ -94,7 +97,7 @@ impl Lead {
                 value = nesting::inside(self.client.clone(), &guard, task(&guard)) => Some(value),
             };
             let still_leads = guard.belief().lost_now().is_none();
-            // A failed release is logged, and the lock ends with its TTL.
+            // A failed release is logged and repeated.
             let _ = guard.release().await;
             if still_leads {
                 return Ok(value);
@@ -102,15 +105,17 @@ impl Lead {
         }
     }
 
-    async fn elected(&self) -> Result<Guard, Error> {
+    /// A policy that denies after `start_ends` is a freeze or a quota, and no mistake of the caller.
+    async fn elected(&self, start_ends: Instant) -> Result<Guard, Error> {
         let mut failures = 0_u32;
         loop {
             let error = match self.request.clone().await {
+                Err(error) if is_denial(&error) && Instant::now() >= start_ends => error,
                 Err(error) if !self.lasts(&error) => error,
                 outcome => return outcome,
             };
             // The warning about the server names only the first failure of an outage.
-            if matches!(error, Error::Transport { .. }) {
+            if is_denial(&error) || matches!(error, Error::Transport { .. }) {
                 tracing::warn!(%error, "standing for election again");
             } else {
                 tracing::debug!(%error, "standing for election again");
@@ -127,6 +132,10 @@ impl Lead {
             other => other.code() == Some(Code::NotFound),
         }
     }
+}
+
+fn is_denial(error: &Error) -> bool {
+    error.code() == Some(Code::PolicyDenied)
 }
 
 fn read_leader(done: Done, resource: &str) -> Result<Option<Leader>, Failure> {

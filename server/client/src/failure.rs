@@ -13,7 +13,7 @@ pub(crate) enum Failure {
     NotSent(String),
     /// Like `NotSent`, and the lookup of the server's name is still running.
     Unresolved(String),
-    /// Like `NotSent`, because one side refuses the certificate of the other.
+    /// Like `NotSent`, because one side refuses the certificate of the other, or the server has no TLS.
     Certificate(String),
     /// The request may have taken effect.
     Unanswered(String),

@@ -224,15 +224,15 @@ impl Guard {
     /// Releases the lock. The state becomes lost before the request is sent.
     ///
     /// # Errors
-    /// [`Error::Ended`] if it had already ended. After [`Error::OutcomeUnknown`] or
-    /// [`Error::Unavailable`] it ends with its TTL at the latest.
+    /// [`Error::Ended`] if it had already ended. If the service has not answered, the release is
+    /// repeated in the background until it does, or until the client has closed.
     pub async fn release(mut self) -> Result<Released, Error> {
         self.detach();
         // Set `settled` afterwards, so that `drop` finishes a cancelled release.
         let outcome = self.client.release(&self.grant.resource, self.grant.token).await;
         self.settled = true;
         if let Err(error) = &outcome {
-            self.client.inner.shutdown.release_failed(self.resource(), error);
+            self.client.release_later(self.resource(), self.token(), error);
         }
         outcome.map(|answer| answer.value)
     }

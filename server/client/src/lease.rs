@@ -147,13 +147,13 @@ impl Lease {
     /// Ends the lease and its grants. The state becomes lost before the request is sent.
     ///
     /// # Errors
-    /// [`Error::Ended`] if it had already ended. After [`Error::OutcomeUnknown`] or
-    /// [`Error::Unavailable`] it ends with its TTL at the latest.
+    /// [`Error::Ended`] if it had already ended. If the service has not answered, the call is
+    /// repeated in the background until it does, or until the client has closed.
     pub async fn end(mut self) -> Result<(), Error> {
         self.detach();
-        let outcome = self.client.end_lease(self.shared.id).await;
+        let outcome = end(&self.client, self.shared.id).await;
         self.settled = true;
-        outcome.map(drop)
+        outcome
     }
 
     /// Marks it as lost and stops renewing.
@@ -171,14 +171,21 @@ impl Drop for Lease {
         let ended = matches!(self.shared.belief.lost_now(), Some(Lost::Ended { .. }));
         self.detach();
         if !ended {
-            let (client, id) = (self.client.clone(), self.shared.id);
-            drop(self.runtime.spawn(async move {
-                if let Err(error) = client.end_lease(id).await {
-                    tracing::warn!(%error, "a dropped lease could not be ended, and will expire after its TTL");
-                }
-            }));
+            let client = self.client.clone();
+            let id = self.shared.id;
+            drop(self.runtime.spawn(async move { end(&client, id).await }));
         }
     }
+}
+
+async fn end(client: &Client, id: HexId) -> Result<(), Error> {
+    let attempt = move |client: Client| async move { client.end_lease(id).await.map(drop) };
+    let outcome = attempt(client.clone()).await;
+    if let Err(error) = &outcome {
+        // The id is a secret, and so stays out of the log.
+        client.free_later("(all of a lease)", error, attempt);
+    }
+    outcome
 }
 
 impl Shared {

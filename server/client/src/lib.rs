@@ -47,9 +47,9 @@
 //! | [`testing`] | a fake service for the tests of applications |
 //! | [`api`] | the current types, and the calls that use them |
 //! | [`AcquireAll`] (`several`), [`Lead`] (`election`) | several locks in one call; leader election |
-//! | [`Acquire`], `semaphore`, `nesting`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
+//! | [`Acquire`], `semaphore`, `nesting`, `late_try`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
 //! | `operator`, `policies`, `readers`, `verbs`, `filters`, [`Watch`], `sse`, [`Pages`], [`Backup`] | the calls; events, lists, backups |
-//! | `call`, `retry`, `leader`, `liveness`, `backoff` | retries, leader discovery, probes |
+//! | `call`, `retry`, `leader`, `liveness`, `backoff`, `leftovers` | retries, also of failed releases; leader discovery, probes |
 //! | [`Builder`], [`Client`], `shutdown`, `transport`, `proxy`, `memory`, `failure`, `servers` | the handle, its connections, failover |
 //! | [`Answer`], [`Error`], `encode` | what calls take and return |
 //! | [`Belief`], [`validity`] | held, uncertain, lost |
@@ -65,7 +65,7 @@
 //! - A call that may have taken effect is repeated only with the same `request_id`, or if it is
 //!   idempotent.
 //! - No call outlives its budget, but one that may wait for a policy to compile gets three minutes
-//!   more. An abandoned acquire leaves no ticket and no grant, if the service is reachable.
+//!   more. An abandoned acquire leaves no ticket and no grant, once the service is reachable.
 //!
 //! It is for Linux, and for development on macOS, where a waiting task notices a suspend up to
 //! 50 ms after the machine wakes up. The code for macOS is tested only on Linux.
@@ -91,8 +91,10 @@ pub mod fence;
 mod filters;
 mod guard;
 mod keeper;
+mod late_try;
 mod leader;
 mod lease;
+mod leftovers;
 mod liveness;
 mod memory;
 mod nesting;

@@ -205,6 +205,9 @@ impl Renewer {
     }
 }
 
+/// A renewal that is refused at once must not make a busy loop.
+const LINGER_PAUSE_MIN: Duration = Duration::from_millis(200);
+
 /// A grant whose work is done, and which stays until `end` so that nobody does that work again.
 #[derive(Debug)]
 pub struct Linger {
@@ -228,20 +231,33 @@ impl Linger {
         wanted.max(at_least.saturating_add(at_least / 25))
     }
 
-    /// Keeps it until the end, and releases it.
-    pub async fn release(mut self) {
-        while !self.end.has_passed() && !self.until.has_passed() {
-            let client = self.client.with_budget(self.until.remaining());
-            if self.until < self.end
-                && let Ok(renewed) = client.renew(&self.resource, self.token, None).await
-            {
-                self.until = self.until.max(renewed.valid_until());
+    /// Renews it until the end. Returns false if the service has ended it before that. The end of its
+    /// validity proves nothing, since a grant outlasts an outage.
+    pub async fn keep(&mut self) -> bool {
+        while !self.end.has_passed() {
+            if self.until < self.end {
+                let client = self.client.with_budget(self.end.remaining());
+                match client.renew(&self.resource, self.token, None).await {
+                    Ok(renewed) => self.until = self.until.max(renewed.valid_until()),
+                    Err(crate::Error::Ended(_)) => return false,
+                    Err(_) => {}
+                }
             }
-            let pause = (self.until.remaining() / 3).max(Duration::from_millis(50));
+            let pause = (self.until.remaining() / 3).max(LINGER_PAUSE_MIN);
             self.end.min(BootInstant::now().saturating_add(pause)).reached().await;
         }
-        let client = self.client.with_budget(self.until.remaining().min(Duration::from_secs(5)));
-        client.release_unseen(&self.resource, self.token).await;
+        true
+    }
+
+    /// Keeps it until the end, and releases it.
+    pub async fn release(mut self) {
+        if !self.keep().await {
+            tracing::warn!(
+                resource = self.resource,
+                "a lock was lost before its `at_least` was over"
+            );
+        }
+        self.client.release_unseen(&self.resource, self.token).await;
     }
 }
 

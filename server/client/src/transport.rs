@@ -37,6 +37,7 @@ const PROBES: u32 = 3;
 const WARNINGS_MAX: usize = 16;
 
 const CORRELATION_ID: HeaderName = HeaderName::from_static("leasehold-correlation-id");
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 /// The `User-Agent`. Without one, a node leaves out of a backup what the first release cannot read.
 const AGENT: &str = concat!("leasehold/", env!("CARGO_PKG_VERSION"));
 
@@ -44,6 +45,9 @@ type Pool = legacy::Client<tls::Connector<Route>, Full<Bytes>>;
 
 /// Receives the text of a `Leasehold-Warning` header.
 pub(crate) type OnWarning = fn(&str);
+
+/// Returns the `traceparent` of the running task.
+pub(crate) type TraceContext = fn() -> Option<String>;
 
 /// Connections to all servers.
 pub(crate) struct Transport {
@@ -53,6 +57,7 @@ pub(crate) struct Transport {
     proxy_authorization: Option<HeaderValue>,
     /// Answers in place of all servers.
     pub(crate) memory: Option<Arc<Memory>>,
+    pub(crate) trace_context: Option<TraceContext>,
     resolver: Resolver,
     pub(crate) credential: Option<Credential>,
     on_warning: OnWarning,
@@ -87,6 +92,7 @@ impl Transport {
             connector: tls::connector_over(Route { dialer, proxy }, tls),
             pools: Mutex::default(),
             memory: None,
+            trace_context: None,
             resolver,
             credential,
             on_warning,
@@ -142,6 +148,18 @@ impl Transport {
         }
     }
 
+    /// A fault in the tracing must not cost a lock, so the request goes without it.
+    fn traceparent(&self) -> Option<HeaderValue> {
+        let text = self.trace_context.and_then(|current| current())?;
+        let value = HeaderValue::from_str(&text);
+        if value.is_err() {
+            self.warn_once(&format!(
+                "the trace context {text:?} is left out: no header can carry it"
+            ));
+        }
+        value.ok()
+    }
+
     /// Sends a request and reads the head of the answer.
     async fn open(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Failure> {
         let Some(credential) = &self.credential else { return self.open_as_is(request).await };
@@ -176,6 +194,9 @@ impl Transport {
         let id = HeaderValue::from(getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)));
         request.headers_mut().insert(CORRELATION_ID, id.clone());
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
+        if let Some(traceparent) = self.traceparent() {
+            request.headers_mut().insert(TRACEPARENT, traceparent);
+        }
         let answer = self.start(request).await.map_err(|error| classify(&server, &error))?;
         // A node of release 0.3.0 does not repeat the id, and warns of it.
         if answer.headers().get(CORRELATION_ID).is_some_and(|echo| echo != id) {
@@ -240,10 +261,13 @@ async fn ask_memory(memory: &Memory, request: Request<Full<Bytes>>) -> FullRespo
 fn classify(server: &str, error: &legacy::Error) -> Failure {
     let of_tls = tls::error_in(error);
     let detail = format!("{server}: {}", of_tls.map_or_else(|| cause(error), explain));
+    let is_plain_port =
+        error.is_connect() && matches!(of_tls, Some(rustls::Error::InvalidMessage(_)));
     // A server judges a client's certificate before it reads a request.
-    if of_tls.is_some_and(|it| {
+    let is_refused_certificate = of_tls.is_some_and(|it| {
         is_of_certificate(it) || matches!(it, rustls::Error::InvalidCertificate(_))
-    }) {
+    });
+    if is_plain_port || is_refused_certificate {
         Failure::Certificate(format!("cannot connect to {detail}"))
     } else if error.is_connect() {
         Failure::NotSent(format!("cannot connect to {detail}"))

@@ -87,8 +87,17 @@ impl Client {
     pub(crate) async fn release_unseen(&self, resource: &str, token: u64) {
         let _pending = self.inner.shutdown.pending();
         if let Err(error) = self.release(resource, token).await {
-            self.inner.shutdown.release_failed(resource, &error);
+            self.release_later(resource, token, &error);
         }
+    }
+
+    /// Repeats a release that has failed.
+    pub(crate) fn release_later(&self, resource: &str, token: u64, error: &Error) {
+        let name = resource.to_owned();
+        self.free_later(resource, error, move |client| {
+            let name = name.clone();
+            async move { client.release(&name, token).await.map(drop) }
+        });
     }
 
     /// Cancels a ticket. Returns false if the request was not queued; it may then have been

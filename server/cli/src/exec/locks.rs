@@ -12,6 +12,8 @@ use tokio::task::JoinSet;
 
 /// The time limit for cleaning up.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
+/// The longest that a release is tried. It is below the 90 s that systemd gives a unit to stop.
+const RELEASE_MAX: Duration = Duration::from_secs(60);
 /// The time limit for reporting a loss. It is short, because an outage is the usual cause.
 const REPORT_WITHIN: Duration = Duration::from_secs(1);
 
@@ -111,26 +113,23 @@ impl Locks {
         Problem::new(410, Code::GrantEnded, detail).into()
     }
 
-    /// Releases all after their job, and names those that are left to their TTL.
-    pub(crate) async fn release(self, client: &Client) {
-        self.end_each(client, |client, Lock { grant, until }| async move {
-            let client = client.with_budget(until.remaining().min(GRACE));
-            let resource = &grant.resource;
-            if let Err(error) = client.release(resource, grant.token).await {
-                notice::plain(
-                    "not_released",
-                    &format!("the lock {resource} could not be released and will expire: {error}"),
-                );
-            }
-        })
-        .await;
-    }
-
-    /// Keeps all until `end`, and releases them.
+    /// Keeps all until `end`, releases them, and names those for which either has failed.
     pub(crate) async fn release_at(self, client: &Client, end: BootInstant) {
-        self.end_each(client, |client, Lock { grant, until }| {
-            Linger { client, resource: grant.resource.into_owned(), token: grant.token, until, end }
-                .release()
+        self.end_each(client, |client, Lock { grant, until }| async move {
+            // The outage may be a restart, after which the lock has its whole TTL again.
+            let patience = Duration::from_millis(grant.ttl_ms / 2).clamp(GRACE, RELEASE_MAX);
+            let releaser = client.with_budget(patience);
+            let resource = grant.resource.into_owned();
+            let mut rest = Linger { client, resource, token: grant.token, until, end };
+            let was_kept = rest.keep().await;
+            let resource = &rest.resource;
+            if !was_kept {
+                let detail =
+                    format!("the lock {resource} was lost before --hold-at-least was over");
+                notice::coded("warning", &detail);
+            } else if let Err(error) = releaser.release(resource, grant.token).await {
+                report_not_released(resource, &error.to_string());
+            }
         })
         .await;
     }
@@ -166,4 +165,9 @@ impl Locks {
 /// Best effort: on failure the lock ends with its TTL.
 pub(crate) async fn release(client: &Client, grant: &Grant<'static>) {
     let _ = client.with_budget(GRACE).release(&grant.resource, grant.token).await;
+}
+
+pub(crate) fn report_not_released(resource: &str, why: &str) {
+    let detail = format!("the lock {resource} could not be released and will expire: {why}");
+    notice::plain("not_released", &detail);
 }

@@ -52,6 +52,7 @@ use crate::{exit, nesting, notice, waiting};
 use args::ExecOptions;
 use clap::ArgMatches;
 use leasehold_client::api::Error;
+use leasehold_client::renewal::Linger;
 use leasehold_client::{BootInstant, Client};
 use locks::Locks;
 use request::WaitOutcome;
@@ -154,6 +155,7 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
         }
         Err(error) => {
             locks.abandon(&client).await;
+            explain_raised_ttl(options, &error);
             let code = options.conflict_exit_code.filter(|_| is_conflict(&error));
             return code.map(ExitCode::from).ok_or_else(|| error.into());
         }
@@ -200,6 +202,16 @@ fn expired(resource: &str) -> ExitCode {
     ExitCode::from(exit::NOT_GOT)
 }
 
+/// A refusal may name a TTL that nobody has typed.
+fn explain_raised_ttl(options: &ExecOptions, error: &Error) {
+    let is_raised = options.ttl == Linger::ttl(Duration::ZERO, options.hold_at_least);
+    let names_ttl = error.to_string().to_lowercase().contains("ttl");
+    if is_raised && names_ttl && !notice::is_json() {
+        let ttl = crate::duration::human(crate::args::ms(options.ttl));
+        notice::plain("ttl", &format!("--hold-at-least has raised the TTL to {ttl}"));
+    }
+}
+
 /// Whether the only obstacle is another holder or a full queue.
 fn is_conflict(error: &Error) -> bool {
     match error {
@@ -221,14 +233,24 @@ async fn conclude(
     let resource = options.names();
     match verdict {
         Verdict::Ended { code, leftovers, interrupt } => {
-            if end.has_passed() {
-                locks.release(client).await;
-            } else {
+            let is_holding_on = !end.has_passed();
+            let releasing = waiting::report_outages(client, true, locks.release_at(client, end));
+            if is_holding_on {
                 // After a signal the TTL keeps the lock.
                 tokio::select! {
-                    () = waiting::report_outages(client, true, locks.release_at(client, end)) => {}
+                    () = releasing => {}
                     () = signals.end() => {}
                     () = std::future::ready(()), if interrupt.is_some() => {}
+                }
+            } else {
+                // The signal that has ended the job may come twice, and must not cost the release.
+                let interrupted = async {
+                    tokio::time::sleep(locks::GRACE).await;
+                    signals.end().await;
+                };
+                tokio::select! {
+                    () = releasing => {}
+                    () = interrupted => locks::report_not_released(&resource, "interrupted"),
                 }
             }
             if let Some(leftovers) = leftovers {

@@ -4,10 +4,12 @@ use super::args::ExecOptions;
 use super::locks::{GRACE, Locks, release};
 use super::signals::{Signals, ends};
 use super::terminal;
+use crate::duration::human;
 use crate::service::FAIL_FAST;
-use crate::waiting;
+use crate::{args, waiting};
 use leasehold_client::api::Error;
 use leasehold_client::{Acquire, Client, new_request_id};
+use leasehold_wire::api::{Code, Grant, Mode, Problem};
 use rustix::process::{Signal, WaitOptions, wait};
 use std::time::{Duration, Instant};
 
@@ -46,7 +48,27 @@ pub(crate) async fn get_all(
         }
         left = options.wait.saturating_sub(began.elapsed());
     }
+    if options.wait.is_zero() && options.mode == Mode::Exclusive {
+        refuse_if_run_meanwhile(options, client, locks, began.elapsed()).await?;
+    }
     Ok(WaitOutcome::Granted)
+}
+
+async fn refuse_if_run_meanwhile(
+    options: &ExecOptions,
+    client: &Client,
+    locks: &Locks,
+    delay: Duration,
+) -> Result<(), Error> {
+    let Grant { resource, token, .. } = &locks.held[0].grant;
+    if !client.has_run_meanwhile(resource, *token, options.hold_at_least, delay).await? {
+        return Ok(());
+    }
+    let detail = format!(
+        "{resource} was held by another run while this request was delayed by {}",
+        human(args::ms(delay))
+    );
+    Err(Problem::new(409, Code::Held, detail).into())
 }
 
 impl LockRequest<'_> {
