@@ -136,6 +136,23 @@ fn haproxy_works_as_documented() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
+fn haproxy_cuts_a_wait_on_a_frozen_node() {
+    let server = server();
+    let patient = |at| documented("haproxy", &server, at).replace("server 70s", "server 1h");
+    let proxy = Haproxy::start(patient);
+    let mut direct = server.client();
+    let mut waiter = Client::new(proxy.addr());
+    direct.acquire(&ask("busy", "a", 60_000)).ok();
+    waiter.begin_acquire(&with(ask("busy", "b", 60_000), json!({"wait_ms": 50_000})));
+    eventually("it waits", || direct.queue_length("busy") == 1);
+
+    server.freeze();
+    eventually("the client can turn to another node", || waiter.has_answer());
+    server.thaw();
+}
+
+#[test]
 #[ignore = "needs nginx, HAProxy"]
 fn a_wait_in_parts_keeps_its_place_also_when_the_proxy_cuts_one() {
     let server = server();
