@@ -112,4 +112,6 @@ def libraries_of_the_starter() -> list[str]:
     maven = ["mvn", "-B", "--offline", "-X", repository, "-f", STARTER]
     output = run(*maven, "-Dmaven.test.skip", "compiler:testCompile")
     (entries,) = re.findall(r"testPath = \[(.*)\]", output)
-    return [entry for entry in entries.split(", ") if entry.endswith(".jar")]
+    jars = [entry for entry in entries.split(", ") if entry.endswith(".jar")]
+    # It is an optional dependency for Boot 4, which a Boot 3 application does not have.
+    return [jar for jar in jars if "spring-boot-health" not in jar]
