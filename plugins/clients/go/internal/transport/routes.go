@@ -23,6 +23,20 @@ func fixedBody(request any) func() (any, time.Duration) {
 	return func() (any, time.Duration) { return request, 0 }
 }
 
+// ask makes a call whose request is the same for each attempt.
+func ask[T any](
+	ctx context.Context, t *Transport,
+	path string, request any, decode func([]byte) (T, error), deadline time.Time,
+) (T, error) {
+	var answer T
+	keep := func(data []byte) (err error) {
+		answer, err = decode(data)
+		return err
+	}
+	err := t.retry(ctx, &call{path: path, body: fixedBody(request), decode: keep}, deadline)
+	return answer, err
+}
+
 // Acquire implements [api.Service].
 func (t *Transport) Acquire(
 	ctx context.Context, request func() api.Acquire, deadline time.Time,
@@ -48,17 +62,7 @@ func (t *Transport) Acquire(
 func (t *Transport) CancelWait(
 	ctx context.Context, request api.CancelWait, deadline time.Time,
 ) (bool, error) {
-	var wasQueued bool
-	c := call{
-		path: "/v1/cancel-wait",
-		body: fixedBody(request),
-		decode: func(data []byte) (err error) {
-			wasQueued, err = decodeCancelled(data)
-			return err
-		},
-	}
-	err := t.retry(ctx, &c, deadline)
-	return wasQueued, err
+	return ask(ctx, t, "/v1/cancel-wait", request, decodeCancelled, deadline)
 }
 
 // Release implements [api.Service].
@@ -71,34 +75,18 @@ func (t *Transport) Release(ctx context.Context, grant api.GrantID, deadline tim
 func (t *Transport) Holders(
 	ctx context.Context, resource string, deadline time.Time,
 ) ([]api.LockHolder, error) {
-	var holders []api.LockHolder
-	c := call{
-		path: "/v1/lock?resource=" + url.QueryEscape(resource),
-		body: fixedBody(nil),
-		decode: func(data []byte) (err error) {
-			holders, err = decodeHolders(data, resource)
-			return err
-		},
-	}
-	err := t.retry(ctx, &c, deadline)
-	return holders, err
+	path := "/v1/lock?resource=" + url.QueryEscape(resource)
+	decode := func(data []byte) ([]api.LockHolder, error) { return decodeHolders(data, resource) }
+	return ask(ctx, t, path, nil, decode, deadline)
 }
 
 // GapBefore implements [api.Service].
 func (t *Transport) GapBefore(
 	ctx context.Context, grant api.GrantID, deadline time.Time,
 ) (time.Duration, error) {
-	var gap time.Duration
-	c := call{
-		path: "/v1/grants?limit=2&resource=" + url.QueryEscape(grant.Resource),
-		body: fixedBody(nil),
-		decode: func(data []byte) (err error) {
-			gap, err = decodeGap(data, grant)
-			return err
-		},
-	}
-	err := t.retry(ctx, &c, deadline)
-	return gap, err
+	path := "/v1/grants?limit=2&resource=" + url.QueryEscape(grant.Resource)
+	decode := func(data []byte) (time.Duration, error) { return decodeGap(data, grant) }
+	return ask(ctx, t, path, nil, decode, deadline)
 }
 
 // Batch implements [api.Service].
