@@ -63,8 +63,7 @@ final class Attempt<T> {
     Map<String, Object> fields = request.body();
     byte[] body = fields.isEmpty() ? new byte[0] : Json.write(fields).getBytes(UTF_8);
     boolean isWait = request.waitMs() > 0;
-    var message =
-        new Message(request.method(), request.path(), headers(), body, isWait, this::beginSending);
+    var message = new Message(request.path(), headers(), body, isWait, this::beginSending);
     exchange = new Exchange(network, server.route(), source.caller(), message);
     var response = exchange.start(request.waitMs() + patienceMs);
     if (isWait) {

@@ -20,14 +20,19 @@ final class Campaign<T, E extends Exception> {
   private final Acquisition.Options options;
   private final Election.Task<T, E> task;
 
+  /** A policy that denies after this is a freeze or a quota, and no mistake of the caller. */
+  private long startEndsMs;
+
   Campaign(Session session, Acquisition.Options options, Election.Task<T, E> task) {
     this.session = session;
     this.options = options;
     this.task = Objects.requireNonNull(task, "task");
+    startEndsMs = Moment.steadyMs() + session.timeoutMs();
   }
 
   Optional<T> run() throws E, InterruptedException {
     for (Optional<Guard> won = stand(); won.isPresent(); won = stand()) {
+      startEndsMs = Moment.steadyMs();
       CompletableFuture<T> outcome = new CompletableFuture<>();
       boolean ledToTheEnd = serve(won.get(), outcome);
       Throwable error = outcome.handle((value, thrown) -> thrown).join();
@@ -51,7 +56,7 @@ final class Campaign<T, E extends Exception> {
       try {
         return Optional.of(
             Futures.callBlocking(() -> session.acquire(options, Runnable::run), Millis.FOR_EVER));
-      } catch (NotAcquiredException | UnavailableException error) {
+      } catch (DeniedException | NotAcquiredException | UnavailableException error) {
         if (isLasting(error)) {
           throw error;
         }
@@ -59,7 +64,8 @@ final class Campaign<T, E extends Exception> {
         backoffMs = Math.min(2 * backoffMs, BACKOFF_MAX_MS);
         String message = "standing for election again for " + name() + ": " + error.getMessage();
         // The warning about the server names only the first failure of an outage.
-        if (error instanceof UnavailableException && !session.awaitShutdown(0)) {
+        boolean isRoutine = error instanceof NotAcquiredException;
+        if (!isRoutine && !session.awaitShutdown(0)) {
           session.loop().log().warn(message);
         } else {
           session.loop().log().debug(message);
@@ -69,7 +75,10 @@ final class Campaign<T, E extends Exception> {
     return Optional.empty();
   }
 
-  private static boolean isLasting(LeaseholdException error) {
+  private boolean isLasting(LeaseholdException error) {
+    if (error instanceof DeniedException) {
+      return !error.code().equals(Problem.POLICY_DENIED) || Moment.steadyMs() < startEndsMs;
+    }
     return error instanceof UnavailableException outage
         ? outage.isLasting()
         : error.code().equals(Problem.WOULD_DEADLOCK);

@@ -63,13 +63,15 @@ public final class Client implements AutoCloseable {
    * @throws UnavailableException if no server could serve, or the client is closed
    */
   public Optional<Leader> leader(String resource) throws InterruptedException {
-    var query = new LeaderQuery(session, resource, Runnable::run);
-    return Futures.callBlocking(() -> session.submit(query), session.callMaxMs());
+    var request = new Request.ReadLeader(Names.checked(resource));
+    return Query.callBlocking(session, request, session.caller());
   }
 
   /** Like {@link #leader}, but no thread waits. */
   public CompletableFuture<Optional<Leader>> leaderAsync(String resource) {
-    return session.submit(new LeaderQuery(session, resource, session.workers().completions()));
+    var request = new Request.ReadLeader(Names.checked(resource));
+    return session.submit(
+        new Query<>(session, request, session.caller(), session.workers().completions()));
   }
 
   /** Like {@link #close(Duration)} with a limit of 5 s. */

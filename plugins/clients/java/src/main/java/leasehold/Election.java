@@ -1,6 +1,5 @@
 package leasehold;
 
-
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
@@ -52,7 +51,8 @@ public final class Election {
    * lock as soon as it has ended.
    *
    * @return the task's result, or empty if that is null or the client is closed
-   * @throws DeniedException if a policy or the credential refuses it
+   * @throws DeniedException if the credential is refused, or a policy denies it before the first
+   *     term and within the client's timeout
    * @throws NotAcquiredException if the wait would deadlock with a lock of the caller
    * @throws UnavailableException if the client has met nothing but bad certificates, or servers
    *     that are not Leasehold

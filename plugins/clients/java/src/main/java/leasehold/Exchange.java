@@ -90,12 +90,7 @@ final class Exchange {
     network.loop().unlessDone(response, setUpMs, this::timeOutUnlessConnected);
     Message whole =
         new Message(
-            message.method(),
-            message.path(),
-            headers(),
-            message.body(),
-            message.isWait(),
-            this::beginSending);
+            message.path(), headers(), message.body(), message.isWait(), this::beginSending);
     if (route.suitsPlatform() && choice.isFoundByName()) {
       pool = route.pool(message.isWait() ? HttpPool.Use.WAITS : HttpPool.Use.OTHERS);
       mayHaveReused = pool.mayHaveIdleConnections();

@@ -122,6 +122,14 @@ public final class Guard implements AutoCloseable {
     beginClose(caller).ifPresent(this::awaitRelease);
   }
 
+  void closeUnused(Caller caller) {
+    try {
+      close(caller);
+    } catch (LockLostException ignored) {
+      // No work has run under the lock.
+    }
+  }
+
   CompletableFuture<Void> closeAsync(Caller caller) {
     if (!markClosed()) {
       return CompletableFuture.completedFuture(null);

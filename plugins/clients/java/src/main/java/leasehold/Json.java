@@ -1,5 +1,7 @@
 package leasehold;
 
+import java.time.Instant;
+import java.time.format.DateTimeParseException;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HexFormat;
@@ -55,6 +57,15 @@ record Json(Object value) {
     long count = required(name, Long.class);
     require(count >= 0 && count <= COUNT_MAX);
     return count;
+  }
+
+  /** A required time in the form of RFC 3339. */
+  long epochMs(String name) {
+    try {
+      return Instant.parse(required(name, String.class)).toEpochMilli();
+    } catch (DateTimeParseException | ArithmeticException malformed) {
+      throw new Malformed();
+    }
   }
 
   boolean isObject() {

@@ -24,6 +24,9 @@ public final class LockRequest {
   /** The service's limit. */
   private static final int PERMITS_MAX = 1_024;
 
+  /** A try that took less has met no outage, and is spared the read of the history. */
+  private static final long LATE_AFTER_MS = 1_000;
+
   private final Session session;
   private final String resource;
   private Mode mode = Mode.EXCLUSIVE;
@@ -111,7 +114,7 @@ public final class LockRequest {
    * @throws UnavailableException if no server could serve, or the client is closed
    */
   public Guard acquire() throws InterruptedException {
-    return acquire(ttlMs);
+    return acquire(blockingOptions());
   }
 
   /**
@@ -128,7 +131,7 @@ public final class LockRequest {
    * refusal is thrown.
    */
   public Optional<Guard> tryAcquire() throws InterruptedException {
-    return tryAcquire(ttlMs);
+    return tryAcquire(blockingOptions());
   }
 
   /**
@@ -143,6 +146,10 @@ public final class LockRequest {
    * Runs the task unless the lock is held, and returns whether it did. Nobody gets the lock until
    * {@code atLeast} after its start, even if the task fails or this process dies: the TTL is raised
    * to that. A task that closes the guard itself frees the lock at once.
+   *
+   * <p>An exclusive try without a wait that took a second or more reads the lock's history. It
+   * returns false if another run's {@code atLeast} reached into that time, and throws if the read
+   * fails. Both free the lock at once.
    */
   public <E extends Exception> boolean runIfFree(Duration atLeast, Task<E> task)
       throws E, InterruptedException {
@@ -150,8 +157,17 @@ public final class LockRequest {
     long atLeastMs = Millis.of("atLeast", atLeast, 0);
     // The validity is a little shorter than the TTL, by the service's margin for clock drift.
     long marginMs = atLeastMs / 25;
-    Optional<Guard> guard = tryAcquire(Math.max(ttlMs, atLeastMs + marginMs));
+    Acquisition.Options options =
+        options(Math.max(ttlMs, atLeastMs + marginMs), holdingOnThisThread());
+    long beganMs = Moment.steadyMs();
+    Optional<Guard> guard = tryAcquire(options);
     if (guard.isEmpty()) {
+      return false;
+    }
+    long delayMs = Moment.steadyMs() - beganMs;
+    boolean isScheduledJob = atLeastMs > 0 && waitMs == 0 && mode == Mode.EXCLUSIVE;
+    boolean isLateJob = isScheduledJob && delayMs >= LATE_AFTER_MS;
+    if (isLateJob && !keepIfGapIsAtLeast(atLeastMs + delayMs, guard.get(), options.caller())) {
       return false;
     }
     guard.get().keepAtLeast(atLeastMs);
@@ -159,9 +175,27 @@ public final class LockRequest {
     return true;
   }
 
-  private Optional<Guard> tryAcquire(long ttlMs) throws InterruptedException {
+  /**
+   * An outage can hold up a try until another machine has run the job, and has kept the lock for
+   * its time. The lock is free then, so only the history can tell.
+   */
+  private boolean keepIfGapIsAtLeast(long leastMs, Guard guard, Caller caller)
+      throws InterruptedException {
+    boolean isKept = false;
     try {
-      return Optional.of(acquire(ttlMs));
+      isKept =
+          Query.callBlocking(session, new Request.ReadGap(guard.hold().grant), caller) >= leastMs;
+      return isKept;
+    } finally {
+      if (!isKept) {
+        guard.closeUnused(caller);
+      }
+    }
+  }
+
+  private Optional<Guard> tryAcquire(Acquisition.Options options) throws InterruptedException {
+    try {
+      return Optional.of(acquire(options));
     } catch (NotAcquiredException refusal) {
       if (refusal.problem().endsTry()) {
         return Optional.empty();
@@ -170,8 +204,7 @@ public final class LockRequest {
     }
   }
 
-  private Guard acquire(long ttlMs) throws InterruptedException {
-    Acquisition.Options options = options(ttlMs, holdingOnThisThread());
+  private Guard acquire(Acquisition.Options options) throws InterruptedException {
     // No stage of the application hangs on this future, so the event loop may complete it.
     return Futures.callBlocking(
         () -> session.acquire(options, Runnable::run), waitMs + session.callMaxMs());

@@ -91,6 +91,9 @@ final class MemoryService implements Service {
       answer.complete(waiter.isPresent());
     } else if (request instanceof Request.ReadLeader read) {
       answer.complete(leader(read.resource()));
+    } else if (request instanceof Request.ReadGap) {
+      // It keeps no history, so each grant looks like the first.
+      answer.complete(Long.MAX_VALUE);
     } else {
       answer.complete(((Request.Batch) request).operations().stream().map(this::apply).toList());
     }

@@ -10,9 +10,12 @@ import java.util.function.BooleanSupplier;
  * @param beginSending is asked on any thread once there is a connection, and may forbid the sending
  */
 record Message(
-    String method,
     String path,
     Map<String, String> headers,
     byte[] body,
     boolean isWait,
-    BooleanSupplier beginSending) {}
+    BooleanSupplier beginSending) {
+  String method() {
+    return body.length == 0 ? "GET" : "POST";
+  }
+}

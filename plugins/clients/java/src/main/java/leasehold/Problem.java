@@ -21,6 +21,7 @@ record Problem(
   static final String WAIT_TIMEOUT = "wait_timeout";
   static final String WOULD_DEADLOCK = "would_deadlock";
   static final String GRANT_ENDED = "grant_ended";
+  static final String POLICY_DENIED = "policy_denied";
   static final String SHED = "shed";
 
   private static final Set<String> ENDED =

@@ -10,14 +10,12 @@ import java.util.stream.Stream;
 
 /** A call of the HTTP API, and the check of its answer. */
 sealed interface Request<T> {
-  default String method() {
-    return "POST";
-  }
-
   String path();
 
-  /** An empty one is not sent. */
-  Map<String, Object> body();
+  /** A request without one is a GET. */
+  default Map<String, Object> body() {
+    return Map.of();
+  }
 
   /**
    * Reads an answer with the status 200.
@@ -121,18 +119,8 @@ sealed interface Request<T> {
 
   record ReadLeader(String resource) implements Request<Optional<Leader>> {
     @Override
-    public String method() {
-      return "GET";
-    }
-
-    @Override
     public String path() {
       return "/v1/lock?resource=" + Names.percentEncoded(resource);
-    }
-
-    @Override
-    public Map<String, Object> body() {
-      return Map.of();
     }
 
     @Override
@@ -149,6 +137,35 @@ sealed interface Request<T> {
         }
       }
       return Optional.empty();
+    }
+  }
+
+  /**
+   * Its answer is the time in milliseconds between a grant and the one before, by the service's
+   * clock. It is endless for the first grant, and 0 if somebody else has had the lock since.
+   */
+  record ReadGap(Grant grant) implements Request<Long> {
+    @Override
+    public String path() {
+      return "/v1/grants?resource=" + Names.percentEncoded(grant.resource()) + "&limit=2";
+    }
+
+    @Override
+    public Long read(Json answer) {
+      answer.required("items", List.class);
+      List<Json> newestFirst = answer.list("items");
+      for (Json item : newestFirst) {
+        if (!item.required("resource", String.class).equals(grant.resource())) {
+          throw AttemptFailure.ofMismatch();
+        }
+      }
+      if (newestFirst.isEmpty() || newestFirst.get(0).count("token") != grant.token()) {
+        return 0L;
+      }
+      if (newestFirst.size() == 1) {
+        return Long.MAX_VALUE;
+      }
+      return newestFirst.get(0).epochMs("granted_at") - newestFirst.get(1).epochMs("granted_at");
     }
   }
 

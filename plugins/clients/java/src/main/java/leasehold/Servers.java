@@ -22,7 +22,7 @@ final class Servers {
   private static final long PROBE_MS = 1_000;
 
   private static final Message PROBE =
-      new Message("GET", "/livez", Map.of(), new byte[0], false, () -> true);
+      new Message("/livez", Map.of(), new byte[0], false, () -> true);
 
   /** A server, and what the client knows of its health. */
   final class Server {

@@ -78,6 +78,19 @@ class BlockingCallsTest extends WithServer {
   }
 
   @Test
+  void aDelayedTryThatCannotReadTheHistoryFreesTheLockAndFails() throws Exception {
+    var ran = onThread(() -> client.lock("a").runIfFree(ofMinutes(60), Guard::check));
+    server.next().answer(503, Map.of(), "Retry-After: 1");
+    server.next().grant();
+    var read = server.next();
+    assertEquals("/v1/grants?resource=a&limit=2", read.path());
+    read.answer(200, Map.of("items", List.of(Map.of("resource", "other", "token", 7))));
+    server.next().refuse(403, "forbidden");
+    server.next().confirmRelease();
+    failure(DeniedException.class, ran);
+  }
+
+  @Test
   void aGatewaysJsonIsNoGrant() throws Exception {
     var guard = onThread(client.lock("a")::acquire);
     server.next().answer(200, Map.of("status", "ok"));

@@ -1,15 +1,20 @@
 package leasehold;
 
-import java.util.Optional;
 import java.util.concurrent.Executor;
 
-/** One call that asks who leads. */
-final class LeaderQuery extends Call<Optional<Leader>> {
-  private final Service.Source<Optional<Leader>> source;
+/** A call that only reads. */
+final class Query<T> extends Call<T> {
+  private final Service.Source<T> source;
 
-  LeaderQuery(Session session, String resource, Executor delivery) {
+  Query(Session session, Request<T> request, Caller caller, Executor delivery) {
     super(session, delivery);
-    source = new Service.Fixed<>(new Request.ReadLeader(Names.checked(resource)), session.caller());
+    source = new Service.Fixed<>(request, caller);
+  }
+
+  static <T> T callBlocking(Session session, Request<T> request, Caller caller)
+      throws InterruptedException {
+    var query = new Query<>(session, request, caller, Runnable::run);
+    return Futures.callBlocking(() -> session.submit(query), session.callMaxMs());
   }
 
   @Override
@@ -21,7 +26,7 @@ final class LeaderQuery extends Call<Optional<Leader>> {
   }
 
   @Override
-  void discard(Optional<Leader> leader) {
+  void discard(T value) {
     finished.complete(true);
   }
 
