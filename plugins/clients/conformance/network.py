@@ -3,6 +3,7 @@
 import asyncio
 import shlex
 import socket
+import ssl
 import struct
 import sys
 from typing import Literal
@@ -57,13 +58,14 @@ class Network:
         self.dns = NameServer(udp)
 
     @classmethod
-    async def start(cls, scene: Scene) -> "Network":
+    async def start(cls, scene: Scene, scheme: str = "http") -> "Network":
         enter = shlex.join([sys.executable, enter_network.__file__, str(scene.home)])
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as handover:
             handover.bind(str(scene.home / HANDOVER))
             client = await scene.driver(
                 through=f"unshare --map-root-user --net --mount {enter}",
-                LEASEHOLD_SERVER=f"http://leasehold.test:{PORT}",
+                LEASEHOLD_SERVER=f"{scheme}://leasehold.test:{PORT}",
+                LEASEHOLD_SERVER_CA=await scene.ca(),
                 # The JVM's own cache would hide a failure for 30 s.
                 JAVA_TOOL_OPTIONS="-Dsun.net.inetaddr.ttl=0 -Dsun.net.inetaddr.negative.ttl=0",
             )
@@ -75,9 +77,9 @@ class Network:
         scene.exits.callback(endpoint.close)
         return network
 
-    async def serve(self, address: str) -> Proxy:
+    async def serve(self, address: str, tls: ssl.SSLContext | None = None) -> Proxy:
         """Each request there needs a new connection, and so an address."""
-        proxy = await self._scene.proxy(listener=self._listeners[address])
+        proxy = await self._scene.proxy(tls=tls, listener=self._listeners[address])
         proxy.otherwise = with_connection_close
         return proxy
 

@@ -56,11 +56,14 @@ class Scene:
             await run(self.node.binary, "generate", "certificates", self.home / name)
         return self.home / name / "ca.pem"
 
-    async def tls_proxy(self, ca: str = "ours", certificate: str = "node") -> Proxy:
+    async def tls(self, ca: str = "ours", certificate: str = "node") -> ssl.SSLContext:
         stem = (await self.ca(ca)).with_name(certificate)
         tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
         tls.load_cert_chain(f"{stem}.pem", f"{stem}.key")
-        return await self.proxy(tls=tls)
+        return tls
+
+    async def tls_proxy(self, ca: str = "ours", certificate: str = "node") -> Proxy:
+        return await self.proxy(tls=await self.tls(ca, certificate))
 
     async def driver(
         self, *servers: Proxy | Node, through: str = "", language: str = "", **env: object

@@ -77,7 +77,10 @@ impl Client {
     ///
     /// Returns whether that happened to all within `timeout`. The others end with their TTL.
     pub async fn close(&self, timeout: Duration) -> bool {
-        self.inner.shutdown.run(tokio::time::Instant::now() + timeout.min(SPAN_MAX)).await
+        let deadline = tokio::time::Instant::now() + timeout.min(SPAN_MAX);
+        let is_all_freed = self.inner.shutdown.run(deadline).await;
+        self.inner.transport.drop_all_idle_connections();
+        is_all_freed
     }
 
     /// A clone with another time limit for each call, retries included.

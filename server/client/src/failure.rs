@@ -13,8 +13,8 @@ pub(crate) enum Failure {
     NotSent(String),
     /// Like `NotSent`, and the lookup of the server's name is still running.
     Unresolved(String),
-    /// Like `NotSent`, because one side refuses the certificate of the other, or the server has no TLS.
-    Certificate(String),
+    /// Like `NotSent`, and no retry helps: a certificate or a tunnel is refused, or the server has no TLS.
+    Misconfigured(String),
     /// The request may have taken effect.
     Unanswered(String),
     /// Like `Unanswered`, and the server was silent for its whole timeout.
@@ -40,7 +40,7 @@ impl Failure {
         let detail = format!(
             "the answer, {status}, is not from Leasehold: check the server URL and any proxy"
         );
-        if !matches!(status.as_u16(), 408 | 429 | 500..) {
+        if !is_passing(status) {
             return Self::Malformed(detail);
         }
         let seconds = headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
@@ -60,12 +60,12 @@ impl Failure {
     }
 
     fn was_not_sent(&self) -> bool {
-        matches!(self, Self::NotSent(_) | Self::Unresolved(_) | Self::Certificate(_))
+        matches!(self, Self::NotSent(_) | Self::Unresolved(_) | Self::Misconfigured(_))
     }
 
     /// Only another server can do better.
     pub(crate) fn is_misconfiguration(&self) -> bool {
-        matches!(self, Self::Certificate(_) | Self::Malformed(_))
+        matches!(self, Self::Misconfigured(_) | Self::Malformed(_))
     }
 
     /// The attempt cannot have changed anything.
@@ -125,7 +125,7 @@ impl Failure {
         match self {
             Self::NotSent(detail)
             | Self::Unresolved(detail)
-            | Self::Certificate(detail)
+            | Self::Misconfigured(detail)
             | Self::Unanswered(detail)
             | Self::Silent(detail)
             | Self::Foreign { detail, .. }
@@ -155,6 +155,11 @@ impl Failure {
             Error::Unavailable { detail, problem }
         }
     }
+}
+
+/// Whether a gateway or a proxy that answers so may do better later.
+pub(crate) fn is_passing(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 408 | 429 | 500..)
 }
 
 /// A policy ran and failed on this request. Repeats would get the caller held back.

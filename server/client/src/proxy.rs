@@ -1,13 +1,16 @@
 //! Connections through an HTTP proxy: a tunnel for `https`, and forwarded requests for `http`.
 
 use crate::error::Error;
+use crate::failure::is_passing;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
-use hyper::Uri;
-use hyper::header::HeaderValue;
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, try_join};
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use http_body_util::Empty;
+use hyper::client::conn::http1;
+use hyper::header::{HOST, HeaderValue, PROXY_AUTHORIZATION};
 use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper::{Request, StatusCode, Uri};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use leasehold_util::dial::Dialer;
@@ -19,6 +22,7 @@ use tokio::net::TcpStream;
 use tower_service::Service;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
+type Stream = TokioIo<TcpStream>;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Proxy {
@@ -71,18 +75,49 @@ impl Route {
         let Some(proxy) = self.proxy else {
             return Ok(Socket { io: self.dialer.call(url).await?, is_forwarded: false });
         };
-        let address = proxy.address.clone();
-        let failed = |error: &dyn std::fmt::Display| format!("the proxy {address}: {error}");
+        let failed = |error| format!("the proxy {}: {error}", proxy.address);
+        let io = self.dialer.call(proxy.address.clone()).await.map_err(failed)?;
         if url.scheme_str() == Some("http") {
-            let io = self.dialer.call(proxy.address).await.map_err(|error| failed(&error))?;
             return Ok(Socket { io, is_forwarded: true });
         }
-        let mut tunnel = Tunnel::new(proxy.address, self.dialer);
-        if let Some(authorization) = proxy.authorization {
-            tunnel = tunnel.with_auth(authorization);
+        Ok(Socket { io: proxy.tunnel(io, &url).await?, is_forwarded: false })
+    }
+}
+
+impl Proxy {
+    /// The tunnel of hyper-util does not tell the status of a refusal.
+    async fn tunnel(self, io: Stream, url: &Uri) -> Result<Stream, Failure> {
+        let host = url.host().ok_or("the URL has no host")?;
+        let target = format!("{host}:{}", url.port_u16().unwrap_or(443));
+        let mut request = Request::connect(&target).header(HOST, &target);
+        if let Some(authorization) = self.authorization {
+            request = request.header(PROXY_AUTHORIZATION, authorization);
         }
-        let io = tunnel.call(url).await.map_err(|error| failed(&error))?;
-        Ok(Socket { io, is_forwarded: false })
+        let request = request.body(Empty::<Bytes>::new())?;
+        let (mut sender, connection) = http1::handshake(io).await?;
+        let answered = async {
+            let status = sender.send_request(request).await?.status();
+            match status.is_success() {
+                true => Ok(()),
+                false => Err(Failure::from(TunnelRefused { proxy: self.address, status })),
+            }
+        };
+        let opened = connection.without_shutdown().map_err(Failure::from);
+        let ((), parts) = try_join(answered, opened).await?;
+        Ok(parts.io)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the proxy {proxy} refuses a tunnel with {status}")]
+pub(crate) struct TunnelRefused {
+    proxy: Uri,
+    status: StatusCode,
+}
+
+impl TunnelRefused {
+    pub(crate) fn lasts(&self) -> bool {
+        !is_passing(self.status)
     }
 }
 
@@ -103,7 +138,7 @@ impl Service<Uri> for Route {
 /// Tells hyper whether a request line must have the whole URL.
 #[derive(Debug)]
 pub(crate) struct Socket {
-    io: TokioIo<TcpStream>,
+    io: Stream,
     is_forwarded: bool,
 }
 

@@ -3,7 +3,7 @@
 use crate::credential::Credential;
 use crate::failure::Failure;
 use crate::memory::Memory;
-use crate::proxy::{Proxy, Route};
+use crate::proxy::{Proxy, Route, TunnelRefused};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
@@ -105,6 +105,10 @@ impl Transport {
     pub(crate) fn drop_idle_connections(&self, base: &str) {
         let url = base.parse::<hyper::Uri>().unwrap_or_default();
         self.pools.lock().remove(&url.authority().cloned());
+    }
+
+    pub(crate) fn drop_all_idle_connections(&self) {
+        self.pools.lock().clear();
     }
 
     fn start(&self, mut request: Request<Full<Bytes>>) -> legacy::ResponseFuture {
@@ -267,8 +271,9 @@ fn classify(server: &str, error: &legacy::Error) -> Failure {
     let is_refused_certificate = of_tls.is_some_and(|it| {
         is_of_certificate(it) || matches!(it, rustls::Error::InvalidCertificate(_))
     });
-    if is_plain_port || is_refused_certificate {
-        Failure::Certificate(format!("cannot connect to {detail}"))
+    let tunnel = std::error::Error::source(error).and_then(|it| it.downcast_ref::<TunnelRefused>());
+    if is_plain_port || is_refused_certificate || tunnel.is_some_and(TunnelRefused::lasts) {
+        Failure::Misconfigured(format!("cannot connect to {detail}"))
     } else if error.is_connect() {
         Failure::NotSent(format!("cannot connect to {detail}"))
     } else {

@@ -1,10 +1,11 @@
 """A lock does not depend on the name server, or on one address of a name."""
 
 import shlex
+import ssl
 
 from enter_network import ADDRESSES, PORT
 from network import Network
-from proxy import Proxy, with_connection_close
+from proxy import Proxy
 from scene import (
     HOUR_MS,
     ROOMY_TTL_MS,
@@ -24,7 +25,7 @@ exec "$@"
 
 
 async def driver_that_knows(s: Scene, name: str, *urls: str) -> Driver:
-    """The name is one of this machine for as long as the scene's file `hosts` says so."""
+    """For this driver, the name is one of this machine."""
     (s.home / "hosts").write_text(f"127.0.0.1 {name}\n")
     (s.home / "nsswitch.conf").write_text("hosts: files\n")
     shell = shlex.join(["sh", "-c", REPLACE_HOSTS, str(s.home)])
@@ -32,17 +33,15 @@ async def driver_that_knows(s: Scene, name: str, *urls: str) -> Driver:
         through=f"unshare --map-root-user --mount {shell}",
         LEASEHOLD_SERVER=",".join(urls),
         LEASEHOLD_SERVER_CA=await s.ca(),
-        # The JVM's own cache would hide a change for 30 s.
-        JAVA_TOOL_OPTIONS="-Dsun.net.inetaddr.ttl=0",
     )
 
 
-async def tls_proxy_for(s: Scene, name: str) -> Proxy:
+async def tls_for(s: Scene, name: str) -> ssl.SSLContext:
     request = f"""req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=named
         -addext subjectAltName=DNS:{name} -addext basicConstraints=CA:FALSE
         -CA ca.pem -CAkey ca.key -out named.pem -keyout named.key"""
     await run("openssl", *request.split(), cwd=(await s.ca()).parent)
-    return await s.tls_proxy(certificate="named")
+    return await s.tls(certificate="named")
 
 
 def hosts(*proxies: Proxy) -> set[str]:
@@ -68,16 +67,15 @@ async def a_lock_outlives_a_failing_and_a_silent_name_server(s: Scene) -> None:
 @scenario
 @needs_namespaces
 async def the_last_known_address_is_used_under_the_name_with_tls(s: Scene) -> None:
-    proxy = await tls_proxy_for(s, "leasehold.test")
-    proxy.otherwise = with_connection_close
-    server = f"leasehold.test:{proxy.port}"
-    client = await driver_that_knows(s, "leasehold.test", f"https://{server}")
-    await client.ask("acquire", **s.ask(ttl_ms=ROOMY_TTL_MS))
-    (s.home / "hosts").write_text("")
-    await client.until_renewed()
-    await client.ask("release")
+    tls = await tls_for(s, "leasehold.test")
+    network = await Network.start(s, "https")
+    proxies = [await network.serve(address, tls) for address in ADDRESSES]
+    await network.client.ask("acquire", **s.ask(ttl_ms=ROOMY_TTL_MS))
+    network.dns.state = "failing"
+    await network.client.until_renewed()
+    await network.client.ask("release")
     assert await s.ends() == ["released"]
-    assert hosts(proxy) == {server}
+    assert hosts(*proxies) == {f"leasehold.test:{PORT}"}
 
 
 @scenario
@@ -85,7 +83,8 @@ async def the_last_known_address_is_used_under_the_name_with_tls(s: Scene) -> No
 async def a_host_may_have_an_underscore(s: Scene) -> None:
     name = "app_locks_1"
     impostor = await s.tls_proxy()
-    for scheme, proxy in (("http", await s.proxy()), ("https", await tls_proxy_for(s, name))):
+    for scheme, tls in (("http", None), ("https", await tls_for(s, name))):
+        proxy = await s.proxy(tls=tls)
         server = f"{name}:{proxy.port}"
         urls = (f"https://{name}:{impostor.port}", f"{scheme}://{server}")
         client = await driver_that_knows(s, name, *urls)

@@ -46,6 +46,7 @@ async def every_kind_of_grant_is_freed_after_an_outage(s: Scene) -> None:
     proxy.otherwise = pass_on
     for name in names.values():
         await s.until_released(name)
+    client.tell("release", "hung")
     assert (await client.ask("close", "close", timeout_ms=60_000))["freed"]
 
 
