@@ -161,6 +161,7 @@ run_full_part() {
         long-browser) LEASEHOLD_FULL=1 browser_suite "$1" ;;
         long-clients)
             LEASEHOLD_FULL=1 client_suites long- --full
+            suite java-agent "$CLIENT_NEEDS" tests/suites/clients/run agent
             suite node-consumers "$CLIENT_NEEDS" tests/suites/clients/run consumers
             suite released-node "$CLIENT_NEEDS" with_last_release conformance_on_released_node
             ;;
