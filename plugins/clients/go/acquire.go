@@ -99,12 +99,16 @@ func (a *acquisition) setDeadlines(ctx context.Context) {
 
 // run gets the lock, or sees to it that the request leaves nothing in the service.
 func (a *acquisition) run(ctx context.Context) (*Guard, error) {
-	untilClosed, cancel := context.WithCancel(ctx)
-	defer cancel()
-	if !a.client.activity.beginAcquisition(a, cancel) {
+	// It is counted before the check, so either Close waits for it or it sees the client closed.
+	a.client.activity.begin()
+	defer a.client.activity.end()
+	if a.client.activity.isClosed() {
 		return nil, closedError()
 	}
-	defer a.client.activity.endAcquisition(a)
+	untilClosed, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stop := context.AfterFunc(a.client.activity.closed, cancel)
+	defer stop()
 
 	guard, err := a.obtain(untilClosed)
 	if err == nil {

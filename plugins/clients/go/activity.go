@@ -17,23 +17,22 @@ const (
 // activity counts what [Client.Close] waits for: acquisitions, grants and clean-ups.
 type activity struct {
 	cleanUps chan struct{}
-	// closed is closed, under mu, when the client is.
-	closed chan struct{}
+	// closed ends when the client begins to close.
+	closed context.Context
+	close  context.CancelFunc
 
-	mu           sync.Mutex
-	count        int
-	acquisitions map[*acquisition]context.CancelFunc
-	// waiters are closed when the count falls to zero.
-	waiters []chan struct{}
+	mu    sync.Mutex
+	count int
+	// idle is closed when the count falls to zero. It is nil while nobody waits for that.
+	idle chan struct{}
 }
 
 func newActivity() *activity {
-	return &activity{
-		cleanUps:     make(chan struct{}, maxCleanUps),
-		closed:       make(chan struct{}),
-		acquisitions: map[*acquisition]context.CancelFunc{},
-	}
+	closed, cancel := context.WithCancel(context.Background())
+	return &activity{cleanUps: make(chan struct{}, maxCleanUps), closed: closed, close: cancel}
 }
+
+func (a *activity) isClosed() bool { return a.closed.Err() != nil }
 
 func (a *activity) begin() {
 	a.mu.Lock()
@@ -45,32 +44,10 @@ func (a *activity) end() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.count--
-	if a.count > 0 {
-		return
+	if a.count == 0 && a.idle != nil {
+		close(a.idle)
+		a.idle = nil
 	}
-	for _, waiter := range a.waiters {
-		close(waiter)
-	}
-	a.waiters = nil
-}
-
-// beginAcquisition returns false if the client is closed. Otherwise closing it will call cancel.
-func (a *activity) beginAcquisition(key *acquisition, cancel context.CancelFunc) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.isClosed() {
-		return false
-	}
-	a.acquisitions[key] = cancel
-	a.count++
-	return true
-}
-
-func (a *activity) endAcquisition(key *acquisition) {
-	a.mu.Lock()
-	delete(a.acquisitions, key)
-	a.mu.Unlock()
-	a.end()
 }
 
 // goCleanUp runs a clean-up in the background, unless too many are running.
@@ -98,27 +75,6 @@ func (a *activity) goTracked(work func()) <-chan struct{} {
 	return done
 }
 
-// close ends all acquisitions, and refuses new ones.
-func (a *activity) close() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if !a.isClosed() {
-		close(a.closed)
-	}
-	for _, cancel := range a.acquisitions {
-		cancel()
-	}
-}
-
-func (a *activity) isClosed() bool {
-	select {
-	case <-a.closed:
-		return true
-	default:
-		return false
-	}
-}
-
 // wait returns once nothing is going on, or with the context's error.
 func (a *activity) wait(ctx context.Context) error {
 	a.mu.Lock()
@@ -126,8 +82,10 @@ func (a *activity) wait(ctx context.Context) error {
 		a.mu.Unlock()
 		return nil
 	}
-	idle := make(chan struct{})
-	a.waiters = append(a.waiters, idle)
+	if a.idle == nil {
+		a.idle = make(chan struct{})
+	}
+	idle := a.idle
 	a.mu.Unlock()
 
 	select {

@@ -104,7 +104,7 @@ func (c *Client) campaign(
 		case <-time.After(pause):
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-c.activity.closed:
+		case <-c.activity.closed.Done():
 			return nil, closedError()
 		}
 	}

@@ -59,7 +59,7 @@ func checkTunnel(_ context.Context, _ *url.URL, _ *http.Request, answer *http.Re
 	case http.StatusProxyAuthRequired:
 		return errProxyLogin
 	}
-	return &tunnelError{status: answer.StatusCode}
+	return &foreignError{status: answer.StatusCode, isToConnect: true}
 }
 
 func (c *connections) RoundTrip(request *http.Request) (*http.Response, error) {

@@ -34,6 +34,8 @@ type trip struct {
 	peer net.Addr
 	// wasConnecting is set if the exchange has ended before it had a connection.
 	wasConnecting bool
+	// wasReused is set if the connection has come from the pool.
+	wasReused bool
 	// wasStale is set if a connection from the pool turned out to be closed.
 	wasStale bool
 	// wasForwarded is set if the server does not lead.
@@ -63,11 +65,8 @@ func (s *server) exchange(
 	// An earlier start of the validity is safe, and a later one is not.
 	c.delivery.SentAt = clock.Now()
 	header, err := s.roundTrip(request, c.readAnswer)
-	result := trip{
-		peer:          connection.peer(),
-		wasConnecting: !connection.mayHaveSent(),
-		wasForwarded:  header.Get("Leasehold-Leader") != "",
-	}
+	result := connection.trip()
+	result.wasForwarded = header.Get("Leasehold-Leader") != ""
 	if err == nil {
 		return result, nil
 	}
@@ -77,7 +76,7 @@ func (s *server) exchange(
 	}
 	mayHaveArrived := !result.wasConnecting && !errors.Is(err, errProxyLogin)
 	c.delivery.InDoubt = c.delivery.InDoubt || mayHaveArrived
-	result.wasStale = header == nil && connection.wasReused() && ctx.Err() == nil
+	result.wasStale = header == nil && result.wasReused && ctx.Err() == nil
 	cause := cmp.Or(context.Cause(ctx), explain(err))
 	return result, &api.NoAnswerError{Server: s.url, Cause: cause, RetryAfter: retryAfter(header)}
 }
@@ -175,17 +174,10 @@ func (t *connectionTrace) attach(ctx context.Context) context.Context {
 	})
 }
 
-// mayHaveSent assumes the worst of an application's RoundTripper that reports nothing.
-func (t *connectionTrace) mayHaveSent() bool { return t.got.Load() != nil || !t.wasAsked.Load() }
-
-func (t *connectionTrace) wasReused() bool {
-	info := t.got.Load()
-	return info != nil && info.Reused
-}
-
-func (t *connectionTrace) peer() net.Addr {
+// trip assumes of an application's RoundTripper that reports nothing that it had a connection.
+func (t *connectionTrace) trip() trip {
 	if info := t.got.Load(); info != nil {
-		return info.Conn.RemoteAddr()
+		return trip{peer: info.Conn.RemoteAddr(), wasReused: info.Reused}
 	}
-	return nil
+	return trip{wasConnecting: t.wasAsked.Load()}
 }

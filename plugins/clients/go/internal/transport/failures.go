@@ -23,23 +23,19 @@ var (
 	errNoTLS      = errors.New("the port does not speak TLS, so use http:// in place of https://")
 )
 
-// tunnelError is a proxy's refusal of CONNECT.
-type tunnelError struct {
-	status int
-}
-
-func (e *tunnelError) Error() string {
-	return fmt.Sprintf("the proxy refuses CONNECT with HTTP %d %s",
-		e.status, http.StatusText(e.status))
-}
-
 // foreignError is the answer of something else than Leasehold, such as a gateway. It leaves the
 // body out, which may repeat the credential.
 type foreignError struct {
 	status int
+	// isToConnect is set for a proxy's refusal to open a tunnel.
+	isToConnect bool
 }
 
 func (e *foreignError) Error() string {
+	if e.isToConnect {
+		return fmt.Sprintf("the proxy refuses CONNECT with HTTP %d %s",
+			e.status, http.StatusText(e.status))
+	}
 	return fmt.Sprintf("the answer (HTTP %d) is not from Leasehold", e.status)
 }
 
@@ -51,10 +47,6 @@ func isLasting(err error) bool {
 	var foreign *foreignError
 	if errors.As(err, &foreign) {
 		return !api.IsPassingStatus(foreign.status)
-	}
-	var tunnel *tunnelError
-	if errors.As(err, &tunnel) {
-		return !api.IsPassingStatus(tunnel.status)
 	}
 	var unverified *tls.CertificateVerificationError
 	return errors.As(err, &unverified) || isCertificateRefused(err)
@@ -89,15 +81,6 @@ func isServerFailure(err error) bool {
 		return true
 	}
 	return false
-}
-
-// isTemporary reports whether the service may accept the same request a little later.
-func isTemporary(problem *api.Problem) bool {
-	if problem.IsPolicyFailure() {
-		return false
-	}
-	return problem.Status == http.StatusRequestTimeout ||
-		problem.Status == http.StatusServiceUnavailable
 }
 
 // retryAfter reads the header of that name, which has seconds or a date.

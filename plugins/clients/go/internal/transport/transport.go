@@ -127,11 +127,15 @@ func (t *Transport) attemptTimeout(doublings int, deadline time.Time) time.Durat
 	return timeout
 }
 
+// isWorthRetrying reports whether the service may accept the same request a little later.
 func (t *Transport) isWorthRetrying(problem *api.Problem, sentCredential string) bool {
-	if problem.Status == http.StatusUnauthorized {
+	switch problem.Status {
+	case http.StatusUnauthorized:
 		return t.credential.current() != sentCredential
+	case http.StatusRequestTimeout, http.StatusServiceUnavailable:
+		return !problem.IsPolicyFailure()
 	}
-	return isTemporary(problem)
+	return false
 }
 
 // attempt asks one server, and learns from the outcome which one to ask next.
