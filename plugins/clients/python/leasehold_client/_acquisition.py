@@ -35,6 +35,8 @@ class Acquisition:
         self._call = Call(self._wait_ends + timeout, keeper.headers.for_caller())
         self._hold: Hold | None = None
         self._is_cleaning_up = False
+        # At a wrong address, repeats of the clean-up would be in vain, and hold up the shutdown.
+        self._was_misdirected = False
         self._unwanted_grant: GrantId | None = None
 
     def run(self) -> Steps[Hold]:
@@ -45,7 +47,8 @@ class Acquisition:
             self._hold = Hold(grant, renewal)
             self._keeper.keep(self._hold)
             return self._hold
-        except BaseException:
+        except BaseException as error:
+            self._was_misdirected = isinstance(error, Unavailable) and error._is_misconfigured
             if self._has_left_something():
                 self._start_clean_up()
             raise
@@ -132,7 +135,8 @@ class Acquisition:
             log.debug("the request for %r has left no grant", resource)
             return
         leftover = Leftover(resource, self._withdraw)
-        is_repeated = not is_definite(error) and self._keeper.leftovers.add(leftover)
+        is_in_vain = is_definite(error) or self._was_misdirected
+        is_repeated = not is_in_vain and self._keeper.leftovers.add(leftover)
         fate = "so that is repeated in the background" if is_repeated else "so it is left to expire"
         log.warning(
             "cannot withdraw the acquire request for %r, %s: %r", resource, fate, str(error)

@@ -288,8 +288,8 @@ class Client:
     def _job_lock(self, resource: str, at_least: float, options: JobOptions) -> Lock:
         """An override of `lock` that was written for release 0.3.0 gets only a raised TTL."""
         owners = [each for each in (self, *type(self).__mro__) if each is not Client]
-        overrides = [vars(each)["lock"] for each in owners if "lock" in vars(each)]
-        if all(map(_takes_at_least, overrides)):
+        overrides = [getattr(each, "lock", None) for each in owners if "lock" in vars(each)]
+        if all(map(_takes_at_least, filter(callable, overrides))):
             return self.lock(resource, at_least=at_least, **options)
         options["ttl"] = _ttl_covering(options.get("ttl", DEFAULT_TTL), at_least)
         return self.lock(resource, **options)

@@ -99,13 +99,15 @@ class ExtraHeaders:
 
 
 def _check_function(function: AddHeaders) -> None:
+    # The repr of a partial or of a bound method may show a key.
+    name = getattr(function, "__qualname__", type(function).__name__)
     if inspect.iscoroutinefunction(function):
-        raise ValueError(f"headers={function!r} is an `async def`, and must be a plain function")
+        raise ValueError(f"headers={name} is an `async def`, and must be a plain function")
     try:
         inspect.signature(function).bind({})
     except TypeError:
         raise ValueError(
-            f"headers={function!r} must take one argument: the dict to add the headers to"
+            f"headers={name} must take one argument: the dict to add the headers to"
         ) from None
     except ValueError:
         # Some built-in functions have no signature.

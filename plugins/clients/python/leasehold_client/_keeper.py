@@ -121,11 +121,14 @@ class Keeper:
             at = self._service.now()
             if hold.renewal.has_work_ended:
                 return False
+            if self._held_at_shutdown is not None:
+                # The shutdown has missed a lock that was lost before it.
+                hold.renewal.shut_down(at)
             hold.renewal.end_work(at, keeps_at_least)
             if not hold.renewal.loss:
                 hold.callbacks.clear()
-            if hold.renewal.state is State.RELEASING:
-                # A shutdown waits for the release of a lost lock too.
+            if hold.renewal.state in (State.LINGERING, State.RELEASING):
+                # A lost lock is released too, and a shutdown waits for that.
                 self._holds.add(hold)
             self._plan(hold, at)
         self._report([hold])

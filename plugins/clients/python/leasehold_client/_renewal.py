@@ -150,11 +150,11 @@ class Renewal:
             return
         if not keeps_at_least or at.boot >= self._keep_until:
             self.state = State.RELEASING
-        elif self.state in (State.HELD, State.LINGERING) and not self._is_shut_down:
+        elif self._is_shut_down:
+            self._leave()
+        else:
             self.state = State.LINGERING
             self._release_at = self._keep_until
-        else:
-            self._leave()
 
     def released(self) -> None:
         self.state = State.ENDED

@@ -1,6 +1,7 @@
 """Each call carries the headers of its caller, and of nobody else."""
 
 import asyncio
+import functools
 import threading
 from contextvars import ContextVar
 from typing import Any
@@ -67,7 +68,7 @@ def test_a_clean_up_is_the_callers_and_its_repeat_is_not(server: Scripted) -> No
         async with Client(server.url, headers=add_trace) as client:
             await client.lock("a").acquire_async()
 
-    server.script("acquire", reply(404, ""))
+    server.script("acquire", reply(502, ""), reply(404, ""))
     server.script("cancel-wait", reply(404, ""))
     with pytest.raises(Unavailable):
         asyncio.run(main())
@@ -144,8 +145,11 @@ def test_no_header_of_the_client_can_be_set(server: Scripted) -> None:
         (lambda: {"Key": "x"}, "must take one argument"),
         (lambda _: {"Key": "x"}, "has returned a dict"),
         (asyncio.sleep, "must be a plain function"),
+        (functools.partial(asyncio.sleep, result="secret"), "must be a plain function"),
+        (functools.partial(lambda key: None, "secret"), "must take one argument"),
     ],
 )
 def test_a_wrong_kind_of_source_is_explained(server: Scripted, headers: Any, message: str) -> None:
-    with pytest.raises(ValueError, match=message):
+    with pytest.raises(ValueError, match=message) as raised:
         Client(server.url, headers=headers).lock("a").acquire()
+    assert "secret" not in str(raised.value)

@@ -3,8 +3,8 @@
 import threading
 
 import pytest
-from leasehold_client import Client, Unavailable
-from scripted import HOUR, PATIENCE, Rule, Scripted, Seen, http, problem, reply
+from leasehold_client import Client, LockLost, Unavailable
+from scripted import HOUR, PATIENCE, Rule, Scripted, Seen, altered, http, problem, reply
 
 NOT_FOUND = reply(404, "<h1>Not Found</h1>")
 
@@ -79,16 +79,35 @@ def test_the_release_after_at_least_is_repeated_alone(server: Scripted, client: 
     assert server.seen["release"][1].body == {"resource": "a", "token": 1}
 
 
+def test_a_block_that_has_lost_its_lock_releases_it_after_at_least(
+    server: Scripted, client: Client
+) -> None:
+    server.script("acquire", *[altered(valid_for_ms=1000)] * 100)
+    server.script("renew", *[NOT_FOUND] * 100)
+    with pytest.raises(LockLost), client.lock("a", ttl=HOUR, at_least=1.5) as guard:
+        assert guard.wait_lost(PATIENCE)
+    server.wait_for("release")
+
+
 def test_a_clean_up_goes_on_from_the_step_that_has_failed(server: Scripted, client: Client) -> None:
     not_in_line = reply(200, {"cancelled": False})
-    server.script("acquire", NOT_FOUND, problem(429, "shed"))
+    server.script("acquire", reply(502, ""), NOT_FOUND, problem(429, "shed"))
     server.script("cancel-wait", NOT_FOUND, not_in_line, not_in_line)
     server.script("release", NOT_FOUND)
     with pytest.raises(Unavailable):
         client.lock("a", ttl=HOUR).acquire()
     assert client.shutdown(PATIENCE)
     assert len({seen.body["request_id"] for seen in server.seen["acquire"]}) == 1
-    assert [seen.body["token"] for seen in server.seen["release"]] == [3, 3]
+    assert [seen.body["token"] for seen in server.seen["release"]] == [4, 4]
+
+
+def test_a_clean_up_is_not_repeated_at_a_wrong_address(server: Scripted, client: Client) -> None:
+    server.script("acquire", NOT_FOUND)
+    server.script("cancel-wait", NOT_FOUND)
+    with pytest.raises(Unavailable):
+        client.lock("a", ttl=HOUR).acquire()
+    assert client.shutdown(PATIENCE)
+    assert len(server.seen["cancel-wait"]) == 1
 
 
 def test_a_request_that_breaks_a_policy_is_not_sent_for_ever(

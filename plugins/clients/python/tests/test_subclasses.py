@@ -1,6 +1,7 @@
 """An application's subclass keeps working, whichever release it was written for."""
 
 import asyncio
+import functools
 from collections.abc import Callable
 from typing import Any
 
@@ -29,6 +30,13 @@ class WithItsOwnTtl(Client):
         return super().lock(f"app/{resource}", ttl=60, **options)
 
 
+class WithAPartialMethod(Client):
+    def _prefixed(self, prefix: str, resource: str, **options: Any) -> Lock:
+        return super().lock(prefix + resource, **options)
+
+    lock = functools.partialmethod(_prefixed, "app/")
+
+
 def run(client: Client) -> bool:
     return client.run_if_free("job", Guard.check, at_least=HOUR)
 
@@ -39,7 +47,14 @@ def run_async(client: Client) -> bool:
 
 @pytest.mark.parametrize("run", [run, run_async])
 @pytest.mark.parametrize(
-    "kind", [WithFixedParameters, PassingOnToFixedParameters, DroppingOtherOptions, WithItsOwnTtl]
+    "kind",
+    [
+        WithFixedParameters,
+        PassingOnToFixedParameters,
+        DroppingOtherOptions,
+        WithItsOwnTtl,
+        WithAPartialMethod,
+    ],
 )
 def test_a_job_goes_through_an_override_of_lock_and_keeps_its_at_least(
     server: Scripted, kind: type[Client], run: Callable[[Client], bool]
