@@ -73,6 +73,8 @@ export class Scheduler {
     if (!hold.isWorking) return;
     hold.endWork();
     if (when === "afterAtLeast" && hold.atLeastLeftMs(at) > 0) {
+      // A lock that has expired under its work was forgotten, and needs its release all the same.
+      this.#holds.add(hold);
       this.#keepingAlive.delete(hold);
       this.#wakeWithin(0);
     } else if (hold.renewal.state === "ended") {

@@ -5,8 +5,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { Leftovers, LEFTOVERS_MAX } from "../src/http/leftovers.js";
-import { Client, type Logger, Unavailable } from "../src/index.js";
-import { answer, HOUR, MockNode, problem, silence } from "./mock-node.js";
+import { Client, LockLost, type Logger, Unavailable } from "../src/index.js";
+import { answer, type Call, HOUR, MockNode, problem, silence } from "./mock-node.js";
 
 const PATIENT = { timeoutMs: 60_000 };
 const NOT_FOUND = answer(404, "<h1>Not Found</h1>");
@@ -72,10 +72,22 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
     assert.ok(await client.close(PATIENT));
   });
 
+  test("release a lock that its job has lost, after its at-least", async (t) => {
+    const node = await MockNode.start(t);
+    const shortLived = (call: Call) => call.reply(200, { ...call.usual, valid_for_ms: 1000 });
+    node.next("acquire-lock", ...Array.from({ length: 100 }, () => shortLived));
+    node.next("batch", ...Array.from({ length: 100 }, () => NOT_FOUND));
+    const client = new Client({ servers: node.url });
+    const job = client.runIfFree("r", { atLeastMs: 1500 }, ({ signal }) => once(signal, "abort"));
+    await assert.rejects(job, LockLost);
+    await node.until("release-lock");
+    assert.ok(await client.close(PATIENT));
+  });
+
   test("go on with a clean-up from the step that has failed", async (t) => {
     const node = await MockNode.start(t);
     const notInLine = answer(200, { cancelled: false });
-    node.next("acquire-lock", NOT_FOUND, answer(429, problem("shed")));
+    node.next("acquire-lock", answer(502, ""), NOT_FOUND, answer(429, problem("shed")));
     node.next("cancel-wait", NOT_FOUND, ...Array.from({ length: 100 }, () => notInLine));
     node.next("release-lock", NOT_FOUND);
     const client = new Client({ servers: node.url });
@@ -83,6 +95,16 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
     assert.ok(await client.close(PATIENT));
     const [failed, repeated] = node.seen("release-lock");
     assert.deepEqual(repeated!.body, failed!.body);
+  });
+
+  test("spare a wrong address", async (t) => {
+    const node = await MockNode.start(t);
+    node.next("acquire-lock", NOT_FOUND);
+    node.next("cancel-wait", NOT_FOUND);
+    const client = new Client({ servers: node.url });
+    await assert.rejects(client.acquire("r"), Unavailable);
+    await client.close(PATIENT);
+    assert.equal(node.seen("cancel-wait").length, 1);
   });
 
   test("spare a request that breaks a policy", async (t) => {

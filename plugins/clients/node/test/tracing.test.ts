@@ -48,7 +48,7 @@ test("the probe that all waits share has none", async (t) => {
 test("a clean-up has its caller's context, and its repeat has none", async (t) => {
   instrument(t);
   const node = await MockNode.start(t);
-  node.next("acquire-lock", answer(404, ""));
+  node.next("acquire-lock", answer(502, ""), answer(404, ""));
   node.next("cancel-wait", answer(404, ""));
   const client = new Client({ servers: node.url });
   await assert.rejects(trace.run("first", () => client.acquire("r")));

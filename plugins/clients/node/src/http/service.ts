@@ -10,6 +10,7 @@ import {
   type GrantId,
   type Holder,
   isDefinite,
+  lastingErrors,
   type LockRequest,
   type Operation,
   type Outcome,
@@ -54,7 +55,7 @@ export class HttpService implements Service {
     try {
       return await acquisition.run(this.timeoutMs, signal);
     } catch (error) {
-      if (acquisition.needsCleanUp(error, signal)) this.#startCleanUp(acquisition, request);
+      if (acquisition.needsCleanUp(error, signal)) this.#startCleanUp(acquisition, request, error);
       throw error;
     }
   }
@@ -108,15 +109,18 @@ export class HttpService implements Service {
   }
 
   /** Its first try keeps the process alive, so a short program leaves nothing behind. */
-  #startCleanUp(acquisition: Acquisition, { resource }: LockRequest): void {
+  #startCleanUp(acquisition: Acquisition, { resource }: LockRequest, cause: unknown): void {
     const leftover: Leftover = { resource, free: (limits) => acquisition.cleanUp(limits) };
+    // At a wrong address, repeats would be in vain, and would hold up `close`.
+    const mayRepeat = !(cause instanceof Unavailable && lastingErrors.has(cause));
+    const noteFailure = (error: unknown) => this.#noteFailedCleanUp(leftover, mayRepeat, error);
     if (this.#cleanUps.size >= CLEAN_UPS_MAX) {
-      this.#noteFailedCleanUp(leftover, new Unavailable("too many clean-ups are under way"));
+      noteFailure(new Unavailable("too many clean-ups are under way"));
       return;
     }
     const cleanUp = acquisition
       .cleanUp()
-      .catch((error: unknown) => this.#noteFailedCleanUp(leftover, error))
+      .catch(noteFailure)
       .finally(() => {
         this.#cleanUps.delete(cleanUp);
         if (this.#cleanUps.size === 0) this.#hasCleanUpFailed = false;
@@ -124,9 +128,9 @@ export class HttpService implements Service {
     this.#cleanUps.add(cleanUp);
   }
 
-  #noteFailedCleanUp(leftover: Leftover, error: unknown): void {
+  #noteFailedCleanUp(leftover: Leftover, mayRepeat: boolean, error: unknown): void {
     if (showsNoGrant(error)) return;
-    const isRepeated = !isDefinite(error) && this.#leftovers.add(leftover);
+    const isRepeated = mayRepeat && !isDefinite(error) && this.#leftovers.add(leftover);
     if (!isRepeated) this.#cleanUpsGivenUp += 1;
     const fate = isRepeated ? "so that is repeated in the background" : "so it is left to expire";
     // Of many that fail together, only the first is a warning.
