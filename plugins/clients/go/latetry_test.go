@@ -12,8 +12,6 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/expect"
 )
 
-const grantsPath = "/v1/grants"
-
 // The second request of a delayed try gets the token 2.
 const ownGrant = `{"resource":"a","token":2,"granted_at":"2026-01-02T00:00:00.000Z"}`
 
@@ -36,7 +34,7 @@ func TestADelayedTryRunsOnlyIfTheHistoryAllowsIt(t *testing.T) {
 		ran     bool
 		err     error
 	}{
-		"first run":      {history: answer(200, `{"items":[`+ownGrant+`]}`), ran: true},
+		"first run":      {ran: true},
 		"long ago":       {history: history(`"resource":"a",` + longAgo), ran: true},
 		"in the delay":   {history: history(`"resource":"a",` + justOverAnHourAgo)},
 		"not the newest": {history: answer(200, `{"items":[{"resource":"a","token":3,`+longAgo+`}]}`)},
@@ -47,7 +45,9 @@ func TestADelayedTryRunsOnlyIfTheHistoryAllowsIt(t *testing.T) {
 		try := func(t *testing.T) {
 			node, client := start(t)
 			delayTry(node)
-			node.next(grantsPath, c.history)
+			if c.history != nil {
+				node.next(grantsPath, c.history)
+			}
 			ran, err := client.RunIfFree(ctx, "a", time.Hour, once, nothing)
 			expect.Is(t, err, c.err)
 			expect.Equal(t, ran, c.ran)

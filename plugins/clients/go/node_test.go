@@ -23,6 +23,7 @@ const (
 	releasePath = "/v1/release-lock"
 	cancelPath  = "/v1/cancel-wait"
 	batchPath   = "/v1/batch"
+	grantsPath  = "/v1/grants"
 )
 
 var (
@@ -98,6 +99,11 @@ func (n *node) record(path string, got request) http.HandlerFunc {
 	case batchPath:
 		result := `,{"renewed":{"valid_for_ms":36000000},"released":{"released":true}}`
 		return answer(200, `{"results":[`+strings.Repeat(result, len(got.Operations))[1:]+`]}`)
+	case grantsPath:
+		// On a slow machine, any job may read the history.
+		acquires := n.requests[acquirePath]
+		format := `{"items":[{"resource":%q,"token":%d,"granted_at":"2026-01-02T00:00:00Z"}]}`
+		return answer(200, fmt.Sprintf(format, acquires[len(acquires)-1].Resource, len(acquires)))
 	case cancelPath:
 		return answer(200, `{"cancelled":false}`)
 	}
