@@ -47,16 +47,35 @@
             <arg>-Werror</arg>
           </compilerArgs>
         </configuration>
+        <executions>
+          <execution>
+            <id>default-compile</id>
+            <configuration>
+              <!-- Without the descriptor, src/main also compiles together with a program. -->
+              <compileSourceRoots>
+                <root>${project.basedir}/src/main/java</root>
+                <root>${project.basedir}/src/module</root>
+              </compileSourceRoots>
+            </configuration>
+          </execution>
+          <execution>
+            <id>default-testCompile</id>
+            <configuration><useModulePath>false</useModulePath></configuration>
+          </execution>
+        </executions>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
         <version>${surefire.version}</version>
         <configuration>
           <failIfNoTests>true</failIfNoTests>
+          <useModulePath>false</useModulePath>
           <!-- With two cores the common pool starts a thread for each task, which a test would see. -->
           <argLine>-XX:ActiveProcessorCount=2 -XX:TieredStopAtLevel=1</argLine>
           <systemPropertyVariables>
             <jdk.net.hosts.file>${project.basedir}/src/test/resources/hosts</jdk.net.hosts.file>
+            <!-- Applications set this for their other servers, and it must not reach the client. -->
+            <jdk.internal.httpclient.disableHostnameVerification>true</jdk.internal.httpclient.disableHostnameVerification>
           </systemPropertyVariables>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
           <properties>
@@ -67,11 +86,6 @@
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
         <version>${jar.version}</version>
-        <configuration>
-          <archive>
-            <manifestEntries><Automatic-Module-Name>leasehold</Automatic-Module-Name></manifestEntries>
-          </archive>
-        </configuration>
       </plugin>
       <plugin>
         <artifactId>maven-install-plugin</artifactId>

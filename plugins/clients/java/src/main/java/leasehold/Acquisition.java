@@ -23,6 +23,9 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   /** Keeps callers that were turned away together from returning together. */
   private static final long JITTER_MS = 100;
 
+  private static final String LATE_GRANT =
+      "the lock was granted, but the response arrived after the grant's validity had run out";
+
   /** A {@link LockRequest} as it was at the call. */
   record Options(
       Request.Terms terms,
@@ -150,9 +153,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
       outcome.complete(new Guard(session, hold.get()));
     } else {
       // A repeat renews the grant.
-      askAgain(
-          Millis.random(JITTER_MS),
-          "the lock was granted, but the response arrived after the grant's validity had run out");
+      askAgain(Millis.random(JITTER_MS), LATE_GRANT);
     }
   }
 
@@ -162,9 +163,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     long waitLeftMs = waitEndsMs - Moment.steadyMs();
     if (problem.code().equals(Problem.GRANT_ENDED)) {
       requestId = UUID.randomUUID().toString();
-      askAgain(
-          Millis.random(JITTER_MS),
-          "the lock was granted, but the response arrived after the grant's validity had run out");
+      askAgain(Millis.random(JITTER_MS), LATE_GRANT);
     } else if (isShedForNow(problem) && waitLeftMs > 0) {
       askAgain(
           Math.min(problem.shedPauseMs() + Millis.random(JITTER_MS), waitLeftMs), problem.detail());

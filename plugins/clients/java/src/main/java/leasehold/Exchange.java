@@ -91,8 +91,9 @@ final class Exchange {
     Message whole =
         new Message(
             message.path(), headers(), message.body(), message.isWait(), this::beginSending);
-    if (route.suitsPlatform() && choice.isFoundByName()) {
-      pool = route.pool(message.isWait() ? HttpPool.Use.WAITS : HttpPool.Use.OTHERS);
+    HttpPool.Use use = message.isWait() ? HttpPool.Use.WAITS : HttpPool.Use.OTHERS;
+    pool = choice.isFoundByName() ? route.pool(use).orElse(null) : null;
+    if (pool != null) {
       mayHaveReused = pool.mayHaveIdleConnections();
       caller.runInContext(() -> pool.send(whole, transfer));
     } else {

@@ -22,6 +22,7 @@ import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
+import javax.net.ssl.SSLParameters;
 
 /**
  * One HttpClient for one server. It cannot drop its idle connections, so it is retired as a whole.
@@ -61,20 +62,24 @@ final class HttpPool {
   private boolean hasAnswered;
   private boolean isRetired;
 
-  HttpPool(Network network, Endpoint server, Use use) {
+  HttpPool(Network network, Endpoint server, Use use, Semaphore senders) {
     this.network = network;
     this.server = server;
-    senders = new Semaphore(use.sendersMax);
+    this.senders = senders;
     Executor workers = use == Use.WAITS ? network.workers().waits() : network.workers().immediate();
     ProxySelector proxy = HttpClient.Builder.NO_PROXY;
     if (network.proxy() != null) {
       Endpoint hop = network.proxy().endpoint();
       proxy = ProxySelector.of(InetSocketAddress.createUnresolved(hop.host(), hop.port()));
     }
+    // Otherwise a system property that is meant for other servers turns the check of the name off.
+    SSLParameters checkingName = network.tls().getDefaultSSLParameters();
+    checkingName.setEndpointIdentificationAlgorithm("HTTPS");
     http =
         HttpClient.newBuilder()
             .version(HttpClient.Version.HTTP_1_1)
             .sslContext(network.tls())
+            .sslParameters(checkingName)
             .proxy(proxy)
             .executor(server.isTls() ? workers : task -> runInPlace(task, workers))
             .build();
@@ -86,6 +91,10 @@ final class HttpPool {
 
   boolean isRetired() {
     return isRetired;
+  }
+
+  boolean isStopped() {
+    return isRetired && inFlight == 0;
   }
 
   /**
@@ -121,7 +130,7 @@ final class HttpPool {
   void onEnded(boolean wasAnswered) {
     hasAnswered |= wasAnswered;
     inFlight--;
-    if (inFlight == 0 && isRetired) {
+    if (isStopped()) {
       stop();
     } else if (inFlight == 0) {
       cancelExpiry = network.loop().schedule(IDLE_MS, this::retire)::cancel;

@@ -1,15 +1,28 @@
 package leasehold;
 
+import java.util.ArrayList;
 import java.util.EnumMap;
+import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.Semaphore;
 
 /** The way to one server: its addresses or those of the proxy, and the pools of connections. */
 final class Route {
+  /**
+   * A retired pool keeps its thread while a wait is on it. Behind a gateway that fails some of the
+   * requests, each waiter would come to have one.
+   */
+  private static final int POOLS_MAX = 4;
+
+  /** The pools of one use, and the workers that they share. At most one is not retired. */
+  private record Lane(List<HttpPool> pools, Semaphore senders) {}
+
   private final Network network;
   private final Endpoint server;
   private final Addresses addresses;
   private final boolean suitsPlatform;
-  private final Map<HttpPool.Use, HttpPool> pools = new EnumMap<>(HttpPool.Use.class);
+  private final Map<HttpPool.Use, Lane> lanes = new EnumMap<>(HttpPool.Use.class);
   private boolean isClosed;
 
   Route(Network network, Endpoint server) {
@@ -29,22 +42,24 @@ final class Route {
     return addresses;
   }
 
-  /** Whether HttpClient can get there. {@link SocketTransfer} says when it cannot. */
-  boolean suitsPlatform() {
-    return suitsPlatform;
-  }
-
-  HttpPool pool(HttpPool.Use use) {
-    pools.values().removeIf(HttpPool::isRetired);
-    return pools.computeIfAbsent(use, absent -> new HttpPool(network, server, use));
+  /** It is empty if the request needs a {@link SocketTransfer}. */
+  Optional<HttpPool> pool(HttpPool.Use use) {
+    Lane lane =
+        lanes.computeIfAbsent(
+            use, absent -> new Lane(new ArrayList<>(), new Semaphore(use.sendersMax)));
+    List<HttpPool> pools = lane.pools();
+    pools.removeIf(HttpPool::isStopped);
+    if (suitsPlatform && pools.size() < POOLS_MAX && pools.stream().allMatch(HttpPool::isRetired)) {
+      pools.add(new HttpPool(network, server, use, lane.senders()));
+    }
+    return pools.stream().filter(pool -> !pool.isRetired()).findAny();
   }
 
   void dropIdleConnections() {
-    for (HttpPool pool : pools.values()) {
-      if (isClosed || pool.mayHaveIdleConnections()) {
-        pool.retire();
-      }
-    }
+    lanes.values().stream()
+        .flatMap(lane -> lane.pools().stream())
+        .filter(pool -> isClosed || pool.mayHaveIdleConnections())
+        .forEach(HttpPool::retire);
   }
 
   /** Keeps no connection from now on. */

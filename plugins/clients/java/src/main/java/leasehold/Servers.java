@@ -98,10 +98,8 @@ final class Servers {
     this.network = network;
     all = endpoints.stream().map(Server::new).toList();
     current = all.get(0);
-    if (current.route.suitsPlatform()) {
-      // The JVM's first HttpClient takes long to load, which must not count against an attempt.
-      current.route.pool(HttpPool.Use.OTHERS);
-    }
+    // The JVM's first HttpClient takes long to load, which must not count against an attempt.
+    current.route.pool(HttpPool.Use.OTHERS);
   }
 
   Server current() {

@@ -15,7 +15,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * One request on a socket of its own, only where HttpClient fails a scenario.
+ * One request on a socket of its own, only where HttpClient cannot serve.
  *
  * <ul>
  *   <li>It refuses the name in a_host_may_have_an_underscore.
@@ -24,6 +24,7 @@ import java.util.concurrent.CompletableFuture;
  *       need.
  *   <li>It drops the proxy's password in tls_goes_through_a_forward_proxy_by_connect, unless a
  *       setting of the whole JVM is changed.
+ *   <li>It gives a new connection only with a new thread, and {@link Route} bounds those.
  * </ul>
  */
 final class SocketTransfer {

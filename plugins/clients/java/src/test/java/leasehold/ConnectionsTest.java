@@ -186,6 +186,26 @@ class ConnectionsTest extends WithServer {
     locks.close(Duration.ZERO);
   }
 
+  /** So it is behind a gateway that has one bad server among good ones. */
+  @Test
+  void waitersTakeNoThreadEachWhileOthersFail() throws Exception {
+    int count = 3 * HttpPool.Use.WAITS.sendersMax;
+    Set<Thread> before = Thread.getAllStackTraces().keySet();
+    List<CompletableFuture<Guard>> guards = new ArrayList<>();
+    List<ScriptedServer.Call> waits = new ArrayList<>();
+    for (int n = 0; n < count; n++) {
+      guards.add(client.lock("a").waitUpTo(ofHours(1)).acquireAsync());
+      server.next().refuse(503, "no_leader");
+      waits.add(server.next());
+    }
+    int started = clientThreadsSince(before).size();
+    assertTrue(started < count, started + " threads");
+    for (var wait : waits) {
+      wait.grant();
+    }
+    Futures.all(guards).get();
+  }
+
   @ParameterizedTest
   @ValueSource(strings = {"locks.test", "app_locks_1"})
   void httpsToAPlainPortSaysWhatToUse(String host) throws Exception {

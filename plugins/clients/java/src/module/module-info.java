@@ -1,0 +1,7 @@
+/** Locks with fencing tokens. It is open, so that an application's tests can mock its classes. */
+open module leasehold {
+  requires java.net.http;
+  requires java.sql;
+
+  exports leasehold;
+}
