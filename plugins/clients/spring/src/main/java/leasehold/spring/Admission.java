@@ -2,7 +2,6 @@ package leasehold.spring;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
-import leasehold.LeaseholdException;
 import leasehold.UnavailableException;
 
 /**
@@ -76,7 +75,7 @@ final class Admission {
     String marker = resource + Markers.JUST_RAN;
     try {
       markers.set(marker, JUST_RAN_TIME);
-    } catch (LeaseholdException error) {
+    } catch (RuntimeException error) {
       LOG.log(
           Level.WARNING,
           "cannot acquire \"" + marker + "\", so a delayed instance may repeat this run: " + error);

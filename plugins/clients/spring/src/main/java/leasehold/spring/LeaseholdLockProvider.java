@@ -22,9 +22,6 @@ import net.javacrumbs.shedlock.support.LockException;
  * checked under the job's lock.
  */
 public final class LeaseholdLockProvider implements ExtensibleLockProvider {
-  /** The client's default, which outlasts a failover. */
-  private static final Duration TTL_MIN = Duration.ofSeconds(10);
-
   private final Client client;
   private final String prefix;
   private final Markers markers;
@@ -98,8 +95,8 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
 
   /** Renewals cover a job that outlasts the longest TTL. */
   private static Duration ttlFor(Duration atMost) {
-    if (atMost.compareTo(TTL_MIN) < 0) {
-      return TTL_MIN;
+    if (atMost.compareTo(Markers.TTL_USUAL) < 0) {
+      return Markers.TTL_USUAL;
     }
     return atMost.compareTo(Markers.TTL_MAX) > 0 ? Markers.TTL_MAX : atMost;
   }

@@ -6,7 +6,6 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import leasehold.Client;
-import leasehold.LeaseholdException;
 import leasehold.NotAcquiredException;
 
 /**
@@ -28,6 +27,9 @@ final class Markers {
 
   /** The service's default bound. */
   static final Duration TTL_MAX = Duration.ofHours(24);
+
+  /** The client's default, which outlasts a failover. No job runs on a service that refuses it. */
+  static final Duration TTL_USUAL = Duration.ofSeconds(10);
 
   /** A shorter TTL could end before a slow answer has arrived. */
   private static final Duration TTL_MIN = Duration.ofSeconds(2);
@@ -70,7 +72,7 @@ final class Markers {
    */
   void set(String marker, Duration time) throws InterruptedException {
     if (time.compareTo(SINGLE_MAX) <= 0) {
-      take(marker, TTL_MIN, time);
+      setSingle(marker, time);
       return;
     }
     long askedNanos = System.nanoTime();
@@ -80,6 +82,14 @@ final class Markers {
     scheduler.schedule(ttl.dividedBy(2), () -> setSuccessor(marker, time, askedNanos));
   }
 
+  private void setSingle(String marker, Duration time) throws InterruptedException {
+    try {
+      take(marker, TTL_MIN, time);
+    } catch (IllegalArgumentException belowTheBoundOfTheService) {
+      take(marker, TTL_USUAL, time);
+    }
+  }
+
   private void setSuccessor(String marker, Duration time, long askedNanos) {
     Duration rest = time.minusNanos(System.nanoTime() - askedNanos);
     if (rest.toMillis() <= 0) {
@@ -87,7 +97,7 @@ final class Markers {
     }
     try {
       set(marker, rest);
-    } catch (InterruptedException | LeaseholdException error) {
+    } catch (InterruptedException | RuntimeException error) {
       LOG.log(Level.DEBUG, "retrying the successor of \"" + marker + "\": " + error);
       // These pauses leave many attempts in time, and few in all if the client is closed.
       Duration pause = rest.dividedBy(20).plusSeconds(1);

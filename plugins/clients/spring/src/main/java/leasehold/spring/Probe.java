@@ -32,6 +32,8 @@ final class Probe {
     } catch (ExecutionException failure) {
       Throwable error = failure.getCause();
       return isOutOfScope(error) ? Optional.empty() : Optional.of(error.toString());
+    } catch (RuntimeException error) {
+      return Optional.of(error.toString());
     } catch (InterruptedException interrupt) {
       Thread.currentThread().interrupt();
       return Optional.of("the check was interrupted");

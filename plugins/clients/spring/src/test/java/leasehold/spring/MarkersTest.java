@@ -3,17 +3,22 @@ package leasehold.spring;
 import static java.time.Duration.ofDays;
 import static java.time.Duration.ofHours;
 import static java.time.Duration.ofMinutes;
+import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatCode;
 
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayDeque;
+import java.util.List;
 import java.util.Queue;
 import leasehold.Client;
 import leasehold.FakeService;
 import leasehold.UnavailableException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
 
 class MarkersTest {
   private record Step(Duration delay, Runnable task) {}
@@ -38,12 +43,38 @@ class MarkersTest {
     }
   }
 
+  /** A cluster across regions needs this bound. */
   @Test
-  void aSuccessorIsTriedAgainInTime() throws InterruptedException {
+  void aMarkerMayBeShorterThanTheShortestTtlOfTheService(@TempDir Path data) throws Exception {
+    try (Node node = Node.start(data, "off", "--ttl-min-ms=6s");
+        Client client = node.client()) {
+      assertThatCode(() -> markersOf(client).set("m", ofSeconds(3))).doesNotThrowAnyException();
+    }
+  }
+
+  @Test
+  void aJobRunsAlthoughTheLongestTtlOfTheServiceAllowsNoMarkerForDelayedInstances(
+      @TempDir Path data) throws Exception {
+    try (Node node = Node.start(data, "off", "--ttl-max-ms=1m");
+        Client client = node.client()) {
+      assertThat(client.leader("a")).isEmpty();
+      var admission = new Admission(markersOf(client), "a", ofSeconds(5), System.nanoTime());
+      assertThat(admission.admit()).isTrue();
+    }
+  }
+
+  /** The client throws the second if the service answers with the status 400. */
+  static List<RuntimeException> failures() {
+    return List.of(new UnavailableException("down"), new IllegalArgumentException("invalid"));
+  }
+
+  @ParameterizedTest
+  @MethodSource("failures")
+  void aSuccessorIsTriedAgainInTime(RuntimeException failure) throws InterruptedException {
     FakeService fake = new FakeService();
     markersOf(fake.client()).set("m", ofHours(1));
     fake.lose("m");
-    fake.refuse("m", new UnavailableException("down"));
+    fake.refuse("m", failure);
     steps.remove().task().run();
 
     Step retry = steps.remove();

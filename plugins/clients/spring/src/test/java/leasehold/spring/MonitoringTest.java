@@ -11,6 +11,7 @@ import io.micrometer.core.instrument.simple.SimpleMeterRegistry;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Instant;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
@@ -84,6 +85,15 @@ class MonitoringTest {
         Client scoped = node.clientWithScope(data, "billing/")) {
       awaitHealth("UP", new Boot3Indicator(new Probe(scoped))::health);
       awaitHealth("DeniedException", new Boot3Indicator(new Probe(stranger))::health);
+    }
+  }
+
+  /** Actuator would answer an exception with the status 500, and show no component at all. */
+  @Test
+  void healthIsDownIfTheCallCannotBeMade() {
+    Client.Builder builder = Client.builder().servers("http://127.0.0.1:1");
+    try (Client faulty = builder.callHeaders(() -> Map.of("Tenant", "a\nb")).build()) {
+      assertThat(new Probe(faulty).findProblem().orElseThrow()).contains("Tenant");
     }
   }
 

@@ -19,18 +19,18 @@ record Node(Process process, String url) implements AutoCloseable {
     return start(data, "off");
   }
 
-  static Node start(Path data, String auth) throws IOException {
-    Process process =
+  static Node start(Path data, String auth, String... options) throws IOException {
+    ProcessBuilder serve =
         new ProcessBuilder(
-                binary(),
-                "serve",
-                "--listen=127.0.0.1:0",
-                "--data-dir=" + data.resolve("node"),
-                "--auth=" + auth,
-                // The gate must not take a busy machine for a slow disk.
-                "--propose-delay-max-ms=1h")
-            .redirectError(data.resolve("log").toFile())
-            .start();
+            binary(),
+            "serve",
+            "--listen=127.0.0.1:0",
+            "--data-dir=" + data.resolve("node"),
+            "--auth=" + auth,
+            // The gate must not take a busy machine for a slow disk.
+            "--propose-delay-max-ms=1h");
+    serve.command().addAll(List.of(options));
+    Process process = serve.redirectError(data.resolve("log").toFile()).start();
     String line =
         process
             .inputReader()
