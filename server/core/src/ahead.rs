@@ -59,54 +59,28 @@ impl LockTable {
     #[must_use]
     pub fn ahead(&self, resource: &ResourceName, place: Place) -> Ahead {
         let Some(lock) = self.state.locks.get(resource) else { return Ahead::default() };
+        let mut line =
+            self.waiters_before(lock, place).chain([(place.mode, place.permits)]).peekable();
+
+        // Up to the first exclusive waiter, each release of a shared holder can let one waiter in.
         let holders = lock.holders.len();
-        match self.releases_until_permit(lock, place) {
-            Some(releases) => Ahead {
-                holds: releases.div_ceil(holders),
-                first: lock.holders.iter().nth((releases - 1) % holders),
-                side_by_side: holders,
-            },
+        let is_pool = lock.shared && holders > 0;
+        let mut joined = holders;
+        let mut releases = 0;
+        while is_pool && let Some((_, permits)) = line.next_if(|(mode, _)| *mode == Mode::Shared) {
+            joined += 1;
+            let beyond_permits = permits.map_or(0, |permits| joined.saturating_sub(permits.into()));
+            releases = releases.max(beyond_permits);
+        }
+        let side_by_side = if line.peek().is_none() { holders } else { 1 };
+
+        let mut oldest_first = lock.holders.iter().take(COUNTED_MAX);
+        let (turns, first) = match releases {
             // All holders must leave, and the youngest leaves last.
-            None => Ahead {
-                holds: self.whole_holds(lock, place),
-                first: lock.holders.iter().take(COUNTED_MAX).last(),
-                side_by_side: 1,
-            },
-        }
-    }
-
-    /// `None` unless it waits for a full pool, where each release lets one waiter in.
-    fn releases_until_permit(&self, lock: &Lock, place: Place) -> Option<usize> {
-        let permits = usize::from(place.permits?);
-        let holders = lock.holders.len();
-        if !lock.shared || !(1..=COUNTED_MAX).contains(&holders) {
-            return None;
-        }
-        let mut before_it = holders;
-        for (mode, _) in self.waiters_before(lock, place) {
-            if mode == Mode::Exclusive {
-                return None;
-            }
-            before_it += 1;
-        }
-        (before_it >= permits).then(|| before_it + 1 - permits)
-    }
-
-    fn whole_holds(&self, lock: &Lock, place: Place) -> usize {
-        let mut holds = 0;
-        let mut holders = lock.holders.len();
-        let mut is_shared = lock.shared;
-        for (mode, permits) in self.waiters_before(lock, place).chain([(place.mode, place.permits)])
-        {
-            let joins = is_shared && mode == Mode::Shared && has_room(holders, permits);
-            if holders > 0 && !joins {
-                holds += 1;
-                holders = 0;
-            }
-            holders += 1;
-            is_shared = mode == Mode::Shared;
-        }
-        holds
+            0 => (0, oldest_first.last()),
+            _ => (releases.div_ceil(holders), oldest_first.nth((releases - 1) % holders)),
+        };
+        Ahead { holds: turns + whole_holds(lock, line), first, side_by_side }
     }
 
     /// The mode and the permits of each.
@@ -115,11 +89,28 @@ impl LockTable {
         lock: &Lock,
         place: Place,
     ) -> impl Iterator<Item = (Mode, Option<u16>)> {
-        let waiters = self.state.waiters(lock).into_iter();
+        let waiters = self.state.in_turn(lock).into_iter();
         let before_it = waiters.flat_map(move |waiters| waiters.range(..place.key));
         before_it.take(COUNTED_MAX).map(|((_, id), mode)| match mode {
             Mode::Exclusive => (*mode, None),
             Mode::Shared => (*mode, self.ticket(*id).and_then(|ticket| ticket.permits)),
         })
     }
+}
+
+/// How often the lock must become free until the last of `line` has it.
+fn whole_holds(lock: &Lock, line: impl Iterator<Item = (Mode, Option<u16>)>) -> usize {
+    let mut holds = 0;
+    let mut holders = lock.holders.len();
+    let mut is_shared = lock.shared;
+    for (mode, permits) in line {
+        let joins = is_shared && mode == Mode::Shared && has_room(holders, permits);
+        if holders > 0 && !joins {
+            holds += 1;
+            holders = 0;
+        }
+        holders += 1;
+        is_shared = mode == Mode::Shared;
+    }
+    holds
 }

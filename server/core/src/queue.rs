@@ -262,11 +262,15 @@ impl State {
         Some(if self.counts_detached() { &queue.all } else { &queue.attached })
     }
 
-    /// The place of the ticket that no later request may pass.
-    pub(crate) fn next_in_turn(&self, lock: &Lock) -> Option<QueueKey> {
+    /// The tickets that no later request may pass.
+    pub(crate) fn in_turn<'a>(&self, lock: &'a Lock) -> Option<&'a Tickets> {
         let is_free = lock.holders.is_empty();
-        let tickets = if is_free { &lock.queue.as_ref()?.attached } else { self.waiters(lock)? };
-        tickets.keys().next().copied()
+        if is_free { Some(&lock.queue.as_ref()?.attached) } else { self.waiters(lock) }
+    }
+
+    /// The place of the first of them.
+    pub(crate) fn next_in_turn(&self, lock: &Lock) -> Option<QueueKey> {
+        self.in_turn(lock)?.keys().next().copied()
     }
 }
 

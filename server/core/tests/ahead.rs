@@ -35,3 +35,23 @@ fn a_writer_and_those_behind_it_wait_for_the_youngest_reader() {
     let acquires = ["shared permits=2", "shared permits=2", ""];
     assert_eq!(ahead_after(&acquires, permit), (2, Some(2), 1));
 }
+
+#[test]
+fn a_writer_follows_the_last_waiter_of_a_pool() {
+    let writer = Place::last(Mode::Exclusive, None);
+    assert_eq!(ahead_after(&["shared permits=3"; 4], writer), (2, Some(1), 1));
+}
+
+#[test]
+fn an_absent_waiter_is_ahead_only_while_the_lock_is_held() {
+    let mut table = LockTable::default();
+    let mut holds_after = |lines: &[&str]| {
+        let commands: Vec<_> = lines.iter().map(|it| line::parse(it, 1, table.limits())).collect();
+        table.apply(Header { term: 1, at_ms: 1 }, &commands);
+        let resource = ResourceName::parse("r").expect("a name");
+        table.ahead(&resource, Place::last(Mode::Exclusive, None)).holds
+    };
+    assert_eq!(holds_after(&["level 6", "acquire r by=a lease=1"]), 1);
+    assert_eq!(holds_after(&["acquire r by=b lease=2 wait req=b", "detach 1 1"]), 2);
+    assert_eq!(holds_after(&["release r 1"]), 0);
+}
