@@ -48,7 +48,7 @@ pub(crate) fn is_part_of_waiting(body: &[u8], cause: &Cause<'_>) -> bool {
     let patience = || serde_json::from_slice::<Patience>(without_bom(body)).unwrap_or_default();
     match cause.code {
         Code::WaitTimeout => cause.policy.is_none() && patience().keep_place,
-        Code::Shed => {
+        _ if cause.is_full_queue() => {
             let metadata = patience().metadata.unwrap_or_default();
             metadata.get(ELECTION).is_some_and(|value| value == "true")
         }
@@ -105,6 +105,12 @@ pub struct Cause<'a> {
 }
 
 impl<'a> Cause<'a> {
+    /// Whether the lock's queue had no room for another waiter.
+    #[must_use]
+    pub fn is_full_queue(&self) -> bool {
+        self.code == Code::Shed && self.reason.as_deref() == Some("queue_full")
+    }
+
     /// Borrows them.
     pub fn of(problem: &'a Problem<'_>) -> Self {
         Self {

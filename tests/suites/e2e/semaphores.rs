@@ -150,3 +150,16 @@ fn standbys_beyond_a_full_queue_raise_no_warning() {
     assert!(!attention.contains("election"), "{attention}");
     assert_eq!(client.get("/v1/health").ok()["shed"], 20);
 }
+
+#[test]
+fn a_candidate_that_is_shed_for_another_reason_raises_a_warning() {
+    let server = crate::configured().flag("--client-grants-max", 1).start();
+    let mut client = server.client();
+    client.acquire(&ask("other", "a", 3_600_000)).token();
+    let standby = json!({"wait_ms": 60_000, "metadata": {"leasehold.election": "true"}});
+    let request = with(ask("election/leader", "a", 60_000), standby);
+    for _ in 0..20 {
+        client.acquire(&request).problem(429, "shed");
+    }
+    eventually("nobody leads, and it says so", || client.concern("always_shed").is_some());
+}

@@ -8,6 +8,7 @@ use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::command::Acquire;
 use leasehold_core::{ClientId, Command, ResourceName};
 use leasehold_node::{Failure, Granted, Wait};
+use leasehold_statistics::Cause;
 use leasehold_wire::api::{self, Code, Invalid};
 use std::sync::Arc;
 
@@ -131,7 +132,7 @@ fn count(app: &App, request: &Request<'_>, asked: &Asked, acquired: &Result<Gran
         // The end of one part of a longer wait is no refusal.
         Err(error) if asked.keep_place && error.problem.code == Code::WaitTimeout => {}
         // Nor is it a loss that a standby finds no room behind hundreds of others.
-        Err(error) if asked.is_candidacy && error.problem.code == Code::Shed => {}
+        Err(error) if asked.is_candidacy && Cause::of(&error.problem).is_full_queue() => {}
         Err(error) => app.statistics.note_refusal(&asked.resource, &asked.client, &error.problem),
     }
 }

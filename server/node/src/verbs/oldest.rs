@@ -16,8 +16,6 @@ pub struct OldestGrant {
     pub token: Token,
     /// Its age.
     pub held_ms: u64,
-    /// The TTL of its lease.
-    pub ttl_ms: u64,
     /// The length of the lock's queue.
     pub waiters: u64,
     /// The holder is an elected leader, or the domain has long waits.
@@ -37,7 +35,6 @@ impl Node {
             client: grant.owner.client.clone(),
             token: grant.token,
             held_ms: runtime::ms(age),
-            ttl_ms: table.lease(grant.lease).map_or(0, |(_, ttl_ms)| ttl_ms),
             waiters: table.queue_len(resource) as u64,
             is_long_by_design: has_long_waits || grant.is_elected(),
         })

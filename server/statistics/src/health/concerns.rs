@@ -136,9 +136,7 @@ fn always_shed(streak: &Streak) -> Concern<'static> {
 }
 
 fn holder_stuck(streak: &Streak, grant: &OldestGrant) -> Option<Concern<'static>> {
-    // A scheduled job asks for a TTL that covers the time for which it keeps its lock.
-    let is_overdue = grant.held_ms >= STUCK_MS.max(grant.ttl_ms);
-    if grant.is_long_by_design || !is_overdue {
+    if grant.is_long_by_design || grant.held_ms < STUCK_MS {
         return None;
     }
     let message = format!(

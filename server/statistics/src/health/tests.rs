@@ -121,7 +121,7 @@ fn refusals_are_a_concern_until_a_request_passes() {
 
 #[test]
 fn polling_rivals_are_a_concern_only_behind_a_stuck_holder() {
-    let stuck = |minutes: u64, is_released: bool, grant: &OldestGrant| {
+    let stuck = |minutes: u64, is_released: bool, is_long_by_design: bool| {
         let health = Health::new();
         for minute in 0..=minutes {
             if is_released {
@@ -129,25 +129,22 @@ fn polling_rivals_are_a_concern_only_behind_a_stuck_holder() {
             }
             suffer(&health, Trouble::Held, "job", &format!("cron/{minute}"), minute * MINUTE_MS);
         }
+        let grant = OldestGrant {
+            client: client("holder"),
+            token: Token(1),
+            held_ms: DAY_MS,
+            waiters: 0,
+            is_long_by_design,
+        };
         let whole = Scope::default();
         let now_ms = minutes * MINUTE_MS;
         let found = concerns::of_streaks(&health.streaks, &whole, |_| Some(grant.clone()), now_ms);
         found.into_iter().find_map(|it| it.about.client_id)
     };
-    let old = OldestGrant {
-        client: client("holder"),
-        token: Token(1),
-        held_ms: DAY_MS,
-        ttl_ms: MINUTE_MS,
-        waiters: 0,
-        is_long_by_design: false,
-    };
-    assert_eq!(stuck(15, false, &old).as_deref(), Some("holder"));
-    assert_eq!(stuck(14, false, &old), None);
-    assert_eq!(stuck(60, true, &old), None);
-    assert_eq!(stuck(60, false, &OldestGrant { is_long_by_design: true, ..old.clone() }), None);
-    let kept_on_purpose = OldestGrant { held_ms: 59 * MINUTE_MS, ttl_ms: 62 * MINUTE_MS, ..old };
-    assert_eq!(stuck(59, false, &kept_on_purpose), None);
+    assert_eq!(stuck(15, false, false).as_deref(), Some("holder"));
+    assert_eq!(stuck(14, false, false), None);
+    assert_eq!(stuck(60, true, false), None);
+    assert_eq!(stuck(60, false, true), None);
 }
 
 #[test]
