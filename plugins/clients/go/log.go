@@ -11,7 +11,7 @@ const (
 	messageHeldAgain     = "leasehold: lock is held again"
 	messageLost          = "leasehold: lock is lost"
 	messageReleaseFailed = "leasehold: releasing a lock failed, " +
-		"so the lock may stay held until its TTL expires"
+		"so the lock may stay held until a repeat succeeds or its TTL expires"
 )
 
 // tally sums up the locks that one event concerns, so that a thousand make one line in the log.

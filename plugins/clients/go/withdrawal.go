@@ -43,7 +43,7 @@ func (w *withdrawal) start(ctx context.Context) {
 
 func (w *withdrawal) noteFailure(err error) {
 	w.client.log().Warn("leasehold: withdrawing an abandoned acquire failed, "+
-		"so the lock may stay held until its TTL expires",
+		"so the lock may stay held until a repeat succeeds or its TTL expires",
 		"resource", w.request.Resource, "error", err)
 	if !api.IsDefinite(err) && !w.wasMisdirected {
 		w.client.leftovers.add(leftover{w.request.Resource, w.free})

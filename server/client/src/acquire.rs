@@ -486,9 +486,15 @@ impl Drop for Cleanup<'_> {
 async fn leave(acquire: Acquire, request_id: String, _pending: Pending) {
     let client = acquire.client.with_budget(CLEANUP_BUDGET);
     let resource = acquire.resource.clone();
+    let may_be_repeated = acquire.request_id.is_some();
     let attempt = move |client| undo(client, acquire.clone(), request_id.clone());
-    if let Err(error) = attempt(client.clone()).await {
-        client.free_later(&resource, &error, attempt);
+    match attempt(client.clone()).await {
+        Ok(()) => {}
+        // The caller knows the id. A late clean-up could release the grant of its next attempt.
+        Err(error) if may_be_repeated => client.inner.shutdown.release_failed(&resource, &error),
+        // Leasehold has never been at this address, and a shutdown would wait in vain.
+        Err(_) if !client.inner.servers.is_address_plausible() => {}
+        Err(error) => client.free_later(&resource, &error, attempt),
     }
 }
 

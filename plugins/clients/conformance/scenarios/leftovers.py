@@ -79,6 +79,15 @@ async def a_shutdown_tells_of_a_release_that_still_fails(s: Scene) -> None:
 
 
 @scenario
+async def a_shutdown_does_not_wait_for_an_address_that_was_always_wrong(s: Scene) -> None:
+    proxy, client = await s.begin()
+    proxy.otherwise = NOT_FOUND
+    client.tell("acquire", **s.ask())
+    await client.hear(kind="unavailable")
+    await client.ask("close", "close", timeout_ms=HOUR_MS)
+
+
+@scenario
 async def a_release_that_is_refused_is_not_repeated(s: Scene) -> None:
     proxy, client = await s.begin()
     await client.ask("acquire", **s.ask(ttl_ms=HOUR_MS))

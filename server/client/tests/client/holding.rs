@@ -168,6 +168,21 @@ async fn a_release_that_is_dropped_on_the_way_goes_on() {
 }
 
 #[tokio::test]
+async fn the_clean_up_of_a_request_that_its_caller_may_repeat_does_not_linger() {
+    let fake = Fake::start(|received| match received.path() {
+        "/v1/release-lock" => Reply::code(410, Code::GrantEnded),
+        _ => Reply::json(404, &"a gateway"),
+    });
+    let fake = fake.await.expect("a port");
+    let client = Client::new(fake.url()).expect("a URL");
+    client.release("r", 1).await.expect_err("Leasehold has answered");
+    client.acquire("r").request_id("mine").await.expect_err("the answer is foreign");
+
+    let closed = client.close(Duration::from_secs(3_600));
+    tokio::time::timeout(Duration::from_secs(30), closed).await.expect("nothing is repeated");
+}
+
+#[tokio::test]
 async fn a_grant_that_is_taken_out_is_left_alone() {
     let (fake, client) = service(LONG_MS, []).await;
     let guard = client.acquire("r").await.expect("a grant");

@@ -184,7 +184,10 @@ public final class Guard implements AutoCloseable {
     released.whenComplete(
         (done, error) -> {
           if (error != null) {
-            String message = "releasing the lock %s failed, so it may still be held: %s";
+            String message =
+                Leftovers.needsRepeat(error)
+                    ? "releasing the lock %s failed, and is repeated in the background: %s"
+                    : "releasing the lock %s failed, so it may still be held: %s";
             String warning = message.formatted(Json.write(resource()), error.getMessage());
             session.loop().log().warn(warning);
           }

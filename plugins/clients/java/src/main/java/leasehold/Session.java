@@ -132,7 +132,11 @@ final class Session {
               }
               String message = "withdrawing an abandoned acquire of %s failed: %s";
               loop.log().warn(message.formatted(Json.write(resource), cause.getMessage()));
-              return Leftovers.needsRepeat(cause) && leftovers.add(resource, repeat);
+              // Leasehold has never been at this address, and a shutdown would wait in vain.
+              boolean isMisdirected = cause instanceof UnavailableException it && it.isLasting();
+              return !isMisdirected
+                  && Leftovers.needsRepeat(cause)
+                  && leftovers.add(resource, repeat);
             });
   }
 
