@@ -13,6 +13,8 @@ AddHeaders = Callable[[dict[str, str]], None]
 
 NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 VALUE = re.compile(r"[\t -~]*")
+# Gateways commonly refuse more.
+BYTES_MAX = 16 * 1024
 # The client sets these, or they would change how a request is framed.
 RESERVED = {
     "accept-encoding",
@@ -126,4 +128,7 @@ def _checked(headers: Headers) -> Headers:
             raise ValueError(
                 f"the value of the header {name!r} is not one line of printable ASCII in a str"
             )
+    size = sum(len(name) + len(value) for name, value in copy.items())
+    if size > BYTES_MAX:
+        raise ValueError(f"headers has {size} bytes, and may have at most {BYTES_MAX}")
     return copy

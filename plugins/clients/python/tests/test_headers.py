@@ -114,6 +114,7 @@ BAD_HEADERS = [
     ({"Key\r\nOther": "secret"}, r"'Key\\r\\nOther', which is not the name"),
     ({"": "secret"}, "'', which is not the name"),
     ({7: "secret"}, "7, which is not the name"),
+    ({"Baggage": "secret" * 3000}, "18007 bytes, and may have at most 16384"),
     ({"content-LENGTH": "secret"}, "'content-LENGTH', which only the client"),
 ]
 
