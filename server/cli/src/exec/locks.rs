@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 /// The time limit for cleaning up.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
-/// The longest that a release is tried. It is below the 90 s that systemd gives a unit to stop.
+/// The longest that a release is tried. It outlasts the restart of a node with much data.
 const RELEASE_MAX: Duration = Duration::from_secs(60);
 /// The time limit for reporting a loss. It is short, because an outage is the usual cause.
 const REPORT_WITHIN: Duration = Duration::from_secs(1);

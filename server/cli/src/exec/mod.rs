@@ -207,8 +207,8 @@ fn explain_raised_ttl(options: &ExecOptions, error: &Error) {
     let is_raised = options.ttl == Linger::ttl(Duration::ZERO, options.hold_at_least);
     let names_ttl = error.to_string().to_lowercase().contains("ttl");
     if is_raised && names_ttl && !notice::is_json() {
-        let ttl = crate::duration::human(crate::args::ms(options.ttl));
-        notice::plain("ttl", &format!("--hold-at-least has raised the TTL to {ttl}"));
+        let ttl_ms = options.ttl.as_millis();
+        notice::plain("ttl", &format!("--hold-at-least has raised the TTL to {ttl_ms} ms"));
     }
 }
 
@@ -243,7 +243,7 @@ async fn conclude(
                     () = std::future::ready(()), if interrupt.is_some() => {}
                 }
             } else {
-                // The signal that has ended the job may come twice, and must not cost the release.
+                // A signal, also the one that has ended the job, still leaves time for a release.
                 let interrupted = async {
                     tokio::time::sleep(locks::GRACE).await;
                     signals.end().await;

@@ -49,7 +49,11 @@ pub(crate) async fn get_all(
         left = options.wait.saturating_sub(began.elapsed());
     }
     if options.wait.is_zero() && options.mode == Mode::Exclusive {
-        refuse_if_run_meanwhile(options, client, locks, began.elapsed()).await?;
+        tokio::select! {
+            biased;
+            checked = refuse_if_run_meanwhile(options, client, locks, began.elapsed()) => checked?,
+            () = signals.end() => return Ok(WaitOutcome::Interrupted),
+        }
     }
     Ok(WaitOutcome::Granted)
 }

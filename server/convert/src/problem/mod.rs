@@ -223,6 +223,10 @@ fn who_holds(holders: &[Holder], total: usize) -> String {
         _ => format!("{total} clients"),
     };
     match grant.permit {
+        Some(permit) if total < usize::from(permit.permits) => format!(
+            "{total} of the {} permits of the semaphore `{}` are held by {who}",
+            permit.permits, grant.resource
+        ),
         Some(_) => format!("the permits of the semaphore `{}` are held by {who}", grant.resource),
         None => format!("the lock `{}` is held by {who}", grant.resource),
     }

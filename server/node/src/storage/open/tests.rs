@@ -76,7 +76,7 @@ async fn what_a_newer_release_wrote_is_refused_by_the_log_and_by_the_snapshot() 
     drop(opened);
     let text = refused(dir.path());
     let says = "contains commands of version 7, but this binary supports command versions only up \
-                to 5";
+                to 6";
     assert!(text.contains("log.wal") && text.contains(says), "{text}");
 
     let mut opened = newer();
