@@ -38,7 +38,8 @@ mod tests {
 
     #[test]
     fn the_voter_with_most_space_takes_over_if_that_lasts_and_not_twice_in_a_row() {
-        let (mut relief, start) = (Relief::default(), crate::runtime::now());
+        let mut relief = Relief::default();
+        let start = crate::runtime::now();
         let mut choose = |seconds, able: &[(u64, u64)]| {
             relief.choose(&able.iter().copied().collect(), start + Duration::from_secs(seconds))
         };
