@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/goroutine"
 )
 
 // Task is the work under a lock. Its context ends as that of [Guard.Context] does.
@@ -103,9 +102,7 @@ func (c *Client) RunIfFree(
 // run releases the lock even if the task panics.
 func run(ctx context.Context, guard *Guard, task Task) (err error) {
 	defer func() { err = withLoss(err, guard.endTask(ctx)) }()
-	return goroutine.Run(func(id goroutine.ID) error {
-		return task(guard.newContext(withScope(ctx, guard, id)), guard)
-	})
+	return task(guard.newContext(withScope(ctx, guard)), guard)
 }
 
 // withLoss adds a loss to the error of a task, unless the task has returned that very loss.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/goroutine"
 )
 
 const (
@@ -127,7 +126,7 @@ func runTerm(ctx context.Context, guard *Guard, task Task) (wasLost bool, err er
 		state := guard.snapshot()
 		wasLost = loss != nil || state.loss() != nil
 	}()
-	return false, task(guard.newContext(withScope(ctx, guard, goroutine.Current())), guard)
+	return false, task(guard.newContext(withScope(ctx, guard)), guard)
 }
 
 // Leader returns the exclusive holder of the lock, or nil if there is none. A leader that has died

@@ -21,8 +21,8 @@ type scope struct {
 
 type scopeKey struct{}
 
-func withScope(ctx context.Context, guard *Guard, id goroutine.ID) context.Context {
-	inner := &scope{guard: guard, goroutine: id, outer: innermostScope(ctx)}
+func withScope(ctx context.Context, guard *Guard) context.Context {
+	inner := &scope{guard: guard, goroutine: goroutine.Current(), outer: innermostScope(ctx)}
 	return context.WithValue(ctx, scopeKey{}, inner)
 }
 
@@ -40,7 +40,7 @@ func (c *Client) enclosing(ctx context.Context) []*Guard {
 	caller := goroutine.Current()
 	var guards []*Guard
 	for s := innermost; s != nil; s = s.outer {
-		if s.goroutine.Is(caller) && s.guard.client == c {
+		if s.guard.client == c && s.goroutine.Is(caller) {
 			guards = append(guards, s.guard)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/goroutine"
 )
 
 // Each lock is idle while the later ones are awaited, so all clients keep the list short.
@@ -23,13 +22,11 @@ func (c *Client) DoAll(
 		return err
 	}
 	defer func() { err = withLoss(err, held.endTask(ctx)) }()
-	return goroutine.Run(func(id goroutine.ID) error {
-		scoped := ctx
-		for _, guard := range held.sorted {
-			scoped = withScope(scoped, guard, id)
-		}
-		return task(held.Context(scoped), held)
-	})
+	scoped := ctx
+	for _, guard := range held.sorted {
+		scoped = withScope(scoped, guard)
+	}
+	return task(held.Context(scoped), held)
 }
 
 // AcquireAll takes 1 to 16 locks, all or none, which the caller must release. It drops duplicates
