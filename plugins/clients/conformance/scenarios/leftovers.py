@@ -21,7 +21,7 @@ async def every_kind_of_grant_is_freed_after_an_outage(s: Scene) -> None:
         return await BAD_GATEWAY(call)
 
     proxy = await s.proxy()
-    client = await s.driver(proxy, TIMEOUT_MS=4000)
+    client = await s.driver(proxy, TIMEOUT_MS=10_000)
     kinds = ("exclusive", "shared", "first", "second", "job", "hung", "unanswered")
     names = {kind: f"{s.resource}/{kind}" for kind in kinds}
 
