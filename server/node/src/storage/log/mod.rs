@@ -36,15 +36,15 @@ pub(crate) use record::Record;
 
 use crate::metrics::{LogStage, Metrics};
 use crate::storage::fatal::{Fatal, StorageFault};
-use crate::storage::wal::{Stream, Wal};
+use crate::storage::wal::Stream;
 use crate::storage::watermark::Watermark;
 use crate::types::LogId;
 use contents::Contents;
 use parking_lot::Mutex;
 use queue::{Op, Queue};
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tail::Tail;
@@ -99,8 +99,6 @@ struct View {
     tail: Mutex<Tail>,
     contents: Mutex<Contents>,
     stream: Arc<Stream>,
-    /// Held across a sync.
-    wal: Mutex<Wal>,
     spare_bytes: AtomicU64,
     /// The newest `committed` that was saved or found.
     committed: Mutex<Option<LogId>>,
@@ -110,21 +108,6 @@ struct View {
     was_member: AtomicBool,
 }
 
-impl View {
-    fn write<T>(&self, change: impl FnOnce(&mut Wal) -> io::Result<T>) -> io::Result<T> {
-        let mut wal = self.wal.lock();
-        change(&mut wal).inspect(|_| self.spare_bytes.store(wal.spare_bytes(), Ordering::Relaxed))
-    }
-
-    /// Frees the space of purged entries.
-    fn checkpoint(&self) -> io::Result<()> {
-        self.write(|wal| {
-            let (start, note) = self.contents.lock().checkpoint(wal.end());
-            wal.checkpoint(start, note)
-        })
-    }
-}
-
 impl LogStore {
     /// Marks the file as that of `node`, and starts the writer.
     pub(crate) fn start(found: Found, node: u64, setup: LogSetup) -> io::Result<Self> {
@@ -132,20 +115,24 @@ impl LogStore {
         contents.node = Some(node);
         // openraft cannot start with a `committed` beyond the end of the log.
         let committed = contents.committed.filter(|id| contents.holds(*id)).or(contents.purged);
+        let stream = Arc::clone(wal.stream());
+        let mut wal = wal.resume()?;
+        let (start, note) = contents.checkpoint(wal.end());
+        wal.begin_checkpoint(start, note)?;
+        wal.finish_rewrite()?;
+
         let queue = Arc::new(Queue::default());
         let view = Arc::new(View {
             tail: Mutex::new(Tail::new(&contents, setup.tail_bytes)),
             committed: Mutex::new(committed),
             was_member: AtomicBool::new(contents.was_member),
             contents: Mutex::new(contents),
-            stream: Arc::clone(wal.stream()),
-            wal: Mutex::new(wal.resume()?),
-            spare_bytes: AtomicU64::new(0),
+            stream,
+            spare_bytes: AtomicU64::new(wal.spare_bytes()),
             writing_since: Mutex::new(None),
         });
-        view.checkpoint()?;
         let fatal = setup.fatal.clone();
-        let writer = Writer::new(queue.clone(), view.clone(), setup);
+        let writer = Writer::new(wal, queue.clone(), view.clone(), setup);
         let thread =
             std::thread::Builder::new().name("log-writer".into()).spawn(move || writer.run())?;
         let writer = Mutex::new(Some(thread));
@@ -169,7 +156,9 @@ impl LogStore {
 
     /// Adds at least `bytes` of spare space, or nothing. Blocks.
     pub(crate) fn grow(&self, bytes: u64) -> io::Result<()> {
-        self.core.view.write(|wal| wal.grow(bytes))
+        let (done, grown) = mpsc::channel();
+        self.submit(Op::Grow { bytes, done })?;
+        grown.recv().map_err(|_| io::Error::other("the Raft log has stopped"))?
     }
 
     pub(crate) fn last_index(&self) -> Option<u64> {

@@ -5,6 +5,7 @@ use crate::types::{Entry, IoFlushed, LogId, Vote};
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::io;
+use std::sync::mpsc;
 use std::time::Instant;
 use tokio::sync::oneshot;
 
@@ -23,6 +24,11 @@ pub(super) enum Op {
     Member,
     TruncateAfter(Option<LogId>),
     Purge(LogId),
+    /// Adds spare space.
+    Grow {
+        bytes: u64,
+        done: mpsc::Sender<io::Result<()>>,
+    },
 }
 
 impl Op {
@@ -36,6 +42,7 @@ impl Op {
         match self {
             Self::Append { done, .. } => done.io_completed(Err(fault.to_io())),
             Self::Vote { done, .. } => drop(done.send(Err(fault.to_io()))),
+            Self::Grow { done, .. } => drop(done.send(Err(fault.to_io()))),
             Self::Committed(_) | Self::Member | Self::TruncateAfter(_) | Self::Purge(_) => {}
         }
     }
@@ -85,9 +92,9 @@ impl Queue {
 
     /// Moves all operations to `into`. Blocks for an urgent one unless the writer has work left.
     /// Returns whether the queue is closed.
-    pub(super) fn take(&self, into: &mut VecDeque<Queued>) -> bool {
+    pub(super) fn take(&self, into: &mut VecDeque<Queued>, has_work: bool) -> bool {
         let mut state = self.state.lock();
-        while state.urgent == 0 && !state.closed && into.is_empty() {
+        while state.urgent == 0 && !state.closed && !has_work {
             self.ready.wait(&mut state);
         }
         state.urgent = 0;

@@ -11,19 +11,23 @@ use crate::storage::fatal::{Sentinel, StorageFault};
 use crate::storage::wal::{Frame, Wal};
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
 
 pub(super) struct Writer {
+    wal: Wal,
     queue: Arc<Queue>,
     view: Arc<View>,
     setup: LogSetup,
     /// Taken from the queue and not yet written.
     backlog: VecDeque<Queued>,
+    /// Those who wait for a growth that has begun.
+    growing: Vec<mpsc::Sender<io::Result<()>>>,
 }
 
 impl Writer {
-    pub(super) fn new(queue: Arc<Queue>, view: Arc<View>, setup: LogSetup) -> Self {
-        Self { queue, view, setup, backlog: VecDeque::new() }
+    pub(super) fn new(wal: Wal, queue: Arc<Queue>, view: Arc<View>, setup: LogSetup) -> Self {
+        Self { wal, queue, view, setup, backlog: VecDeque::new(), growing: Vec::new() }
     }
 
     pub(super) fn run(mut self) {
@@ -34,7 +38,12 @@ impl Writer {
     }
 
     fn write_until_closed(&mut self) -> Result<(), StorageFault> {
-        while !self.queue.take(&mut self.backlog) || !self.backlog.is_empty() {
+        loop {
+            let has_work = self.has_work();
+            let is_closed = self.queue.take(&mut self.backlog, has_work);
+            if is_closed && !self.has_work() {
+                break;
+            }
             let mut batch = WriteBatch::default();
             // Raised before openraft sees the error, so that the node stops with this cause.
             let result = self.commit(&mut batch).map_err(|cause| self.raise(cause));
@@ -43,14 +52,24 @@ impl Writer {
             inline::scope(|| batch.acknowledge(result.as_ref().copied()));
             result?;
             if purged {
-                self.view.checkpoint().map_err(|cause| self.raise(cause))?;
+                self.free_purged().map_err(|cause| self.raise(cause))?;
             }
         }
-        let closed = self.view.write(Wal::close).and_then(|()| match &self.setup.watermark {
+        let closed = self.wal.close().and_then(|()| match &self.setup.watermark {
             Some(watermark) => watermark.save(|marks| marks.closed = true),
             None => Ok(()),
         });
         closed.map_err(|cause| self.raise(cause))
+    }
+
+    /// On an idle log, commits without a frame finish a rewrite of the header.
+    fn has_work(&self) -> bool {
+        !self.backlog.is_empty() || self.wal.is_rewriting()
+    }
+
+    fn free_purged(&mut self) -> io::Result<()> {
+        let (start, note) = self.view.contents.lock().checkpoint(self.wal.end());
+        self.wal.begin_checkpoint(start, note)
     }
 
     fn commit(&mut self, batch: &mut WriteBatch) -> io::Result<()> {
@@ -64,7 +83,7 @@ impl Writer {
             {
                 watermark.count(entries);
             }
-            encode(queued.op, batch, frame.buffer());
+            self.add(queued.op, batch, frame.buffer());
         }
         // openraft may commit an entry that a quorum synced before this node did. Storing that id
         // would keep the node from starting after a crash (L3).
@@ -74,10 +93,13 @@ impl Writer {
             Record::Committed(id).write(frame.buffer());
         }
         *self.view.writing_since.lock() = Some(started);
-        let (at, write) = self.view.write(|wal| {
-            let written = (wal.append(&mut frame)?, crate::runtime::since(started));
-            wal.sync().map(|()| written)
-        })?;
+        let at = self.wal.end();
+        if !frame.body().is_empty() {
+            self.wal.append(&mut frame)?;
+        }
+        let write = crate::runtime::since(started);
+        self.wal.sync()?;
+        self.publish_space();
         // Before the tail may drop the entries (L4).
         let mut contents = self.view.contents.lock();
         contents.apply(at, frame.body())?;
@@ -92,6 +114,43 @@ impl Writer {
         Ok(())
     }
 
+    fn add(&mut self, op: Op, batch: &mut WriteBatch, out: &mut Vec<u8>) {
+        match op {
+            Op::Append { entries, done } => {
+                batch.waiting.push(Waiting::Append(done));
+                for entry in &entries {
+                    batch.add_entry(entry.log_id, record::write_entry(entry, out));
+                }
+            }
+            Op::Vote { vote, done } => {
+                batch.waiting.push(Waiting::Vote(done));
+                Record::Vote(vote).write(out);
+            }
+            Op::Committed(id) => batch.committed = Some(id),
+            Op::Member => Record::Member.write(out),
+            Op::TruncateAfter(keep) => {
+                let next = keep.map_or(0, |id| id.index + 1);
+                batch.truncate(next);
+                Record::Truncate(next).write(out);
+            }
+            Op::Purge(upto) => {
+                batch.purged = true;
+                Record::Purge(upto).write(out);
+            }
+            Op::Grow { bytes, done } => match self.wal.begin_growth(bytes) {
+                Ok(()) => self.growing.push(done),
+                Err(cause) => drop(done.send(Err(cause))),
+            },
+        }
+    }
+
+    fn publish_space(&mut self) {
+        self.view.spare_bytes.store(self.wal.spare_bytes(), Ordering::Relaxed);
+        if !self.wal.is_rewriting() {
+            self.growing.drain(..).for_each(|done| drop(done.send(Ok(()))));
+        }
+    }
+
     fn raise(&self, cause: io::Error) -> StorageFault {
         self.setup.fatal.raise(FILE, "write and sync", cause)
     }
@@ -100,32 +159,6 @@ impl Writer {
         let rest = self.queue.fail(fault);
         for queued in self.backlog.drain(..).chain(rest) {
             queued.op.fail(fault);
-        }
-    }
-}
-
-fn encode(op: Op, batch: &mut WriteBatch, out: &mut Vec<u8>) {
-    match op {
-        Op::Append { entries, done } => {
-            batch.waiting.push(Waiting::Append(done));
-            for entry in &entries {
-                batch.add_entry(entry.log_id, record::write_entry(entry, out));
-            }
-        }
-        Op::Vote { vote, done } => {
-            batch.waiting.push(Waiting::Vote(done));
-            Record::Vote(vote).write(out);
-        }
-        Op::Committed(id) => batch.committed = Some(id),
-        Op::Member => Record::Member.write(out),
-        Op::TruncateAfter(keep) => {
-            let next = keep.map_or(0, |id| id.index + 1);
-            batch.truncate(next);
-            Record::Truncate(next).write(out);
-        }
-        Op::Purge(upto) => {
-            batch.purged = true;
-            Record::Purge(upto).write(out);
         }
     }
 }

@@ -36,17 +36,14 @@ impl Header {
         found.ok_or_else(|| io::Error::other("both copies of the WAL header are damaged"))
     }
 
-    /// Writes `whole_copy` last (W3).
-    pub(super) fn write(&self, medium: &dyn Medium, whole_copy: u64) -> io::Result<()> {
+    /// Writes one of the two copies, without a sync.
+    pub(super) fn write(&self, medium: &dyn Medium, copy: u64) -> io::Result<()> {
         let mut frame = Frame::new();
         postcard::to_io(self, frame.buffer()).map_err(io::Error::other)?;
         let bytes = frame.seal(0, MAGIC)?;
         if bytes.len() as u64 > COPY_BYTES {
             return Err(io::Error::other("the WAL header exceeds its size limit"));
         }
-        [1 - whole_copy, whole_copy].into_iter().try_for_each(|copy| {
-            medium.store(copy * COPY_BYTES, bytes)?;
-            medium.sync()
-        })
+        medium.store(copy * COPY_BYTES, bytes)
     }
 }

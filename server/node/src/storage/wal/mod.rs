@@ -15,8 +15,10 @@
 //!
 //! Frames share sectors. So the disk must not, in a power cut, harm bytes that a write left equal.
 //!
-//! The header is rewritten only at start and stop, and when the ring grows or a purge frees a part. New
-//! space is zeroed ahead of the frames, so that a sync writes no metadata. The ring's spare space is
+//! The header is rewritten only at start and stop, and when the ring grows or a purge frees a part.
+//! That takes up to three syncs, and those of the next commits serve for it, so that no commit waits.
+//!
+//! New space is zeroed ahead of the frames, so that a sync writes no metadata. The ring's spare space is
 //! the reserve for a full disk. The crate `chunked-wal` appends to growing files, so it could not hold
 //! such a reserve.
 
@@ -35,6 +37,7 @@ pub(crate) use ring::Stream;
 
 use frame::ALIGN;
 use header::Header;
+use ring::Ring;
 use std::io;
 use std::sync::Arc;
 
@@ -48,6 +51,8 @@ pub(crate) struct Wal {
     header: Header,
     /// The copy of the header that was whole at the start.
     whole_copy: u64,
+    /// The header that is on its way to the disk. Frames follow the old one until it is there (W2).
+    rewrite: Option<Rewrite>,
     /// Why nothing more is written.
     stopped: Option<String>,
     /// A frame that ends after this position zeroes more space.
@@ -55,6 +60,22 @@ pub(crate) struct Wal {
     /// The highest offset zeroed since the start. New space is used in the order of its offsets, so
     /// all below has been written.
     zeroed_offset: u64,
+}
+
+struct Rewrite {
+    ring: Ring,
+    note: Vec<u8>,
+    unsynced: Unsynced,
+}
+
+/// What the next sync makes durable.
+#[derive(Clone, Copy)]
+enum Unsynced {
+    /// The new space. No header may name space that a crash could take back.
+    Space,
+    OtherCopy,
+    /// It is written last (W3).
+    WholeCopy,
 }
 
 impl Wal {
@@ -68,7 +89,15 @@ impl Wal {
 
     fn new(medium: Arc<dyn Medium>, header: Header, whole_copy: u64) -> Self {
         let stream = Arc::new(Stream::new(medium, header.ring.clone()));
-        Self { stream, header, whole_copy, stopped: None, zeroed: 0, zeroed_offset: 0 }
+        Self {
+            stream,
+            header,
+            whole_copy,
+            rewrite: None,
+            stopped: None,
+            zeroed: 0,
+            zeroed_offset: 0,
+        }
     }
 
     /// The position of the next frame.
@@ -85,6 +114,9 @@ impl Wal {
     pub(crate) fn append(&mut self, frame: &mut Frame) -> io::Result<u64> {
         let (at, salt) = (self.end(), self.header.salt);
         let size = frame.seal(at, salt)?.len() as u64;
+        if size > self.spare_bytes() {
+            self.finish_rewrite()?;
+        }
         if size > self.spare_bytes() {
             self.grow(size + ALIGN as u64)?;
         }
@@ -117,40 +149,84 @@ impl Wal {
         Ok(())
     }
 
+    /// Makes the last frame durable, and takes a rewrite of the header one step further.
     pub(crate) fn sync(&mut self) -> io::Result<()> {
-        self.guarded(|wal| wal.stream.medium.sync())
+        self.guarded(|wal| wal.stream.medium.sync())?;
+        let Some(Rewrite { ring, note, unsynced }) = self.rewrite.take() else { return Ok(()) };
+        match unsynced {
+            Unsynced::Space => self.write_copy(ring, note, Unsynced::OtherCopy),
+            Unsynced::OtherCopy => self.write_copy(ring, note, Unsynced::WholeCopy),
+            Unsynced::WholeCopy => {
+                self.stream.set_ring(ring.clone());
+                self.header.ring = ring;
+                self.header.note = note;
+                Ok(())
+            }
+        }
     }
 
-    /// Adds at least `bytes` of spare space. A lack of disk space leaves the log usable.
+    /// Whether a growth or a checkpoint needs further syncs.
+    pub(crate) fn is_rewriting(&self) -> bool {
+        self.rewrite.is_some()
+    }
+
+    /// Syncs until a growth or a checkpoint has taken effect.
+    pub(crate) fn finish_rewrite(&mut self) -> io::Result<()> {
+        while self.is_rewriting() {
+            self.sync()?;
+        }
+        Ok(())
+    }
+
+    /// Adds at least `bytes` of spare space at once.
     pub(crate) fn grow(&mut self, bytes: u64) -> io::Result<()> {
+        self.begin_growth(bytes)?;
+        self.finish_rewrite()
+    }
+
+    /// Adds at least `bytes` of spare space within three syncs. A lack of disk space leaves the log
+    /// usable.
+    pub(crate) fn begin_growth(&mut self, bytes: u64) -> io::Result<()> {
+        self.finish_rewrite()?;
         let mut ring = self.header.ring.clone();
         ring.grow(bytes);
         // Only the new part: a file system may want free space for all that is named.
         let added = self.header.ring.file_bytes()..ring.file_bytes();
         self.guarded(|wal| Ok(wal.stream.medium.allocate(added)))??;
-        // No header may name space that a crash could take back.
-        self.sync()?;
-        self.header.ring = ring;
-        self.write_header()
+        let note = self.header.note.clone();
+        self.rewrite = Some(Rewrite { ring, note, unsynced: Unsynced::Space });
+        Ok(())
     }
 
-    /// Frees all before the frame at `start`. `note` must replace what those frames said.
-    pub(crate) fn checkpoint(&mut self, start: u64, note: Vec<u8>) -> io::Result<()> {
-        self.header.ring.free_before(start);
-        self.header.note = note;
-        self.write_header()
+    /// Frees all before the frame at `start` within two syncs. `note` must replace what those
+    /// frames said.
+    pub(crate) fn begin_checkpoint(&mut self, start: u64, note: Vec<u8>) -> io::Result<()> {
+        self.finish_rewrite()?;
+        let mut ring = self.header.ring.clone();
+        ring.free_before(start);
+        self.write_copy(ring, note, Unsynced::OtherCopy)
     }
 
     /// Records the end, so that damage to the last frame cannot pass as a torn write.
     pub(crate) fn close(&mut self) -> io::Result<()> {
-        let written = self.write_header();
+        let written = self.record_end();
         self.stopped = Some("the Raft log is closed".to_owned());
         written
     }
 
-    fn write_header(&mut self) -> io::Result<()> {
-        self.guarded(|wal| wal.header.write(&*wal.stream.medium, wal.whole_copy))?;
-        self.stream.set_ring(self.header.ring.clone());
+    fn record_end(&mut self) -> io::Result<()> {
+        self.finish_rewrite()?;
+        self.write_copy(self.header.ring.clone(), self.header.note.clone(), Unsynced::OtherCopy)?;
+        self.finish_rewrite()
+    }
+
+    /// All frames must be synced, because the copy says so.
+    fn write_copy(&mut self, ring: Ring, note: Vec<u8>, unsynced: Unsynced) -> io::Result<()> {
+        let is_last = matches!(unsynced, Unsynced::WholeCopy);
+        let copy = if is_last { self.whole_copy } else { 1 - self.whole_copy };
+        let header = Header { salt: self.header.salt, end: self.end(), ring, note };
+        self.guarded(|wal| header.write(&*wal.stream.medium, copy))?;
+        self.rewrite = Some(Rewrite { ring: header.ring, note: header.note, unsynced });
         Ok(())
     }
 

@@ -147,7 +147,7 @@ impl Recovered {
         let room = (wal.header.ring.limit() - wal.end()).min(HEAD_BYTES as u64) as usize;
         wal.stream.write(wal.end(), &head[..room])?;
         wal.sync()?;
-        wal.write_header()?;
+        wal.record_end()?;
         Ok(wal)
     }
 }

@@ -65,17 +65,21 @@ impl Run {
     }
 
     fn keep(&mut self, frames: usize) -> io::Result<()> {
+        self.begin_to_keep(frames).and_then(|()| self.wal.finish_rewrite())
+    }
+
+    fn begin_to_keep(&mut self, frames: usize) -> io::Result<()> {
         self.model.frames.drain(..self.model.frames.len().saturating_sub(frames));
         // Large enough to tear a header.
         self.model.note = vec![self.dice.below(256) as u8; 700];
         let start = self.model.frames.first().map_or(self.wal.end(), |frame| frame.0);
-        self.wal.checkpoint(start, self.model.note.clone())
+        self.wal.begin_checkpoint(start, self.model.note.clone())
     }
 
     fn step(&mut self) -> io::Result<()> {
         let size = self.dice.below(30_000);
         match self.dice.below(40) {
-            0 => self.wal.grow(0),
+            0 => self.wal.begin_growth(0),
             1..9 => self.keep(size as usize % 4),
             9..20 => self.commit(size % 40),
             _ => self.commit(size),
@@ -274,6 +278,45 @@ fn a_commit_is_its_frame_its_tag_and_one_sync() {
     let (steps, size) = (run.drive.steps(), run.drive.size().ok());
     run.commit(5_000).expect("synced");
     assert_eq!((run.drive.steps(), run.drive.size().ok()), (steps + 3, size));
+}
+
+#[test]
+fn the_syncs_of_three_commits_make_a_growth_and_those_of_two_a_checkpoint() {
+    let begin_growth: fn(&mut Run) -> io::Result<()> = |run| run.wal.begin_growth(0);
+    for (begin, commits) in [(begin_growth, 3), (|run| run.begin_to_keep(1), 2)] {
+        let mut run = Run::with_frames(&[30_000, 900]);
+        *run.drive.good_syncs.lock() = Some(commits);
+        let (first_step, mut old) = (run.drive.steps(), run.model.clone());
+        let spare_bytes = run.wal.spare_bytes();
+        begin(&mut run).expect("it needs no sync");
+        for acknowledged in 1..=commits {
+            assert!(run.wal.spare_bytes() <= spare_bytes, "one header may still be the old one");
+            run.commit(900).expect("it needs one sync");
+            old.frames.extend(run.model.frames.last());
+            run.drive.mark(acknowledged);
+        }
+        assert!(run.wal.spare_bytes() > spare_bytes);
+
+        // After any crash, either header finds every acknowledged frame.
+        let mut dice = Dice::new(1);
+        run.drive.replay(|step, moment| {
+            let unacknowledged = commits - moment.mark;
+            let is_allowed = |found: &Model| {
+                [&old, &run.model].iter().any(|model| {
+                    let at_least = model.frames.len() - unacknowledged;
+                    let is_prefix = model.frames.starts_with(&found.frames);
+                    model.note == found.note && is_prefix && found.frames.len() >= at_least
+                })
+            };
+            if step < first_step {
+                return;
+            }
+            for percent in (0..=100).step_by(5) {
+                let model = found(&moment.cut_keeping(percent, &mut dice));
+                assert!(model.as_ref().is_some_and(is_allowed), "step {step}: {model:?}");
+            }
+        });
+    }
 }
 
 #[test]

@@ -29,10 +29,8 @@ pub(super) async fn run(report: &mut Report<'_>) -> anyhow::Result<()> {
 }
 
 async fn once(setup: Setup<'_>, speed: Speed, rate: f64) -> anyhow::Result<Figures> {
-    // A new log soon grows, which takes three syncs with or without a flood.
-    let site = setup.start(Speed::HEALTHY).await?;
-    Clients::new(site.addr).run(Plan::steady("warm", 500.0, 3.0)).await;
-    site.set(speed)?;
+    // The log is new, so its file first grows during the flood.
+    let site = setup.start(speed).await?;
     let plan = |domain, rate| Plan { deadline: DEADLINE, ..Plan::steady(domain, rate, LATER.end) };
     let mut flood = plan("flood", FLOOD * speed.capacity());
     flood.times.retain(|at| *at >= FIRST_SECOND.start);
