@@ -1,7 +1,11 @@
 //! Hands batches to Raft, on the thread that queued a command or finished the previous batch.
 //!
-//! No task stands between a request and Raft. On an idle node this saves one thread wake-up per
+//! No other thread stands between a request and Raft. On an idle node this saves one wake-up per
 //! request, a large part of the cost beside the sync.
+//!
+//! A thread that has queued a request first *gathers*: it serves what else has arrived in its sockets,
+//! and then hands all of it over. Redis does the same with one sync for each turn of its loop. Otherwise a
+//! fast disk would get many small batches, whose fixed costs would use up the processor.
 //!
 //! The next batch gathers in the gate while one is synced, so the disk sets the pace without a timer.
 //! Between distant nodes the gate lets several batches travel at once.
@@ -30,6 +34,7 @@ use prometheus::IntCounter;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -58,6 +63,8 @@ pub(crate) struct Batcher {
     /// Held while a batch is cut and handed over, so that batches enter Raft in the order in
     /// which they were cut.
     flight: Mutex<Flight>,
+    /// The threads that gather.
+    gathering: Mutex<Vec<ThreadId>>,
     alarm_set: Notify,
     /// Raft is done with a batch.
     settled: Notify,
@@ -93,6 +100,19 @@ impl Drop for Held {
     fn drop(&mut self) {
         self.0.flight.lock().held = false;
         self.0.kick();
+    }
+}
+
+/// One turn of a thread's event loop. Dropping it kicks, also if that loop has stopped.
+struct Gathering {
+    batcher: Arc<Batcher>,
+    thread: ThreadId,
+}
+
+impl Drop for Gathering {
+    fn drop(&mut self) {
+        self.batcher.gathering.lock().retain(|thread| *thread != self.thread);
+        self.batcher.kick();
     }
 }
 
@@ -155,13 +175,14 @@ impl Batcher {
             command_version: AtomicU16::new(0),
             leading: replica.leading.clone(),
             flight: Mutex::default(),
+            gathering: Mutex::default(),
             alarm_set: Notify::new(),
             settled: Notify::new(),
             spawner: runtime::Spawner::here(),
         })
     }
 
-    /// Queues a client's command. Nothing moves before [`Batcher::kick`], so related commands can
+    /// Queues a client's command. Nothing moves before [`Batcher::gather`], so related commands can
     /// share an entry. The caller must not hold the table lock.
     pub(crate) fn push(&self, class: Class, proposal: Proposal) -> Result<(), Failure> {
         let (now, proposal) = (proposal.queued, self.prepare(proposal)?);
@@ -219,7 +240,7 @@ impl Batcher {
     ) -> Result<Committed, Failure> {
         let (reply, resolution) = oneshot::channel();
         self.push(class, Proposal::new(command, ReplyTo::Once(reply)))?;
-        self.kick();
+        self.gather();
         await_commit(resolution, deadline).await
     }
 
@@ -303,6 +324,22 @@ impl Batcher {
     pub(crate) fn kick(self: &Arc<Self>) {
         debug_assert!(runtime::held::is_none(), "a kick under the lock of table or hub");
         runtime::inline::scope(|| self.hand_over_ready());
+    }
+
+    /// Kicks as soon as this thread has served the requests that have already arrived.
+    pub(crate) fn gather(self: &Arc<Self>) {
+        let thread = thread::current().id();
+        let mut gathering = self.gathering.lock();
+        if gathering.contains(&thread) {
+            return;
+        }
+        gathering.push(thread);
+        drop(gathering);
+        let turn = Gathering { batcher: self.clone(), thread };
+        runtime::spawn(async move {
+            runtime::next_turn().await;
+            drop(turn);
+        });
     }
 
     /// Pauses hand-overs until the guard is dropped; `None` if they are already paused.
@@ -436,7 +473,11 @@ impl Batcher {
         }
         self.make_room(seq, applied, now);
         self.settled.notify_one();
-        self.kick();
+        // A thread that gathers is about to kick, with more commands.
+        let is_gathering = !self.gathering.lock().is_empty();
+        if !is_gathering {
+            self.kick();
+        }
     }
 
     fn make_room(&self, seq: u64, applied: bool, now: Instant) {

@@ -50,7 +50,7 @@ impl Node {
                 QuotaCheck::Crowded(refusal) => return Err(self.explain(refusal)),
                 QuotaCheck::Wait(settled) => settled,
             };
-            self.batcher().kick();
+            self.batcher().gather();
             if runtime::timeout_at(call.give_up_at(), settled.changed()).await.is_none() {
                 return Err(Failure::DeadlinePassed);
             }

@@ -201,7 +201,7 @@ impl Node {
         call: Call,
         mut pending: PendingAcquire<'_>,
     ) -> Result<Granted, Failure> {
-        self.batcher().kick();
+        self.batcher().gather();
         let resolution = pending.resolve_by(call.give_up_at()).await?;
         pending.mark_answered();
         self.finish_acquire(call, resolution)
@@ -214,7 +214,7 @@ impl Node {
         terms: WaitTerms,
         reviewer: &mut impl WaitReviewer,
     ) -> Result<Granted, Failure> {
-        self.batcher().kick();
+        self.batcher().gather();
         let resolution = match self.sleep_in_queue(&mut pending, terms, reviewer).await? {
             Woken::Resolved(resolution) => resolution,
             Woken::Ended(end) => {

@@ -241,7 +241,7 @@ impl Node {
         results: &mut Vec<Result<Operated, Failure>>,
         undelivered: &mut Vec<PendingAcquire<'a>>,
     ) {
-        self.batcher().kick();
+        self.batcher().gather();
         for operation in pending.drain(..) {
             results.push(self.settle(call, operation, undelivered).await);
         }

@@ -31,7 +31,7 @@ impl Node {
         let asked = Request { deadline: call.deadline, ..Request::of(Request::NO_DOMAIN) };
         let proposal = Proposal::new(Command::OpenLease(request), ReplyTo::Once(reply));
         let mut admission = self.batcher().offer(&asked, proposal)?;
-        self.batcher().kick();
+        self.batcher().gather();
         let entry = await_commit(resolution, call.deadline).await;
         let entry =
             entry.map_err(|it| if admission.withdraw() { Failure::DeadlinePassed } else { it })?;
