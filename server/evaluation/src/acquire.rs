@@ -32,11 +32,12 @@ struct Candidate<'a> {
 }
 
 impl Evaluator {
-    /// Acquires a lock on the terms of its policies.
+    /// Acquires a lock on the terms of its policies. The command is boxed, or each of the futures
+    /// that it passes through would hold a copy.
     pub async fn acquire(
         &self,
         call: Call,
-        acquire: Acquire,
+        acquire: Box<Acquire>,
         wait: Wait,
     ) -> Result<Granted, ApiError> {
         let catalog_version = self.node.catalog_version();
@@ -59,7 +60,7 @@ impl Evaluator {
     pub(crate) async fn evaluate_and_acquire(
         &self,
         call: Call,
-        asked: Acquire,
+        asked: Box<Acquire>,
         wait: Wait,
     ) -> Result<Granted, ApiError> {
         for _ in 0..ATTEMPTS_MAX {
@@ -72,17 +73,19 @@ impl Evaluator {
 
     async fn attempt(&self, call: Call, asked: &Acquire, wait: Wait) -> Result<Attempt, ApiError> {
         let catalog_version = self.node.catalog_version();
+        self.policies.sync().await?;
         let ticket = self.repeated_ticket(asked);
-        let mut operation = [Operation::Acquire(asked.clone())];
-        let (mut verdicts, quota_mutexes) = self.evaluate(call, &mut operation, wait.ms).await?;
-        let ([Operation::Acquire(acquire)], Some(verdict)) = (operation, verdicts.pop()) else {
-            return Err(send_again().into());
+        let mut acquire = Box::new(asked.clone());
+        let (verdict, quota_mutexes) = match self.cap_unless_new(asked) {
+            None => self.evaluate_new(call, &mut acquire, wait.ms).await?,
+            // Rare paths are boxed: their size would be copied with every request.
+            Some(_) => Box::pin(self.evaluate_repeat(call, &mut acquire, wait.ms)).await?,
         };
         let terms = match verdict {
             Ok(terms) => terms,
             Err(problem) => {
                 drop(quota_mutexes);
-                return self.refuse(asked, ticket.as_deref(), problem).await;
+                return Box::pin(self.refuse(asked, ticket.as_deref(), problem)).await;
             }
         };
 
@@ -95,6 +98,38 @@ impl Evaluator {
             self.record_latency(call, proposed, granted);
         }
         Ok(attempt)
+    }
+
+    /// What [`Self::evaluate`] does for one new acquire, which is the common case.
+    async fn evaluate_new(
+        &self,
+        call: Call,
+        acquire: &mut Acquire,
+        wait_ms: u64,
+    ) -> Result<(Verdict<Terms>, Vec<QuotaMutexGuard>), ApiError> {
+        let chain = self.policies.engine.chain(acquire.resource.as_str(), PolicyOperation::Acquire);
+        let Some(chain) = chain else { return Ok((Ok(Terms::default()), Vec::new())) };
+        wait_until_compiled(call, &chain).await;
+        let counted = input::enforced_counts(&chain, acquire);
+        let quota_mutexes = self.lock_counts(counted).await?;
+        let question = self.of_acquire((call, &chain), acquire, wait_ms, |_| 0);
+        Ok((self.terms(call, chain, question, acquire).await, quota_mutexes))
+    }
+
+    /// Evaluates it like a batch of one. By then it may have become new.
+    async fn evaluate_repeat(
+        &self,
+        call: Call,
+        acquire: &mut Acquire,
+        wait_ms: u64,
+    ) -> Result<(Verdict<Terms>, Vec<QuotaMutexGuard>), ApiError> {
+        let mut operation = [Operation::Acquire(acquire.clone())];
+        let (mut verdicts, quota_mutexes) = self.evaluate(call, &mut operation, wait_ms).await?;
+        let ([Operation::Acquire(evaluated)], Some(verdict)) = (operation, verdicts.pop()) else {
+            return Err(send_again().into());
+        };
+        *acquire = evaluated;
+        Ok((verdict, quota_mutexes))
     }
 
     /// `ticket` is that of the waiter which the acquire repeats.
@@ -173,7 +208,15 @@ impl Evaluator {
         let is_batch = operations.len() > 1;
         let mut verdicts = self.evaluate_renewals(call, operations).await?;
         let candidates = self.select_candidates(call, operations, &mut verdicts).await;
-        let quota_mutexes = self.lock_counts(&candidates).await?;
+        let mut counted = Vec::new();
+        for Candidate { acquire, chain, .. } in &candidates {
+            if let Some(chain) = chain
+                && !is_repeat(acquire)
+            {
+                counted.extend(input::enforced_counts(chain, acquire));
+            }
+        }
+        let quota_mutexes = self.lock_counts(counted).await?;
         self.evaluate_candidates(call, candidates, wait_ms, is_batch).await;
         Ok((verdicts, quota_mutexes))
     }
@@ -247,21 +290,9 @@ impl Evaluator {
 
     /// Locks each count of a client or group that an enforced policy reads. Otherwise two
     /// concurrent acquires would see the same count, and together exceed a quota.
-    async fn lock_counts(
-        &self,
-        candidates: &[Candidate<'_>],
-    ) -> Result<Vec<QuotaMutexGuard>, Failure> {
-        let mut counted = Vec::new();
-        for candidate in candidates {
-            let Some(chain) = &candidate.chain else { continue };
-            if is_repeat(candidate.acquire) {
-                continue;
-            }
-            for (who, is_enforced) in input::counted(chain, candidate.acquire) {
-                if is_enforced {
-                    counted.push(who);
-                }
-            }
+    async fn lock_counts(&self, counted: Vec<QuotaKey>) -> Result<Vec<QuotaMutexGuard>, Failure> {
+        if counted.is_empty() {
+            return Ok(Vec::new());
         }
         let quota_mutexes =
             tokio::time::timeout(QUOTA_WAIT, self.quota_mutexes.take(&counted)).await;
@@ -295,7 +326,7 @@ impl Evaluator {
             }
             let mut counts_for: Vec<QuotaKey> = Vec::new();
             if is_batch {
-                counts_for.extend(input::counted(&chain, acquire).map(|(who, _)| who));
+                counts_for.extend(input::counted(&chain, acquire));
             }
             let earlier = |who| allowed.get(&who).copied().unwrap_or(0);
             let question = self.of_acquire((call, &chain), acquire, wait_ms, earlier);

@@ -8,9 +8,9 @@ use leasehold_core::outcome::Grant;
 use leasehold_core::{Owner, ResourceName};
 use leasehold_node::{Call, Failure, group_of};
 use leasehold_policy_host::{Chain, Question};
+use leasehold_util::group::Grouping;
 use leasehold_wire::api::{
-    PolicyFacts, PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyRequest,
-    PreviousGrant,
+    PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyRequest, PreviousGrant,
 };
 use std::time::Instant;
 
@@ -32,23 +32,20 @@ impl Evaluator {
         earlier: impl Fn(QuotaKey) -> u32,
     ) -> Question {
         let Acquire { resource, owner, mode, metadata, .. } = acquire;
-        let mut input = self.gather(call, resource, owner, *mode, metadata.as_ref());
+        let mut question = self.gather((call, chain), resource, owner, *mode, metadata.as_ref());
+        let Question { input, facts, .. } = &mut question;
         input.request.ttl_ms = self.ttl_ms(acquire).unwrap_or(0);
         input.request.wait_ms = wait_ms;
         input.request.priority = acquire.priority;
         input.load.client_held += earlier(QuotaKey::Client(owner.clone()));
-        let on_lease = matches!(acquire.basis, Basis::Explicit { .. });
-        let mut facts = PolicyFacts::default();
         facts.holding =
             acquire.holding.iter().map(|held| held.resource.as_str().to_owned()).collect();
         facts.permits = acquire.permits;
-        Question {
-            facts,
-            address: acquire.address,
-            needs_ttl_ms: self.needs(on_lease.then_some(input.request.ttl_ms)),
-            counts: self.counts(chain, resource, owner, earlier),
-            ..input.into()
-        }
+        let on_lease = matches!(acquire.basis, Basis::Explicit { .. });
+        question.needs_ttl_ms = self.needs(on_lease.then_some(input.request.ttl_ms));
+        question.address = acquire.address;
+        question.counts = self.counts(chain, resource, owner, earlier);
+        question
     }
 
     pub(crate) fn of_renewal(
@@ -59,19 +56,16 @@ impl Evaluator {
         new_ttl_ms: Option<u64>,
     ) -> Question {
         let Grant { resource, owner, mode, metadata, .. } = grant;
-        let mut input = self.gather(call, resource, owner, *mode, metadata.as_ref());
+        let mut question = self.gather((call, chain), resource, owner, *mode, metadata.as_ref());
+        let Question { input, facts, .. } = &mut question;
         input.request.operation = PolicyOperation::Renew;
         input.request.ttl_ms = new_ttl_ms.unwrap_or(ttl_ms);
-        let mut facts = PolicyFacts::default();
         facts.held_ms = input.request.received_ms.saturating_sub(grant.granted_at_ms);
         facts.permits = grant.permit.map(|permit| permit.permits);
-        Question {
-            facts,
-            address: grant.address,
-            needs_ttl_ms: self.needs(new_ttl_ms),
-            counts: self.counts(chain, resource, owner, |_| 0),
-            ..input.into()
-        }
+        question.needs_ttl_ms = self.needs(new_ttl_ms);
+        question.address = grant.address;
+        question.counts = self.counts(chain, resource, owner, |_| 0);
+        question
     }
 
     /// Adds the previous grant from the history.
@@ -106,47 +100,58 @@ impl Evaluator {
         counts.collect()
     }
 
+    /// What acquires and renewals have in common, with the parts of the load that are wanted.
     fn gather(
         &self,
-        call: Call,
+        (call, chain): (Call, &Chain),
         resource: &ResourceName,
         owner: &Owner,
         mode: Mode,
         metadata: Option<&Metadata>,
-    ) -> PolicyInput {
-        let now = Instant::now();
-        let age_ms = u64::try_from((now - call.received).as_millis()).unwrap_or(u64::MAX);
+    ) -> Question {
+        let now_ms = self.node.wall_clock_ms();
+        let age_ms = u64::try_from(call.received.elapsed().as_millis()).unwrap_or(u64::MAX);
         let anonymous = owner.principal.is_anonymous();
-        let load = self.node.load(resource, owner);
+        let request = PolicyRequest {
+            resource: resource.as_str().to_owned(),
+            domain: resource.domain().to_owned(),
+            client_id: owner.client.as_str().to_owned(),
+            principal: if anonymous { "" } else { owner.principal.as_str() }.to_owned(),
+            mode: to_wire::mode(mode),
+            metadata: metadata.map(to_wire::metadata).unwrap_or_default(),
+            received_ms: now_ms.saturating_sub(age_ms),
+            ..PolicyRequest::default()
+        };
+        let gathered = chain.wanted_load(now_ms);
+        let mut load = match gathered.pressure {
+            true => self.pressure(resource, now_ms),
+            false => PolicyLoad::default(),
+        };
+        if gathered.counts {
+            (load.client_held, load.client_queued) = self.node.client_load(owner);
+        }
+        Question { input: PolicyInput { request, load }, gathered, ..Question::default() }
+    }
+
+    /// The load without the counts of the client.
+    fn pressure(&self, resource: &ResourceName, now_ms: u64) -> PolicyLoad {
+        let load = self.node.load(resource);
         let holders = load.holders.iter().map(|holder| PolicyHolder {
             client_id: holder.grant.owner.client.as_str().to_owned(),
-            held_ms: load.now_ms.saturating_sub(holder.grant.granted_at_ms),
+            held_ms: now_ms.saturating_sub(holder.grant.granted_at_ms),
             remaining_ms: holder.expires_in_ms.unwrap_or(0),
         });
-        let [p50_us, p99_us] = self.latency.percentiles(now);
+        let [p50_us, p99_us] = self.latency.percentiles(Instant::now());
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        PolicyInput {
-            request: PolicyRequest {
-                resource: resource.as_str().to_owned(),
-                domain: resource.domain().to_owned(),
-                client_id: owner.client.as_str().to_owned(),
-                principal: if anonymous { "" } else { owner.principal.as_str() }.to_owned(),
-                mode: to_wire::mode(mode),
-                metadata: metadata.map(to_wire::metadata).unwrap_or_default(),
-                received_ms: load.now_ms.saturating_sub(age_ms),
-                ..PolicyRequest::default()
-            },
-            load: PolicyLoad {
-                queue_depth: count(load.queue_depth),
-                resource_holders: holders.collect(),
-                client_held: load.client_held,
-                client_queued: load.client_queued,
-                node_inflight: count(load.proposals),
-                node_limit: count(load.proposals_max),
-                p50_us,
-                p99_us,
-                raft_lag: load.raft_lag,
-            },
+        PolicyLoad {
+            queue_depth: count(load.queue_depth),
+            resource_holders: holders.collect(),
+            node_inflight: count(load.proposals),
+            node_limit: count(load.proposals_max),
+            p50_us,
+            p99_us,
+            raft_lag: load.raft_lag,
+            ..PolicyLoad::default()
         }
     }
 }
@@ -161,13 +166,20 @@ pub(crate) fn without_itself(question: &mut Question) {
     question.counts.iter_mut().for_each(|counts| *counts = less(*counts));
 }
 
-/// Everybody that an acquire counts for, and whether an enforced binding reads that count.
-pub(crate) fn counted<'a>(
-    chain: &'a Chain,
-    acquire: &'a Acquire,
-) -> impl Iterator<Item = (QuotaKey, bool)> {
-    let groups = chain.groupings().filter_map(|(by, enforced)| {
-        Some((QuotaKey::Group(group_of(&*by, &acquire.resource, &acquire.owner)?), enforced))
-    });
-    groups.chain([(QuotaKey::Client(acquire.owner.clone()), chain.enforces())])
+/// Everybody that an acquire counts for.
+pub(crate) fn counted(chain: &Chain, acquire: &Acquire) -> Vec<QuotaKey> {
+    let groups = chain.groupings().filter_map(|(by, _)| group(&*by, acquire));
+    groups.chain([QuotaKey::Client(acquire.owner.clone())]).collect()
+}
+
+/// Those among them whose count an enforced binding reads.
+pub(crate) fn enforced_counts(chain: &Chain, acquire: &Acquire) -> Vec<QuotaKey> {
+    let enforced = chain.groupings().filter(|(_, is_enforced)| *is_enforced);
+    let groups = enforced.filter_map(|(by, _)| group(&*by, acquire));
+    let client = chain.enforces_counts().then(|| QuotaKey::Client(acquire.owner.clone()));
+    groups.chain(client).collect()
+}
+
+fn group(by: &dyn Grouping, acquire: &Acquire) -> Option<QuotaKey> {
+    group_of(by, &acquire.resource, &acquire.owner).map(QuotaKey::Group)
 }

@@ -56,7 +56,6 @@ impl Evaluator {
         chain: Chain,
         mut question: Question,
     ) -> Verdict<Terms> {
-        let began = (!chain.is_empty()).then(Instant::now);
         if chain.needs_previous()
             && let Err(failure) = Box::pin(self.add_previous(&mut question)).await
             && chain.enforces_previous()
@@ -68,8 +67,13 @@ impl Evaluator {
             self.renewals_unevaluated.inc();
             return Ok(Terms::default());
         }
-        let verdict = self.policies.evaluate(call.team, chain, question).await;
-        if let Some(began) = began {
+        let has_policies = !chain.is_empty();
+        let began = Instant::now();
+        let verdict = match chain.is_large() {
+            true => Box::pin(self.policies.evaluate_large(call.team, chain, question)).await,
+            false => chain.evaluate(question, began),
+        };
+        if has_policies {
             self.statistics.evaluated(began.elapsed());
         }
         verdict

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 /// An acquire, and the terms on which one version of the catalog has allowed it.
 pub(crate) struct Allowed {
-    pub(crate) acquire: Acquire,
+    pub(crate) acquire: Box<Acquire>,
     pub(crate) wait: Wait,
     pub(crate) terms: Terms,
     pub(crate) catalog_version: u64,
@@ -110,7 +110,7 @@ fn conclude(acquired: Result<Granted, Failure>, terms: &Terms) -> Result<Attempt
 /// Reviews one waiting request.
 struct Reviewer<'a> {
     evaluator: &'a Evaluator,
-    asked: Acquire,
+    asked: Box<Acquire>,
     /// The newest version that has allowed it.
     catalog_version: u64,
     terms: &'a mut Terms,

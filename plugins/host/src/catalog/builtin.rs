@@ -28,6 +28,11 @@ static BUILTIN: LazyLock<BTreeMap<&str, (StoredVersion, &[u8])>> = LazyLock::new
     all.collect()
 });
 
+/// The name of the built-in policy whose file has this digest.
+pub(crate) fn builtin_name(sha256: &str) -> Option<&'static str> {
+    BUILTIN.iter().find(|(_, (version, _))| version.sha256 == sha256).map(|(name, _)| *name)
+}
+
 impl Catalog {
     /// The built-in policies that are not stored, by name.
     #[must_use]

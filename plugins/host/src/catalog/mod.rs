@@ -13,6 +13,7 @@ mod tests;
 mod versions;
 
 pub(crate) use bindings::prepare;
+pub(crate) use builtin::builtin_name;
 pub(crate) use stored::{StoredVersion, json};
 
 use crate::refusal::{Refusal, invalid, quoted, unavailable};

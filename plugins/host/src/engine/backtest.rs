@@ -1,6 +1,7 @@
 //! Puts the recorded requests to a version, and says what that may have missed. It blocks.
 
 use super::Policies;
+use super::load_parts::LoadParts;
 use super::question::{settle, terms};
 use super::recording::{Record, Redaction, Said, Step, hide_words};
 use super::refused::Refused;
@@ -42,8 +43,13 @@ impl Policies {
         let pattern = asked.pattern.as_ref().or(rule.map(|rule| &rule.pattern));
         let pattern = Pattern::parse(pattern.map_or("**", String::as_str)).map_err(wrong)?;
         let settings = asked.settings.or_else(|| rule.map(|rule| rule.settings.clone()));
-        let (policy, settings, needs) =
-            self.checked(name, version, &settings.unwrap_or_default())?;
+        let given = settings.unwrap_or_default();
+        let (policy, settings, needs) = self.checked(name, version, &given)?;
+        let sha256 = match snapshot.catalog.offered(name, Some(version)) {
+            Some((offered, _)) => offered.sha256,
+            None => snapshot.module(name, version)?.sha256.clone(),
+        };
+        let reads = LoadParts::read_by(&sha256, &given);
         if !snapshot.recording.is_on() {
             return Err(conflict(
                 "request recording is disabled on this node: raise --policy-recording-max".into(),
@@ -79,6 +85,7 @@ impl Policies {
                 u64::from(rule.is_some_and(|it| it.count_by != counted_by));
             found.without_previous += u64::from(!record.knows_previous);
             found.without_holding += u64::from(!record.knows_holding);
+            found.without_load += u64::from(!record.gathered.covers(reads));
             found.has_renewal |= !is_acquire;
 
             let time = if seen.insert(record.likeness()) { TIME_FOR_RARE } else { TIME_FOR_ALL };
@@ -109,6 +116,8 @@ struct Findings {
     refused: Refused,
     without_previous: u64,
     without_holding: u64,
+    /// These lack a part that the policy may read.
+    without_load: u64,
     has_renewal: bool,
 }
 
@@ -138,6 +147,14 @@ impl Findings {
                 "For {} of the requests, `holding` lacks locks that are outside your scope or were \
                  too many to record.",
                 self.without_holding
+            );
+            gaps.push(CoverageGap::new("missing_facts", message));
+        }
+        if self.without_load > 0 {
+            let message = format!(
+                "The load was not recorded for {} of the requests, because the leader was busy and \
+                 no binding read it. If the policy reads it, bind it in shadow mode first.",
+                self.without_load
             );
             gaps.push(CoverageGap::new("missing_facts", message));
         }

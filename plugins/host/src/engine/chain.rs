@@ -5,6 +5,7 @@
 //! it have set.
 
 use super::link::{Link, Ruling};
+use super::load_parts::LoadParts;
 use super::question::{Occasion, Question};
 use super::recording::{Said, Step};
 use super::snapshot::Snapshot;
@@ -71,10 +72,18 @@ impl Chain {
         self.indexes.is_empty() && self.readable().is_ok()
     }
 
-    /// Whether the answer can depend on the chain.
+    /// Whether the answer can depend on the counts of the client.
     #[must_use]
-    pub fn enforces(&self) -> bool {
-        self.links().any(Link::enforced) || self.readable().is_err()
+    pub fn enforces_counts(&self) -> bool {
+        self.links().any(|link| link.enforced() && link.reads.counts)
+    }
+
+    /// The parts of the load that the policies or the recording want of a request at this time.
+    #[must_use]
+    pub fn wanted_load(&self, now_ms: u64) -> LoadParts {
+        let read = self.links().map(|link| link.reads).fold(LoadParts::NONE, LoadParts::union);
+        let wants_all = read == LoadParts::ALL || self.snapshot.recording.takes_load(now_ms);
+        if wants_all { LoadParts::ALL } else { read }
     }
 
     /// Whether an enforced binding has changed after this version of the catalog.
@@ -145,7 +154,7 @@ impl Chain {
         self.run(question.into(), Tier::Standard, now)
     }
 
-    fn run(&self, mut question: Question, up_to: Tier, now: Instant) -> Result<Terms, Refusal> {
+    fn run(&self, mut question: Question, up_to: Tier, mut now: Instant) -> Result<Terms, Refusal> {
         self.readable()?;
         let (recording, occasion) = (&self.snapshot.recording, question.occasion);
         let records = recording.is_on() && occasion != Occasion::Waiting;
@@ -158,7 +167,8 @@ impl Chain {
             let own = if link.rule().count_by.is_service() { None } else { of_groups.next() };
             let (counts, load) = (own.unwrap_or(of_service), &mut question.input.load);
             (load.client_held, load.client_queued) = counts;
-            let ask = |question: &Question| link.ask(question, up_to, &recording.redaction, now);
+            let mut ask =
+                |question: &Question| link.ask(question, up_to, &recording.redaction, &mut now);
             let said = match &mut result {
                 _ if !enforced => ask(&question).map_or(Said::Failed, Said::Answer),
                 Ok(admitted) if occasion != Occasion::LongerTtl => {

@@ -1,5 +1,6 @@
 //! One binding in a chain: it asks its policy, and says what the answer means for the request.
 
+use super::load_parts::LoadParts;
 use super::metrics::{Cause, Metrics, Series};
 use super::module::Module;
 use super::quarantine::{Quarantine, Stop};
@@ -56,6 +57,7 @@ pub(super) struct Link {
     pub policy: Arc<str>,
     pub bound: Arc<Bound>,
     pub module: Arc<Module>,
+    pub reads: LoadParts,
     pub quarantine: Quarantine,
     pub tally: Tally,
     /// The version of the catalog with which it came to this node.
@@ -83,6 +85,7 @@ impl Link {
         };
         Self {
             name: bound.binding.name.as_str().into(),
+            reads: LoadParts::read_by(&module.sha256, &rule.settings),
             quarantine: Quarantine::default(),
             tally: Tally::new(),
             since,
@@ -105,14 +108,17 @@ impl Link {
     }
 
     /// Asks the policy and counts the result. One above the tier `up_to` counts as busy.
+    ///
+    /// `clock` moves to the end of the call, which is where the next one of the chain begins.
     pub(super) fn ask(
         &self,
         question: &Question,
         up_to: Tier,
         redaction: &Redaction,
-        now: Instant,
+        clock: &mut Instant,
     ) -> Result<PolicyOutcome, NoAnswer> {
-        let answer = self.call(question, up_to, now).inspect_err(|no| {
+        let now = *clock;
+        let answer = self.call(question, up_to, clock).inspect_err(|no| {
             self.series.failed(no.cause);
             self.tally.count(None);
             let is_passed = self.rule().on_failure == OnFailure::Open
@@ -164,7 +170,13 @@ impl Link {
         self.module.policy().is_none_or(|it| it.may_need_previous(&self.bound.settings))
     }
 
-    fn call(&self, question: &Question, up_to: Tier, now: Instant) -> Result<Evaluation, NoAnswer> {
+    fn call(
+        &self,
+        question: &Question,
+        up_to: Tier,
+        clock: &mut Instant,
+    ) -> Result<Evaluation, NoAnswer> {
+        let now = *clock;
         let Some(policy) = self.module.policy() else {
             // Also true if the code has just become ready, unlike `is_compiling`.
             let compiling = self.module.failure().is_none();
@@ -199,9 +211,9 @@ impl Link {
                 ..NoAnswer::new(cause, format!("{why}: {}", stopped.last_failure))
             }
         })?;
-        let started = Instant::now();
         let result = policy.evaluate(&question.input, &question.facts, &self.bound.settings);
-        let took = started.elapsed();
+        let took = now.elapsed();
+        *clock += took;
         self.series.seconds.observe(took.as_secs_f64());
         self.tally.observe(took);
         result

@@ -7,6 +7,7 @@ mod dry_run;
 mod failures;
 mod likeness;
 mod link;
+mod load_parts;
 mod metrics;
 mod module;
 mod quarantine;
@@ -22,6 +23,7 @@ mod tests;
 
 pub use chain::{Chain, Terms};
 pub use link::Ruling;
+pub use load_parts::LoadParts;
 pub use question::{Occasion, Question};
 pub use recording::Redaction;
 pub use status::{Lacks, add_states};

@@ -24,7 +24,7 @@ struct Failed {
 pub(super) struct Module {
     pub tier: Tier,
     pub bytes: usize,
-    sha256: String,
+    pub sha256: String,
     chunks: Vec<Arc<[u8]>>,
     policy: OnceLock<Arc<Policy>>,
     failed: Mutex<Option<Failed>>,

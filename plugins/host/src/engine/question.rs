@@ -1,5 +1,6 @@
 //! A request as the engine needs it: what a policy sees, and what decides the effect of its answer.
 
+use super::load_parts::LoadParts;
 use super::quarantine::Caller;
 use leasehold_wire::api::{
     PolicyFacts, PolicyInput, PolicyOperation, PolicyOutcome, PolicyRequest, Verdict,
@@ -31,6 +32,8 @@ pub struct Question {
     pub facts: PolicyFacts,
     /// Whether the previous grant was looked up.
     pub knows_previous: bool,
+    /// The parts of the load that were gathered. The others are zero.
+    pub gathered: LoadParts,
     /// Why it is evaluated.
     pub occasion: Occasion,
     /// How far `received_ms` was set back, for [`Occasion::LongerTtl`].

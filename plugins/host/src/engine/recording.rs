@@ -4,6 +4,7 @@
 //! likeness stays as a sample.
 
 use super::likeness::{Crowd, Likeness, hash};
+use super::load_parts::LoadParts;
 use super::question::Question;
 use crate::refusal::{listed, quoted};
 use leasehold_wire::api::{CountBy, PolicyFacts, PolicyInput, PolicyOutcome, RefusedRequest, Time};
@@ -21,6 +22,9 @@ pub(super) const REDACTED: &str = "[redacted]";
 const SAMPLES_MAX: usize = 1_000;
 /// How many names of `holding` a record keeps. All of them could take a hundred times its size.
 const HOLDING_MAX: usize = 16;
+/// So many requests of each second get their whole load, even if no binding reads it. More would
+/// cost a busy node time for records that soon leave the ring.
+const WHOLE_LOADS_PER_SECOND: u32 = 1_000;
 
 /// What is not recorded: `none`, or a list of `client`, `principal`, `metadata`, `metadata.KEY`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -148,6 +152,8 @@ pub(super) struct Record {
     pub knows_previous: bool,
     /// Whether `facts.holding` has all names.
     pub knows_holding: bool,
+    /// The parts of the load that are known.
+    pub gathered: LoadParts,
 }
 
 impl Record {
@@ -168,6 +174,14 @@ pub(super) struct Recording {
     added: AtomicUsize,
     slots: OnceLock<Vec<Mutex<Option<Record>>>>,
     samples: Mutex<HashMap<Likeness, Record>>,
+    whole_loads: Mutex<WholeLoads>,
+}
+
+/// How many requests have got their whole load in one second of the wall clock.
+#[derive(Debug, Default)]
+struct WholeLoads {
+    second: u64,
+    count: u32,
 }
 
 impl Recording {
@@ -179,12 +193,27 @@ impl Recording {
         self.capacity > 0
     }
 
+    /// Whether the whole load of one more request is worth gathering.
+    pub(super) fn takes_load(&self, now_ms: u64) -> bool {
+        if !self.is_on() {
+            return false;
+        }
+        let second = now_ms / 1_000;
+        let mut taken = self.whole_loads.lock();
+        if taken.second != second {
+            *taken = WholeLoads { second, count: 0 };
+        }
+        taken.count = taken.count.saturating_add(1);
+        taken.count <= WHOLE_LOADS_PER_SECOND
+    }
+
     pub(super) fn add(&self, question: Question, mut steps: Vec<Step>) {
         if !self.is_on() {
             return;
         }
         let at = Time(question.input.request.received_ms + question.backdated_ms);
-        let Question { mut input, mut facts, needs_ttl_ms, knows_previous, .. } = question;
+        let Question { mut input, mut facts, needs_ttl_ms, knows_previous, gathered, .. } =
+            question;
         let knows_holding = facts.holding.len() <= HOLDING_MAX;
         if !knows_holding {
             facts.holding = facts.holding[..HOLDING_MAX].to_vec();
@@ -204,6 +233,7 @@ impl Recording {
             facts,
             knows_previous,
             knows_holding,
+            gathered,
         };
         let number = self.added.fetch_add(1, Ordering::Relaxed);
         let evicted = self.slot(number).lock().replace(record);

@@ -156,16 +156,13 @@ impl PolicyStore {
         spawn_blocking(parse).await.map_err(lost)
     }
 
-    /// Runs a chain: a standard one here, a large one on another thread.
-    pub(crate) async fn evaluate(
+    /// Runs a chain with a large policy on another thread.
+    pub(crate) async fn evaluate_large(
         &self,
         team: Option<Team>,
         chain: Chain,
         question: Question,
     ) -> Result<Terms, Refusal> {
-        if !chain.is_large() {
-            return chain.evaluate(question, Instant::now());
-        }
         let lane =
             if chain.enforces_large() { &self.large_calls } else { &self.large_shadow_calls };
         let portion = team.map(|team| self.large_calls_of_teams.try_take(team, 1));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// A valid acquire.
 struct Validated {
-    command: Acquire,
+    command: Box<Acquire>,
     wait: Wait,
     /// The parts of the request that have no effect, or a smaller one than was asked for.
     warnings: Vec<String>,
@@ -89,7 +89,7 @@ fn validate(
         ));
         wait.ms = max;
     }
-    Ok(Validated { command, wait, warnings })
+    Ok(Validated { command: Box::new(command), wait, warnings })
 }
 
 /// Evaluates the policies, and asks the node. If the credential is revoked during a wait, the
@@ -98,7 +98,7 @@ async fn acquire_while_permitted(
     app: &App,
     request: &Request<'_>,
     asked: &Asked,
-    command: Acquire,
+    command: Box<Acquire>,
     wait: Wait,
 ) -> Result<Granted, ApiError> {
     let acquiring = app.evaluator.acquire(app.teams.call(request), command, wait);

@@ -216,11 +216,15 @@ impl Batcher {
         domain: &str,
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
-        if !self.is_shedding.load(Ordering::Relaxed) {
+        if !self.is_shedding() {
             return Ok(());
         }
         let checked = self.gate.lock().check_known(domain, deadline, runtime::now());
         checked.map_err(|refusal| self.refused(refusal))
+    }
+
+    pub(crate) fn is_shedding(&self) -> bool {
+        self.is_shedding.load(Ordering::Relaxed)
     }
 
     fn refused(&self, refusal: Refusal) -> Failure {
@@ -562,5 +566,40 @@ fn affected_lease(command: &Command, shared: &Shared) -> Option<LeaseId> {
             _ => None,
         },
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::cluster::peers::tests::{Cluster, token};
+    use futures_util::future::join_all;
+
+    #[tokio::test]
+    async fn the_requests_of_one_turn_share_a_batch() {
+        let cluster = Cluster::of(1).await;
+        let node = &cluster.nodes[&cluster.leader().await].clone();
+        token(node, "first").await;
+        node.batcher().hold().expect("nobody else holds it").idle().await;
+        let batches = || node.inner.metrics.batch_commands.get_sample_count();
+        let before = batches();
+        join_all(["a", "b", "c"].map(|name| token(node, name))).await;
+        assert_eq!(batches(), before + 1);
+        cluster.shutdown().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_thread_that_stops_while_it_gathers_holds_up_nothing() {
+        let cluster = Cluster::of(1).await;
+        let node = &cluster.nodes[&cluster.leader().await].clone();
+        let stopping = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        let stopping = stopping.expect("a runtime");
+        let entered = stopping.enter();
+        node.batcher().gather();
+        drop(entered);
+        assert_eq!(node.batcher().gathering.lock().len(), 1);
+        stopping.shutdown_background();
+        assert!(node.batcher().gathering.lock().is_empty());
+        token(node, "a").await;
+        cluster.shutdown().await;
     }
 }

@@ -157,15 +157,15 @@ impl Node {
         wait_ms: u64,
     ) -> Result<Granted, Failure> {
         let wait = Wait { ms: wait_ms, shed_early: false };
-        self.acquire_reviewed(call, request, wait, (), &mut ()).await
+        self.acquire_reviewed(call, Box::new(request), wait, (), &mut ()).await
     }
 
     /// As [`Node::acquire`], for a request that policies have allowed. It drops `until_counted` as
-    /// soon as [`Node::load`] counts the request.
+    /// soon as [`Node::client_load`] counts the request.
     pub async fn acquire_reviewed(
         &self,
         call: Call,
-        mut request: Acquire,
+        mut request: Box<Acquire>,
         wait: Wait,
         until_counted: impl Send,
         reviewer: &mut impl WaitReviewer,

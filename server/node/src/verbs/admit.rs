@@ -1,7 +1,7 @@
 //! Admits an acquire to the log, or refuses it from the leader's memory.
 //!
-//! Admission control is asked up to three times, so that a refused request costs little. Only the
-//! last call counts the request as in flight.
+//! Admission control is asked up to three times, so that a refused request costs little. The first
+//! two calls matter only while it sheds, and only the last counts the request as in flight.
 //!
 //! 1. [`Node::check_gate_early`] runs before the request is validated.
 //! 2. [`Node::check_gate`] runs before its policies are evaluated, if it may have any.
@@ -46,8 +46,11 @@ impl Node {
         self.batcher().check_known(domain, call.deadline)
     }
 
-    /// Refuses what the gate would refuse now, so that no policy is asked about it.
+    /// While the gate sheds, refuses what it would refuse now, so that no policy is asked about it.
     pub fn check_gate(&self, call: Call, request: &Acquire) -> Result<(), Failure> {
+        if !self.batcher().is_shedding() {
+            return Ok(());
+        }
         let table = self.table();
         let exempt = is_repeat(&table, request);
         let asked = Request { exempt, ..gate_request(&table, request.resource.domain(), call) };
@@ -59,7 +62,7 @@ impl Node {
     pub(crate) async fn queue_acquire(
         &self,
         call: Call,
-        request: Acquire,
+        request: Box<Acquire>,
         domain: &str,
         sent: Sent,
     ) -> Result<PendingAcquire<'_>, Failure> {
@@ -81,7 +84,7 @@ impl Node {
         let (answer, resolution) = oneshot::channel();
         let has_request_id = request.request_id.is_some();
         let reply = ReplyTo::Acquire(Acquirer { cell: cell.clone(), answer, has_request_id });
-        let proposal = Proposal::new(Command::Acquire(Box::new(request)), reply);
+        let proposal = Proposal::new(Command::Acquire(request), reply);
         let admission = self.inner.leader.batcher.offer(&asked, proposal)?;
         Ok(PendingAcquire { node: self, admission, cell, resolution, has_request_id })
     }

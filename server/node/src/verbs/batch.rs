@@ -211,7 +211,9 @@ impl Node {
         request.wait = false;
         self.check_confirmed_holding(&request).await?;
         self.check_storage_for(&request)?;
-        Ok(Pending::Acquire(self.queue_acquire(call, request, domain, Sent::InBatch).await?))
+        Ok(Pending::Acquire(
+            self.queue_acquire(call, Box::new(request), domain, Sent::InBatch).await?,
+        ))
     }
 
     /// A release goes first, unless it must stay `behind` the batch's acquires in that domain's queue.

@@ -12,35 +12,28 @@ use std::sync::Arc;
 
 const HOLDERS_SHOWN: usize = 4;
 
-/// The load on a resource, a client and this node.
+/// The load on a resource and on this node.
 #[derive(Debug, Clone)]
 pub struct Load {
     /// The waiters for the resource.
     pub queue_depth: usize,
     /// At most four of its holders, oldest first.
     pub holders: Vec<Holder>,
-    /// The client's grants, and its proposed acquires that are not expected to wait.
-    pub client_held: u32,
-    /// The client's tickets, and its proposed acquires that are expected to wait.
-    pub client_queued: u32,
     /// The requests that are in flight.
     pub proposals: usize,
     /// The gate's limit.
     pub proposals_max: usize,
     /// The log entries that are not applied yet.
     pub raft_lag: u64,
-    /// The wall clock.
-    pub now_ms: u64,
 }
 
 impl Node {
-    /// The load that a request of `owner` for `resource` meets.
+    /// The load that a request for `resource` meets.
     #[must_use]
-    pub fn load(&self, resource: &ResourceName, owner: &Owner) -> Load {
+    pub fn load(&self, resource: &ResourceName) -> Load {
         let table = self.table();
         let grants: Vec<_> = table.holders(resource).take(HOLDERS_SHOWN).cloned().collect();
         let queue_depth = table.queue_len(resource);
-        let (client_held, client_queued) = self.inner.leader.quota.held_and_queued(&table, owner);
         drop(table);
         let (proposals, proposals_max) = self.batcher().in_flight_and_limit();
         let logged = self.inner.replica.raft.metrics().borrow_watched().last_log_index;
@@ -48,16 +41,19 @@ impl Node {
         Load {
             queue_depth,
             holders: grants.iter().map(|grant| self.holder(grant)).collect(),
-            client_held,
-            client_queued,
             proposals,
             proposals_max,
             raft_lag: logged.unwrap_or(0).saturating_sub(applied),
-            now_ms: self.wall_clock_ms(),
         }
     }
 
-    /// The grants and the waiters of a group, as [`Load`] counts those of a client.
+    /// The grants and the waiters of a client. A proposed acquire counts as what it is expected to become.
+    #[must_use]
+    pub fn client_load(&self, owner: &Owner) -> (u32, u32) {
+        self.inner.leader.quota.held_and_queued(&self.table(), owner)
+    }
+
+    /// The same of a group.
     #[must_use]
     pub fn group_load(&self, by: &Arc<dyn Grouping>, group: u64) -> (u32, u32) {
         self.inner.leader.quota.of_group(&self.table(), by, group)

@@ -34,6 +34,25 @@ fn a_job_that_asked_once_outlasts_a_stream_of_new_clients() -> Test {
 }
 
 #[test]
+fn a_busy_leader_leaves_out_the_load_and_a_test_that_may_need_it_says_so() -> Test {
+    let mut node = Node::recording(2_000, "none");
+    node.push("p", &guest::allow());
+    let chain = node.chain("a/b").expect("it is recorded");
+    for now_ms in [5_000; 1_003].into_iter().chain([6_000]) {
+        let gathered = chain.wanted_load(now_ms);
+        chain.evaluate(Question { gathered, ..input(json!({})).into() }, node.now)?;
+    }
+    for (policy, lacks) in [("p", true), ("client-quota", true), ("ttl-limits", false)] {
+        let asked = serde_json::from_value(json!({})).expect("a back-test");
+        let report = node.policies.backtest(policy, 1, asked, &Survey::default(), |_| true)?;
+        let gaps = report.coverage.expect("a coverage").gaps;
+        let is_named = gaps.iter().any(|gap| gap.message.contains("not recorded for 3 of"));
+        assert_eq!(is_named, lacks, "{policy}: {gaps:?}");
+    }
+    Ok(())
+}
+
+#[test]
 fn the_renewal_of_an_old_grant_does_not_lengthen_the_covered_period() -> Test {
     let mut node = Node::new();
     node.add("p", &guest::allow(), json!({"mode": "shadow"}));

@@ -64,3 +64,29 @@ fn no_answer_depends_on_a_previous_grant_that_only_a_shadow_binding_reads() {
         assert_eq!(chain.enforces_previous(), depends);
     }
 }
+
+#[test]
+fn only_a_policy_that_may_read_the_counts_needs_them_gathered_and_locked() {
+    let mut node = Node::recording(0, "none");
+    let counts = LoadParts { counts: true, pressure: false };
+    let pressure = LoadParts { counts: false, pressure: true };
+    node.push("own", &guest::allow());
+    for (policy, settings, parts) in [
+        ("ttl-limits", json!({}), LoadParts::NONE),
+        ("client-quota", json!({}), counts),
+        ("load-shedding", json!({}), pressure),
+        ("cel", json!({"rules": ["priority < 9"]}), LoadParts::NONE),
+        ("cel", json!({"rules": ["true", "load.client_held < 9"]}), counts),
+        ("cel", json!({"rules": ["load . client_held < 9"]}), LoadParts::ALL),
+        ("cel", json!({"max_ttl": "load.p99"}), LoadParts::ALL),
+        ("own", json!({}), LoadParts::ALL),
+    ] {
+        node.bind("b", json!({"policy": policy, "settings": settings}));
+        let chain = node.chain("a/b").expect("it is bound");
+        assert_eq!(chain.wanted_load(0), parts, "{policy} {settings}");
+        assert_eq!(chain.enforces_counts(), parts.counts, "{policy} {settings}");
+    }
+    node.push("ttl-limits", &guest::deny("not", "built in"));
+    node.bind("ttl-limits", json!({"pattern": "other/**"}));
+    assert_eq!(node.chain("other/b").expect("it is bound").wanted_load(0), LoadParts::ALL);
+}

@@ -193,8 +193,9 @@ async fn the_load_counts_an_acquire_once_from_its_proposal_on() {
     token(node, "held").await;
     let request = acquire(node, "held");
     let load = || {
-        let load = node.load(&request.resource, &request.owner);
-        (load.client_held, load.client_queued, load.queue_depth, load.holders.len())
+        let load = node.load(&request.resource);
+        let (held, queued) = node.client_load(&request.owner);
+        (held, queued, load.queue_depth, load.holders.len())
     };
     let held = node.batcher().hold();
     let mut waits = Box::pin(node.acquire(Call::now(), request.clone(), 600_000));
