@@ -7,7 +7,7 @@
 use wasmparser::{BinaryReader, FunctionBody, Operator, Parser, Result};
 
 const EMPTY_LOOP: [u8; 3] = [0x03, 0x40, 0x0b];
-const HEADER_BYTES: usize = 8;
+pub(super) const HEADER_BYTES: usize = 8;
 const NESTED_MODULE: u8 = 1;
 const NESTED_COMPONENT: u8 = 4;
 const CODE: u8 = 10;
@@ -71,13 +71,17 @@ fn function(body: &[u8]) -> Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Appends the length in LEB128, then the bytes.
+/// Appends the length, then the bytes.
 pub(super) fn push_sized(out: &mut Vec<u8>, bytes: &[u8]) {
-    let mut length = bytes.len();
-    while length >= 0x80 {
-        out.push(length as u8 | 0x80);
-        length >>= 7;
-    }
-    out.push(length as u8);
+    push_number(out, bytes.len());
     out.extend(bytes);
+}
+
+/// Appends a number in LEB128.
+pub(super) fn push_number(out: &mut Vec<u8>, mut number: usize) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
 }

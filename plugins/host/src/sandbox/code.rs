@@ -1,11 +1,12 @@
-//! The linked code of a policy. Each call gets a new store and a new instance.
+//! The linked code of a policy, and the instances in which its calls run.
 
 use super::compile::Artifact;
-use super::direct::{Direct, MODULE_EXPORT};
+use super::direct::{Direct, MODULE_EXPORT, Reused};
 use super::errors::{Failure, FailureKind, Rejection, Step};
 use super::inspect::{EVALUATE_WITH_FACTS, NO_IMPORTS};
 use super::limits::Budget;
-use super::meter::{self, Meter};
+use super::meter::{self, Meter, Stopped};
+use super::policy::Evaluation;
 use super::runtime::Runtime;
 use super::values::additions::AdditionsPre;
 use super::values::{self, Input, wit, world};
@@ -21,6 +22,8 @@ pub(super) struct Code {
     /// The further exports of a policy of version 0.2.0.
     pub(super) additions: Option<AdditionsPre<Meter>>,
     pub(super) direct: Option<Direct>,
+    /// The instances of a built-in policy.
+    pub(super) reused: Option<Reused>,
 }
 
 impl Code {
@@ -45,7 +48,7 @@ impl Code {
         let additions = takes_facts.then(|| AdditionsPre::new(closed.clone())).transpose();
         let additions = additions.map_err(|error| not_of("0.2.0", error))?;
         let linked = world::PolicyPre::new(closed).map_err(|error| not_of("0.1.0", error))?;
-        Ok(Self { runtime, linked, additions, direct: None })
+        Ok(Self { runtime, linked, additions, direct: None, reused: None })
     }
 
     /// Only an instance hands out its core module, so this runs the start function.
@@ -56,10 +59,24 @@ impl Code {
             let module = instance.get_module(store, MODULE_EXPORT);
             Ok(module.and_then(|module| Direct::link(&module, export)))
         })?;
+        let limits = &self.runtime.limits;
+        if limits.reuses_instances
+            && let Some(direct) = &self.direct
+        {
+            self.reused = Some(self.run(limits.setup, |store| Reused::new(direct, store))?);
+        }
         Ok(())
     }
 
-    pub(super) fn evaluate(
+    pub(super) fn evaluate(&self, input: Input<'_>) -> Result<Evaluation, Failure> {
+        let budget = self.runtime.limits.evaluate;
+        if let Some(reused) = &self.reused {
+            return self.guard(budget, || reused.evaluate(&self.runtime, input));
+        }
+        self.run(budget, |store| Evaluation::of(self.evaluate_in_new(store, input)?, store))
+    }
+
+    fn evaluate_in_new(
         &self,
         store: &mut Store<Meter>,
         input: Input<'_>,
@@ -86,31 +103,32 @@ impl Code {
         self.run(budget, |store| export(self.linked.instantiate(&mut *store)?, store))
     }
 
-    /// Even CPU time jumps when a hypervisor takes the core. So a call that a clock has ended is run
-    /// once more, which is safe because calls have no effects.
+    /// Runs `work` in a new store.
     pub(super) fn run<T>(
         &self,
         budget: Budget,
         work: impl Fn(&mut Store<Meter>) -> wasmtime::Result<T>,
     ) -> Result<T, Failure> {
+        self.guard(budget, || meter::run(&mut meter::store(&self.runtime, budget), &work))
+    }
+
+    /// Even CPU time jumps when a hypervisor takes the core. So a call that a clock has ended is run
+    /// once more, which is safe because calls have no effects.
+    fn guard<T>(
+        &self,
+        budget: Budget,
+        attempt: impl Fn() -> Result<T, Stopped>,
+    ) -> Result<T, Failure> {
         let _awake = self.runtime.ticker.wake();
-        let explain = |error: &_| meter::explain(error, &self.runtime.limits, budget);
         let attempts = AssertUnwindSafe(|| {
-            let mut may_repeat = true;
-            loop {
-                let mut store =
-                    meter::store(&self.runtime, budget).map_err(|error| explain(&error))?;
-                match work(&mut store) {
-                    Ok(answer) => return Ok(answer),
-                    Err(_) if may_repeat && store.data().timed_out => may_repeat = false,
-                    Err(error) => {
-                        return Err(Failure {
-                            panic: meter::panic_text(&error, &store),
-                            ..explain(&error)
-                        });
-                    }
-                }
-            }
+            let answer = attempt().or_else(|stopped| match stopped.timed_out {
+                true => attempt(),
+                false => Err(stopped),
+            });
+            answer.map_err(|Stopped { error, panic, .. }| Failure {
+                panic,
+                ..meter::explain(&error, &self.runtime.limits, budget)
+            })
         });
         catch_unwind(attempts).map_err(|_| {
             FailureKind::Trap.with("the policy made the Wasm runtime panic".to_owned())

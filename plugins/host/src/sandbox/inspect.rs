@@ -7,6 +7,7 @@ use super::direct::MODULE_EXPORT;
 use super::errors::{Problem, Rejection, Step};
 use super::limits::Limits;
 use super::runtime::FEATURES;
+use super::state_exports;
 use wasmparser::{
     CanonicalFunction, CanonicalOption, ElementItems, FunctionBody, Instance, Operator, Parser,
     Payload, Validator,
@@ -39,8 +40,12 @@ pub(super) fn inspect(upload: &[u8], limits: &Limits) -> Result<Vec<u8>, Rejecti
     if Parser::is_component(upload) {
         return Ok(upload.to_vec());
     }
+    let module = match limits.reuses_instances {
+        true => state_exports::insert(upload).map_err(invalid)?,
+        false => upload.to_vec(),
+    };
     let mut component =
-        wrap(upload, found).map_err(|message| Rejection::new(Step::Component, message))?;
+        wrap(module, found).map_err(|message| Rejection::new(Step::Component, message))?;
     export_module(&mut component).map_err(invalid)?;
     Ok(component)
 }
@@ -62,11 +67,10 @@ fn export_module(component: &mut Vec<u8>) -> wasmparser::Result<()> {
     Ok(())
 }
 
-fn wrap(module: &[u8], found: Found) -> Result<Vec<u8>, String> {
+fn wrap(mut module: Vec<u8>, found: Found) -> Result<Vec<u8>, String> {
     if let Some(import) = found.import {
         return Err(format!("{NO_IMPORTS}: the module imports `{import}`"));
     }
-    let mut module = module.to_vec();
     if !found.component_type {
         add_world(&mut module, found.takes_facts)?;
     }

@@ -1,4 +1,4 @@
-//! The limits of the two tiers.
+//! The limits of the two tiers, and of the built-in policies.
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl Tier {
 }
 
 /// How long one call may run, the start of its instance included.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Budget {
     /// CPU time of the calling thread, from the first tick on.
     pub cpu: Duration,
@@ -53,12 +53,20 @@ pub struct Budget {
     pub fuel: u64,
 }
 
+impl Limits {
+    /// The limits for this file. A built-in policy is known by its content, not by its name.
+    pub(super) fn of(upload: &[u8]) -> &'static Self {
+        let is_built_in = leasehold_builtin_policies::ALL.iter().any(|(_, file)| *file == upload);
+        if is_built_in { &BUILT_IN } else { Tier::of(upload.len()).limits() }
+    }
+}
+
 const fn budget(cpu_ms: u64, wall_ms: u64, fuel: u64) -> Budget {
     Budget { cpu: Duration::from_millis(cpu_ms), wall: Duration::from_millis(wall_ms), fuel }
 }
 
 /// What a policy may use.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     /// The size of the file.
     pub upload_bytes: usize,
@@ -71,6 +79,8 @@ pub struct Limits {
     /// Calls that can run at once.
     pub slots: usize,
     pub(super) tier: Tier,
+    /// Whether an instance is reset after a call, and takes the next one.
+    pub(super) reuses_instances: bool,
     pub(super) functions: usize,
     pub(super) body_bytes: usize,
     pub(super) locals: usize,
@@ -97,6 +107,7 @@ const STANDARD: Limits = Limits {
     setup: budget(50, 5_000, 125_000_000),
     slots: 64,
     tier: Tier::Standard,
+    reuses_instances: false,
     functions: 5_000,
     body_bytes: 64 * KIB,
     locals: 2_000,
@@ -116,6 +127,16 @@ const STANDARD: Limits = Limits {
     result_bytes: 64 * KIB,
 };
 
+/// The instances that one built-in policy keeps between calls. Further threads share them.
+pub(super) const IDLE_INSTANCES_MAX: usize = 16;
+
+/// The standard limits, with a pool that also has room for the idle instances.
+pub(super) const BUILT_IN: Limits = Limits {
+    slots: STANDARD.slots + IDLE_INSTANCES_MAX * leasehold_builtin_policies::ALL.len(),
+    reuses_instances: true,
+    ..STANDARD
+};
+
 const LARGE: Limits = Limits {
     upload_bytes: 32 * MIB,
     memory_bytes: 64 * MIB,
@@ -123,6 +144,7 @@ const LARGE: Limits = Limits {
     setup: budget(500, 10_000, 5_000_000_000),
     slots: 8,
     tier: Tier::Large,
+    reuses_instances: false,
     functions: 60_000,
     body_bytes: MIB,
     locals: 20_000,

@@ -23,15 +23,30 @@ pub(super) struct Meter {
     /// no system call.
     first_tick: Option<(Instant, Duration)>,
     /// Whether a clock has ended the call.
+    timed_out: bool,
+}
+
+/// Why a call has given no answer.
+pub(super) struct Stopped {
+    pub(super) error: Error,
+    /// The text of the guest's panic.
+    pub(super) panic: Option<String>,
+    /// Whether a clock has ended the call.
     pub(super) timed_out: bool,
+}
+
+impl From<Error> for Stopped {
+    fn from(error: Error) -> Self {
+        Self { error, panic: None, timed_out: false }
+    }
 }
 
 fn thread_cpu() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-/// A store for one call on this thread. Its budget runs from now, so it covers start functions.
-pub(super) fn store(runtime: &Runtime, budget: Budget) -> Result<Store<Meter>> {
+/// A store for calls within this budget.
+pub(super) fn store(runtime: &Runtime, budget: Budget) -> Store<Meter> {
     let meter = Meter {
         memory_bytes: 0,
         memory_limit: runtime.limits.memory_bytes,
@@ -42,14 +57,32 @@ pub(super) fn store(runtime: &Runtime, budget: Budget) -> Result<Store<Meter>> {
     };
     let mut store = Store::new(&runtime.engine, meter);
     store.limiter(|meter| meter);
-    store.set_fuel(budget.fuel)?;
     store.set_hostcall_fuel(runtime.limits.result_bytes);
-    store.set_epoch_deadline(1);
     store.epoch_deadline_callback(|mut store| {
         store.data_mut().tick()?;
         Ok(UpdateDeadline::Continue(1))
     });
-    Ok(store)
+    store
+}
+
+/// Runs `work` on this thread with the whole budget of the store. That covers start functions too.
+pub(super) fn run<T>(
+    store: &mut Store<Meter>,
+    work: impl FnOnce(&mut Store<Meter>) -> Result<T>,
+) -> Result<T, Stopped> {
+    store.data_mut().first_tick = None;
+    store.set_fuel(store.data().budget.fuel)?;
+    store.set_epoch_deadline(1);
+    work(store).map_err(|error| Stopped {
+        panic: panic_text(&error, store),
+        timed_out: store.data().timed_out,
+        error,
+    })
+}
+
+/// The fuel that the current [`run`] has used.
+pub(super) fn fuel_used(store: &Store<Meter>) -> Result<u64> {
+    Ok(store.data().budget.fuel.saturating_sub(store.get_fuel()?))
 }
 
 impl Meter {
@@ -102,7 +135,7 @@ impl ResourceLimiter for Meter {
 
 /// The text that a guest left before it trapped: after the mark, and up to a zero byte. UTF-8 has no
 /// byte 0xFF, so no request can plant the mark.
-pub(super) fn panic_text(error: &Error, store: &Store<Meter>) -> Option<String> {
+fn panic_text(error: &Error, store: &Store<Meter>) -> Option<String> {
     const MARK: &[u8] = b"\xffpanic:\xff";
     /// The SDKs keep the text in their static data, which is near the start.
     const SEARCHED_BYTES: usize = 2 << 20;

@@ -1,7 +1,10 @@
 //! Turns untrusted bytes into a policy that can be called within fixed limits.
 //!
 //! A child process parses and compiles an upload, so a parser or compiler that loops, grows or
-//! panics ends only that child. Every call runs in a new instance. No other module names wasmtime.
+//! panics ends only that child. No other module names wasmtime.
+//!
+//! No call can see anything of an earlier one. An upload gets a new instance for each call. The
+//! instance of a built-in policy is reset instead (`direct::reuse`).
 //!
 //! Loading the child's output is the only `unsafe` code of the service. An instance has no imports, and
 //! fuel is its limit. A call that times out is retried once, so that load on the machine makes no
@@ -21,6 +24,7 @@ mod limits;
 mod meter;
 mod policy;
 mod runtime;
+mod state_exports;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
@@ -39,8 +43,8 @@ use runtime::Runtime;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
-/// The runtime of each tier, from its first policy on. Only the holder of this lock compiles.
-static RUNTIMES: Mutex<[Option<Arc<Runtime>>; 2]> = Mutex::new([None, None]);
+/// The runtime of each set of limits, from its first policy on. Only the holder of this lock compiles.
+static RUNTIMES: Mutex<Vec<Arc<Runtime>>> = Mutex::new(Vec::new());
 
 /// Loads policies. It costs nothing before the first one.
 #[derive(Debug, Clone, Copy)]
@@ -75,12 +79,12 @@ impl Sandbox {
             }
             return Err(Rejection::new(Step::Size, problem));
         }
-        let limits = Tier::of(upload.len()).limits();
+        let limits = Limits::of(upload);
         let mut runtimes = RUNTIMES.lock();
         let artifact = compile::in_child(upload, limits)?;
-        let runtime = match &mut runtimes[limits.tier as usize] {
+        let runtime = match runtimes.iter().find(|runtime| runtime.limits == *limits) {
             Some(runtime) => runtime,
-            empty => empty.insert(Arc::new(Runtime::start(*limits)?)),
+            None => runtimes.push_mut(Arc::new(Runtime::start(*limits)?)),
         };
         Policy::new(Arc::clone(runtime), &artifact)
     }

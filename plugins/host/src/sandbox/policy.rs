@@ -1,15 +1,16 @@
-//! A compiled policy and its calls, each in a new instance.
+//! A compiled policy and its calls.
 
 use super::code::Code;
 use super::compile::Artifact;
 use super::errors::{Failure, FailureKind, Rejection, Step};
 use super::limits::Tier;
-use super::meter;
+use super::meter::{self, Meter};
 use super::runtime::Runtime;
-use super::values::{self, DATA_BYTES, Input, Needs, Prepared, facts_wit};
+use super::values::{self, DATA_BYTES, Input, Needs, Prepared, facts_wit, wit};
 use leasehold_wire::api::{PolicyAbout, PolicyFacts, PolicyInput, PolicyOutcome};
 use std::fmt;
 use std::sync::Arc;
+use wasmtime::Store;
 
 /// A policy that is ready to run. Calls run on the caller's thread and share no state.
 pub struct Policy {
@@ -27,6 +28,17 @@ pub struct Evaluation {
     pub fuel: u64,
     /// The size that its memory reached.
     pub memory_bytes: usize,
+}
+
+impl Evaluation {
+    /// Of the call that has just ended in this store.
+    pub(super) fn of(outcome: wit::Outcome, store: &Store<Meter>) -> wasmtime::Result<Self> {
+        Ok(Self {
+            outcome: values::outcome(outcome),
+            fuel: meter::fuel_used(store)?,
+            memory_bytes: store.data().memory_bytes,
+        })
+    }
 }
 
 impl Policy {
@@ -103,12 +115,7 @@ impl Policy {
             settings: prepared.map_or(&settings.given, |prepared| &prepared.settings),
             data: prepared.map_or(&[], |prepared| &prepared.data),
         };
-        let budget = self.code.runtime.limits.evaluate;
-        self.code.run(budget, |store| {
-            let outcome = values::outcome(self.code.evaluate(store, input)?);
-            let fuel = budget.fuel.saturating_sub(store.get_fuel()?);
-            Ok(Evaluation { outcome, fuel, memory_bytes: store.data().memory_bytes })
-        })
+        self.code.evaluate(input)
     }
 
     /// Calls `prepare` unless its answer is known. `None` for a policy of version 0.1.0.

@@ -1,4 +1,4 @@
-//! The engine of one tier, with its pool of instances.
+//! The engine for one set of limits, with its pool of instances.
 
 use super::errors::{Rejection, Step};
 use super::limits::{Limits, Tier};

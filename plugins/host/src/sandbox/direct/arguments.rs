@@ -1,13 +1,12 @@
 //! Writes the arguments of a call into the guest's memory. The order of the fields is that of `plugins/wit`.
 
-use crate::sandbox::meter::Meter;
 use crate::sandbox::values::{Input, facts_wit, wit};
 use leasehold_wire::api::Mode;
 use leasehold_wire::api::policy::{HOLDERS_MAX, PolicyLoad, PolicyOperation, PolicyRequest};
-use wasmtime::{Memory, Result, Store, TypedFunc, format_err};
+use wasmtime::Result;
 
 /// The alignment of whatever has a 64-bit field.
-const WIDE: usize = 8;
+pub(super) const WIDE: usize = 8;
 /// The alignment of a string or list, which is an address and a length.
 const POINTER: usize = 4;
 /// Room for the arguments of either version.
@@ -40,11 +39,13 @@ impl Fields {
     }
 }
 
-pub(super) struct Writer<'a> {
-    pub(super) store: &'a mut Store<Meter>,
-    pub(super) memory: Memory,
-    pub(super) realloc: TypedFunc<(u32, u32, u32, u32), u32>,
+/// Where the values go.
+pub(super) trait Heap {
+    /// Returns the address that the bytes get in the guest's memory.
+    fn place(&mut self, bytes: &[u8], alignment: usize) -> Result<u32>;
 }
+
+pub(super) struct Writer<'a>(pub(super) &'a mut dyn Heap);
 
 impl Writer<'_> {
     /// Returns their address: they are too many to be passed one by one.
@@ -59,7 +60,7 @@ impl Writer<'_> {
         if input.facts.is_some() {
             self.bytes(&mut out, input.data)?;
         }
-        self.copy(&out.0, WIDE)
+        self.0.place(&out.0, WIDE)
     }
 
     fn request(&mut self, out: &mut Fields, request: &PolicyRequest) -> Result<()> {
@@ -149,26 +150,12 @@ impl Writer<'_> {
             write(self, &mut fields, item)?;
             fields.align(alignment);
         }
-        out.put_list(self.copy(&fields.0, alignment)?, items.len());
+        out.put_list(self.0.place(&fields.0, alignment)?, items.len());
         Ok(())
     }
 
     fn bytes(&mut self, out: &mut Fields, bytes: &[u8]) -> Result<()> {
-        out.put_list(self.copy(bytes, 1)?, bytes.len());
+        out.put_list(self.0.place(bytes, 1)?, bytes.len());
         Ok(())
-    }
-
-    /// Each value gets a block of its own, because the guest may free it.
-    fn copy(&mut self, bytes: &[u8], alignment: usize) -> Result<u32> {
-        let wanted = (0, 0, alignment as u32, u32::try_from(bytes.len())?);
-        let address = self.realloc.call(&mut *self.store, wanted)?;
-        let written = self.memory.write(&mut *self.store, address as usize, bytes);
-        written.map_err(|_| {
-            format_err!(
-                "the policy's memory allocator (`cabi_realloc`) returned a block that is out \
-                 of bounds"
-            )
-        })?;
-        Ok(address)
     }
 }

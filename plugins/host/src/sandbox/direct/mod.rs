@@ -2,24 +2,40 @@
 //!
 //! The component's instance and its type checks are about half of what a call costs. An upload that
 //! is one core module needs neither: its types were checked when it was loaded. So this module does
-//! the canonical ABI itself, for the one export that is called for every request. The store, its
-//! limits and the fresh instance are the same as for a component.
+//! the canonical ABI itself, for the one export that is called for every request. The store and its
+//! limits are the same as for a component.
 
 mod answer;
 mod arguments;
+mod reuse;
+
+pub(super) use reuse::Reused;
 
 use super::meter::Meter;
 use super::values::{Input, wit};
-use wasmtime::{Extern, InstancePre, Linker, Module, ModuleExport, Result, Store, format_err};
+use arguments::{Heap, Writer};
+use wasmtime::{
+    Extern, Instance, InstancePre, Linker, Memory, Module, ModuleExport, Result, Store, TypedFunc,
+    format_err,
+};
 
 /// The name under which a component exports the core module that it was made of.
 pub(super) const MODULE_EXPORT: &str = "leasehold-core-module";
 
+#[derive(Clone)]
 pub(super) struct Direct {
     linked: InstancePre<Meter>,
     memory: ModuleExport,
     realloc: ModuleExport,
     evaluate: ModuleExport,
+}
+
+/// An instance, with the exports that an evaluation uses.
+struct Guest {
+    instance: Instance,
+    memory: Memory,
+    realloc: TypedFunc<(u32, u32, u32, u32), u32>,
+    evaluate: TypedFunc<u32, u32>,
 }
 
 impl Direct {
@@ -33,13 +49,19 @@ impl Direct {
         })
     }
 
-    /// The function that would free the answer is not called, since the instance ends here.
+    /// Evaluates in a new instance.
     pub(super) fn evaluate(
         &self,
         store: &mut Store<Meter>,
         input: Input<'_>,
         result_bytes: usize,
     ) -> Result<wit::Outcome> {
+        let guest = self.instantiate(store)?;
+        let arguments = Writer(&mut OwnBlocks { guest: &guest, store }).arguments(input)?;
+        guest.evaluate(store, arguments, result_bytes)
+    }
+
+    fn instantiate(&self, store: &mut Store<Meter>) -> Result<Guest> {
         let instance = self.linked.instantiate(&mut *store)?;
         let exports = [&self.memory, &self.realloc, &self.evaluate];
         let exports = exports.map(|export| instance.get_module_export(&mut *store, export));
@@ -52,8 +74,44 @@ impl Direct {
             return Err(format_err!("a WebAssembly export of the policy has the wrong type"));
         };
         let realloc = realloc.typed(&*store)?;
-        let arguments = arguments::Writer { store, memory, realloc }.arguments(input)?;
-        let address: u32 = evaluate.typed(&*store)?.call(&mut *store, arguments)?;
-        answer::read(memory.data(&*store), address as usize, result_bytes)
+        Ok(Guest { instance, memory, realloc, evaluate: evaluate.typed(&*store)? })
+    }
+}
+
+impl Guest {
+    /// Copies the bytes into a new block of the guest's allocator, and returns its address.
+    fn copy(&self, store: &mut Store<Meter>, bytes: &[u8], alignment: usize) -> Result<u32> {
+        let wanted = (0, 0, alignment as u32, u32::try_from(bytes.len())?);
+        let address = self.realloc.call(&mut *store, wanted)?;
+        self.memory.write(store, address as usize, bytes).map_err(|_| {
+            format_err!(
+                "the policy's memory allocator (`cabi_realloc`) returned a block that is out \
+                 of bounds"
+            )
+        })?;
+        Ok(address)
+    }
+
+    /// The function that would free the answer is not called, since the instance ends or is reset.
+    fn evaluate(
+        &self,
+        store: &mut Store<Meter>,
+        arguments: u32,
+        result_bytes: usize,
+    ) -> Result<wit::Outcome> {
+        let address = self.evaluate.call(&mut *store, arguments)?;
+        answer::read(self.memory.data(&*store), address as usize, result_bytes)
+    }
+}
+
+/// Each value gets a block of its own, because the guest may free it with any allocator.
+struct OwnBlocks<'a> {
+    guest: &'a Guest,
+    store: &'a mut Store<Meter>,
+}
+
+impl Heap for OwnBlocks<'_> {
+    fn place(&mut self, bytes: &[u8], alignment: usize) -> Result<u32> {
+        self.guest.copy(self.store, bytes, alignment)
     }
 }

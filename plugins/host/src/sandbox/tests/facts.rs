@@ -9,7 +9,7 @@ fn rules(rules: &[&str]) -> Prepared {
 }
 
 #[test]
-fn every_field_reaches_the_policy_either_way() {
+fn every_field_reaches_the_policy_in_each_way() {
     let request = json!({"operation": "renew", "resource": "d/é", "domain": "d", "client_id": "c",
         "principal": "p", "mode": "shared", "ttl_ms": 1, "wait_ms": 2, "priority": 3,
         "metadata": {"k": "v", "empty": ""}, "received_ms": 5_000_000_000_u64});
@@ -33,13 +33,15 @@ fn every_field_reaches_the_policy_either_way() {
     ]);
     let mut policy = load(leasehold_builtin_policies::wasm("cel").expect("it is built in"));
     assert_eq!(policy.check(&all), Ok(vec![]));
-    assert!(policy.code.direct.is_some());
-    for _ in ["directly", "as a component"] {
+    assert!(policy.code.direct.is_some() && policy.code.reused.is_some());
+    for _ in ["in a reused instance", "directly", "as a component"] {
         let code = |facts| policy.evaluate(&input, facts, &all).expect("an answer").outcome.code;
         let none = PolicyFacts::default();
         assert_eq!(code(&facts), None);
         assert_eq!(code(&none).as_deref(), Some("rule_7"));
-        policy.code.direct = None;
+        if policy.code.reused.take().is_none() {
+            policy.code.direct = None;
+        }
     }
 
     let plain = rules(&["priority == 3"]);

@@ -17,8 +17,16 @@ use std::time::{Duration, Instant};
 const STANDARD: Limits = *Tier::Standard.limits();
 const PATIENCE: Duration = Duration::from_secs(120);
 
-fn count<T>(short: T, full: T) -> T {
+pub(super) fn count<T>(short: T, full: T) -> T {
     leasehold_harness::by_tier(short, full)
+}
+
+#[allow(clippy::print_stderr)]
+pub(super) fn seeded() -> fastrand::Rng {
+    let seed = std::env::var("LEASEHOLD_SEED").ok().and_then(|text| text.parse().ok());
+    let seed = seed.unwrap_or_else(|| count(17, fastrand::u64(..)));
+    eprintln!("reproduce with LEASEHOLD_SEED={seed}");
+    fastrand::Rng::with_seed(seed)
 }
 
 fn load(guest: &[u8]) -> Policy {

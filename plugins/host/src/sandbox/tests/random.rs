@@ -4,14 +4,6 @@ use super::*;
 use fastrand::Rng;
 use std::collections::BTreeSet;
 
-#[allow(clippy::print_stderr)]
-fn seeded() -> Rng {
-    let seed = std::env::var("LEASEHOLD_SEED").ok().and_then(|text| text.parse().ok());
-    let seed = seed.unwrap_or_else(|| count(17, fastrand::u64(..)));
-    eprintln!("reproduce with LEASEHOLD_SEED={seed}");
-    Rng::with_seed(seed)
-}
-
 fn mutate(rng: &mut Rng, mut bytes: Vec<u8>) -> Vec<u8> {
     let at = rng.usize(8..bytes.len());
     match rng.u8(..10) {

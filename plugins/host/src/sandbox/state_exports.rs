@@ -1,0 +1,54 @@
+//! Exports the globals and tables of a built-in policy, so that the host can reach them. This runs
+//! in the child.
+
+use super::checkpoints::{HEADER_BYTES, push_number, push_sized};
+use wasmparser::{BinaryReader, Result};
+
+/// The start of each name that is added.
+pub(super) const PREFIX: &str = "leasehold-state-";
+
+const TABLE_SECTION: u8 = 4;
+const GLOBAL_SECTION: u8 = 6;
+const EXPORT_SECTION: u8 = 7;
+const TABLE_EXPORT: u8 = 1;
+const GLOBAL_EXPORT: u8 = 3;
+
+/// Rewrites a core module without imports. Its tables and globals come before its exports.
+pub(super) fn insert(module: &[u8]) -> Result<Vec<u8>> {
+    let mut reader = BinaryReader::new(module, 0);
+    let mut out = reader.read_bytes(HEADER_BYTES)?.to_vec();
+    // The kind and the index of each table and global.
+    let mut state = Vec::new();
+    while !reader.eof() {
+        let id = reader.read_u8()?;
+        let length = reader.read_var_u32()?;
+        let mut section = reader.read_bytes(length as usize)?.to_vec();
+        match id {
+            TABLE_SECTION => state.extend(indexes(&section)?.map(|it| (TABLE_EXPORT, it))),
+            GLOBAL_SECTION => state.extend(indexes(&section)?.map(|it| (GLOBAL_EXPORT, it))),
+            EXPORT_SECTION => section = with_exports(&section, &state)?,
+            _ => {}
+        }
+        out.push(id);
+        push_sized(&mut out, &section);
+    }
+    Ok(out)
+}
+
+/// A section begins with the number of its items.
+fn indexes(section: &[u8]) -> Result<std::ops::Range<usize>> {
+    Ok(0..BinaryReader::new(section, 0).read_var_u32()? as usize)
+}
+
+fn with_exports(section: &[u8], state: &[(u8, usize)]) -> Result<Vec<u8>> {
+    let mut reader = BinaryReader::new(section, 0);
+    let mut out = Vec::new();
+    push_number(&mut out, reader.read_var_u32()? as usize + state.len());
+    out.extend(&section[reader.original_position()..]);
+    for (kind, index) in state {
+        push_sized(&mut out, format!("{PREFIX}{kind}-{index}").as_bytes());
+        out.push(*kind);
+        push_number(&mut out, *index);
+    }
+    Ok(out)
+}
