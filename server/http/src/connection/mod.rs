@@ -4,7 +4,7 @@
 //! and replaces them with a problem. Exception: a pipelined answer that shares a write with an
 //! earlier one keeps its empty body.
 //!
-//! It also disconnects a client whose head is late, who stops reading, or who pipelines too much.
+//! It also disconnects a client whose head is late, who stays idle, who stops reading, or who pipelines too much.
 
 pub(crate) mod listen;
 pub(crate) mod outgoing;
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::{Instant, Sleep};
 
 /// A socket, counted while it is open.
 #[derive(Debug)]
@@ -40,8 +40,8 @@ pub(crate) struct Connection {
     progress: Rc<Progress>,
     unreadable: Arc<RouteMetrics>,
     timeouts: Timeouts,
-    /// Times the head. It is reset when it fires, not for every request.
-    head_timer: Option<Pin<Box<Sleep>>>,
+    /// Times the client's silence. It is reset when it fires, not for every request.
+    timer: Pin<Box<Sleep>>,
     /// Runs while a write is blocked.
     stalled: Option<Pin<Box<Sleep>>>,
     replacement: Option<Replacement>,
@@ -64,6 +64,8 @@ const SMALL_ANSWER: usize = 1 << 10;
 pub(crate) struct Timeouts {
     /// For the head of a request to arrive.
     pub(crate) head: Duration,
+    /// For the next request to begin.
+    pub(crate) idle: Duration,
     /// For a blocked write to make progress.
     pub(crate) write: Duration,
 }
@@ -101,7 +103,7 @@ impl Connection {
             progress,
             unreadable,
             timeouts,
-            head_timer: None,
+            timer: Box::pin(tokio::time::sleep(timeouts.head)),
             stalled: None,
             replacement: None,
             line: RequestLine::default(),
@@ -118,19 +120,28 @@ impl Connection {
         Rc::clone(&self.progress)
     }
 
-    /// Whether the head, or the rest of an answered request, has timed out.
+    /// Until when the client may be silent; `None` while it waits for us.
+    fn due(&self) -> Option<Instant> {
+        let Self { progress, timeouts, .. } = self;
+        let due = match progress.head_since().or(progress.rest_since()) {
+            Some(since) => since + timeouts.head,
+            None => progress.idle_since()? + timeouts.idle,
+        };
+        Some(due.into())
+    }
+
+    /// Whether that time is over. Otherwise the task is woken by then.
     fn is_late(&mut self, cx: &mut Context<'_>) -> bool {
-        while let Some(since) = self.progress.head_since().or(self.progress.rest_since()) {
-            let due = Instant::from_std(since) + self.timeouts.head;
-            let timer = self.head_timer.get_or_insert_with(|| Box::pin(sleep_until(due)));
-            if timer.as_mut().poll(cx).is_pending() {
-                return false;
-            }
+        let Some(due) = self.due() else { return false };
+        if due < self.timer.deadline() {
+            self.timer.as_mut().reset(due);
+        }
+        while self.timer.as_mut().poll(cx).is_ready() {
             if Instant::now() >= due {
                 return true;
             }
             // The timer was set for an earlier request.
-            timer.as_mut().reset(due);
+            self.timer.as_mut().reset(due);
         }
         false
     }
@@ -281,6 +292,10 @@ impl AsyncWrite for Connection {
             // TLS has kept back what the socket did not take.
             return self.stall(cx);
         }
+        // The HTTP layer does not read again after an answer, so the idle time is watched from here.
+        if self.progress.idle_since().is_some() && self.is_late(cx) {
+            cx.waker().wake_by_ref();
+        }
         Poll::Ready(Ok(()))
     }
 
@@ -302,10 +317,13 @@ impl AsyncRead for Connection {
         let Self { socket, pipeline, progress, .. } = &mut *self;
         match pipeline.poll_read(socket, progress, cx, into) {
             Poll::Ready(Ok(())) => Poll::Ready(self.received(into, before)),
-            Poll::Pending if self.is_late(cx) => match self.progress.rest_since() {
-                // The request is answered already, so only report end of input.
-                Some(_) => Poll::Ready(Ok(())),
-                None => self.cut_late_head(cx),
+            Poll::Pending if self.is_late(cx) => match self.progress.head_since() {
+                Some(_) => self.cut_late_head(cx),
+                None => {
+                    // Every request is answered, so only report end of input.
+                    self.progress.stop_timing();
+                    Poll::Ready(Ok(()))
+                }
             },
             Poll::Pending => Poll::Pending,
             Poll::Ready(Err(error)) => {
@@ -383,7 +401,7 @@ mod tests {
         listen::tune(&socket)?;
         let metrics = Metrics::new(&prometheus::Registry::new()).expect("new names");
         let (short, long) = (Duration::from_secs(10), Duration::from_secs(600));
-        let timeouts = Timeouts { head: long, write: long };
+        let timeouts = Timeouts { head: long, idle: long, write: long };
         let slot = crate::bounds::ConnectionLimit::new(1).take().expect("one is free");
         let mut connection = Connection::new(
             (Stream::Plain(socket), Channel::default()),

@@ -34,7 +34,7 @@ impl Outgoing {
 
 impl Drop for Outgoing {
     fn drop(&mut self) {
-        self.progress.sending.set(false);
+        self.progress.sent();
     }
 }
 

@@ -1,7 +1,7 @@
 //! The progress of the current request, shared by the connection and `origins::socket`.
 //!
-//! Actix neither times every head nor bounds the input that arrives while a request is served. The
-//! connection does both with this state.
+//! Actix neither times every head nor bounds the input that arrives while a request is served, and it
+//! would set a new timer for the idle time after each answer. The connection does all three with this state.
 
 use leasehold_access::Channel;
 use leasehold_node::Portion;
@@ -21,6 +21,8 @@ pub(crate) struct Progress {
     pub(crate) hung_up: Cell<bool>,
     /// The body of an answer is being sent.
     pub(crate) sending: Cell<bool>,
+    /// When the last answer was handed to the HTTP layer in full.
+    sent_at: Cell<Option<Instant>>,
     /// The last answer is beyond `answers_max`, and could not be refused.
     pub(crate) over_bound: Cell<bool>,
     /// The answer has neither a length nor chunks: it ends where the connection ends.
@@ -51,6 +53,7 @@ impl Progress {
             portion: OnceCell::new(),
             hung_up: Cell::new(false),
             sending: Cell::new(false),
+            sent_at: Cell::new(None),
             over_bound: Cell::new(false),
             ends_by_close: Cell::new(false),
         }
@@ -84,6 +87,23 @@ impl Progress {
         }
     }
 
+    /// Since when the connection has had nothing to do.
+    pub(crate) fn idle_since(&self) -> Option<Instant> {
+        let is_idle = self.stage.get() == Stage::Idle && !self.sending.get();
+        if is_idle { self.sent_at.get() } else { None }
+    }
+
+    /// The body of the answer has ended.
+    pub(crate) fn sent(&self) {
+        self.sending.set(false);
+        self.sent_at.set(Some(Instant::now()));
+    }
+
+    /// The connection is being closed, so it is not idle.
+    pub(crate) fn stop_timing(&self) {
+        self.sent_at.set(None);
+    }
+
     /// The head is complete.
     pub(crate) fn entered(&self, chunked: bool) {
         self.stage.set(Stage::Body { chunked });
@@ -101,6 +121,7 @@ impl Progress {
             _ => Stage::Idle,
         };
         self.stage.set(next);
+        self.sent_at.set(None);
     }
 }
 

@@ -353,9 +353,11 @@ async fn connect(
         tracing::debug!(%cause, "cannot set the connection's TCP options");
     }
     let counted = GaugeGuard::new(&app.metrics.connections);
+    let Settings { head_timeout: head, idle_timeout: idle, write_timeout: write, .. } =
+        app.settings;
     let timeouts = match slot.surplus {
-        true => Timeouts { head: SHORT_TIMEOUT, write: SHORT_TIMEOUT },
-        false => Timeouts { head: app.settings.head_timeout, write: app.settings.write_timeout },
+        true => Timeouts { head: SHORT_TIMEOUT, idle, write: SHORT_TIMEOUT },
+        false => Timeouts { head, idle, write },
     };
     let handshake = Channel::accept(socket, app.settings.access.tls.as_deref());
     let stream = tokio::time::timeout(timeouts.head, handshake).await?.inspect_err(|error| {
@@ -383,8 +385,8 @@ where
 {
     let listener = Listener::new(app, serves);
     HttpService::build()
-        .keep_alive(app.settings.idle_timeout)
-        // `Connection` times the heads: this timer would cover only the first.
+        // `Connection` times the idle time and the heads.
+        .keep_alive(actix_http::KeepAlive::Os)
         .client_request_timeout(Duration::ZERO)
         .client_disconnect_timeout(CLOSE_MAX)
         // A half-close counts as a hang-up and drops the handler. It is seen at once, because the

@@ -338,6 +338,30 @@ async fn requests_sent_ahead_are_answered_in_their_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_idle_connection_is_closed_and_a_waiting_one_is_not() {
+    const IDLE: Duration = Duration::from_millis(600);
+    for head_timeout in [HEAD_TIMEOUT, HOUR] {
+        let running = running_with(|it| {
+            it.head_timeout = head_timeout;
+            it.idle_timeout = IDLE;
+        })
+        .await;
+        running.hold("r").await;
+        let mut client = running.connect().await;
+        assert_eq!(client.exchange(&get("/livez")).await.status, 200);
+        let sent = Instant::now();
+        client.send(acquire("r", 1_000)).await;
+
+        let mut rest = String::new();
+        let closed = tokio::time::timeout(PATIENCE, client.0.read_to_string(&mut rest)).await;
+        closed.expect("it is closed").expect("no reset");
+        assert!(rest.contains("wait_timeout") && rest.matches("HTTP/1.1").count() == 1, "{rest}");
+        assert!(sent.elapsed() >= Duration::from_secs(1) + IDLE, "it counts from the answer");
+        running.node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stop_answers_everybody_and_takes_nothing_new() {
     let running = running_with(|it| (it.head_timeout, it.idle_timeout) = (HOUR, HOUR)).await;
     running.hold("r").await;
