@@ -54,7 +54,7 @@ use leasehold_node::{Node, Topic};
 use leasehold_util::metrics::Maker;
 use leasehold_util::secret;
 use leasehold_wire::api::{self, AuthMode};
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prometheus::{IntCounterVec, IntGaugeVec, Registry};
 use ring::hmac;
 use std::sync::Arc;
@@ -152,7 +152,7 @@ impl Access {
     /// The mode in force. A cluster that requires authentication outranks the node's flag.
     pub fn mode(&self) -> AuthMode {
         let own = self.settings.auth;
-        if own != AuthMode::Required && self.credentials().requires_auth {
+        if own != AuthMode::Required && self.read_credentials().requires_auth {
             AuthMode::Required
         } else {
             own
@@ -166,16 +166,21 @@ impl Access {
 
     /// The credentials that this node has applied.
     pub(crate) fn credentials(&self) -> Arc<Credentials> {
+        Arc::clone(&self.read_credentials())
+    }
+
+    fn read_credentials(&self) -> RwLockReadGuard<'_, Arc<Credentials>> {
         let version = self.node.catalog_version();
-        let known = Arc::clone(&self.credentials.read());
+        let known = self.credentials.read();
         if known.version >= version {
             return known;
         }
+        drop(known);
         let mut known = self.credentials.write();
         if known.version < version {
             *known = Arc::new(Credentials::read(&self.node.catalog(), self.settings.jwt_issuer()));
         }
-        Arc::clone(&known)
+        RwLockWriteGuard::downgrade(known)
     }
 
     /// What a caller is told about itself.

@@ -23,9 +23,11 @@ impl Client {
     }
 }
 
-/// Every command searches this, so the keys begin with a number. No outcome depends on their order.
+/// Every command searches the clients, so a key begins with a number. No outcome depends on the order.
+type Key = (u64, Arc<Owner>);
+
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Clients(CowMap<(u64, Arc<Owner>), Client>);
+pub(crate) struct Clients(CowMap<Key, Client>);
 
 impl Clients {
     pub(crate) fn len(&self) -> usize {
@@ -33,12 +35,17 @@ impl Clients {
     }
 
     pub(crate) fn get(&self, owner: &Owner) -> Option<&Client> {
-        self.0.get(&key(Arc::new(owner.clone())))
+        self.entry(owner).map(|(_, client)| client)
     }
 
     /// The stored copy of the owner.
     pub(crate) fn get_key(&self, owner: &Owner) -> Option<&Arc<Owner>> {
-        self.0.get_key(&key(Arc::new(owner.clone()))).map(|(_, owner)| owner)
+        self.entry(owner).map(|((_, owner), _)| owner)
+    }
+
+    fn entry(&self, owner: &Owner) -> Option<&(Key, Client)> {
+        let wanted = (owner.client.checksum(), owner);
+        self.0.get_by(|(checksum, stored)| (*checksum, &**stored).cmp(&wanted))
     }
 
     pub(crate) fn get_or_default(&mut self, owner: &Arc<Owner>) -> (&Arc<Owner>, &mut Client) {
@@ -55,6 +62,6 @@ impl Clients {
     }
 }
 
-fn key(owner: Arc<Owner>) -> (u64, Arc<Owner>) {
+fn key(owner: Arc<Owner>) -> Key {
     (owner.client.checksum(), owner)
 }

@@ -7,6 +7,7 @@
 //! The chunk boundaries depend on the map's history, but callers cannot observe them.
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
@@ -66,6 +67,11 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.find(key).ok().map(|(chunk, at)| &self.chunks[chunk][at].0)
     }
 
+    /// The entry whose key `compare` finds equal, for a key that would be costly to build.
+    pub(crate) fn get_by(&self, compare: impl Fn(&K) -> Ordering) -> Option<&(K, V)> {
+        self.find_by(compare).ok().map(|(chunk, at)| &self.chunks[chunk][at])
+    }
+
     pub(crate) fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -99,7 +105,18 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
+        self.remove_if(key, |_| true)
+    }
+
+    pub(crate) fn remove_if<Q>(&mut self, key: &Q, is_due: impl FnOnce(&V) -> bool) -> Option<V>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
         let (chunk, at) = self.find(key).ok()?;
+        if !is_due(&self.chunks[chunk][at].1) {
+            return None;
+        }
         let (_, value) = Arc::make_mut(&mut self.chunks[chunk]).remove(at);
         self.len -= 1;
         if self.len == 0 {
@@ -163,15 +180,20 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
+        self.find_by(|stored| stored.borrow().cmp(key))
+    }
+
+    /// `compare` says how a stored key relates to the wanted one.
+    fn find_by(&self, compare: impl Fn(&K) -> Ordering) -> Result<Place, Place> {
         let Some(last) = self.chunks.last() else { return Err((0, 0)) };
         // Tokens, tickets and the rows of a snapshot come in ascending order.
-        if last.last().is_some_and(|(highest, _)| highest.borrow() < key) {
+        if last.last().is_some_and(|(highest, _)| compare(highest).is_lt()) {
             return Err((self.bounds.len(), last.len()));
         }
-        let chunk = self.count_leading(&self.bounds, |bound| bound.borrow() <= key);
+        let chunk = self.count_leading(&self.bounds, |bound| compare(bound).is_le());
         let entries = &self.chunks[chunk];
-        let at = self.count_leading(entries, |(k, _)| k.borrow() < key);
-        let found = entries.get(at).is_some_and(|(k, _)| k.borrow() == key);
+        let at = self.count_leading(entries, |(k, _)| compare(k).is_lt());
+        let found = entries.get(at).is_some_and(|(k, _)| compare(k).is_eq());
         if found { Ok((chunk, at)) } else { Err((chunk, at)) }
     }
 

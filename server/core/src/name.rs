@@ -175,8 +175,9 @@ impl ResourceName {
     /// The same for a text that may not be a valid name.
     #[must_use]
     pub fn domain_of(text: &str) -> &str {
-        match text.split_once('/') {
-            Some((domain, _)) if !domain.is_empty() => domain,
+        // Domains are short, and `split_once` takes longer to start than this to finish.
+        match text.bytes().position(|byte| byte == b'/') {
+            Some(end @ 1..) => &text[..end],
             _ => DEFAULT_DOMAIN,
         }
     }

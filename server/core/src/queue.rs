@@ -41,9 +41,7 @@ impl Step<'_> {
 
     /// Removes a lock without holders and waiters.
     pub(crate) fn drop_idle(&mut self, resource: &ResourceName) {
-        if self.state.locks.get(resource).is_some_and(Lock::is_idle) {
-            self.state.locks.remove(resource);
-        }
+        self.state.locks.remove_if(resource, Lock::is_idle);
     }
 
     /// The ticket whose turn is next, and whether the holders admit it.

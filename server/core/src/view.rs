@@ -289,9 +289,8 @@ impl LockTable {
     /// Whether the request id is remembered.
     #[must_use]
     pub fn remembers(&self, request: &Acquire) -> bool {
-        let owner = self.state.clients.get_key(&request.owner);
-        let key = owner.zip(request.request_id.as_ref());
-        key.is_some_and(|(owner, id)| {
+        let Some(id) = &request.request_id else { return false };
+        self.state.clients.get_key(&request.owner).is_some_and(|owner| {
             self.state.requests.contains(&RequestKey { owner: owner.clone(), id: id.clone() })
         })
     }

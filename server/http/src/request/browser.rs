@@ -34,7 +34,7 @@ pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), A
     }
 }
 
-/// Whether the origin's authority equals the `PolicyStore` header.
+/// Whether the origin's authority equals the `Host` header.
 fn is_own(origin: &[u8], headers: &HeaderMap) -> bool {
     let authority = origin.strip_prefix(b"http://").or_else(|| origin.strip_prefix(b"https://"));
     match (authority, headers.get(header::HOST)) {

@@ -9,14 +9,14 @@ use super::groups::Groups;
 use super::teams::{Booking, Teams};
 use crate::answer::OverQuota;
 use crate::team::Team;
+use foldhash::HashMap;
 use leasehold_core::ahead::Place;
 use leasehold_core::command::{Acquire, Basis, Mode, OpenLease};
 use leasehold_core::outcome::{Bound, Refusal};
 use leasehold_core::{LockTable, Owner, Used};
 use leasehold_util::group::Grouping;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::hash_map::Entry;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -26,7 +26,7 @@ const DEFAULT_MIN: u64 = 100;
 
 /// Clients and resources by a keyed hash of their names, so that a request copies no name. A collision
 /// could only make a request wait, or try again.
-type Counts = Arc<Mutex<BTreeMap<u64, Unapplied>>>;
+type Counts = Arc<Mutex<HashMap<u64, Unapplied>>>;
 
 pub(crate) struct Quota {
     max: Option<u64>,

@@ -135,7 +135,9 @@ pub fn parse<'a, T: Shape<'a>>(body: &'a [u8]) -> Result<T, Invalid> {
     {
         return Err(wrong);
     }
-    let read = match serde_json::from_slice(body) {
+    // One check of the whole text is quicker than serde's of each string.
+    let text = str::from_utf8(body).map_err(de::Error::custom);
+    let read = match text.and_then(serde_json::from_str) {
         // Serde takes the values of a struct as a list too, in the order of its fields.
         Ok(_) if has_list_for_object(body) => Err(de::Error::custom("an object was expected")),
         read => read,

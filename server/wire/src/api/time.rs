@@ -9,12 +9,15 @@ use serde::de::{self, Deserialize, Deserializer};
 use serde::ser::{Serialize, Serializer};
 use std::borrow::Cow;
 use std::fmt;
+use std::ops::Range;
 
 /// Milliseconds since 1970-01-01T00:00:00Z.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(pub u64);
 
 const SHAPE: &[u8; 24] = b"0000-00-00T00:00:00.000Z";
+/// Where its numbers stand.
+const PLACES: [Range<usize>; 7] = [0..4, 5..7, 8..10, 11..13, 14..16, 17..19, 20..23];
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// The last millisecond of the year 9999, the latest time that RFC 3339 can write.
 const LATEST_MS: u64 = 253_402_300_799_999;
@@ -28,8 +31,9 @@ impl fmt::Display for Time {
         // By hand: every grant has a time, and `write!` would take a third of its answer's cost.
         let mut text = *SHAPE;
         let fields = [at.year(), month, day, hour, minute, second, at.millisecond()];
-        for (digits, mut number) in text.split_mut(|byte| *byte != b'0').zip(fields) {
-            for digit in digits.iter_mut().rev() {
+        for (place, number) in PLACES.into_iter().zip(fields) {
+            let mut number = number.cast_unsigned();
+            for digit in text[place].iter_mut().rev() {
                 *digit += (number % 10) as u8;
                 number /= 10;
             }

@@ -13,10 +13,10 @@
 //! term. If that takes over a second, the delay counts as an outage.
 
 use crate::runtime;
+use foldhash::{HashMap, HashMapExt as _};
 use leasehold_core::LeaseId;
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
-use std::hash::{BuildHasherDefault, Hasher};
+use std::collections::BinaryHeap;
 use std::time::{Duration, Instant};
 
 /// The most that outages add to one deadline between two renewals.
@@ -62,7 +62,7 @@ impl Timed {
 
 #[derive(Debug, Default)]
 pub(crate) struct LeaseClock {
-    leases: HashMap<LeaseId, Timed, BuildHasherDefault<LeaseHasher>>,
+    leases: HashMap<LeaseId, Timed>,
     /// Lower bounds of deadlines. An entry without a lease is dropped when it comes up.
     due: BinaryHeap<Reverse<(Instant, LeaseId)>>,
     outages: Duration,
@@ -73,7 +73,7 @@ pub(crate) struct LeaseClock {
 
 impl LeaseClock {
     pub(crate) fn with_capacity(count: usize) -> Self {
-        let leases = HashMap::with_capacity_and_hasher(count, BuildHasherDefault::new());
+        let leases = HashMap::with_capacity(count);
         Self { leases, due: BinaryHeap::with_capacity(count), ..Self::default() }
     }
 
@@ -222,26 +222,6 @@ impl LeaseClock {
             timed.queued = again_at;
             self.due.push(Reverse((again_at, id)));
         }
-    }
-}
-
-/// Lease ids are random and not chosen by clients: their own bits are the best hash.
-#[derive(Debug, Default)]
-pub(crate) struct LeaseHasher(u64);
-
-impl Hasher for LeaseHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
-        }
-    }
-
-    fn write_u128(&mut self, id: u128) {
-        self.0 = id as u64 ^ (id >> 64) as u64;
     }
 }
 

@@ -1,8 +1,9 @@
 //! The leader's timers, other than lease expiry.
 
+use foldhash::HashMap;
 use leasehold_core::outcome::Grant;
 use leasehold_core::{LeaseId, TicketId, Token};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,9 +3,10 @@
 //! A response can get lost, so every renewal repeats a loss for one TTL. A client that received
 //! none of those responses has no validity left.
 
+use foldhash::HashMap;
 use leasehold_core::outcome::Grant;
 use leasehold_core::{LeaseId, ResourceName, Token};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// When each lost grant was first reported, by lease.
