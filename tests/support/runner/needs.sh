@@ -30,6 +30,7 @@ declare -A PACKAGES=(
     [uWSGI]="uwsgi-core uwsgi-plugin-python3"
     [packaging tools]="dpkg-dev lintian systemd adduser umoci skopeo"
     [nspawn]="systemd-container debootstrap"
+    [Valgrind]=valgrind
     [etcd]=etcd-server
     [ZooKeeper]=zookeeper
     [protoc]=protobuf-compiler
@@ -102,7 +103,7 @@ is_installed() {
 probe() {
     case "$1" in
         Python) python3 -c 'import ensurepip, tomllib' ;;
-        curl | jq | sqlite3 | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | etcd | protoc) on_path "${1,,}" ;;
+        curl | jq | sqlite3 | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | etcd | protoc | Valgrind) on_path "${1,,}" ;;
         iproute2) on_path ip ;;
         nftables) on_path nft ;;
         e2fsprogs) on_path mke2fs ;;

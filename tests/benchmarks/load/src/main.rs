@@ -16,6 +16,7 @@ mod etcd;
 mod failover;
 mod figures;
 mod guard;
+mod instructions;
 mod leasehold;
 mod metrics;
 mod million;
@@ -107,6 +108,8 @@ enum Command {
     Overload(overload::Args),
     /// Compare two builds of the server in alternated pairs.
     Versus(versus::Args),
+    /// Count the instructions and allocations of a cycle with Callgrind.
+    Instructions(instructions::Args),
 }
 
 #[derive(Debug, clap::Args)]
@@ -219,6 +222,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Overload(args) => overload::run(&args).await?,
         Command::Access(args) => access::run(&args).await?,
         Command::Versus(args) => versus::run(&args).await?,
+        Command::Instructions(args) => instructions::run(&args).await?,
         Command::Failover(args) => failover::run(&args).await?,
         Command::Constant { .. } | Command::Storm(_) => {
             unreachable!("they need no runtime of ours")

@@ -1,43 +1,51 @@
 //! Measures what honest policies cost, and what a hostile one costs other resources.
 
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use leasehold_harness::{Client, Server, Stop, ask, guest, json};
+use clap::ValueEnum;
+use leasehold_harness::{Client, Server, Stop, ask, json, padded_guest};
 
 use crate::drive::{self, Service};
-use crate::figures::{Figures, Spread, alternate, ratio};
+use crate::figures::{Figures, Spread, alternate, median};
+use crate::requirement::{self, Ratio, Requirement};
 
 /// What is bound in front of the measured resources.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Bound {
-    /// So many bindings of `ttl-limits`.
-    Limits(u32),
-    /// One binding with [`RULES`].
+    /// Nothing. It is the baseline.
+    #[value(skip)]
+    Nothing,
+    /// `ttl-limits`, on other resources.
+    Elsewhere,
+    /// `ttl-limits`.
+    BuiltIn,
+    /// Four bindings of it.
+    Four,
+    /// One binding with five CEL rules.
     Rules,
+    /// The Rust code of `ttl-limits`, as an upload.
+    Uploaded,
 }
 
 impl Bound {
-    fn count(self) -> u32 {
+    /// How many policies a measured request passes.
+    fn calls(self) -> u64 {
         match self {
-            Self::Limits(count) => count,
-            Self::Rules => 1,
+            Self::Nothing | Self::Elsewhere => 0,
+            Self::BuiltIn | Self::Rules | Self::Uploaded => 1,
+            Self::Four => 4,
         }
     }
 
     fn name(self) -> String {
-        match self {
-            Self::Limits(count) => format!("{count} bound"),
-            Self::Rules => format!("{} rules", RULES.len()),
-        }
+        self.to_possible_value().map_or("none".to_owned(), |value| value.get_name().to_owned())
     }
 }
 
-/// The first is the baseline.
-const CHAINS: [Bound; 4] = [Bound::Limits(0), Bound::Limits(1), Bound::Limits(4), Bound::Rules];
 /// The measured requests pass them all, so none is skipped.
 const RULES: [&str; 5] = [
     "has(metadata.approver) || int(resource.split('/')[2]) <= 10000",
@@ -47,6 +55,8 @@ const RULES: [&str; 5] = [
     "ttl <= duration('10m') && load.client_held < 100",
 ];
 const HISTOGRAM: &str = "leasehold_policy_evaluation_seconds_bucket{";
+/// The connections that work beside a hostile policy.
+const CONNECTIONS_BESIDE: usize = 64;
 /// The pause between two requests for `evil/**`.
 const EVIL_PAUSE: Duration = Duration::from_millis(2);
 
@@ -55,109 +65,144 @@ pub(crate) struct Args {
     /// An optimised build of the server. The guests come from `plugins/build`.
     #[arg(long)]
     leasehold_bin: PathBuf,
+    /// A build to measure in the same run. Its ratios start with `before-`.
+    #[arg(long)]
+    before: Option<PathBuf>,
     /// All data goes below this directory.
     #[arg(long, default_value = "target/load")]
     dir: PathBuf,
-    #[arg(long, default_value_t = 64)]
-    connections: usize,
+    #[arg(long, value_delimiter = ',', default_values_t = [64, 256])]
+    connections: Vec<usize>,
+    /// What is compared with no policy [default: all, and a hostile policy].
+    #[arg(long, value_enum, value_delimiter = ',')]
+    only: Vec<Bound>,
     /// Runs per contender, in alternating order.
     #[arg(long, default_value = "5")]
     rounds: NonZeroUsize,
     #[arg(long, default_value_t = drive::SECONDS)]
     seconds: f64,
-    /// Fail if a policy adds more than this many percent to the CPU time of a cycle.
+    /// A ratio that must be reached: `built-in@64=0.8`.
     #[arg(long)]
-    cpu_percent_at_most: Option<f64>,
-    /// The same for the binding with five CEL rules.
-    #[arg(long)]
-    rules_cpu_percent_at_most: Option<f64>,
-    /// Fail if the P99 of one evaluation is above this many microseconds.
-    #[arg(long)]
-    evaluation_us_at_most: Option<f64>,
+    require: Vec<Requirement>,
     /// Fail if a hostile policy raises the P99 elsewhere by more than this factor.
     #[arg(long)]
     hostile_at_most: Option<f64>,
 }
 
 pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
-    ensure!(args.leasehold_bin.is_file(), "{} is not a file", args.leasehold_bin.display());
+    let mut builds = vec![("", &*args.leasehold_bin)];
+    builds.extend(args.before.as_deref().map(|binary| ("before-", binary)));
+    for (_, binary) in &builds {
+        ensure!(binary.is_file(), "{} is not a file", binary.display());
+    }
     std::fs::create_dir_all(&args.dir)?;
-    let mut missed = 0;
-    let mut report = |what: &str, value: Spread, most: Option<f64>| {
-        let verdict = most.map_or(String::new(), |most| {
-            let met = value.median <= most;
-            missed += usize::from(!met);
-            format!("  at most {most}: {}", if met { "met" } else { "MISSED" })
-        });
-        println!("    {what:<40} {value}{verdict}");
-    };
+    let mut ratios = Vec::new();
+    for connections in &args.connections {
+        ratios.extend(costs(args, &builds, *connections).await?);
+    }
+    println!("\ncycles relative to no policy, median of {} rounds", args.rounds);
+    requirement::print(&ratios);
+    let costs_met = requirement::judge(&args.require, &ratios);
+    if args.only.is_empty() || args.hostile_at_most.is_some() {
+        hostile(args).await?;
+    }
+    costs_met
+}
 
-    let rounds = args.rounds.get();
-    println!("acquire + release, {} connections, median of {rounds} rounds", args.connections);
-    let runs = alternate(&CHAINS, rounds, async |&bound| cost(args, bound).await).await?;
-    let (base, _): (Vec<_>, Vec<_>) = runs[0].iter().cloned().unzip();
-    for (bound, own) in CHAINS.into_iter().zip(runs) {
-        let count = bound.count();
-        let (own, evaluation_us): (Vec<_>, Vec<_>) = own.into_iter().unzip();
-        println!("{} {}", bound.name(), Figures::middle(&own));
-        if count > 0 {
-            report("cycles, relative to none", ratio(&own, &base), None);
-            let added = |(run, base): (&Figures, &Figures)| {
-                (run.server_us() / base.server_us() - 1.0) * 100.0 / f64::from(count)
-            };
-            let each = Spread::of(own.iter().zip(&base).map(added));
-            let at_most = match bound {
-                Bound::Limits(_) => args.cpu_percent_at_most,
-                Bound::Rules => args.rules_cpu_percent_at_most,
-            };
-            report("CPU time that each policy adds, %", each, at_most);
-            let p99 = Spread::of(evaluation_us);
-            report("P99 of an evaluation, µs (bucket bound)", p99, args.evaluation_us_at_most);
+/// Each build has a prefix for the names of its ratios.
+async fn costs(
+    args: &Args,
+    builds: &[(&str, &Path)],
+    connections: usize,
+) -> anyhow::Result<Vec<Ratio>> {
+    let chosen = if args.only.is_empty() { Bound::value_variants() } else { &args.only };
+    let bounds = [&[Bound::Nothing], chosen].concat();
+    let of_build =
+        |(_, binary): &(_, _)| bounds.iter().map(|it| (*binary, *it)).collect::<Vec<_>>();
+    let contenders: Vec<_> = builds.iter().flat_map(of_build).collect();
+    let once = async |&(binary, bound): &_| cost(args, binary, bound, connections).await;
+    let runs = alternate(&contenders, args.rounds.get(), once).await?;
+
+    let mut ratios = Vec::new();
+    for ((prefix, _), runs) in builds.iter().zip(runs.chunks(bounds.len())) {
+        let figures = |runs: &[Run]| runs.iter().map(|it| it.figures.clone()).collect::<Vec<_>>();
+        for (bound, own) in bounds.iter().zip(runs) {
+            let name = format!("{prefix}{}@{connections}", bound.name());
+            println!("{name:<20} {}", Figures::middle(&figures(own)));
+            let commands = median(own.iter().map(|run| run.commands_in_commit));
+            let evaluation_us = median(own.iter().map(|run| run.evaluation_p99_us));
+            println!(
+                "{:20} {commands:.0} commands in a commit, P99 of a call {evaluation_us:.0} µs",
+                ""
+            );
+            if *bound != Bound::Nothing {
+                ratios.push(Ratio::of_rates(name, &figures(own), &figures(&runs[0])));
+            }
         }
     }
+    Ok(ratios)
+}
 
+async fn hostile(args: &Args) -> anyhow::Result<()> {
     println!("\nother resources, while a policy refuses a stream of requests for evil/**");
-    let runs = alternate(&[false, true], rounds, async |&loops| beside(args, loops).await).await?;
+    let once = async |&loops: &bool| beside(args, loops).await;
+    let runs = alternate(&[false, true], args.rounds.get(), once).await?;
     println!("honest  {}\nlooping {}", Figures::middle(&runs[0]), Figures::middle(&runs[1]));
     let ratio = Spread::of_pairs(&runs[1], &runs[0], |run| run.p99.as_secs_f64());
-    report("P99 looping / honest", ratio, args.hostile_at_most);
-    ensure!(missed == 0, "{missed} requirements missed");
+    println!("P99 looping / honest {ratio}");
+    let at_most = args.hostile_at_most.unwrap_or(f64::INFINITY);
+    ensure!(ratio.median <= at_most, "that is more than {at_most}");
     Ok(())
 }
 
-fn start(args: &Args, bound: Bound) -> Server {
-    let server = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
+fn start(args: &Args, binary: &Path, bound: Bound) -> Server {
+    let server = Server::builder(binary).inside(&args.dir).start();
     let mut client = server.client();
-    let Bound::Limits(count) = bound else {
-        client.enforce("rules", "cel", "bench/**", json!({"rules": RULES}));
-        return server;
-    };
-    for name in (0..count).map(|n| format!("limits-{n}")) {
-        client.upload(&name, &guest("ttl-limits")).ok();
-        client.enforce(&name, &name, "bench/**", json!({"max_ttl_ms": 600_000}));
+    let limits = json!({"max_ttl_ms": 600_000});
+    match bound {
+        Bound::Nothing => {}
+        Bound::Elsewhere => drop(client.enforce("limits", "ttl-limits", "other/**", limits)),
+        Bound::BuiltIn | Bound::Four => {
+            for nth in 0..bound.calls() {
+                client.enforce(&format!("limits-{nth}"), "ttl-limits", "bench/**", limits.clone());
+            }
+        }
+        Bound::Rules => drop(client.enforce("rules", "cel", "bench/**", json!({"rules": RULES}))),
+        Bound::Uploaded => {
+            client.upload("own", &padded_guest("ttl-limits", 1)).ok();
+            client.enforce("limits", "own", "bench/**", limits);
+        }
     }
     server
 }
 
-async fn cycles(args: &Args, server: &Server) -> anyhow::Result<Figures> {
+async fn cycles(args: &Args, server: &Server, connections: usize) -> anyhow::Result<Figures> {
     let time = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
-    Service::of(server).cycles(args.connections, time).await
+    Service::of(server).cycles(connections, time).await
 }
 
-/// Returns the figures of one run, and the P99 of its evaluations in microseconds.
-async fn cost(args: &Args, bound: Bound) -> anyhow::Result<(Figures, f64)> {
-    let server = start(args, bound);
-    let figures = cycles(args, &server).await?;
+struct Run {
+    figures: Figures,
+    commands_in_commit: f64,
+    /// The bound of a bucket.
+    evaluation_p99_us: f64,
+}
+
+async fn cost(args: &Args, binary: &Path, bound: Bound, connections: usize) -> anyhow::Result<Run> {
+    let server = start(args, binary, bound);
+    let figures = cycles(args, &server, connections).await?;
     let mut client = server.client();
     let grants = client.get("/v1/stats").ok()["last_token"].as_u64().context("no token")?;
     let metrics = client.get("/metrics");
     let verdicts = metrics.total("leasehold_policy_evaluations_total", &[]);
-    ensure!(
-        verdicts == grants * u64::from(bound.count()),
-        "{verdicts} verdicts for {grants} grants"
-    );
-    let evaluation_us = p99_seconds(&String::from_utf8_lossy(&metrics.body)) * 1e6;
-    Ok((figures, evaluation_us.round()))
+    ensure!(verdicts == grants * bound.calls(), "{verdicts} verdicts for {grants} grants");
+    let batches = |series| metrics.metric(&format!("leasehold_batch_commands_{series}")) as f64;
+    let p99 = if verdicts > 0 { p99_seconds(&String::from_utf8_lossy(&metrics.body)) } else { 0.0 };
+    Ok(Run {
+        figures,
+        commands_in_commit: batches("sum") / batches("count"),
+        evaluation_p99_us: p99 * 1e6,
+    })
 }
 
 /// The lowest bucket bound that covers 99 % of all evaluations. Infinite if none does.
@@ -174,7 +219,7 @@ fn p99_seconds(metrics: &str) -> f64 {
 }
 
 async fn beside(args: &Args, loops: bool) -> anyhow::Result<Figures> {
-    let server = start(args, Bound::Limits(1));
+    let server = start(args, &args.leasehold_bin, Bound::BuiltIn);
     let (policy, settings, status) = match loops {
         true => ("hostile", json!({"does": "loop"}), 503),
         false => ("required-metadata", json!({"keys": ["ticket"]}), 403),
@@ -185,7 +230,7 @@ async fn beside(args: &Args, loops: bool) -> anyhow::Result<Figures> {
     let stop = Arc::new(Stop::default());
     let (stopping, shared) = (stop.on_drop(), Arc::clone(&stop));
     let evil = std::thread::spawn(move || provoke(client, status, &shared));
-    let figures = cycles(args, &server).await?;
+    let figures = cycles(args, &server, CONNECTIONS_BESIDE).await?;
     drop(stopping);
     evil.join().map_err(|_| anyhow!("the client of evil/** panicked"))??;
     Ok(figures)
