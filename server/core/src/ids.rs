@@ -65,10 +65,7 @@ pub struct ClusterId(#[serde(with = "be_bytes")] pub u128);
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Every grant shows one, and `{:032x}` takes several times as long.
-        let digit = |nth: usize| b"0123456789abcdef"[(self.0 >> (124 - 4 * nth)) as usize & 0xf];
-        let digits: [u8; 32] = std::array::from_fn(digit);
-        f.write_str(str::from_utf8(&digits).map_err(|_| fmt::Error)?)
+        write!(f, "{:032x}", self.0)
     }
 }
 

@@ -69,11 +69,15 @@ impl Writer {
 
     fn free_purged(&mut self) -> io::Result<()> {
         let (start, note) = self.view.contents.lock().checkpoint(self.wal.end());
+        // The commit that follows at once ends this time.
+        *self.view.writing_since.lock() = Some(crate::runtime::now());
         self.wal.begin_checkpoint(start, note)
     }
 
     fn commit(&mut self, batch: &mut WriteBatch) -> io::Result<()> {
         let (started, mut frame) = (crate::runtime::now(), Frame::new());
+        // From here on, because a growth already uses the disk.
+        *self.view.writing_since.lock() = Some(started);
         while !batch.is_full()
             && let Some(queued) = self.backlog.pop_front()
         {
@@ -92,7 +96,6 @@ impl Writer {
         {
             Record::Committed(id).write(frame.buffer());
         }
-        *self.view.writing_since.lock() = Some(started);
         let at = self.wal.end();
         if !frame.body().is_empty() {
             self.wal.append(&mut frame)?;
@@ -159,6 +162,17 @@ impl Writer {
         let rest = self.queue.fail(fault);
         for queued in self.backlog.drain(..).chain(rest) {
             queued.op.fail(fault);
+        }
+    }
+}
+
+impl Drop for Writer {
+    /// After a panic, nobody may go on waiting for an operation. The sentinel has raised the fault.
+    fn drop(&mut self) {
+        if std::thread::panicking()
+            && let Some(fault) = self.setup.fatal.get()
+        {
+            self.fail(&fault);
         }
     }
 }

@@ -16,7 +16,8 @@
 //! Frames share sectors. So the disk must not, in a power cut, harm bytes that a write left equal.
 //!
 //! The header is rewritten only at start and stop, and when the ring grows or a purge frees a part.
-//! That takes up to three syncs, and those of the next commits serve for it, so that no commit waits.
+//! That takes up to three syncs, and those of the next commits serve for it. A commit waits for further
+//! syncs only if two rewrites meet, or if its frame does not fit.
 //!
 //! New space is zeroed ahead of the frames, so that a sync writes no metadata. The ring's spare space is
 //! the reserve for a full disk. The crate `chunked-wal` appends to growing files, so it could not hold

@@ -320,6 +320,21 @@ fn the_syncs_of_three_commits_make_a_growth_and_those_of_two_a_checkpoint() {
 }
 
 #[test]
+fn a_growth_and_a_checkpoint_that_meet_both_take_effect() {
+    let begin_growth: fn(&mut Run) -> io::Result<()> = |run| run.wal.begin_growth(0);
+    let begin_checkpoint = |run: &mut Run| run.begin_to_keep(1);
+    for [first, second] in [[begin_growth, begin_checkpoint], [begin_checkpoint, begin_growth]] {
+        let mut run = Run::with_frames(&[30_000, 900]);
+        let spare_bytes = run.wal.spare_bytes();
+        first(&mut run).and_then(|()| run.commit(900)).expect("synced");
+        second(&mut run).and_then(|()| run.wal.finish_rewrite()).expect("synced");
+        assert!(run.wal.spare_bytes() > spare_bytes + (64 << 10) + 20_000);
+        run.commit(run.wal.spare_bytes() - HEAD_BYTES as u64).expect("it fits exactly");
+        assert_eq!(found(&run.drive.now().cut(|| Fate::Lost)), Some(run.model));
+    }
+}
+
+#[test]
 fn new_space_is_zeroed_ahead_of_the_frames_and_only_once() {
     let mut run = Run::with_frames(&[]);
     run.wal.grow(4 * ZEROED_BYTES).expect("there is space");
