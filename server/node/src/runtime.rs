@@ -42,11 +42,6 @@ pub(crate) async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
 
-/// Lets this thread look at its sockets without waiting, and run the tasks that are ready.
-pub(crate) async fn next_turn() {
-    tokio::task::yield_now().await;
-}
-
 /// Tokio compiles its task machinery again for each type of future, so all tasks get this one.
 fn erased(task: impl Future<Output = ()> + Send + 'static) -> BoxFuture<'static, ()> {
     Box::pin(task)

@@ -41,6 +41,11 @@ use tokio::sync::{Notify, oneshot, watch};
 /// How long a batch is retried while Raft reports an expired leader lease.
 const RETRY_FOR: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_millis(10);
+/// The turns of its event loop for which a thread gathers. Under a steady stream, every turn finds more.
+const GATHER_TURNS_MAX: usize = 4;
+/// How long a free log waits for a thread that gathers. That is usually far shorter, but a thread
+/// with costly policies must not hold up the commands of other threads.
+const GATHER_MAX: Duration = Duration::from_millis(5);
 
 type Written = openraft::raft::ClientWriteResult<TypeConfig>;
 
@@ -103,10 +108,25 @@ impl Drop for Held {
     }
 }
 
-/// One turn of a thread's event loop. Dropping it kicks, also if that loop has stopped.
+/// A thread that gathers. Dropping it kicks, also if the thread's event loop has stopped.
 struct Gathering {
     batcher: Arc<Batcher>,
     thread: ThreadId,
+}
+
+impl Gathering {
+    /// Ends with the first turn that adds nothing to the queue.
+    async fn run(self) {
+        let mut queued = self.batcher.queued();
+        for _ in 0..GATHER_TURNS_MAX {
+            // The thread looks at its sockets without waiting, and runs what is ready.
+            runtime::yield_now().await;
+            let before = std::mem::replace(&mut queued, self.batcher.queued());
+            if queued <= before {
+                return;
+            }
+        }
+    }
 }
 
 impl Drop for Gathering {
@@ -339,11 +359,7 @@ impl Batcher {
         }
         gathering.push(thread);
         drop(gathering);
-        let turn = Gathering { batcher: self.clone(), thread };
-        runtime::spawn(async move {
-            runtime::next_turn().await;
-            drop(turn);
-        });
+        runtime::spawn(Gathering { batcher: self.clone(), thread }.run());
     }
 
     /// Pauses hand-overs until the guard is dropped; `None` if they are already paused.
@@ -363,15 +379,11 @@ impl Batcher {
                 return;
             }
             let (now, mut gate) = (runtime::now(), self.gate.lock());
-            // Without room in flight, the thread that makes room kicks again.
+            // Without room in flight, the next kick follows when a batch has settled.
             let Some(at) = gate.ready_at() else { return };
             if at > now {
                 drop(gate);
-                if flight.alarm.is_none_or(|set| at < set) {
-                    flight.alarm = Some(at);
-                    self.alarm_set.notify_one();
-                }
-                return;
+                return self.kick_by(&mut flight, at);
             }
             let Cut { number, commands, refused } = gate.cut(now);
             drop(gate);
@@ -381,6 +393,14 @@ impl Batcher {
             if !commands.is_empty() {
                 self.hand_over(&mut flight, leader, (number, commands), now);
             }
+        }
+    }
+
+    /// Has the task kick at this time, or before.
+    fn kick_by(&self, flight: &mut Flight, at: Instant) {
+        if flight.alarm.is_none_or(|set| at < set) {
+            flight.alarm = Some(at);
+            self.alarm_set.notify_one();
         }
     }
 
@@ -479,7 +499,9 @@ impl Batcher {
         self.settled.notify_one();
         // A thread that gathers is about to kick, with more commands.
         let is_gathering = !self.gathering.lock().is_empty();
-        if !is_gathering {
+        if is_gathering {
+            self.kick_by(&mut self.flight.lock(), now + GATHER_MAX);
+        } else {
             self.kick();
         }
     }
@@ -571,6 +593,7 @@ fn affected_lease(command: &Command, shared: &Shared) -> Option<LeaseId> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::cluster::peers::tests::{Cluster, token};
     use futures_util::future::join_all;
 
@@ -588,18 +611,28 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_thread_that_stops_while_it_gathers_holds_up_nothing() {
+    async fn a_thread_that_hangs_or_stops_while_it_gathers_holds_up_nothing() {
         let cluster = Cluster::of(1).await;
         let node = &cluster.nodes[&cluster.leader().await].clone();
-        let stopping = tokio::runtime::Builder::new_current_thread().enable_time().build();
-        let stopping = stopping.expect("a runtime");
-        let entered = stopping.enter();
-        node.batcher().gather();
+        let batcher = node.batcher();
+        let command = || Command::Continue { lease: LeaseId(1) };
+        let hanging = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        let entered = hanging.enter();
+        batcher.gather();
         drop(entered);
-        assert_eq!(node.batcher().gathering.lock().len(), 1);
-        stopping.shutdown_background();
-        assert!(node.batcher().gathering.lock().is_empty());
-        token(node, "a").await;
+
+        // The second is queued behind the batch of the first.
+        let proposed = [command(), command()].map(|it| batcher.propose(Class::Release, it));
+        for resolution in proposed {
+            await_commit(resolution.expect("it is queued"), None).await.expect("it is applied");
+        }
+
+        let (reply, resolution) = oneshot::channel();
+        let proposal = Proposal::new(command(), ReplyTo::Once(reply));
+        batcher.push(Class::Release, proposal).expect("it is queued");
+        hanging.shutdown_background();
+        assert!(batcher.gathering.lock().is_empty());
+        await_commit(resolution, None).await.expect("it is applied");
         cluster.shutdown().await;
     }
 }
