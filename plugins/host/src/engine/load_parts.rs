@@ -26,6 +26,8 @@ impl LoadParts {
     const PRESSURE: Self = Self { counts: false, pressure: true };
 
     /// What the module with this digest may read. Only of a built-in policy is that known.
+    ///
+    /// `ttl-limits` reads the holders in the export of version 0.1.0, which this host never calls for it.
     pub(crate) fn read_by(sha256: &str, settings: &Settings) -> Self {
         match builtin_name(sha256) {
             Some(
