@@ -75,7 +75,9 @@ impl Answer {
     }
 
     fn new(body: Content, content_type: HeaderValue) -> Self {
-        let answer = Self { status: StatusCode::OK, headers: Vec::new(), body, denial: None };
+        // Room for those of a grant.
+        let headers = Vec::with_capacity(4);
+        let answer = Self { status: StatusCode::OK, headers, body, denial: None };
         answer.with(header::CONTENT_TYPE, Some(content_type))
     }
 

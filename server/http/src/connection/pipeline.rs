@@ -24,7 +24,7 @@ pub(crate) struct Pipeline {
     ahead: BytesMut,
     /// Request lines in this turn.
     heads: u8,
-    /// The last eight bytes of the current line, without carriage returns.
+    /// The last eight bytes of the current line, without its carriage return.
     recent: u64,
     /// The last read held input back.
     held: bool,
@@ -123,11 +123,11 @@ impl Pipeline {
     }
 
     fn remember(&mut self, line: &[u8]) {
-        for &byte in &line[line.len().saturating_sub("HTTP/1.1\r".len())..] {
-            if byte != b'\r' {
-                self.recent = self.recent << 8 | u64::from(byte);
-            }
-        }
+        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        self.recent = match line.last_chunk() {
+            Some(last) => u64::from_be_bytes(*last),
+            None => line.iter().fold(self.recent, |recent, byte| recent << 8 | u64::from(*byte)),
+        };
     }
 }
 

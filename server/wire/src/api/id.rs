@@ -13,7 +13,10 @@ pub struct HexId(pub u128);
 
 impl fmt::Display for HexId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", self.0)
+        // Every grant shows one, and `{:032x}` takes several times as long.
+        let digit = |nth: usize| b"0123456789abcdef"[(self.0 >> (124 - 4 * nth)) as usize & 0xf];
+        let digits: [u8; 32] = std::array::from_fn(digit);
+        f.write_str(str::from_utf8(&digits).map_err(|_| fmt::Error)?)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Unwritten records, indexed in memory like those in the file.
 
 use super::tables::{client_key, resource_key};
+use foldhash::HashMap;
 use leasehold_core::Token;
 use leasehold_core::outcome::GrantRecord;
-use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Ends a chain.

@@ -60,29 +60,24 @@ pub(super) fn insert_records(
     mut target: PartitionMut<'_>,
     generation: &Generation,
 ) -> Result<(), redb::Error> {
-    let mut records: Vec<_> = generation.records().iter().collect();
+    let mut records: Vec<_> = generation.records().iter().map(Arc::as_ref).collect();
     // Nearly sorted already: tokens rise, and most locks are held for a similar time.
     records.sort_by_key(|record| record.grant.token);
-    let encode = |record: &Arc<GrantRecord>| {
+    let encode = |record: &&GrantRecord| {
         let mut bytes = Vec::with_capacity(256);
         codec::encode_record(record, &mut bytes);
         (record.grant.token.0, bytes)
     };
-    insert_run(&mut target.records, records.into_iter().map(encode), |bytes| bytes.as_slice())?;
-    let records = generation.records();
-    let same_hash = |a: &(Key, usize), b: &(Key, usize)| a.0.0 == b.0.0;
-    let rows = sorted(generation, |at| resource_key(&records[at].grant.resource));
-    for run in rows.chunk_by(same_hash) {
-        let exclusive =
-            |&(key, at): &(Key, usize)| (key, records[at].grant.mode == Mode::Exclusive);
+    insert_run(&mut target.records, records.iter().map(encode), |bytes| bytes.as_slice())?;
+    let same_hash = |a: &Row<'_>, b: &Row<'_>| a.0.0 == b.0.0;
+    for run in sorted(&records, |it| resource_key(&it.grant.resource)).chunk_by(same_hash) {
+        let exclusive = |(key, record): &Row<'_>| (*key, record.grant.mode == Mode::Exclusive);
         insert_run(&mut target.by_resource, run.iter().map(exclusive), |exclusive| *exclusive)?;
     }
-    let rows = sorted(generation, |at| client_key(&records[at].grant.owner.client));
-    for run in rows.chunk_by(same_hash) {
+    for run in sorted(&records, |it| client_key(&it.grant.owner.client)).chunk_by(same_hash) {
         insert_run(&mut target.by_client, run.iter().copied(), |_| ())?;
     }
-    let rows = sorted(generation, |at| records[at].ended_at_ms);
-    insert_run(&mut target.by_time, rows.into_iter(), |_| ())
+    insert_run(&mut target.by_time, sorted(&records, |it| it.ended_at_ms).into_iter(), |_| ())
 }
 
 /// Inserts ascending rows that mostly have no stored row between them. A cursor builds their pages
@@ -156,10 +151,13 @@ pub(super) fn insert_audits(txn: &WriteTransaction, audits: &[Audited]) -> Resul
     Ok(())
 }
 
-/// Key and position of each record, in the order of an index.
-fn sorted(generation: &Generation, key: impl Fn(usize) -> u64) -> Vec<(Key, usize)> {
-    let records = generation.records().iter().enumerate();
-    let mut rows: Vec<_> = records.map(|(at, r)| ((key(at), r.grant.token.0), at)).collect();
-    rows.sort_unstable();
+/// A record with its key in one index.
+type Row<'a> = (Key, &'a GrantRecord);
+
+/// The rows of an index, in its order. `records` are in the order of their tokens, which a stable
+/// sort keeps.
+fn sorted<'a>(records: &[&'a GrantRecord], key: fn(&GrantRecord) -> u64) -> Vec<Row<'a>> {
+    let mut rows: Vec<_> = records.iter().map(|it| ((key(it), it.grant.token.0), *it)).collect();
+    rows.sort_by_key(|((first, _), _)| *first);
     rows
 }
