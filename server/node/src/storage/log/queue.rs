@@ -6,7 +6,7 @@ use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::mpsc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 pub(super) enum Op {
@@ -90,12 +90,14 @@ impl Queue {
         Ok(())
     }
 
-    /// Moves all operations to `into`. Blocks for an urgent one unless the writer has work left.
+    /// Moves all operations to `into`. Blocks for an urgent one, without `patience` for ever.
     /// Returns whether the queue is closed.
-    pub(super) fn take(&self, into: &mut VecDeque<Queued>, has_work: bool) -> bool {
+    pub(super) fn take(&self, into: &mut VecDeque<Queued>, patience: Option<Duration>) -> bool {
         let mut state = self.state.lock();
-        while state.urgent == 0 && !state.closed && !has_work {
-            self.ready.wait(&mut state);
+        let is_idle = |state: &mut Backlog| state.urgent == 0 && !state.closed;
+        match patience {
+            Some(patience) => _ = self.ready.wait_while_for(&mut state, is_idle, patience),
+            None => self.ready.wait_while(&mut state, is_idle),
         }
         state.urgent = 0;
         into.append(&mut state.ops);

@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 pub(super) struct Writer {
     wal: Wal,
@@ -23,11 +24,20 @@ pub(super) struct Writer {
     backlog: VecDeque<Queued>,
     /// Those who wait for a growth that has begun.
     growing: Vec<mpsc::Sender<io::Result<()>>>,
+    last_sync: Duration,
 }
 
 impl Writer {
     pub(super) fn new(wal: Wal, queue: Arc<Queue>, view: Arc<View>, setup: LogSetup) -> Self {
-        Self { wal, queue, view, setup, backlog: VecDeque::new(), growing: Vec::new() }
+        Self {
+            wal,
+            queue,
+            view,
+            setup,
+            backlog: VecDeque::new(),
+            growing: Vec::new(),
+            last_sync: Duration::ZERO,
+        }
     }
 
     pub(super) fn run(mut self) {
@@ -39,9 +49,9 @@ impl Writer {
 
     fn write_until_closed(&mut self) -> Result<(), StorageFault> {
         loop {
-            let has_work = self.has_work();
-            let is_closed = self.queue.take(&mut self.backlog, has_work);
-            if is_closed && !self.has_work() {
+            let patience = self.patience();
+            let is_closed = self.queue.take(&mut self.backlog, patience);
+            if is_closed && self.backlog.is_empty() && !self.wal.is_rewriting() {
                 break;
             }
             let mut batch = WriteBatch::default();
@@ -62,16 +72,23 @@ impl Writer {
         closed.map_err(|cause| self.raise(cause))
     }
 
-    /// On an idle log, commits without a frame finish a rewrite of the header.
-    fn has_work(&self) -> bool {
-        !self.backlog.is_empty() || self.wal.is_rewriting()
+    /// How long to wait for an operation before the next commit.
+    ///
+    /// On an idle log, commits without a frame finish a rewrite of the header. A log is idle once it has
+    /// rested for as long as a sync takes: the entries of a busy cluster come with shorter pauses.
+    fn patience(&self) -> Option<Duration> {
+        if !self.backlog.is_empty() {
+            return Some(Duration::ZERO);
+        }
+        self.wal.is_rewriting().then_some(self.last_sync)
     }
 
     fn free_purged(&mut self) -> io::Result<()> {
         let (start, note) = self.view.contents.lock().checkpoint(self.wal.end());
-        // The commit that follows at once ends this time.
         *self.view.writing_since.lock() = Some(crate::runtime::now());
-        self.wal.begin_checkpoint(start, note)
+        self.wal.begin_checkpoint(start, note)?;
+        *self.view.writing_since.lock() = None;
+        Ok(())
     }
 
     fn commit(&mut self, batch: &mut WriteBatch) -> io::Result<()> {
@@ -113,7 +130,9 @@ impl Writer {
         }
         *self.view.writing_since.lock() = None;
         self.view.tail.lock().mark_durable(&batch.written);
-        self.setup.observer.synced(&batch.summary(started, write));
+        let summary = batch.summary(started, write);
+        self.last_sync = summary.sync;
+        self.setup.observer.synced(&summary);
         Ok(())
     }
 
