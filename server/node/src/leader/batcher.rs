@@ -7,7 +7,7 @@
 //! and then hands all of it over. Redis does the same with one sync for each turn of its loop. Otherwise a
 //! fast disk would get many small batches, whose fixed costs would use up the processor.
 //!
-//! The next batch gathers in the gate while one is synced, so the disk sets the pace without a timer.
+//! The next batch builds up in the gate while one is synced, so the disk sets the pace without a timer.
 //! Between distant nodes the gate lets several batches travel at once.
 //! Nothing queues inside Raft, whose large channel would hide seconds of latency from the gate.
 //!
@@ -45,7 +45,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(10);
 const GATHER_TURNS_MAX: usize = 4;
 /// How long a free log waits for a thread that gathers. That is usually far shorter, but a thread
 /// with costly policies must not hold up the commands of other threads.
-const GATHER_MAX: Duration = Duration::from_millis(5);
+const GATHER_MAX: Duration = Duration::from_millis(10);
 
 type Written = openraft::raft::ClientWriteResult<TypeConfig>;
 
@@ -263,8 +263,17 @@ impl Batcher {
         deadline: Option<Instant>,
     ) -> Result<Committed, Failure> {
         let (reply, resolution) = oneshot::channel();
+        let is_handover = match &command {
+            Command::Release(grant) => self.shared.table.read().queue_len(&grant.resource) > 0,
+            _ => false,
+        };
         self.push(class, Proposal::new(command, ReplyTo::Once(reply)))?;
-        self.gather();
+        // The rate of a hot lock is that of its handovers, so they wait for nothing.
+        if is_handover {
+            self.kick();
+        } else {
+            self.gather();
+        }
         await_commit(resolution, deadline).await
     }
 
@@ -541,8 +550,8 @@ impl Batcher {
     /// Hands over commands that had to wait, and those queued around a leader change, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut leading = self.leading.clone();
+        self.kick();
         loop {
-            self.kick();
             let alarm = self.flight.lock().alarm;
             let rings = async {
                 match alarm {
@@ -551,10 +560,11 @@ impl Batcher {
                 }
             };
             tokio::select! {
-                () = self.alarm_set.notified() => {}
+                () = self.alarm_set.notified() => continue,
                 () = rings => self.flight.lock().alarm = None,
                 changed = leading.changed() => if changed.is_err() { return },
             }
+            self.kick();
         }
     }
 }
@@ -594,8 +604,11 @@ fn affected_lease(command: &Command, shared: &Shared) -> Option<LeaseId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::answer::Call;
     use crate::cluster::peers::tests::{Cluster, token};
+    use crate::node::tests::acquire;
     use futures_util::future::join_all;
+    use leasehold_core::command::Caller;
 
     #[tokio::test]
     async fn the_requests_of_one_turn_share_a_batch() {
@@ -607,6 +620,25 @@ mod tests {
         let before = batches();
         join_all(["a", "b", "c"].map(|name| token(node, name))).await;
         assert_eq!(batches(), before + 1);
+        cluster.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn a_release_that_a_waiter_needs_does_not_gather() {
+        let cluster = Cluster::of(1).await;
+        let node = &cluster.nodes[&cluster.leader().await].clone();
+        let held =
+            node.acquire(Call::now(), acquire(node, "a"), 0).await.expect("it is free").grant;
+        let mut waiter = Box::pin(node.acquire(Call::now(), acquire(node, "a"), 600_000));
+        assert!((&mut waiter).now_or_never().is_none());
+        token(node, "after the waiter").await;
+
+        let caller = Caller { principal: held.owner.principal.clone(), client: None };
+        let grant = GrantRef { resource: held.resource.clone(), token: held.token, caller };
+        let mut release = Box::pin(node.release(Call::now(), grant));
+        let _ = (&mut release).now_or_never();
+        assert!(node.batcher().gathering.lock().is_empty());
+        waiter.await.expect("it is granted");
         cluster.shutdown().await;
     }
 
