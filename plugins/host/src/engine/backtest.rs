@@ -85,9 +85,13 @@ impl Policies {
                 u64::from(rule.is_some_and(|it| it.count_by != counted_by));
             found.without_previous += u64::from(!record.knows_previous);
             found.without_holding += u64::from(!record.knows_holding);
-            found.without_load += u64::from(!record.gathered.covers(reads));
             found.has_renewal |= !is_acquire;
 
+            if !record.gathered.covers(reads) {
+                // A verdict on zeros would look like a true one.
+                found.without_load += 1;
+                continue;
+            }
             let time = if seen.insert(record.likeness()) { TIME_FOR_RARE } else { TIME_FOR_ALL };
             if started.elapsed() >= time {
                 continue;
@@ -129,7 +133,7 @@ impl Findings {
             return vec![CoverageGap::new("nothing_recorded", message)];
         }
         let mut gaps = Vec::new();
-        if evaluated < recorded {
+        if evaluated + self.without_load < recorded {
             let message =
                 format!("The back-test timed out after {evaluated} of {recorded} requests.");
             gaps.push(CoverageGap::new("out_of_time", message));
@@ -152,8 +156,8 @@ impl Findings {
         }
         if self.without_load > 0 {
             let message = format!(
-                "The load was not recorded for {} of the requests, because the leader was busy and \
-                 no binding read it. If the policy reads it, bind it in shadow mode first.",
+                "{} of the requests were left out: the leader was busy, and did not record all of \
+                 the load that this policy may read. Bind the policy in shadow mode first.",
                 self.without_load
             );
             gaps.push(CoverageGap::new("missing_facts", message));

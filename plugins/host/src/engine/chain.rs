@@ -82,8 +82,9 @@ impl Chain {
     #[must_use]
     pub fn wanted_load(&self, now_ms: u64) -> LoadParts {
         let read = self.links().map(|link| link.reads).fold(LoadParts::NONE, LoadParts::union);
-        let wants_all = read == LoadParts::ALL || self.snapshot.recording.takes_load(now_ms);
-        if wants_all { LoadParts::ALL } else { read }
+        let Snapshot { recording, has_upload, .. } = &*self.snapshot;
+        let records_all = recording.is_on() && (*has_upload || recording.takes_load(now_ms));
+        if records_all { LoadParts::ALL } else { read }
     }
 
     /// Whether an enforced binding has changed after this version of the catalog.

@@ -195,9 +195,6 @@ impl Recording {
 
     /// Whether the whole load of one more request is worth gathering.
     pub(super) fn takes_load(&self, now_ms: u64) -> bool {
-        if !self.is_on() {
-            return false;
-        }
         let second = now_ms / 1_000;
         let mut taken = self.whole_loads.lock();
         if taken.second != second {

@@ -4,7 +4,7 @@ use super::link::Link;
 use super::metrics::Metrics;
 use super::module::Module;
 use super::recording::Recording;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, builtin_name};
 use crate::refusal::Refusal;
 use leasehold_wire::api::BindingMode;
 use std::collections::BTreeMap;
@@ -18,6 +18,8 @@ pub(super) struct Snapshot {
     /// The bindings that are not off, in the order in which they run.
     pub links: Vec<Arc<Link>>,
     pub evaluates_renewals: bool,
+    /// Whether a version is not built in. A back-test of it may need the whole load of any request.
+    pub has_upload: bool,
     pub recording: Arc<Recording>,
     /// Indexes into `links`, for patterns with a fixed first segment.
     by_segment: BTreeMap<String, Vec<usize>>,
@@ -46,6 +48,7 @@ impl Snapshot {
             recording: Arc::clone(&self.recording),
             ..Self::default()
         };
+        next.has_upload = next.modules.keys().any(|sha256| builtin_name(sha256).is_none());
         next.links = next.link(&self.links, metrics);
         for (index, link) in next.links.iter().enumerate() {
             next.evaluates_renewals |= link.rule().on_renew;

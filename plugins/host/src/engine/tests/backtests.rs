@@ -34,20 +34,29 @@ fn a_job_that_asked_once_outlasts_a_stream_of_new_clients() -> Test {
 }
 
 #[test]
-fn a_busy_leader_leaves_out_the_load_and_a_test_that_may_need_it_says_so() -> Test {
+fn a_request_without_the_load_that_a_policy_may_read_is_left_out_and_named() -> Test {
     let mut node = Node::recording(2_000, "none");
-    node.push("p", &guest::allow());
-    let chain = node.chain("a/b").expect("it is recorded");
-    for now_ms in [5_000; 1_003].into_iter().chain([6_000]) {
+    node.bind("ttl-limits", json!({"pattern": "other/**"}));
+    let record = |node: &Node, now_ms| {
+        let chain = node.chain("a/b").expect("it is recorded");
         let gathered = chain.wanted_load(now_ms);
-        chain.evaluate(Question { gathered, ..input(json!({})).into() }, node.now)?;
-    }
-    for (policy, lacks) in [("p", true), ("client-quota", true), ("ttl-limits", false)] {
-        let asked = serde_json::from_value(json!({})).expect("a back-test");
+        chain.evaluate(Question { gathered, ..input(json!({})).into() }, node.now).map(drop)
+    };
+    record(&node, 4_000)?;
+    (0..1_003).try_for_each(|_| record(&node, 5_000))?;
+    // With an upload, every request has its load.
+    node.push("p", &guest::allow());
+    record(&node, 5_000)?;
+
+    for (policy, left_out) in [("p", 3), ("client-quota", 3), ("required-metadata", 0)] {
+        let settings = if left_out == 0 { json!({"keys": ["k"]}) } else { json!({}) };
+        let asked = serde_json::from_value(json!({"settings": settings})).expect("a back-test");
         let report = node.policies.backtest(policy, 1, asked, &Survey::default(), |_| true)?;
+        assert!(report.evaluated <= 1_005 - left_out, "{policy}: {report:?}");
         let gaps = report.coverage.expect("a coverage").gaps;
-        let is_named = gaps.iter().any(|gap| gap.message.contains("not recorded for 3 of"));
-        assert_eq!(is_named, lacks, "{policy}: {gaps:?}");
+        let is_named =
+            gaps.iter().any(|gap| gap.message.starts_with("3 of the requests were left"));
+        assert_eq!(is_named, left_out > 0, "{policy}: {gaps:?}");
     }
     Ok(())
 }
