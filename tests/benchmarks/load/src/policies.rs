@@ -190,7 +190,8 @@ struct Run {
 
 async fn cost(args: &Args, binary: &Path, bound: Bound, connections: usize) -> anyhow::Result<Run> {
     let server = start(args, binary, bound);
-    let figures = cycles(args, &server, connections).await?;
+    let which = || format!("{} with {} on {connections}", binary.display(), bound.name());
+    let figures = cycles(args, &server, connections).await.with_context(which)?;
     let mut client = server.client();
     let grants = client.get("/v1/stats").ok()["last_token"].as_u64().context("no token")?;
     let metrics = client.get("/metrics");

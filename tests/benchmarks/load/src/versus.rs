@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use leasehold_harness::{Nodes, Server};
+use leasehold_harness::{Cluster, Nodes, Relays, Server};
 
 use crate::drive::{self, Service};
 use crate::figures::{Spread, alternate, median};
@@ -15,16 +15,22 @@ enum Workload {
     OwnLocks,
     HotLock,
     ThreeNodes,
+    /// Three nodes with [`ROUND_TRIP`] between them.
+    Distant,
 }
 
 /// Each with its title and its number of connections.
-const WORKLOADS: [(&str, usize, Workload); 5] = [
+const WORKLOADS: [(&str, usize, Workload); 7] = [
     ("1 connection", 1, Workload::OwnLocks),
     ("64 connections", 64, Workload::OwnLocks),
+    ("256 connections", 256, Workload::OwnLocks),
     ("one hot lock, 64 waiters", 64, Workload::HotLock),
     ("three nodes, 1 connection to the leader", 1, Workload::ThreeNodes),
     ("three nodes, 64 connections to the leader", 64, Workload::ThreeNodes),
+    ("three nodes 30 ms apart, 16 connections to the leader", 16, Workload::Distant),
 ];
+/// As between two regions of one continent.
+const ROUND_TRIP: Duration = Duration::from_millis(30);
 const FIGURES: [&str; 4] = ["cycles/s", "CPU µs/cycle", "P50 µs", "P99 µs"];
 
 #[derive(Debug, clap::Args)]
@@ -72,16 +78,22 @@ async fn measure(
     ensure!(binary.is_file(), "{} is not a file", binary.display());
     let time = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
     let start_one = || Server::builder(binary).inside(&args.dir).start();
+    let nodes = Nodes::of(binary).all_inside(&args.dir);
     let figures = match workload {
         Workload::OwnLocks => Service::of(&start_one()).cycles(connections, time).await?,
         Workload::HotLock => Service::of(&start_one()).hot(connections, time).await?,
-        Workload::ThreeNodes => {
-            let cluster = Nodes::of(binary).all_inside(&args.dir).start(3);
-            let pids = cluster.up().into_iter().map(|id| cluster.node(id).pid()).collect();
-            let service = Service { pids, ..Service::of(cluster.node(cluster.leader())) };
-            service.cycles(connections, time).await?
+        Workload::ThreeNodes => at_leader(&nodes.start(3)).cycles(connections, time).await?,
+        Workload::Distant => {
+            let relays = Relays::start(3, ROUND_TRIP);
+            let cluster = nodes.behind(&relays).start(3);
+            at_leader(&cluster).cycles(connections, time).await?
         }
     };
     let [p50, p99] = [figures.p50, figures.p99].map(|latency| latency.as_secs_f64() * 1e6);
     Ok([figures.per_second, figures.server_us(), p50, p99])
+}
+
+fn at_leader(cluster: &Cluster) -> Service {
+    let pids = cluster.up().into_iter().map(|id| cluster.node(id).pid()).collect();
+    Service { pids, ..Service::of(cluster.node(cluster.leader())) }
 }
