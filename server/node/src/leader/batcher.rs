@@ -3,7 +3,7 @@
 //! No other thread stands between a request and Raft. On an idle node this saves one wake-up per
 //! request, a large part of the cost beside the sync.
 //!
-//! A thread that has queued a request first *gathers*: it serves what else has arrived in its sockets,
+//! On a busy node, a thread that has queued a request first *gathers*: it serves what else has arrived,
 //! and then hands all of it over. Redis does the same with one sync for each turn of its loop. Otherwise a
 //! fast disk would get many small batches, whose fixed costs would use up the processor.
 //!
@@ -70,6 +70,8 @@ pub(crate) struct Batcher {
     flight: Mutex<Flight>,
     /// The threads that gather.
     gathering: Mutex<Vec<ThreadId>>,
+    /// Whether the last batch had several commands. Only then does gathering promise more.
+    is_busy: AtomicBool,
     alarm_set: Notify,
     /// Raft is done with a batch.
     settled: Notify,
@@ -196,6 +198,7 @@ impl Batcher {
             leading: replica.leading.clone(),
             flight: Mutex::default(),
             gathering: Mutex::default(),
+            is_busy: AtomicBool::new(false),
             alarm_set: Notify::new(),
             settled: Notify::new(),
             spawner: runtime::Spawner::here(),
@@ -359,8 +362,12 @@ impl Batcher {
         runtime::inline::scope(|| self.hand_over_ready());
     }
 
-    /// Kicks as soon as this thread has served the requests that have already arrived.
+    /// Kicks as soon as this thread has served the requests that have already arrived. While
+    /// commands come alone, it kicks at once.
     pub(crate) fn gather(self: &Arc<Self>) {
+        if !self.is_busy.load(Ordering::Relaxed) {
+            return self.kick();
+        }
         let thread = thread::current().id();
         let mut gathering = self.gathering.lock();
         if gathering.contains(&thread) {
@@ -420,6 +427,7 @@ impl Batcher {
         (seq, proposals): (u64, Vec<Proposal>),
         cut: Instant,
     ) {
+        self.is_busy.store(proposals.len() > 1, Ordering::Relaxed);
         let mut commands = Vec::with_capacity(proposals.len());
         let mut replies = Vec::with_capacity(proposals.len());
         let at_ms = runtime::wall_clock_ms();
@@ -610,16 +618,39 @@ mod tests {
     use futures_util::future::join_all;
     use leasehold_core::command::Caller;
 
+    /// Commits two commands together, after which threads gather.
+    async fn make_busy(batcher: &Arc<Batcher>) {
+        let held = batcher.hold().expect("nobody else holds it");
+        held.idle().await;
+        let proposed = [command(), command()].map(|it| batcher.propose(Class::Release, it));
+        drop(held);
+        for resolution in proposed {
+            await_commit(resolution.expect("it is queued"), None).await.expect("it is applied");
+        }
+        // The service may have proposed a command of its own since.
+        batcher.is_busy.store(true, Ordering::Relaxed);
+    }
+
+    fn command() -> Command {
+        Command::Continue { lease: LeaseId(1) }
+    }
+
     #[tokio::test]
-    async fn the_requests_of_one_turn_share_a_batch() {
+    async fn the_requests_of_one_turn_wait_for_each_other_and_a_lone_one_does_not() {
         let cluster = Cluster::of(1).await;
         let node = &cluster.nodes[&cluster.leader().await].clone();
-        token(node, "first").await;
-        node.batcher().hold().expect("nobody else holds it").idle().await;
-        let batches = || node.inner.metrics.batch_commands.get_sample_count();
-        let before = batches();
-        join_all(["a", "b", "c"].map(|name| token(node, name))).await;
-        assert_eq!(batches(), before + 1);
+        let batcher = node.batcher();
+        make_busy(batcher).await;
+        let mut three = Box::pin(join_all(["a", "b", "c"].map(|name| token(node, name))));
+        assert!((&mut three).now_or_never().is_none());
+        assert!(batcher.queued() >= 3);
+        three.await;
+
+        for name in ["d", "e", "f"] {
+            token(node, name).await;
+        }
+        let _ = Box::pin(token(node, "lone")).now_or_never();
+        assert!(batcher.gathering.lock().is_empty());
         cluster.shutdown().await;
     }
 
@@ -632,6 +663,7 @@ mod tests {
         let mut waiter = Box::pin(node.acquire(Call::now(), acquire(node, "a"), 600_000));
         assert!((&mut waiter).now_or_never().is_none());
         token(node, "after the waiter").await;
+        make_busy(node.batcher()).await;
 
         let caller = Caller { principal: held.owner.principal.clone(), client: None };
         let grant = GrantRef { resource: held.resource.clone(), token: held.token, caller };
@@ -647,11 +679,10 @@ mod tests {
         let cluster = Cluster::of(1).await;
         let node = &cluster.nodes[&cluster.leader().await].clone();
         let batcher = node.batcher();
-        let command = || Command::Continue { lease: LeaseId(1) };
         let hanging = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let entered = hanging.enter();
-        batcher.gather();
-        drop(entered);
+        let thread = thread::current().id();
+        batcher.gathering.lock().push(thread);
+        hanging.spawn(Gathering { batcher: batcher.clone(), thread }.run());
 
         // The second is queued behind the batch of the first.
         let proposed = [command(), command()].map(|it| batcher.propose(Class::Release, it));

@@ -286,7 +286,8 @@ fn the_syncs_of_three_commits_make_a_growth_and_those_of_two_a_checkpoint() {
     for (begin, commits) in [(begin_growth, 3), (|run| run.begin_to_keep(1), 2)] {
         let mut run = Run::with_frames(&[30_000, 900]);
         *run.drive.good_syncs.lock() = Some(commits);
-        let (first_step, mut old) = (run.drive.steps(), run.model.clone());
+        let first_step = run.drive.steps();
+        let mut old = run.model.clone();
         let spare_bytes = run.wal.spare_bytes();
         begin(&mut run).expect("it needs no sync");
         for acknowledged in 1..=commits {

@@ -86,11 +86,14 @@ fn answer(
 
 #[test]
 fn after_any_call_an_instance_equals_a_new_one_and_answers_like_it() {
-    let (mut rng, requests) = (seeded(), requests());
+    let mut rng = seeded();
+    let requests = requests();
     for (name, file) in ALL {
-        let (policy, upload) = (load(file), load(&testing::padded(file.to_vec(), 1)));
+        let policy = load(file);
+        let upload = load(&testing::padded(file.to_vec(), 1));
         assert!(upload.code.reused.is_none(), "an upload gets new instances");
-        let (reused, bindings) = (reused(&policy), bindings(name, &policy));
+        let reused = reused(&policy);
+        let bindings = bindings(name, &policy);
         let new = state(&mut reused.instantiate(&policy.code.runtime).ok().expect("a slot"));
         assert!(new.1.len() > 30, "{name} has a stack pointer and a table: {:?}", new.1);
         let mut resets = 0;
@@ -138,7 +141,8 @@ fn a_reset_undoes_any_write() {
 fn an_instance_is_dropped_after_a_trap_and_after_a_growth() {
     let policy = load(leasehold_builtin_policies::wasm("cel").expect("it is built in"));
     let rules = || Prepared::new(&field(&json!({"it": {"rules": ["true"]}}), "it")).expect("small");
-    let (settings, broken) = (rules(), rules());
+    let settings = rules();
+    let broken = rules();
     let mut prepared =
         policy.needs(&settings).map(|_| settings.answer.get().cloned()).expect("a rule");
     prepared
@@ -146,7 +150,8 @@ fn an_instance_is_dropped_after_a_trap_and_after_a_growth() {
         .flatten()
         .for_each(|it| it.data.iter_mut().skip(5).for_each(|byte| *byte = 0xff));
     broken.answer.set(prepared.expect("it has run")).expect("it is new");
-    let (plain, large) = (Default::default(), requests().pop().expect("the large one"));
+    let plain = Default::default();
+    let large = requests().pop().expect("the large one");
     let is_kept = || reused(&policy).own_place().lock().is_some();
     for (request, given, answers) in [(&large, &settings, true), (&plain, &broken, false)] {
         answer(&policy, &plain, &settings).expect("it allows");
