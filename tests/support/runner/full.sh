@@ -106,8 +106,10 @@ benchmarks() {
     benchmark million "${binary[@]}" \
         --ready-within 4 --memory-below 1536 --slower-at-most 1.6 --reads-at-most 2
     benchmark watchers "${binary[@]}" --at-least 0.8
-    benchmark policies "${binary[@]}" --rounds 11 --seconds 3 \
-        --cpu-percent-at-most 60 --rules-cpu-percent-at-most 105 --hostile-at-most 1.5
+    benchmark policies "${binary[@]}" --rounds 11 --seconds 2 --hostile-at-most 1.5 \
+        --require built-in@64=0.83 --require rules@64=0.75 --require uploaded@64=0.78 \
+        --require built-in@256=0.8 --require rules@256=0.75 --require uploaded@256=0.78
+    benchmark instructions "${binary[@]}" --at-most instructions=108000 --at-most allocations=54
     benchmark dashboard "${binary[@]}" --pages-at-most 1.8 --throughput-at-least 0.8
     benchmark metrics "${binary[@]}" --scrape-ms-at-most 1.5 --throughput-at-least 0.8
     benchmark access "${binary[@]}" --require secured@1=0.7 --require secured@64=0.7 --require denials=0.9
