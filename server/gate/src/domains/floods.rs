@@ -32,6 +32,11 @@ pub(crate) struct Capacity {
     pub(crate) peak: f64,
 }
 
+/// The lowest true rate that random arrivals can make look like this one.
+fn less_chance(measured_rate: f64) -> f64 {
+    measured_rate - CHANCE * measured_rate.sqrt()
+}
+
 impl<T> Domain<T> {
     fn demand_by_share(&self) -> f64 {
         self.demand.per_second / f64::from(self.share)
@@ -74,10 +79,10 @@ impl<T> Domains<T> {
             None => demand > capacity && has_backlog,
         };
         self.overloaded = is_overloaded.then_some(capacity);
-        (self.has_neighbours, self.beside) = (false, None);
         if is_overloaded {
             self.find_floods(Capacity { paced: capacity, ..rates });
         } else {
+            (self.has_neighbours, self.beside) = (false, None);
             self.restrain_onset(now);
         }
     }
@@ -95,7 +100,7 @@ impl<T> Domains<T> {
                 domain.demand_by_share() <= (RELIEF * capacity.paced - non_flooding) / shares;
             // Beside one that asks for far more, a domain has the benefit of every doubt.
             let is_modest = 2.0 * domain.demand_by_share() <= greatest
-                && rate - CHANCE * rate.sqrt() <= peak_by_share * f64::from(domain.share)
+                && less_chance(rate) <= peak_by_share * f64::from(domain.share)
                 && non_flooding + rate <= RELIEF * capacity.peak;
             domain.floods = !fits && !is_modest;
             if domain.floods {
@@ -106,7 +111,10 @@ impl<T> Domains<T> {
             }
         }
         let beside = self.all.values().filter_map(Domain::as_neighbour).max();
-        let is_affordable = non_flooding <= NON_FLOODING_MAX * capacity.paced
+        // Chance must not end the short batches: one long batch would delay every neighbour.
+        let has_short_batches = self.beside.is_some();
+        let asked = if has_short_batches { less_chance(non_flooding) } else { non_flooding };
+        let is_affordable = asked <= NON_FLOODING_MAX * capacity.paced
             || capacity.short >= SHORT_IS_CHEAP * capacity.paced;
         self.has_neighbours = beside.is_some();
         self.beside = beside.filter(|it| *it == NeighbourClass::Strict || is_affordable);
