@@ -14,7 +14,7 @@ import traceback
 from pathlib import Path
 
 import scenarios
-from scene import ALONE, NEED_NAMESPACES, SCENARIOS, TOGETHER, Scene
+from scene import ALONE, NEED_NAMESPACES, SCENARIOS, TOGETHER, WITH_A_CLUSTER, Scene
 from stage import Node
 
 # Most scenarios wait. With more at once, two cores miss the renewals of a short TTL.
@@ -87,13 +87,17 @@ async def main(options: argparse.Namespace, home: Path) -> list[bool]:
 
     names = [name for name in SCENARIOS if is_chosen(name, options)]
     plays = [(name, group) for name in names for group in groups_for(name, clients, options.short)]
+    side_by_side = [it for it in plays if it[0] not in ALONE]
+    on_the_node = [it for it in side_by_side if it[0] not in WITH_A_CLUSTER]
+    on_clusters = [it for it in side_by_side if it[0] in WITH_A_CLUSTER]
     try:
         await node.ready()
         # Compiles the policy while the machine is idle.
         await node.command(
             "policy", "bind", "first", "--pattern", "first", "--policy", "ttl-limits"
         )
-        results = await asyncio.gather(*(seated(*it) for it in plays if it[0] not in ALONE))
+        results = await asyncio.gather(*(seated(*it) for it in on_the_node))
+        results += await asyncio.gather(*(seated(*it) for it in on_clusters))
         return results + [await seated(*it) for it in plays if it[0] in ALONE]
     finally:
         await node.kill()

@@ -179,6 +179,7 @@ Scenario = Callable[[Scene], Awaitable[None]]
 SCENARIOS: dict[str, Scenario] = {}
 ALONE: set[str] = set()
 TOGETHER: set[str] = set()
+WITH_A_CLUSTER: set[str] = set()
 NEED_NAMESPACES: set[str] = set()
 
 
@@ -197,6 +198,12 @@ def together(function: Scenario) -> Scenario:
     """It runs once, with the clients of all languages, and fills the machine."""
     TOGETHER.add(function.__name__)
     return alone(function)
+
+
+def with_a_cluster(function: Scenario) -> Scenario:
+    """It waits for the scenarios on the shared node, which would miss renewals while it starts."""
+    WITH_A_CLUSTER.add(function.__name__)
+    return function
 
 
 def needs_namespaces(function: Scenario) -> Scenario:

@@ -24,7 +24,6 @@ SUBJECTS = [
     "security",
     "logs",
     "tracing",
-    # Its clusters hold needless elections while many drivers start.
     "failover",
     "transfers",
     "pool",

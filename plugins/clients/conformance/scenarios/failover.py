@@ -11,11 +11,13 @@ from scene import (
     Scene,
     alone,
     scenario,
+    with_a_cluster,
 )
 from stage import until
 
 
 @scenario
+@with_a_cluster
 async def lock_and_place_outlive_a_frozen_node_and_a_killed_leader(s: Scene) -> None:
     nodes = await s.cluster()
     proxies = [await s.proxy(node) for node in nodes]
