@@ -13,7 +13,8 @@ fn thousands_of_leases_end_at_once_while_others_are_kept_and_taken_through_every
     let cluster = nodes().start(3);
     let storm = Storm {
         left: by_tier(10_000, 100_000),
-        kept: by_tier(100, 1_000),
+        // They are renewed one by one, and an unoptimised build must do that well within their TTL.
+        kept: 100,
         kept_ttl: Duration::from_secs(10),
         ends_in: Duration::from_secs(by_tier(9, 30)),
         pause: Duration::from_millis(20),

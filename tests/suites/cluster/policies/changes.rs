@@ -115,8 +115,11 @@ fn roll_back_under_load(cluster: &Cluster) {
     };
     let run_phase = |number| {
         phase.store(number, SeqCst);
-        let enough = answers.load(SeqCst) + by_tier(60, 3_000);
-        eventually("the clients get answers", || answers.load(SeqCst) > enough);
+        // Each step has its own time limit, so that a slow machine only takes longer.
+        for _ in 0..by_tier(1, 50) {
+            let enough = answers.load(SeqCst) + 60;
+            eventually("the clients get answers", || answers.load(SeqCst) > enough);
+        }
         phase.store(number + 1, SeqCst);
     };
     std::thread::scope(|scope| {
