@@ -63,8 +63,9 @@ fn random_bytes_are_an_answer_or_a_bad_value() {
     let (mut rng, mut input, mut ends) = (seeded(), PolicyInput::default(), BTreeSet::new());
     for _ in 0..count(10_000, 2_000_000) {
         // Mostly small words, or hardly any would be a case or an address. None reaches the
-        // arguments, which the two ways of calling place differently.
-        let words = (0..16).map(|_| rng.u32(..) & [0, 0, 1, 3, 0x3fc, 0x1fff, !0][rng.usize(..7)]);
+        // arguments at 0x4000, which the two ways of calling place differently: not even 0x6ff
+        // notes of 8 bytes each, from the address 0x6ff.
+        let words = (0..16).map(|_| rng.u32(..) & [0, 0, 1, 3, 0x3fc, 0x6ff, !0][rng.usize(..7)]);
         let halves = words.flat_map(u32::to_le_bytes).flat_map(|byte| [byte & 15, byte >> 4]);
         input.request.resource = halves.map(|half| char::from(b'@' + half)).collect();
         let [answer, by_wasmtime] = [&policy, &component].map(|policy| {
