@@ -49,7 +49,8 @@ fn its_latency_triples_at_most_in_the_first_second_and_doubles_at_most_later() {
 fn its_own_random_bursts_do_not_cost_it_the_short_batches() {
     // It asks for just under a quarter of the capacity, so its measured demand is often above that.
     for disk in [Disk(0.01, 0.002_5), DISKS[1]] {
-        let (rate, later) = (0.23 * disk.capacity(), ONSETS[0] + 3.0..ALL.end);
+        let rate = 0.23 * disk.capacity();
+        let later = ONSETS[0] + 3.0..ALL.end;
         let flood = 2.0 * disk.capacity();
         let alone = run(disk, rate, flood, ALL.end)[0].p99(&ALL);
         let beside = run(disk, rate, flood, ONSETS[0])[0].p99(&later);
