@@ -28,8 +28,6 @@ class Call:
     body: Json
     forward: Callable[[], Awaitable[Json]]
     answer: Json = field(default_factory=dict)
-    # The node did not accept the connection.
-    is_refused: bool = False
 
     @property
     def verb(self) -> str:
@@ -105,11 +103,7 @@ class Proxy:
 
     async def _answer(self, connection: int, head: str, data: bytes) -> bytes:
         async def forward() -> Json:
-            try:
-                reader, writer = await asyncio.open_connection("127.0.0.1", self.node.port)
-            except ConnectionRefusedError:
-                call.is_refused = True
-                raise
+            reader, writer = await asyncio.open_connection("127.0.0.1", self.node.port)
             with contextlib.closing(writer):
                 writer.write(head.encode() + data)
                 reply, text = await read_message(reader)

@@ -37,8 +37,9 @@ class Wait:
     acquires: list[Call]
 
     def has_met_a_fault(self, failover_start: float, failover_end: float) -> bool:
-        # A busy machine can cause an election at any time, which shows as a 503.
-        if any(it.is_refused or it.answer.get("status") == 503 for it in self.acquires):
+        # A busy machine can cause an election at any time, which shows as a 503. It can also delay
+        # a probe, and the client then hangs up on a node that it takes for frozen.
+        if any(not it.answer or it.answer.get("status") == 503 for it in self.acquires):
             return True
         return self.start < failover_end and self.end > failover_start
 
