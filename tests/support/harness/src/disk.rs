@@ -11,6 +11,8 @@ use std::time::Duration;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tempfile::TempDir;
 
+use crate::wait::eventually;
+
 /// A mount that ends on drop. Drop the servers that use it first.
 #[derive(Debug)]
 pub struct Disk {
@@ -96,10 +98,16 @@ impl Disk {
     }
 
     /// Allocates space until about `leave` bytes are free. Other writers make this inexact.
+    #[track_caller]
     pub fn fill(&self, leave: u64) {
+        eventually("the disk is filled", || self.try_fill(leave));
+    }
+
+    /// If another writer takes a block meanwhile, tmpfs refuses the whole allocation.
+    fn try_fill(&self, leave: u64) -> bool {
         let take = self.free().saturating_sub(leave);
         if take == 0 {
-            return;
+            return true;
         }
         let path = self.path().join("filler");
         let file: File = OpenOptions::new()
@@ -109,8 +117,8 @@ impl Disk {
             .open(path)
             .expect("the disk can be written");
         let held = file.metadata().expect("an open file has metadata").len();
-        // Fails only if another writer filled the disk first.
-        let _ = fallocate(&file, FallocateFlags::empty(), held, take);
+        let allocated = fallocate(&file, FallocateFlags::empty(), held, take);
+        allocated.is_ok()
     }
 
     /// Fills the disk, and keeps taking every block that becomes free.
