@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use leasehold_harness::{Client, Server, ask, json, with};
+use serde_json::Value;
 
 use crate::drive::Service;
 use crate::figures::{Figures, alternate, ratio};
@@ -14,6 +15,8 @@ const CONNECTIONS: usize = 64;
 const FILLERS: u64 = 8;
 const BATCH: u64 = 256;
 const FEW: u64 = 800;
+/// Far more than one slow commit needs, so that a lasting overload ends as an error.
+const ATTEMPTS: u32 = 20;
 
 pub(crate) async fn run(args: &Million) -> anyhow::Result<()> {
     std::fs::create_dir_all(&args.dir)?;
@@ -80,14 +83,35 @@ pub(crate) fn fill_with(
     let work = |filler: u64| {
         let mut client = Client::new(addr);
         for start in (filler * BATCH..locks).step_by((FILLERS * BATCH) as usize) {
-            let operations: Vec<_> = (start..locks.min(start + BATCH)).map(acquire).collect();
-            client
-                .batch(&operations)
-                .iter()
-                .for_each(|one| assert_eq!(one["status"], 200, "{one}"));
+            let operations = (start..locks.min(start + BATCH)).map(acquire).collect();
+            send_until_granted(&mut client, operations);
         }
     };
     std::thread::scope(|scope| (0..FILLERS).for_each(|n| drop(scope.spawn(move || work(n)))));
+}
+
+/// The fillers send all that the node can take, so it sheds some acquires after a slow commit.
+fn send_until_granted(client: &mut Client, mut acquires: Vec<Value>) {
+    for _ in 0..ATTEMPTS {
+        let results = client.batch(&acquires);
+        let mut shed = Vec::new();
+        let mut pause_ms = 0;
+        for (acquire, result) in acquires.into_iter().zip(results) {
+            let problem = &result["problem"];
+            if problem["code"] == "overloaded" {
+                shed.push(acquire);
+                pause_ms = pause_ms.max(problem["retry_after_ms"].as_u64().unwrap_or_default());
+            } else {
+                assert_eq!(result["status"], 200, "{result}");
+            }
+        }
+        if shed.is_empty() {
+            return;
+        }
+        acquires = shed;
+        std::thread::sleep(Duration::from_millis(pause_ms));
+    }
+    panic!("the node has shed an acquire {ATTEMPTS} times");
 }
 
 pub(crate) fn resident_mib(pid: u32) -> anyhow::Result<u64> {
