@@ -103,9 +103,9 @@ distance() {
         --require 2ms@16=1.4 --require 2ms@64=2.4 --require 30ms@16=0.97 --require 30ms@64=1 \
         --require 80ms@16=0.97 --require 80ms@64=0.97 \
         --require failover-etcd=10 --require failover-zookeeper=4
-    benchmark failover "${binary[@]}" --at-most 0.2
-    benchmark failover "${binary[@]}" --freeze --at-most 3
-    benchmark failover "${binary[@]}" --freeze --round-trip-ms 80 --raft-profile wan --at-most 5
+    benchmark failover "${binary[@]}" --at-most 0.16
+    benchmark failover "${binary[@]}" --freeze --at-most 2.4
+    benchmark failover "${binary[@]}" --freeze --round-trip-ms 80 --raft-profile wan --at-most 4
 }
 
 benchmarks() {

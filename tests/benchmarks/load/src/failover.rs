@@ -10,8 +10,6 @@ use leasehold_harness::{Cluster, Nodes, Relays, Roaming, Watcher, ask};
 
 use crate::figures::Spread;
 
-/// The default maximum election timeout.
-const ELECTION_MAX: Duration = Duration::from_millis(800);
 /// The time between two faults, in which a restarted node opens its idle connections.
 const CALM: Duration = Duration::from_secs(1);
 const NODES: u64 = 3;
@@ -37,7 +35,7 @@ pub(crate) struct Args {
     /// Freeze the leader instead, so that it falls silent as a dead machine does.
     #[arg(long)]
     freeze: bool,
-    /// Fail unless the median is within this many times the upper bound of an election time-out.
+    /// Fail unless the median is within this many seconds.
     #[arg(long)]
     at_most: Option<f64>,
 }
@@ -111,15 +109,12 @@ async fn fail_over(
 fn report(gaps: &[Gap], at_most: Option<f64>) -> anyhow::Result<()> {
     let seconds =
         |pick: fn(&Gap) -> Duration| Spread::of(gaps.iter().map(|gap| pick(gap).as_secs_f64()));
-    let bound = ELECTION_MAX.as_secs_f64();
     let (client, service) = (seconds(|gap| gap.client), seconds(|gap| gap.service));
-    let times = client.median / bound;
     println!(
-        "median of {} kills: {client} s until the next lock, {times:.2} times the upper election \
-         bound of {bound} s; the service alone {service} s",
+        "median of {} kills: {client} s until the next lock; the service alone {service} s",
         gaps.len(),
     );
-    ensure!(at_most.is_none_or(|most| times <= most), "it takes longer than is allowed");
+    ensure!(at_most.is_none_or(|most| client.median <= most), "it takes longer than is allowed");
     Ok(())
 }
 
