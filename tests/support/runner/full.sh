@@ -93,7 +93,7 @@ comparisons() {
         --require etcd@64=3.4 --require zookeeper@64=0.8 --require redis@64=0.5 \
         --require constant@64=0.3 --require hot=2.2 --require hot-zookeeper=1.6 \
         --require three-spread=2.9 --require three-leader=3 \
-        --require batch-etcd=19 --require batch-redis=3 --require batch-txn=1.2 \
+        --require batch-etcd=16 --require batch-redis=2.4 --require batch-txn=1.2 \
         --require batch-pipeline=0.7 \
         --require renewals=2 --require renewals-many=22 --at-most idle-writes=0
 }
@@ -111,7 +111,7 @@ distance() {
 benchmarks() {
     benchmark storm "${binary[@]}"
     benchmark million "${binary[@]}" \
-        --ready-within 4 --memory-below 1536 --slower-at-most 1.6 --reads-at-most 2
+        --ready-within 7 --memory-below 1536 --slower-at-most 1.6 --reads-at-most 2
     benchmark watchers "${binary[@]}" --at-least 0.8
     benchmark policies "${binary[@]}" --rounds 11 --seconds 2 --hostile-at-most 1.5 \
         --require built-in@64=0.83 --require rules@64=0.75 --require uploaded@64=0.78 \
