@@ -140,7 +140,8 @@ overload() {
 
 endurance() {
     benchmark overload "${binary[@]}" --only onset,endurance --minutes 8 \
-        --at-most calm-unserved=0 --at-most onset-p99-times=3 --at-most calm-p99-times=2.2 --at-most elections=0
+        --at-most calm-unserved=0 --at-most near-share-unserved=15 \
+        --at-most onset-p99-times=3 --at-most calm-p99-times=2.2 --at-most elections=0
 }
 
 # The parts that consist of Rust tests.

@@ -12,6 +12,8 @@ const FIRST_SECOND: Range<f64> = 10.0..11.0;
 const LATER: Range<f64> = 11.0..20.0;
 /// Cycles a second. Above this load, the calm domain is only held to be served.
 const CALM: f64 = 30.0;
+/// At this part of the capacity, random bursts can exceed the fair half, and are then refused.
+const NEAR_ITS_SHARE: f64 = 0.45;
 /// In times the capacity: 600 a second on the slower disk.
 const FLOOD: f64 = 6.5;
 /// Far above the longest batches.
@@ -19,7 +21,7 @@ const DEADLINE: f64 = 5.0;
 
 pub(super) async fn run(report: &mut Report<'_>) -> anyhow::Result<()> {
     for speed in [Speed::disk(200.0, 10.0), Speed::disk(20.0, 1.0)] {
-        for calm in [CALM, 0.2 * speed.capacity(), 0.45 * speed.capacity()] {
+        for calm in [CALM, 0.2 * speed.capacity(), NEAR_ITS_SHARE * speed.capacity()] {
             let title =
                 format!("a flood beside {calm:.0} cycles a second, {} ms a sync", speed.sync);
             report.scene(&title, async |setup| once(setup, speed, calm).await).await?;
@@ -40,8 +42,10 @@ async fn once(setup: Setup<'_>, speed: Speed, rate: f64) -> anyhow::Result<Figur
     let calm = calm?;
 
     let beside = calm.iter().filter(|it| it.at >= FIRST_SECOND.start);
+    let is_near_its_share = rate >= NEAR_ITS_SHARE * speed.capacity();
+    let unserved = if is_near_its_share { "near-share-unserved" } else { "calm-unserved" };
     let mut figures = vec![
-        ("calm-unserved", beside.filter(|it| it.outcome != Outcome::Granted).count() as f64),
+        (unserved, beside.filter(|it| it.outcome != Outcome::Granted).count() as f64),
         ("flood-gets", goodput(&flood, &LATER) / speed.capacity()),
     ];
     if rate <= CALM {
