@@ -130,7 +130,7 @@ mod tests {
             ms.iter().map(gap).collect()
         };
         assert!(report(&gaps(&[800, 1_600, 9_000]), Some(2.0)).is_ok());
-        assert!(report(&gaps(&[800, 1_700, 1_700]), Some(2.0)).is_err());
+        assert!(report(&gaps(&[800, 2_100, 2_100]), Some(2.0)).is_err());
         assert!(report(&gaps(&[9_000]), None).is_ok());
     }
 }
