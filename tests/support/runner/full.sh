@@ -170,7 +170,10 @@ run_long_tests() {
 run_full_part() {
     case "$1" in
         long-openapi) LEASEHOLD_FULL=1 suite "$1" Python tests/suites/openapi/run --seed "${LEASEHOLD_SEED:-$RANDOM}" ;;
-        long-browser) LEASEHOLD_FULL=1 browser_suite "$1" ;;
+        long-browser)
+            LEASEHOLD_FULL=1 browser_suite "$1"
+            LEASEHOLD_FULL=1 browser_suite healthy-traffic
+            ;;
         long-clients)
             LEASEHOLD_FULL=1 client_suites long- --full
             suite java-agent "$CLIENT_NEEDS" tests/suites/clients/run agent

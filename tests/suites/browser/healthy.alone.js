@@ -1,4 +1,5 @@
 // Healthy, contended traffic raises no concern: for ten minutes with LEASEHOLD_FULL, else for seconds.
+// It runs alone, because a browser beside it starves the nodes, and they then rightly shed.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +14,7 @@ const EVENTS_MIN = 30;
 const OF_THE_MACHINE = ["fsync_slow", "round_trip_long", "commit_stalled"];
 
 test("healthy, contended traffic raises no concern", { timeout: DURATION_MS + 120_000 }, async (t) => {
-  // The full tier has a quiet machine, and so keeps the defaults.
+  // The long form has the machine to itself, and so keeps the defaults.
   const cluster = await startCluster(3, { flags: FULL ? [] : NO_SHEDDING });
   t.after(cluster.stop);
   const [first] = cluster.nodes;
