@@ -5,8 +5,18 @@
 use std::env;
 use std::process::Command;
 
-/// All that goes into the program.
-const SOURCES: &[&str] = &["Cargo.toml", "Cargo.lock", "server", "web", "plugins"];
+/// All that goes into the program. The clients and examples in `plugins` do not, and their builds
+/// write there, which would have the program linked again.
+const SOURCES: &[&str] = &[
+    "Cargo.toml",
+    "Cargo.lock",
+    "server",
+    "web",
+    "plugins/builtin",
+    "plugins/fences",
+    "plugins/host",
+    "plugins/wit",
+];
 
 fn main() {
     println!("cargo::rerun-if-env-changed=BUILD_COMMIT");
