@@ -86,6 +86,8 @@ struct Flight {
     waited: f64,
     left_behind: bool,
     is_probe: bool,
+    /// It was kept short for an onset, which until then may be a mere burst.
+    may_be_burst_until: Option<Instant>,
 }
 
 /// The last batch that was applied.

@@ -97,6 +97,25 @@ fn the_log_rests_until_the_next_request_of_a_flood_is_due() {
 }
 
 #[test]
+fn the_short_batches_of_a_burst_are_no_backlog_until_it_goes_on() {
+    // Jitter can make small batches look like this. By that guess, the limit is about 120.
+    let mut log = Log::new(Disk(0.001, 0.002));
+    for requests in [1, 2].repeat(40) {
+        log.offer(Request::of("calm"), requests);
+        log.apply();
+    }
+    let burst_start = log.now;
+    let seconds_passed = |log: &Log| (log.now - burst_start).as_secs_f64();
+    assert_eq!(log.offer(Request::of("a"), 200), 200);
+
+    while seconds_passed(&log) < 1.0 && log.offer(Request::of("a"), 1) == 1 {
+        assert!(log.apply().0 < 10, "the batches are short");
+    }
+    let first_refusal = seconds_passed(&log);
+    assert!((0.1..0.15).contains(&first_refusal), "after {first_refusal} s");
+}
+
+#[test]
 fn a_flood_is_named_only_beside_a_non_flooding_domain() {
     for (non_flooding, flood, budget) in [
         ("calm", "a", Budget::Share("a".into())),

@@ -1,5 +1,5 @@
 // Healthy, contended traffic raises no concern: for ten minutes with LEASEHOLD_FULL, else for seconds.
-// It runs alone, because a browser beside it starves the nodes, and they then rightly shed.
+// It runs alone, because a browser beside it can starve the nodes until they rightly shed.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
