@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | `cost` | how long a batch takes, and so how many requests fit into a time |
 //! | `domains` | whose turn it is, and which domains flood |
+//! | `backlog` | whether the log is behind, so that the limit applies |
 //! | `admit` | whether a request is admitted |
 //! | `batch` | what the next batch holds |
 //! | `pipeline` | when it follows those in flight |
@@ -15,7 +16,7 @@
 //! from its admission until its batch is applied. The *limit* is how many may be in flight.
 //!
 //! The limit is the rate of full batches times `--propose-delay-max-ms`, by Little's law. It applies
-//! only after two batches have left requests behind, or in a stall. A gradient controller would learn
+//! only while batches keep leaving requests behind, or in a stall. A gradient controller would learn
 //! its limit only under load, and so refuse harmless bursts. A fixed limit cannot suit both slow disks
 //! and slow networks. `cargo test -p leasehold-gate -- --nocapture` compares the three.
 //!
@@ -23,6 +24,7 @@
 //! can be told that nothing was done.
 
 mod admit;
+mod backlog;
 mod batch;
 mod cost;
 mod domains;
@@ -33,14 +35,12 @@ mod types;
 pub use holds::{Holds, Prediction};
 pub use types::*;
 
+use backlog::Backlog;
 use cost::{Cost, NeighbourClass, Pace};
 use domains::{Capacity, Domains, InFlightByDomain};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The limit applies once this many batches in a row have left requests behind. Until then the cost
-/// is known only from small batches, and a burst must not be refused on a guess.
-const BACKLOG_BATCHES: u32 = 2;
 /// A flood makes batches up to twice as long, so its neighbours need that much more room in each.
 const STRETCH: usize = 2;
 /// The state is `Shedding` for this long after a refusal.
@@ -62,8 +62,7 @@ pub struct Gate<T> {
     flights: VecDeque<Flight>,
     batches: u64,
     ready_at: Option<Instant>,
-    /// The batches in a row that left requests behind.
-    backlog: u32,
+    backlog: Backlog,
     /// The probes in a row.
     probes: u32,
     /// How many requests of floods may be cut. Fractions add up over time.
@@ -86,8 +85,6 @@ struct Flight {
     waited: f64,
     left_behind: bool,
     is_probe: bool,
-    /// It was kept short for an onset, which until then may be a mere burst.
-    may_be_burst_until: Option<Instant>,
 }
 
 /// The last batch that was applied.
@@ -119,7 +116,7 @@ impl<T> Gate<T> {
             flights: VecDeque::new(),
             batches: 0,
             ready_at: None,
-            backlog: 0,
+            backlog: Backlog::default(),
             probes: 0,
             flood_credit: 0.0,
             flood_credited_at: now,
@@ -149,7 +146,8 @@ impl<T> Gate<T> {
 
     /// Empties the queues. Batches in flight stay there.
     pub fn drain(&mut self) -> Vec<T> {
-        (self.ready_at, self.backlog) = (None, 0);
+        self.ready_at = None;
+        self.backlog = Backlog::default();
         self.releases_cut += self.releases.len() as u64;
         self.releases
             .drain(..)
@@ -214,7 +212,7 @@ impl<T> Gate<T> {
     }
 
     fn is_limiting(&self, now: Instant) -> bool {
-        self.backlog >= BACKLOG_BATCHES && self.is_measured(now)
+        self.backlog.persists() && self.is_measured(now)
     }
 
     /// Whether the cost estimate is recent. Nothing would correct an old one that refuses all.

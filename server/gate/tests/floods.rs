@@ -112,7 +112,29 @@ fn the_short_batches_of_a_burst_are_no_backlog_until_it_goes_on() {
         assert!(log.apply().0 < 10, "the batches are short");
     }
     let first_refusal = seconds_passed(&log);
-    assert!((0.1..0.15).contains(&first_refusal), "after {first_refusal} s");
+    assert!((0.1..0.25).contains(&first_refusal), "after {first_refusal} s");
+}
+
+#[test]
+fn the_small_batches_after_one_slow_sync_are_no_backlog() {
+    // Jitter has made commands look dear, and the slow sync is then taken for dearer ones.
+    let mut log = Log::new(Disk(0.000_5, 0.002));
+    [1, 2].repeat(40).into_iter().for_each(|requests| log.serve(requests));
+    log.offer(Request::of("a"), 1);
+    let slow = log.gate.cut(log.now);
+    assert_eq!(log.offer(Request::of("a"), 200), 200);
+    log.pass(0.3);
+    log.gate.settle(slow.number, true, log.now);
+
+    for _ in 0..2 {
+        log.apply();
+        assert_eq!(log.offer(Request::of("a"), 50), 50);
+    }
+    log.disk = Disk(0.002, 0.000_05);
+    while log.gate.queued() > 0 {
+        log.apply();
+        assert_eq!(log.refusal(Request::of("a")), None);
+    }
 }
 
 #[test]

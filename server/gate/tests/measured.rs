@@ -107,7 +107,13 @@ fn the_limit_is_what_the_log_applies_within_the_delay_or_in_two_batches() {
         (Disk(0.030, 0.001), 455, 300),
         (Disk(0.100, 0.001), 375, 300),
     ] {
-        let status = Log::at_its_limit(disk).status();
+        let mut log = Log::at_its_limit(disk);
+        // To the fastest disk, two batches are only a burst.
+        for _ in 0..20 {
+            log.offer(Request::of("a"), 512);
+            log.apply();
+        }
+        let status = log.status();
         assert_eq!(status.capacity.map(|it| it.round() as u32), Some(capacity), "{}", disk.0);
         assert!(status.limit.abs_diff(limit) <= 1, "{}: {}", disk.0, status.limit);
     }

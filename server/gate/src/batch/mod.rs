@@ -166,7 +166,6 @@ impl<T: Work> Gate<T> {
             waited: draft.mean_wait_seconds(),
             left_behind: self.domains.queued() > 0,
             is_probe,
-            may_be_burst_until: self.domains.may_be_burst_until(),
         });
     }
 }

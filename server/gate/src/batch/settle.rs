@@ -1,5 +1,6 @@
 //! Learns from a batch that has ended.
 
+use crate::backlog::Backlog;
 use crate::types::Work;
 use crate::{Flight, Gate, Settled};
 use std::time::Instant;
@@ -35,13 +36,10 @@ impl<T: Work> Gate<T> {
 
         // If the limit has kept the queue short, an empty queue does not end the backlog.
         let was_limited = self.limited_at.is_some_and(|at| at >= self.last.at);
-        // A batch that we kept short leaves requests behind however fast the log is.
-        let is_short_for_a_burst = flight.may_be_burst_until.is_some_and(|until| now < until);
-        let was_kept_short = flight.is_probe || is_short_for_a_burst;
-        if flight.left_behind && is_confirmed && !was_kept_short {
-            self.backlog = self.backlog.saturating_add(1);
+        if flight.left_behind && is_confirmed && !flight.is_probe {
+            self.backlog.add(took);
         } else if !flight.left_behind && !was_limited {
-            self.backlog = 0;
+            self.backlog = Backlog::default();
         }
 
         let gradient = (BATCHES_WITHOUT_BACKLOG * took / (flight.waited + took)).min(1.0);

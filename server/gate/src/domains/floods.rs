@@ -18,8 +18,6 @@ const CHANCE: f64 = 4.0;
 const ONSET_FACTOR: f64 = 4.0;
 /// A domain that has asked nothing for this long has only sent a burst.
 const BURST_ENDS: Duration = Duration::from_millis(15);
-/// Bursts of several clients can follow each other for this long, and then still be served in time.
-const BURSTS_LAST: Duration = Duration::from_millis(100);
 /// By then its measured demand shows whether it is one.
 const ONSET_LASTS: Duration = Duration::from_millis(1_500);
 
@@ -144,14 +142,6 @@ impl<T> Domains<T> {
         }
         self.onset = Some((longest.name.clone(), now));
         self.restrain_onset(now);
-    }
-
-    /// Until when the onset may be a mere burst. `None` without an onset, or in an overload.
-    pub(crate) fn may_be_burst_until(&self) -> Option<Instant> {
-        match (&self.onset, self.overloaded) {
-            (Some((_, began)), None) => Some(*began + BURSTS_LAST),
-            _ => None,
-        }
     }
 
     /// Treats the domain of the onset as the only flood, or ends that.
