@@ -86,6 +86,21 @@ fn an_erratic_disk_has_a_limit_too() {
 }
 
 #[test]
+fn the_limit_applies_soon_when_a_fast_disk_turns_erratic() {
+    for (slow, period, rate) in [(0.3, 2, 2_000.0), (0.45, 2, 1_000.0), (0.3, 3, 3_000.0)] {
+        let batches = std::cell::Cell::new(0);
+        let disk = |at| {
+            let is_slow = batches.replace(batches.get() + 1) % period == 0 && at > 2.0;
+            Disk(if is_slow { slow } else { 0.002 }, 0.000_01)
+        };
+        let fates = &Model::new(&disk).run(&[Load::steady("a", rate, 0.0..22.0)])[0];
+        let refused = fates.count(&(2.0..4.5), |fate| fate == Fate::Refused);
+        let p99 = fates.p99(&(2.0..22.0));
+        assert!(refused > 0.0 && p99 < 2.0, "{slow} s, every {period}: {refused} {p99}");
+    }
+}
+
+#[test]
 fn a_sync_that_is_longer_than_the_delay_still_serves_what_fits() {
     let load = Load::steady("a", 50.0, 0.0..60.0);
     let fates = Model::new(&|at| if at < 2.0 { HEALTHY } else { Disk(1.2, 0.000_25) }).run(&[load]);

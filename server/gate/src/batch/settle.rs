@@ -36,9 +36,12 @@ impl<T: Work> Gate<T> {
 
         // If the limit has kept the queue short, an empty queue does not end the backlog.
         let was_limited = self.limited_at.is_some_and(|at| at >= self.last.at);
-        if flight.left_behind && is_confirmed && !flight.is_probe {
+        if flight.left_behind {
             self.backlog.add(took);
-        } else if !flight.left_behind && !was_limited {
+            if is_confirmed && !flight.is_probe {
+                self.backlog.confirm();
+            }
+        } else if !was_limited {
             self.backlog = Backlog::default();
         }
 
