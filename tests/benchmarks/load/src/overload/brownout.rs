@@ -19,12 +19,9 @@ const LATER: Range<f64> = 16.5..19.0;
 const HOLDERS: u32 = 100;
 /// A refusal within this many seconds, and the way to the leader and back, came at once.
 const AT_ONCE: f64 = 0.05;
-/// The disk behind a slow network. Ten times the capacity of a faster one, sent through a follower
-/// and the relays, saturates two cores, and the figures would then be those of the machine.
-const DISK_OF_PEERS: Speed = Speed::disk(1.0, 2.0);
 
 pub(super) async fn run(report: &mut Report<'_>) -> anyhow::Result<()> {
-    let peers = [10.0, 100.0].map(|round_trip| Speed { round_trip, ..DISK_OF_PEERS });
+    let peers = [10.0, 100.0].map(|round_trip| Speed { round_trip, ..Speed::disk(1.0, 1.0) });
     let causes = [("the disk", [Speed::HEALTHY, Speed::BROWNOUT]), ("the peers' network", peers)];
     for (cause, speeds) in &causes[..if report.way == Way::One { 1 } else { 2 }] {
         for (times, tells) in [(3.0, true), (3.0, false), (10.0, true), (10.0, false)] {
