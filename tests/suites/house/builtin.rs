@@ -1,4 +1,4 @@
-//! The compiled built-in policies are those of today's sources.
+//! The built-in policies are compiled from today's sources, in a workspace of their own.
 
 use std::process::Command;
 
@@ -15,4 +15,19 @@ fn no_source_is_newer_than_the_builtin_policies() {
         .expect("a shell");
     let changed = String::from_utf8_lossy(&compared.stdout);
     assert!(compared.status.success(), "run plugins/build --ready:\n{changed}");
+}
+
+/// `cargo install --git` reads the manifests in any order, and gives a crate to the nearest
+/// workspace above it that does not exclude it.
+#[test]
+fn the_workspace_of_the_guests_excludes_the_crates_of_the_server() {
+    let read = |path| std::fs::read_to_string(root().join(path)).expect("a manifest");
+    let (server, guests) = (read("Cargo.toml"), read("plugins/Cargo.toml"));
+    let excluded = guests.lines().find(|line| line.starts_with("exclude")).expect("a list");
+    let members = server.lines().filter_map(|line| line.trim().strip_prefix("\"plugins/"));
+    let folders: Vec<_> = members.filter_map(|path| path.split(['/', '"']).next()).collect();
+    assert!(!folders.is_empty(), "the server has crates in plugins/");
+    for folder in folders {
+        assert!(excluded.contains(&format!("\"{folder}\"")), "{folder} is not in: {excluded}");
+    }
 }
