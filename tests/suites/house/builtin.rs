@@ -22,7 +22,8 @@ fn no_source_is_newer_than_the_builtin_policies() {
 #[test]
 fn the_workspace_of_the_guests_excludes_the_crates_of_the_server() {
     let read = |path| std::fs::read_to_string(root().join(path)).expect("a manifest");
-    let (server, guests) = (read("Cargo.toml"), read("plugins/Cargo.toml"));
+    let server = read("Cargo.toml");
+    let guests = read("plugins/Cargo.toml");
     let excluded = guests.lines().find(|line| line.starts_with("exclude")).expect("a list");
     let members = server.lines().filter_map(|line| line.trim().strip_prefix("\"plugins/"));
     let folders: Vec<_> = members.filter_map(|path| path.split(['/', '"']).next()).collect();
