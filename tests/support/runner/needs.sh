@@ -137,10 +137,6 @@ probe() {
     esac >/dev/null 2>&1
 }
 
-is_known_need() {
-    [[ -v PACKAGES[$1] || -v PRIVILEGES[$1] || $1 == "example policies" ]]
-}
-
 # Notes that a need is not met, and why. The first reason stays. Files carry it between subshells.
 lacks() {
     [ -e "$scratch/lacks/$1" ] || echo "$2" >"$scratch/lacks/$1"

@@ -2,7 +2,7 @@
 
 # All that an `#[ignore = "needs ..."]` can ask to be installed.
 RUST_TEST_NEEDS="nextest, curl, openssl, pgrep, e2fsprogs, btrfs-progs, strace, libfaketime, nginx, HAProxy"
-RUST_TEST_NEEDS+=", PostgreSQL, PgBouncer, Redis, Prometheus"
+RUST_TEST_NEEDS+=", Python, clang, nftables, PostgreSQL, PgBouncer, Redis, Prometheus"
 POLICY_NEEDS="Rust for Wasm, clang, Node.js"
 
 # Takes a test binary, and prints a line "TEST REASON" for each of its ignored tests. Only a run
@@ -44,12 +44,17 @@ build_policies() {
     has_passed policies || lacks "example policies" "the suite policies has not built them"
 }
 
+# Only a program that the run installs is looked for, so any other would count as present.
+is_known_need() {
+    [[ ", $RUST_TEST_NEEDS, example policies, " == *", $1, "* || -v PRIVILEGES[$1] ]]
+}
+
 # A misspelt need must not count as met, and no test may be ignored without one.
 check_reason() {
     local need
     while read -r need; do
         if [[ $2 != "needs "* ]] || ! is_known_need "$need"; then
-            echo "$1 is ignored with \"$2\". Write \"needs A, B\" with names of tests/support/runner/needs.sh." >&2
+            echo "$1 is ignored with \"$2\". Write \"needs A, B\" with names of RUST_TEST_NEEDS or PRIVILEGES in tests/support/runner." >&2
             return 1
         fi
     done <<<"$(split_needs "${2#needs }")"

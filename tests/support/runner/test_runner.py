@@ -85,6 +85,10 @@ class Runner(unittest.TestCase):
             script = f'echo "a {reason}" | tests_left_out nextest'
             self.assertIn(f'a is ignored with "{reason}"', self.output(script, code=1))
 
+    def test_a_test_cannot_need_a_program_that_its_run_does_not_install(self):
+        output = self.output('echo "a needs Valgrind" | tests_left_out nextest', code=1)
+        self.assertIn("RUST_TEST_NEEDS", output)
+
     def test_a_package_that_apt_lacks_costs_no_other(self):
         output = self.output("""
             apt-cache() {
