@@ -53,6 +53,8 @@ pub struct Gate<T> {
     cost: Cost,
     /// What a batch takes beyond its cost. It is zero unless batches are pipelined.
     round_trip: Duration,
+    /// Since when batches have been quicker by no more than the round trip.
+    doubted_since: Option<Instant>,
     releases: VecDeque<T>,
     /// The releases that have left their queue.
     releases_cut: u64,
@@ -79,6 +81,8 @@ pub struct Gate<T> {
 struct Flight {
     number: u64,
     cut: Instant,
+    /// As it was known at the cut.
+    round_trip: Duration,
     size: f64,
     in_flight: InFlightByDomain,
     /// The mean wait of its requests, in seconds.
@@ -109,6 +113,7 @@ impl<T> Gate<T> {
             settings: Settings { queue_max, batch_max, ..settings },
             cost: Cost::default(),
             round_trip: Duration::ZERO,
+            doubted_since: None,
             releases: VecDeque::new(),
             releases_cut: 0,
             background: VecDeque::new(),

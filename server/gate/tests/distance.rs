@@ -1,6 +1,7 @@
 //! A log whose quorum is far away.
 
-use crate::model::{Disk, Fate, Load, Model};
+use crate::model::{Disk, Fate, Load, Model, Recovery};
+use std::cell::Cell;
 
 const HEALTHY: Disk = Disk(0.001, 0.000_02);
 
@@ -30,4 +31,43 @@ fn a_brownout_queues_nothing_in_the_pipeline() {
         assert!(goodput >= 0.85 && fates.p99(&during) < 1.0, "{round_trip}: {goodput}");
         assert_eq!(fates.count(&during, |fate| fate == Fate::RefusedLater), 0.0);
     }
+}
+
+#[test]
+fn a_network_that_recovers_is_not_taken_for_a_faster_disk() {
+    let disk = Disk(0.001, 0.000_5);
+    for (at, unmeasured) in [(2.0, 0.5), (2.1, 0.15), (2.2, 0.3)] {
+        let recovery = Some(Recovery { at, measured_at: at + unmeasured, round_trip: 0.01 });
+        let load = Load::steady("a", 7.0 * disk.capacity(), 0.0..5.0);
+        let fates = &Model { round_trip: 0.1, recovery, ..Model::new(&|_| disk) }.run(&[load])[0];
+        let after = at..5.0;
+        let goodput = fates.goodput(&after, 1.0) / disk.capacity();
+        let p99 = fates.p99(&after);
+        assert!(goodput >= 0.85, "{at}: {goodput}");
+        assert!(p99 < 0.75, "{at}: {p99}");
+    }
+}
+
+#[test]
+fn a_disk_that_recovers_by_less_than_the_round_trip_is_used_in_full() {
+    let (slow, recovered) = (Disk(0.001, 0.000_5), Disk(0.001, 0.000_05));
+    let disk = |at| if at < 2.0 { slow } else { recovered };
+    let load = Load::steady("a", 0.5 * recovered.capacity(), 0.0..6.0);
+    let fates = &Model { round_trip: 0.3, ..Model::new(&disk) }.run(&[load])[0];
+    assert!(fates.unserved(&(1.0..2.0)) > 0.0);
+    assert_eq!(fates.unserved(&(4.0..6.0)), 0.0);
+}
+
+#[test]
+fn a_disk_that_stalls_now_and_then_is_not_taken_for_a_slow_one() {
+    let usual = Disk(0.002, 0.000_05);
+    let batches = Cell::new(0);
+    let disk = |_| {
+        batches.update(|count| count + 1);
+        if batches.get() % 20 == 0 { Disk(0.1, usual.1) } else { usual }
+    };
+    let load = Load::steady("a", 2.0 * usual.capacity(), 0.0..6.0);
+    let fates = &Model { round_trip: 0.08, ..Model::new(&disk) }.run(&[load])[0];
+    let goodput = fates.goodput(&(2.0..5.0), 1.0) / usual.capacity();
+    assert!(goodput >= 0.7, "{goodput}");
 }

@@ -102,18 +102,27 @@ enum Event {
     Alarm,
 }
 
+/// The network gets faster, and the gate is told later.
+#[derive(Clone, Copy)]
+pub(crate) struct Recovery {
+    pub(crate) at: f64,
+    pub(crate) measured_at: f64,
+    pub(crate) round_trip: f64,
+}
+
 pub(crate) struct Model<'a> {
     pub(crate) disk: &'a dyn Fn(f64) -> Disk,
     /// Each sync takes up to this part more or less.
     pub(crate) jitter: f64,
     /// The seconds that a batch travels, while the disk is free for the next.
     pub(crate) round_trip: f64,
+    pub(crate) recovery: Option<Recovery>,
     pub(crate) rival: Option<Box<dyn Limiter>>,
 }
 
 impl<'a> Model<'a> {
     pub(crate) fn new(disk: &'a dyn Fn(f64) -> Disk) -> Self {
-        Self { disk, jitter: 0.1, round_trip: 0.0, rival: None }
+        Self { disk, jitter: 0.1, round_trip: 0.0, recovery: None, rival: None }
     }
 
     pub(crate) fn run(mut self, loads: &[Load]) -> Vec<Fates> {
@@ -189,6 +198,9 @@ impl<'a> Model<'a> {
                         );
                     }
                     gate.settle(number, true, now);
+                    if let Some(recovery) = self.recovery.filter(|it| at >= it.measured_at) {
+                        gate.set_round_trip(Duration::from_secs_f64(recovery.round_trip));
+                    }
                 }
                 Event::Alarm => alarm = None,
             }
@@ -211,7 +223,9 @@ impl<'a> Model<'a> {
                     let size = |command: &Command| if command.0.is_some() { 1.3 } else { 0.7 };
                     let takes = sync + each * cut.commands.iter().map(size).sum::<f64>();
                     disk_free = ns.max(disk_free) + nanos(takes);
-                    events.push(Reverse((disk_free + nanos(self.round_trip), Event::Applied)));
+                    let recovery = self.recovery.filter(|it| at >= it.at);
+                    let round_trip = recovery.map_or(self.round_trip, |it| it.round_trip);
+                    events.push(Reverse((disk_free + nanos(round_trip), Event::Applied)));
                     flights.push_back((cut.number, at, cut.commands));
                 }
             }

@@ -161,6 +161,7 @@ impl<T: Work> Gate<T> {
         self.flights.push_back(Flight {
             number: self.batches,
             cut: now,
+            round_trip: self.round_trip,
             size: size(draft.requests, draft.others),
             in_flight,
             waited: draft.mean_wait_seconds(),

@@ -1,12 +1,15 @@
 //! Learns from a batch that has ended.
 
 use crate::backlog::Backlog;
+use crate::cost::TOLERANCE;
 use crate::types::Work;
 use crate::{Flight, Gate, Settled};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Without a backlog, a request takes up to two batches: the one in flight and its own.
 const BATCHES_WITHOUT_BACKLOG: f64 = 2.0;
+/// The node has measured a shorter round trip by then: it waits for a ping, and for its next report.
+const ROUND_TRIP_KNOWN_AFTER: Duration = Duration::from_millis(750);
 
 impl<T: Work> Gate<T> {
     /// Ends the flight of a batch. Only one that was `applied` says how fast the log is.
@@ -16,6 +19,7 @@ impl<T: Work> Gate<T> {
         let in_flight = std::mem::take(&mut flight.in_flight);
         self.domains.free(in_flight);
         if applied && let Some(took) = self.own_seconds(&flight, now) {
+            let took = self.without_doubtful_gain(&flight, took, now);
             self.learn(&flight, took, now);
         }
     }
@@ -29,6 +33,23 @@ impl<T: Work> Gate<T> {
         }
         let began = (flight.cut + self.round_trip).max(self.last.at);
         Some(now.saturating_duration_since(began).max(resolution).as_secs_f64())
+    }
+
+    /// Until it is measured, a shorter round trip looks like a faster disk, and would raise the
+    /// limit far beyond the log's capacity. So a gain that it could explain counts only if it lasts.
+    fn without_doubtful_gain(&mut self, flight: &Flight, took: f64, now: Instant) -> f64 {
+        let expected = self.cost.latest().estimate_capped(flight.size);
+        let least_expected = (1.0 - TOLERANCE) * expected;
+        let with_round_trip = took + flight.round_trip.as_secs_f64();
+        let could_be_network = took < least_expected && with_round_trip >= least_expected;
+        // After a stall, a quick batch is only the return to normal.
+        let is_doubtful = could_be_network && self.is_limiting(now) && !self.cost.has_stalled();
+        if !is_doubtful {
+            self.doubted_since = None;
+            return took;
+        }
+        let since = *self.doubted_since.get_or_insert(now);
+        if now < since + ROUND_TRIP_KNOWN_AFTER { expected } else { took }
     }
 
     fn learn(&mut self, flight: &Flight, took: f64, now: Instant) {
