@@ -50,12 +50,15 @@ fn a_network_that_recovers_is_not_taken_for_a_faster_disk() {
 
 #[test]
 fn a_disk_that_recovers_by_less_than_the_round_trip_is_used_in_full() {
-    let (slow, recovered) = (Disk(0.001, 0.000_5), Disk(0.001, 0.000_05));
-    let disk = |at| if at < 2.0 { slow } else { recovered };
-    let load = Load::steady("a", 0.5 * recovered.capacity(), 0.0..6.0);
-    let fates = &Model { round_trip: 0.3, ..Model::new(&disk) }.run(&[load])[0];
-    assert!(fates.unserved(&(1.0..2.0)) > 0.0);
-    assert_eq!(fates.unserved(&(4.0..6.0)), 0.0);
+    // In the second case, probes come between the batches before the gain has lasted.
+    for (round_trip, before, after) in [(0.3, 0.000_5, 0.000_05), (0.08, 0.000_05, 0.000_01)] {
+        let (slow, recovered) = (Disk(0.001, before), Disk(0.001, after));
+        let disk = |at| if at < 2.0 { slow } else { recovered };
+        let load = Load::steady("a", 0.5 * recovered.capacity(), 0.0..6.0);
+        let fates = &Model { round_trip, ..Model::new(&disk) }.run(&[load])[0];
+        assert!(fates.unserved(&(1.0..2.0)) > 0.0, "{round_trip}");
+        assert_eq!(fates.unserved(&(4.0..6.0)), 0.0, "{round_trip}");
+    }
 }
 
 #[test]

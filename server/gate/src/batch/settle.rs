@@ -38,14 +38,19 @@ impl<T: Work> Gate<T> {
     /// Until it is measured, a shorter round trip looks like a faster disk, and would raise the
     /// limit far beyond the log's capacity. So a gain that it could explain counts only if it lasts.
     fn without_doubtful_gain(&mut self, flight: &Flight, took: f64, now: Instant) -> f64 {
-        let expected = self.cost.latest().estimate_capped(flight.size);
+        let model = self.cost.latest();
+        let expected = model.estimate_capped(flight.size);
         let least_expected = (1.0 - TOLERANCE) * expected;
         let with_round_trip = took + flight.round_trip.as_secs_f64();
         let could_be_network = took < least_expected && with_round_trip >= least_expected;
         // After a stall, a quick batch is only the return to normal.
         let is_doubtful = could_be_network && self.is_limiting(now) && !self.cost.has_stalled();
         if !is_doubtful {
-            self.doubted_since = None;
+            // A small batch, such as a probe, may not show a gain that is there.
+            let is_large = flight.size >= model.largest / 2.0;
+            if is_large {
+                self.doubted_since = None;
+            }
             return took;
         }
         let since = *self.doubted_since.get_or_insert(now);
