@@ -7,6 +7,7 @@
 //! | `cost` | how long a batch takes, and so how many requests fit into a time |
 //! | `domains` | whose turn it is, and which domains flood |
 //! | `backlog` | whether the log is behind, so that the limit applies |
+//! | `held_limit` | whether the limit stays, although the log seems faster |
 //! | `admit` | whether a request is admitted |
 //! | `batch` | what the next batch holds |
 //! | `pipeline` | when it follows those in flight |
@@ -16,9 +17,9 @@
 //! from its admission until its batch is applied. The *limit* is how many may be in flight.
 //!
 //! The limit is the rate of full batches times `--propose-delay-max-ms`, by Little's law. It applies
-//! only while batches keep leaving requests behind, or in a stall. A gradient controller would learn
-//! its limit only under load, and so refuse harmless bursts. A fixed limit cannot suit both slow disks
-//! and slow networks. `cargo test -p leasehold-gate -- --nocapture` compares the three.
+//! only while batches keep leaving requests behind, while it is held, or in a stall. A gradient
+//! controller would learn its limit only under load, and so refuse harmless bursts. A fixed limit cannot
+//! suit both slow disks and slow networks. `cargo test -p leasehold-gate -- --nocapture` compares the three.
 //!
 //! A request that times out or hangs up withdraws itself from its queue. If that succeeds, its client
 //! can be told that nothing was done.
@@ -28,6 +29,7 @@ mod backlog;
 mod batch;
 mod cost;
 mod domains;
+mod held_limit;
 mod holds;
 mod pipeline;
 mod types;
@@ -38,6 +40,7 @@ pub use types::*;
 use backlog::Backlog;
 use cost::{Cost, NeighbourClass, Pace};
 use domains::{Capacity, Domains, InFlightByDomain};
+use held_limit::HeldLimit;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -53,8 +56,6 @@ pub struct Gate<T> {
     cost: Cost,
     /// What a batch takes beyond its cost. It is zero unless batches are pipelined.
     round_trip: Duration,
-    /// Since when batches have been quicker by no more than the round trip.
-    doubted_since: Option<Instant>,
     releases: VecDeque<T>,
     /// The releases that have left their queue.
     releases_cut: u64,
@@ -65,6 +66,7 @@ pub struct Gate<T> {
     batches: u64,
     ready_at: Option<Instant>,
     backlog: Backlog,
+    held_limit: HeldLimit,
     /// The probes in a row.
     probes: u32,
     /// How many requests of floods may be cut. Fractions add up over time.
@@ -113,7 +115,6 @@ impl<T> Gate<T> {
             settings: Settings { queue_max, batch_max, ..settings },
             cost: Cost::default(),
             round_trip: Duration::ZERO,
-            doubted_since: None,
             releases: VecDeque::new(),
             releases_cut: 0,
             background: VecDeque::new(),
@@ -122,6 +123,7 @@ impl<T> Gate<T> {
             batches: 0,
             ready_at: None,
             backlog: Backlog::default(),
+            held_limit: HeldLimit::default(),
             probes: 0,
             flood_credit: 0.0,
             flood_credited_at: now,
@@ -153,6 +155,7 @@ impl<T> Gate<T> {
     pub fn drain(&mut self) -> Vec<T> {
         self.ready_at = None;
         self.backlog = Backlog::default();
+        self.held_limit = HeldLimit::default();
         self.releases_cut += self.releases.len() as u64;
         self.releases
             .drain(..)
@@ -204,9 +207,9 @@ impl<T> Gate<T> {
 
     fn limit(&self, pace: Pace, now: Instant) -> usize {
         let ceiling = self.settings.queue_max + (self.domains.in_flight() - self.domains.queued());
-        let measured = pace.concurrency_limit(self.settings.delay_max, self.round_trip);
+        let measured = self.measured_limit(pace);
         let limit = if self.is_limiting(now) {
-            measured
+            self.held_limit.at(now).map_or(measured, |held| held.min(measured))
         } else if self.is_stalled(now) {
             // Small batches may have misjudged the cost, and two full ones are soon done.
             measured.max(2 * self.settings.batch_max)
@@ -216,8 +219,13 @@ impl<T> Gate<T> {
         limit.min(ceiling)
     }
 
+    fn measured_limit(&self, pace: Pace) -> usize {
+        pace.concurrency_limit(self.settings.delay_max, self.round_trip)
+    }
+
     fn is_limiting(&self, now: Instant) -> bool {
-        self.backlog.persists() && self.is_measured(now)
+        let is_held = self.held_limit.at(now).is_some();
+        (self.backlog.persists() || is_held) && self.is_measured(now)
     }
 
     /// Whether the cost estimate is recent. Nothing would correct an old one that refuses all.

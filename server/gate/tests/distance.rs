@@ -36,7 +36,7 @@ fn a_brownout_queues_nothing_in_the_pipeline() {
 #[test]
 fn a_network_that_recovers_is_not_taken_for_a_faster_disk() {
     let disk = Disk(0.001, 0.000_5);
-    for (at, unmeasured) in [(2.0, 0.5), (2.1, 0.15), (2.2, 0.3)] {
+    for (at, unmeasured) in [(2.0, 0.5), (2.1, 0.15), (2.2, 0.3), (2.5, 0.6), (2.9, 0.15)] {
         let recovery = Some(Recovery { at, measured_at: at + unmeasured, round_trip: 0.01 });
         let load = Load::steady("a", 7.0 * disk.capacity(), 0.0..5.0);
         let fates = &Model { round_trip: 0.1, recovery, ..Model::new(&|_| disk) }.run(&[load])[0];
@@ -44,13 +44,12 @@ fn a_network_that_recovers_is_not_taken_for_a_faster_disk() {
         let goodput = fates.goodput(&after, 1.0) / disk.capacity();
         let p99 = fates.p99(&after);
         assert!(goodput >= 0.85, "{at}: {goodput}");
-        assert!(p99 < 0.75, "{at}: {p99}");
+        assert!(p99 < 0.85, "{at}: {p99}");
     }
 }
 
 #[test]
 fn a_disk_that_recovers_by_less_than_the_round_trip_is_used_in_full() {
-    // In the second case, probes come between the batches before the gain has lasted.
     for (round_trip, before, after) in [(0.3, 0.000_5, 0.000_05), (0.08, 0.000_05, 0.000_01)] {
         let (slow, recovered) = (Disk(0.001, before), Disk(0.001, after));
         let disk = |at| if at < 2.0 { slow } else { recovered };

@@ -4,12 +4,10 @@ use crate::backlog::Backlog;
 use crate::cost::TOLERANCE;
 use crate::types::Work;
 use crate::{Flight, Gate, Settled};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Without a backlog, a request takes up to two batches: the one in flight and its own.
 const BATCHES_WITHOUT_BACKLOG: f64 = 2.0;
-/// The node has measured a shorter round trip by then: it waits for a ping, and for its next report.
-const ROUND_TRIP_KNOWN_AFTER: Duration = Duration::from_millis(750);
 
 impl<T: Work> Gate<T> {
     /// Ends the flight of a batch. Only one that was `applied` says how fast the log is.
@@ -19,7 +17,7 @@ impl<T: Work> Gate<T> {
         let in_flight = std::mem::take(&mut flight.in_flight);
         self.domains.free(in_flight);
         if applied && let Some(took) = self.own_seconds(&flight, now) {
-            let took = self.without_doubtful_gain(&flight, took, now);
+            self.hold_limit_after_doubtful_gain(&flight, took, now);
             self.learn(&flight, took, now);
         }
     }
@@ -35,26 +33,14 @@ impl<T: Work> Gate<T> {
         Some(now.saturating_duration_since(began).max(resolution).as_secs_f64())
     }
 
-    /// Until it is measured, a shorter round trip looks like a faster disk, and would raise the
-    /// limit far beyond the log's capacity. So a gain that it could explain counts only if it lasts.
-    fn without_doubtful_gain(&mut self, flight: &Flight, took: f64, now: Instant) -> f64 {
-        let model = self.cost.latest();
-        let expected = model.estimate_capped(flight.size);
-        let least_expected = (1.0 - TOLERANCE) * expected;
+    /// A gain in speed is doubtful if a shorter round trip could explain it.
+    fn hold_limit_after_doubtful_gain(&mut self, flight: &Flight, took: f64, now: Instant) {
+        let least_expected = (1.0 - TOLERANCE) * self.cost.trusted().estimate_capped(flight.size);
         let with_round_trip = took + flight.round_trip.as_secs_f64();
         let could_be_network = took < least_expected && with_round_trip >= least_expected;
-        // After a stall, a quick batch is only the return to normal.
-        let is_doubtful = could_be_network && self.is_limiting(now) && !self.cost.has_stalled();
-        if !is_doubtful {
-            // A small batch, such as a probe, may not show a gain that is there.
-            let is_large = flight.size >= model.largest / 2.0;
-            if is_large {
-                self.doubted_since = None;
-            }
-            return took;
+        if could_be_network && self.backlog.persists() {
+            self.held_limit.hold(self.measured_limit(self.pace(false)), now);
         }
-        let since = *self.doubted_since.get_or_insert(now);
-        if now < since + ROUND_TRIP_KNOWN_AFTER { expected } else { took }
     }
 
     fn learn(&mut self, flight: &Flight, took: f64, now: Instant) {

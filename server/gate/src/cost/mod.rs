@@ -90,18 +90,13 @@ impl Cost {
         sizes.smallest > size(1, 0) && !sizes.shows_slope()
     }
 
-    /// Whether a recent batch took longer than noise explains.
-    pub(crate) fn has_stalled(&self) -> bool {
-        self.outcomes.iter().any(|it| it.measured - it.estimated > noise(it.estimated))
-    }
-
     /// Drops the samples from before a change of speed, and makes room for `new`.
     fn forget_outdated(&mut self, new: Sample) {
         self.samples.retain(|old| !is_far_slower(*old, new) && !is_far_slower(new, *old));
 
         // A smaller change shows as two outliers in a row. The first of them stays.
         let expected = self.latest.estimate(new.size);
-        let is_outlier = (new.seconds - expected).abs() > noise(expected);
+        let is_outlier = (new.seconds - expected).abs() > TOLERANCE * expected + JITTER_SECONDS;
         let has_changed = is_outlier && self.last_was_outlier;
         self.last_was_outlier = is_outlier && !has_changed;
         self.samples.truncate(if has_changed { 1 } else { WINDOW - 1 });
@@ -134,11 +129,6 @@ impl Cost {
         let correction = (measured - worst_excess) / estimated;
         self.trusted = self.confirmed.scaled(correction.max(1.0));
     }
-}
-
-/// The seconds by which a batch may miss this estimate.
-fn noise(estimate: f64) -> f64 {
-    TOLERANCE * estimate + JITTER_SECONDS
 }
 
 /// Whether no model can explain both batches. At worst, the time is proportional to the size.
