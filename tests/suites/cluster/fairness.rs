@@ -4,7 +4,7 @@ use std::process::{Child, Stdio};
 
 use leasehold_harness::process::{clean_command, finish, text};
 use leasehold_harness::{
-    Cluster, Response, Roaming, Value, ask, eventually, json, leasehold_bin, with,
+    Client, Cluster, Response, Roaming, Value, ask, eventually, json, leasehold_bin, with,
 };
 
 use crate::{PATIENCE, nodes};
@@ -28,9 +28,18 @@ fn a_writer_keeps_its_turn_through_two_failovers() {
     for it in [&readers, &pool] {
         it.assert_nobody_joins(&cluster, "after-transfer");
     }
+    let _connection = wait_for_the_last_time(&cluster, "witness");
     cluster.kill9(cluster.leader());
     for it in [&readers, &pool] {
         it.assert_nobody_joins(&cluster, "after-kill");
+    }
+    // A new leader serves before it has detached the old tickets, and it detaches them in order.
+    // A writer that only seems to be back would be skipped by the free lock.
+    eventually("the newest ticket is detached", || {
+        cluster.client(cluster.leader()).lock("witness")["queue"][0]["attached"] == false
+    });
+    for it in [&readers, &pool] {
+        it.wait_until_both_are_back(&cluster);
         it.release(&cluster);
     }
 
@@ -63,10 +72,15 @@ impl Readers {
     /// Asks as soon as a leader answers, when the waiters may not be back yet.
     fn assert_nobody_joins(&self, cluster: &Cluster, client_id: &str) {
         try_to_join(cluster, self.resource, client_id, &self.terms).problem(409, "held");
+        self.wait_until_both_are_back(cluster);
+    }
+
+    fn wait_until_both_are_back(&self, cluster: &Cluster) {
         eventually("both waiters are back", || {
             let lock = cluster.client(cluster.leader()).lock(self.resource);
             let is_back = |place: usize| lock["queue"][place]["attached"] == true;
-            lock["holders_total"] != 1 || (is_back(0) && is_back(1))
+            let somebody_has_joined = lock["holders"].get(1).is_some();
+            somebody_has_joined || (is_back(0) && is_back(1))
         });
         assert_eq!(cluster.client(cluster.leader()).holders(self.resource), [self.token]);
     }
@@ -83,6 +97,16 @@ fn try_to_join(cluster: &Cluster, resource: &str, client_id: &str, terms: &Value
     let request = with(request, json!({"request_id": resource}));
     let answer = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, PATIENCE);
     answer.expect("a node answers")
+}
+
+/// Queues a waiter that does not repeat its request after a failover.
+fn wait_for_the_last_time(cluster: &Cluster, resource: &str) -> Client {
+    let mut client = cluster.client(cluster.leader());
+    client.acquire(&ask(resource, "holder", HOUR_MS)).token();
+    let terms = json!({"request_id": resource, "wait_ms": 60_000});
+    client.begin_acquire(&with(ask(resource, "waiter", HOUR_MS), terms));
+    eventually("it waits", || cluster.client(cluster.leader()).queue_length(resource) == 1);
+    client
 }
 
 /// Starts a job that prints its token, and returns when it is in the queue.
