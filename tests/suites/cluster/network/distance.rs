@@ -120,7 +120,10 @@ fn entries_that_raft_refuses_for_a_while_keep_their_order() {
     let acquire = |nth| with(ask(&format!("r{nth}"), "a", 60_000), json!({"op": "acquire"}));
     client.begin("/v1/batch", &json!({"operations": (0..12).map(acquire).collect::<Vec<_>>()}));
     eventually("the first is offered", || entries() > before);
-    cluster.others(leader).into_iter().for_each(|id| cluster.node(id).thaw());
+    // One follower makes a quorum. It must reach no voter, or it may be elected before it hears
+    // the leader again.
+    relays.refuse(leader);
+    cluster.node(cluster.others(leader)[0]).thaw();
     let answer = client.finish().ok();
     for nth in 0..12 {
         assert_eq!(answer["results"][nth]["grant"]["token"], first + 1 + nth as u64, "{answer}");
