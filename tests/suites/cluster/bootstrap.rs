@@ -76,11 +76,9 @@ fn a_node_that_waits_for_others_answers_probes_and_says_what_it_waits_for() {
     );
     client.get("/v1/lock?resource=r&consistency=stale").problem(503, "not_ready");
     client.get("/v1/stats").problem(503, "not_ready");
-    assert!(
-        first.read_log().contains("waiting for the other initial members"),
-        "{}",
-        first.read_log()
-    );
+    eventually("it is logged", || {
+        first.read_log().contains("waiting for the other initial members")
+    });
     let mut second = second.start();
     first.ready();
     let token = second.client().acquire(&ask("r", "a", 600_000)).token();
