@@ -28,6 +28,9 @@ fn a_writer_keeps_its_turn_through_two_failovers() {
     for it in [&readers, &pool] {
         it.assert_nobody_joins(&cluster, "after-transfer");
     }
+    for it in [&readers, &pool] {
+        it.wait_until_both_are_back(&cluster);
+    }
     let _connection = wait_for_the_last_time(&cluster, "witness");
     cluster.kill9(cluster.leader());
     for it in [&readers, &pool] {
@@ -72,7 +75,6 @@ impl Readers {
     /// Asks as soon as a leader answers, when the waiters may not be back yet.
     fn assert_nobody_joins(&self, cluster: &Cluster, client_id: &str) {
         try_to_join(cluster, self.resource, client_id, &self.terms).problem(409, "held");
-        self.wait_until_both_are_back(cluster);
     }
 
     fn wait_until_both_are_back(&self, cluster: &Cluster) {
