@@ -220,8 +220,10 @@ describe("no layout shift", { concurrency: 5 }, () => {
         }).observe({ type: "layout-shift" });
         return seen;
       });
-      // A row that comes, goes or changes its rank has to move others.
-      const rows = () => page.$$eval("main tr:visible", (all) => String(all.map(({ id }) => id)));
+      // A row that comes, goes or changes its rank has to move others. The rows of the list of
+      // changes go when they are older than the page's period.
+      const rows = () =>
+        page.$$eval("main tr:visible, #changes li", (all) => String(all.map(({ id }) => id)));
       // In a longer span, a row could come and go unseen.
       for (let span = 0; span < (FULL ? 5 : 1); span++) {
         await until("updates keep the same rows", async () => {
