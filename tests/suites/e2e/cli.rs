@@ -389,6 +389,7 @@ fn operators_see_and_change_what_is_theirs() {
 
     let stats = expect_ok(&server, &["stats"]);
     assert!(stats.starts_with("Node 1 ") && stats.contains("LIMIT"), "{stats}");
+    assert!(stats.contains("An acquire's time includes its wait"), "{stats}");
     assert!(document(&server, &["stats"])["uptime_ms"].is_u64());
     assert_eq!(document(&server, &["attention"])["items"], json!([]));
     assert_eq!(expect_ok(&server, &["attention"]), "Nothing needs attention.\n");

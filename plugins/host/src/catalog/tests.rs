@@ -129,6 +129,16 @@ fn a_rollback_is_one_write_and_reaches_the_kept_revisions() -> Test {
 }
 
 #[test]
+fn a_cut_list_of_the_bindings_of_a_version_says_so() -> Test {
+    let mut store = with_policy();
+    for index in 0..10 {
+        store.bind(&format!("b{index}"), json!({}))?;
+    }
+    refused(store.0.delete_version("p", 1), 409, "`b7` and 2 more");
+    Ok(())
+}
+
+#[test]
 fn a_version_in_use_cannot_be_deleted() -> Test {
     let mut store = with_policy();
     for mode in BindingMode::WORDS {

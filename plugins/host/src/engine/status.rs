@@ -248,7 +248,13 @@ impl Policies {
         let failing = enforced_first(&snapshot)
             .flat_map(|link| [blocked(link, now), fails(link, now), denies_all(link, now)])
             .flatten();
-        unreadable.into_iter().chain(broken).chain(failing).take(CONCERNS_MAX).collect()
+        let mut all = unreadable.into_iter().chain(broken).chain(failing);
+        let mut listed: Vec<Concern<'static>> = all.by_ref().take(CONCERNS_MAX).collect();
+        if let (Some(last), more @ 1..) = (listed.last_mut(), all.count()) {
+            let cut = format!("; the list of concerns about bindings leaves out {more} more");
+            last.message.to_mut().push_str(&cut);
+        }
+        listed
     }
 }
 

@@ -197,7 +197,14 @@ pub(super) fn outcome(wit::Outcome { decision, notes }: wit::Outcome) -> PolicyO
 }
 
 pub(super) fn problems(problems: Vec<wit::Problem>) -> Vec<(String, String)> {
-    problems.into_iter().take(SETTINGS).map(|one| (name(one.key), line(one.message))).collect()
+    let more = problems.len().saturating_sub(SETTINGS);
+    let first = problems.into_iter().take(SETTINGS);
+    let mut listed: Vec<(String, String)> =
+        first.map(|one| (name(one.key), line(one.message))).collect();
+    if let (Some((_, message)), 1..) = (listed.last_mut(), more) {
+        message.push_str(&format!("; the list of problems leaves out {more} more"));
+    }
+    listed
 }
 
 pub(super) fn about(about: wit::About) -> Result<PolicyAbout, Problem> {
@@ -222,4 +229,21 @@ pub(super) fn about(about: wit::About) -> Result<PolicyAbout, Problem> {
     };
     within("bytes in the policy's description", json_bytes(&about), ABOUT_BYTES)?;
     Ok(about)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cut_list_of_problems_says_so() {
+        let last_message = |count| {
+            let problem = |_| wit::Problem { key: "k".into(), message: "wrong".into() };
+            let mut listed = problems((0..count).map(problem).collect());
+            assert_eq!(listed.len(), SETTINGS);
+            listed.pop().expect("a problem").1
+        };
+        assert_eq!(last_message(SETTINGS), "wrong");
+        assert_eq!(last_message(SETTINGS + 3), "wrong; the list of problems leaves out 3 more");
+    }
 }

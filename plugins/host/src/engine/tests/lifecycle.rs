@@ -67,6 +67,23 @@ async fn after_a_restart_enforced_versions_compile_first() -> Test {
 }
 
 #[test]
+fn a_cut_list_of_concerns_says_so() -> Test {
+    let mut node = Node::new();
+    node.store.upload("p", b"no wasm")?;
+    node.store.upload("q", &guest::allow())?;
+    for index in 0..35 {
+        node.bind(&format!("b{index}"), json!({"policy": "p"}));
+    }
+    // The versions compile in turn, so `p` has failed by then.
+    assert!(node.policies.snapshot().module("q", 1)?.wait(PATIENCE).is_some());
+    let concerns = node.policies.concerns(node.now);
+    assert_eq!(concerns.len(), 32);
+    assert!(concerns[31].message.ends_with("leaves out 3 more"), "{}", concerns[31].message);
+    assert!(!concerns[30].message.contains("leaves out"));
+    Ok(())
+}
+
+#[test]
 fn a_version_that_does_not_compile_is_visible_and_stops_no_other() -> Test {
     let mut node = Node::new();
     node.store.upload("p", b"no wasm")?;
