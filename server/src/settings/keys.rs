@@ -333,7 +333,7 @@ pub(super) const GROUPS: &[Group] = &[
         number("waiters_max", "N", 0, |it| &mut it.node.limits.tickets_max,
             "Maximum number of waiting requests in the cluster (bootstrap only)"),
         number("grants_max", "N", 1, |it| &mut it.node.limits.grants_max,
-            "Maximum number of grants (held locks) in the cluster (bootstrap only)"),
+            "Maximum number of held plus queued locks in the cluster (bootstrap only)"),
         number("leases_max", "N", 1, |it| &mut it.node.limits.leases_max,
             "Maximum number of leases in the cluster (bootstrap only)"),
         number("lease_grants_max", "N", 1, |it| &mut it.node.limits.lease_items_max,
