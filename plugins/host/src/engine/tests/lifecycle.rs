@@ -72,7 +72,7 @@ fn a_cut_list_of_concerns_says_so() -> Test {
     node.store.upload("p", b"no wasm")?;
     node.store.upload("q", &guest::allow())?;
     for index in 0..35 {
-        node.bind(&format!("b{index}"), json!({"policy": "p"}));
+        node.bind(&format!("b{index}"), json!({"policy": "p", "pattern": format!("d{index}/*")}));
     }
     // The versions compile in turn, so `p` has failed by then.
     assert!(node.policies.snapshot().module("q", 1)?.wait(PATIENCE).is_some());
