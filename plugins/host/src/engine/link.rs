@@ -122,7 +122,7 @@ impl Link {
         clock: &mut Instant,
     ) -> Result<PolicyOutcome, NoAnswer> {
         let now = *clock;
-        let answer = self.call(question, up_to, clock).inspect_err(|no| {
+        let answer = self.call(question, up_to, redaction, clock).inspect_err(|no| {
             self.series.failed(no.cause);
             self.tally.count(None);
             let is_passed = self.rule().on_failure == OnFailure::Open
@@ -188,6 +188,7 @@ impl Link {
         &self,
         question: &Question,
         up_to: Tier,
+        redaction: &Redaction,
         clock: &mut Instant,
     ) -> Result<Evaluation, NoAnswer> {
         let now = *clock;
@@ -208,7 +209,7 @@ impl Link {
                         .to_owned(),
                 ),
                 Stop::Blocked => {
-                    let caller = question.caller().name;
+                    let caller = redaction.shown(question).caller().name;
                     (
                         Cause::Blocked,
                         format!(
@@ -232,10 +233,16 @@ impl Link {
         self.tally.observe(took);
         result
             .inspect(|_| self.quarantine.answered(now))
-            .map_err(|failure| self.failed(question, failure, now))
+            .map_err(|failure| self.failed(question, failure, redaction, now))
     }
 
-    fn failed(&self, question: &Question, failure: Failure, now: Instant) -> NoAnswer {
+    fn failed(
+        &self,
+        question: &Question,
+        failure: Failure,
+        redaction: &Redaction,
+        now: Instant,
+    ) -> NoAnswer {
         // Overload is not the fault of the policy or of the request.
         if failure.kind == FailureKind::Busy {
             return NoAnswer::new(BUSY, failure.message);
@@ -251,14 +258,13 @@ impl Link {
                 }
             };
             let (binding, policy, reason) = (&*self.name, &*self.policy, &failure.message);
-            let (resource, client) =
-                (&question.input.request.resource, &question.input.request.client_id);
+            let shown = redaction.shown(question);
             tracing::warn!(
                 binding,
                 policy,
-                caller = caller.name,
-                client,
-                resource,
+                caller = shown.caller().name,
+                client = shown.input.request.client_id,
+                resource = shown.input.request.resource,
                 reason,
                 "{what}"
             );

@@ -83,6 +83,13 @@ impl Redaction {
         }
     }
 
+    /// A request as the log and the refusal list may show it.
+    pub(super) fn shown(&self, question: &Question) -> Question {
+        let mut shown = question.clone();
+        self.apply(&mut shown.input);
+        shown
+    }
+
     /// Returns whether it hid anything.
     fn apply(&self, PolicyInput { request, load }: &mut PolicyInput) -> bool {
         let mut hidden = false;

@@ -1,8 +1,9 @@
 //! A policy that gives no answer: failure modes, quarantine, and shadow mode.
 
-use leasehold_harness::{Client, Value, enforced, enforced_by, json, with};
+use leasehold_harness::{Client, Value, enforced, enforced_by, eventually, json, with};
 
 use super::{TTL_MS, guarded, plain, with_ticket};
+use crate::configured;
 
 const FAILURES: &str = "leasehold_policy_failures_total";
 /// What the hostile guest does, and the kind of failure that it is counted as.
@@ -48,6 +49,22 @@ fn a_failure_is_treated_as_the_binding_says_then_its_caller_is_blocked() {
     assert_eq!(client.policy_states("hostile"), ["ready"]);
     let concern = client.concern("policy_failing").expect("it is reported").to_string();
     assert!(concern.contains("the address 127.0.0.1"), "{concern}");
+}
+
+#[test]
+#[ignore = "needs example policies"]
+fn the_log_does_not_name_a_blocked_client_that_is_redacted() {
+    let server = configured().flag("--policy-redact", "client").start();
+    let mut client = server.client();
+    client.push("hostile");
+    client.enforce("evil", "hostile", "pay/**", json!({"does": "trap"}));
+    let request = with(plain("pay/x"), json!({"client_id": "secret-name"}));
+    for _ in 0..5 {
+        client.acquire(&request).problem(503, "policy_unavailable");
+    }
+    eventually("the block is logged", || server.read_log().contains("a caller is blocked"));
+    let log = server.read_log();
+    assert!(!log.contains("secret-name"), "{log}");
 }
 
 #[test]

@@ -116,6 +116,19 @@ fn reason(node: &Node, principal: &str, ttl_ms: u64) -> String {
 }
 
 #[test]
+fn the_refusal_list_does_not_name_a_blocked_principal_that_is_redacted() {
+    let mut node = Node::recording(100, "principal");
+    node.add("p", &guest::trap_ttl_above(1000), json!({}));
+    assert_eq!([2000; 5].map(|ttl| reason(&node, "secret-name", ttl)), ["trap"; 5]);
+    // Another client gets a row of its own.
+    refused(node.ask(json!({"client_id": "c", "principal": "secret-name"})), 503, "is blocked");
+    assert_eq!(reason(&node, "another", 1), "", "callers are still told apart");
+    let (rows, _) = node.policies.snapshot().links[0].tally.refused();
+    let rows = format!("{rows:?}");
+    assert!(rows.contains("is blocked") && !rows.contains("secret-name"), "{rows}");
+}
+
+#[test]
 fn a_failure_costs_its_caller_also_under_open() {
     for (on_failure, at_first) in [("closed", "trap"), ("open", "")] {
         let mut node = Node::new();
