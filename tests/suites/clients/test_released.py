@@ -1,5 +1,6 @@
 """The programs of releases in tests/data build and run with today's packages and node."""
 
+import functools
 import os
 import re
 import shutil
@@ -103,6 +104,11 @@ class Release040(Release030):
         self.assert_it_runs("spring/", *JAVA, "-cp", class_path, "SpringMain")
 
 
+class Release050(Release040):
+    programs = TOP / "tests/data/clients-0.5.0"
+
+
+@functools.cache
 def libraries_of_the_starter() -> list[str]:
     """The jars that its build has fetched for its tests, and today's client.
 
