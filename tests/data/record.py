@@ -22,7 +22,7 @@ import urllib.request
 from pathlib import Path
 
 GOLDEN = Path(__file__).resolve().parent
-DATA_FILES = ["format", "log.wal", "watermark", "state.redb", "history.redb"]
+DATA_FILES = ["format", "log.wal", "watermark", "state.redb", "history.redb", "journal.redb"]
 ISSUER_KEYS = "jwt-keys-*.json"
 HOUR_MS = 3_600_000
 PATIENCE_S = 120
@@ -62,11 +62,64 @@ BINDINGS = [
     """pools --pattern pools/** --rule 'permits <= 3' --message 'At most three workers'
         --max-ttl "duration('20m')" --mode enforce""",
     "brief --pattern brief/** --policy ttl-limits --set max_hold_ms=1 --on-renew --mode enforce",
+    # Optional values, named values and computed messages came with 0.5.0.
+    """ticket --pattern changes/** --mode enforce
+        --rule "cel.bind(ticket, metadata.?ticket.orValue(''), ticket.matches('^[[:digit:]]+$'))"
+        --message 'Name a ticket' --message-expression "'No ticket for ' + resource" """,
 ]
 # An operator without a scope saves it, inside the scope of a team.
 OPERATORS_BINDING = """approval --pattern payments/large/** --rule 'has(metadata.approver)'
     --message 'Needs a second person' --mode enforce"""
+BINDING_CASES = [
+    {
+        "name": "a change needs a ticket",
+        "request": {"resource": "changes/1"},
+        "expect": {"verdict": "deny", "binding": "ticket", "reason": "No ticket for changes/1"},
+    },
+    {
+        "name": "a change with a ticket passes",
+        "request": {"resource": "changes/1", "metadata": {"ticket": "12"}},
+        "expect": {"verdict": "allow", "binding": None, "notes": []},
+    },
+    {
+        "name": "a pool has at most three workers",
+        "request": {"resource": "pools/1", "mode": "shared"},
+        "facts": {"permits": 4},
+        "expect": {"verdict": "deny", "binding": "pools"},
+    },
+    {
+        "name": "one job runs at a time",
+        "request": {"resource": "jobs/2", "client_id": "a"},
+        "load": {"client_held": 1},
+        "expect": {"verdict": "deny", "binding": "quota"},
+    },
+    {
+        "name": "a binding in shadow mode is tested as if it were enforced",
+        "request": {"resource": "reports/1", "ttl_ms": HOUR_MS},
+        "expect": {"verdict": "adjust", "ttl_ms": 600_000},
+    },
+]
+TTL_LIMITS_CASES = [
+    {
+        "name": "the TTL and the wait are capped",
+        "settings": {"max_ttl_ms": "5s", "max_wait_ms": 3000},
+        "request": {"resource": "a", "ttl_ms": 9000, "wait_ms": 9000},
+        "expect": {"verdict": "adjust", "ttl_ms": 5000, "wait_ms": 3000, "priority": None},
+    },
+    {
+        "name": "a renewal after the longest hold is denied",
+        "settings": {"max_hold_ms": 5000},
+        "request": {"resource": "a", "operation": "renew"},
+        "facts": {"held_ms": 5000},
+        "expect": {"verdict": "deny", "code": "held_too_long", "retry_after_ms": None},
+    },
+]
 PERMIT = {"mode": "shared", "permits": 2}
+# In the order in which their waiters arrive.
+SEMAPHORES = ["pool", "stuck"]
+COMMAND_VERSION = 6
+# It is above the single node's tokens, and needs more than 32 bits.
+MEMBER_TOKEN_FLOOR = 5_000_000_000
 LOCK_ROUTES = [
     *(f"/v1/lock?resource={name}" for name in ["held", "line", "read", "forced", "pool"]),
     *["/v1/locks", "/v1/leases", "/v1/clients", "/v1/grants?limit=100", "/v1/audit"],
@@ -214,6 +267,9 @@ class Node:
     def status(self, node_id=1):
         return next(node for node in self.call("/v1/cluster")["nodes"] if node["id"] == node_id)
 
+    def has_newest_commands(self) -> bool:
+        return self.call("/v1/cluster")["command_version"] == COMMAND_VERSION
+
     def has_issuer_keys(self):
         return any(self.data_dir.glob(ISSUER_KEYS))
 
@@ -236,12 +292,41 @@ def make_locks(node):
     node.call("/v1/lock/force-release", order)
 
 
-def queue_for_a_permit(node):
+def presence(node: Node, resource: str) -> list[bool]:
+    """Tells for each waiter whether it has a connection."""
+    return [waiter["attached"] for waiter in node.call(f"/v1/lock?resource={resource}")["queue"]]
+
+
+def expect_refusal(node: Node, code: str, resource: str, client: str, **more: object) -> None:
+    try:
+        node.acquire(resource, client, **more)
+    except urllib.error.HTTPError as refusal:
+        problem = json.load(refusal)
+        assert problem["code"] == code, problem
+    else:
+        raise AssertionError(f"{client} has got {resource}")
+
+
+def queue_and_go_away(node: Node, resource: str, client: str, **more: object) -> None:
     """The ticket outlasts the wait, for the claim window."""
-    waiting = {"request_id": "the pool's waiter", "wait_ms": 1, "keep_place": True}
-    with contextlib.suppress(urllib.error.HTTPError):
-        node.acquire("pool", "j", **PERMIT, **waiting)
-    assert node.call("/v1/lock?resource=pool")["queue_length"] == 1
+    expect_refusal(node, "wait_timeout", resource, client, wait_ms=1, keep_place=True, **more)
+    until("the waiter is away", lambda: presence(node, resource) == [False])
+
+
+def queue_for_a_permit(node):
+    queue_and_go_away(node, "pool", "j", request_id="the pool's waiter", **PERMIT)
+
+
+def make_stuck_waiter(node: Node, connection: http.client.HTTPConnection) -> None:
+    """Under command version 6, a waiter that is away keeps a free permit from the next one."""
+    first = node.acquire("stuck", "k", **PERMIT)
+    node.acquire("stuck", "l", **PERMIT)
+    queue_and_go_away(node, "stuck", "m", request_id="the absent waiter", **PERMIT)
+    request = {"resource": "stuck", "client_id": "n", "ttl_ms": HOUR_MS, "wait_ms": 60_000}
+    connection.request("POST", "/v1/acquire-lock", json.dumps(request | PERMIT), node.headers())
+    until("both wait", lambda: presence(node, "stuck") == [False, True])
+    node.call("/v1/release-lock", {"resource": "stuck", "token": first})
+    assert presence(node, "stuck") == [False, True]
 
 
 def make_semaphore(node):
@@ -318,11 +403,40 @@ def record_catalog(node, secrets, into):
     write_json(into / "secrets.json", secrets)
 
 
+def record_cases(into: Path) -> None:
+    """The release itself must pass them."""
+    write_json(into / "bindings-cases.json", BINDING_CASES)
+    write_json(into / "ttl-limits-cases.json", TTL_LIMITS_CASES)
+    leasehold(f"policy test {into}/bindings.toml --cases {into}/bindings-cases.json --enforce")
+    leasehold(f"policy test ttl-limits --cases {into}/ttl-limits-cases.json")
+
+
+def make_refusals(node: Node) -> None:
+    expect_refusal(node, "held", "held", "refused")
+    expect_refusal(node, "wait_timeout", "held", "impatient", wait_ms=1)
+    expect_refusal(node, "policy_denied", "changes/1", "careless")
+
+
+def record_journal(node: Node, into: Path) -> None:
+    """The node's stop is yet to come, so the route leaves out that kind."""
+    hour = node.call(f"/v1/journal?window_ms={HOUR_MS}")
+    period = f"from={hour['from']}&to={hour['to']}"
+    route = f"/v1/journal?{period}&kind=start,binding,refusal,timeout,denial"
+    journal = node.call(route)
+    answers = {route: {"entries": journal["entries"], "counts": journal["counts"]}}
+    route = f"/v1/performance?{period}"
+    answers[route] = {"acquire": {"total": node.call(route)["acquire"]["total"]}}
+    route = f"/v1/refusals?{period}"
+    answers[route] = {"domains": node.call(route)["domains"]}
+    write_json(into / "journal.json", answers)
+
+
 def copy_data(data_dir, into):
     for name in DATA_FILES:
         shutil.copyfile(Path(data_dir, name), into / name)
     (keys,) = Path(data_dir).glob(ISSUER_KEYS)
     shutil.copyfile(keys, into / keys.name)
+    (into / "recorded-at").write_text(f"{int(time.time())}\n")
 
 
 def record_single(proxy, into):
@@ -332,17 +446,24 @@ def record_single(proxy, into):
         secrets = make_catalog(node)
     secrets |= {name: sign_jwt(claims) for name, claims in JWT_CLAIMS.items()}
     with Node("single", secrets["deputy"], proxy) as node:
+        until("it uses the newest commands", node.has_newest_commands)
         make_jwt_rule(node)
         # With the other grants that makes 25, as in the backup of every release.
         make_history(node, 16)
         node.acquire("payments/held", "worker", secret=secrets["payment-worker"])
         make_locks(node)
         make_semaphore(node)
+        queue_and_go_away(node, "read", "writer", request_id="the absent writer")
         record_catalog(node, secrets, into)
         (into / "bindings.toml").write_text(node.command("policy export"))
+        record_cases(into)
         node.command("backup backup")
         crash_with_a_waiter(node)
     with Node("single", secrets["deputy"], proxy) as node:
+        # A crash loses the journal's last minute, so these come after it.
+        make_history(node, 1)
+        make_refusals(node)
+        record_journal(node, into)
         answers = {path: node.call(path) for path in LOCK_ROUTES}
         write_json(into / "expected.json", answers | {"watch": read_events(node)})
     shutil.copyfile("backup", into / "backup")
@@ -369,7 +490,7 @@ def force_snapshot(node):
 
 
 def describe_locks(node):
-    """Returns a line for each grant by its token, and one for each waiter of the semaphore."""
+    """Returns a line for each grant by its token, and one for each waiter of a semaphore."""
     held = {}
     for grant in node.call("/v1/grants?limit=100")["items"]:
         if grant["state"] != "live":
@@ -378,8 +499,11 @@ def describe_locks(node):
         if "slot" in grant:
             line += f", slot {grant['slot']} of {grant['permits']}"
         held[grant["token"]] = line
-    queue = node.call("/v1/lock?resource=pool")["queue"]
-    waiting = [f"waits for pool, permits {PERMIT['permits']}" for _ in queue]
+    waiting = [
+        f"waits for {resource}, permits {waiter['permits']}"
+        for resource in SEMAPHORES
+        for waiter in node.call(f"/v1/lock?resource={resource}")["queue"]
+    ]
     return held, waiting
 
 
@@ -401,7 +525,7 @@ def record_member(secrets, proxy, into):
     A node that takes a snapshot itself has a log above 1 MiB. So this one joins a restored node,
     which must send it a snapshot.
     """
-    leasehold("restore backup --data-dir node1 --token-floor 100 --no-wait")
+    leasehold(f"restore backup --data-dir node1 --token-floor {MEMBER_TOKEN_FLOOR} --no-wait")
     leasehold("generate cluster-key cluster.key")
     peer = free_address()
     with contextlib.ExitStack() as running:
@@ -411,6 +535,10 @@ def record_member(secrets, proxy, into):
             return running.enter_context(Node(f"node{node_id}", secrets["deputy"], proxy, flags))
 
         leader = start(1, f"--peer-listen {peer}")
+        until("it uses the newest commands", leader.has_newest_commands)
+        # It closes after node 2 has stopped, so the waiter is present at the end of that log.
+        waiter = http.client.HTTPConnection(leader.address)
+        running.callback(waiter.close)
         leader.acquire("held/before", "a")
         leader.acquire("pool", "g", **PERMIT)
         locks_before = describe_locks(leader)
@@ -430,9 +558,12 @@ def record_member(secrets, proxy, into):
             "payment-worker": create_credential(leader, "payment-worker"),
         }
         leader.command("policy bind trial --set max_ttl_ms=5m")
+        # The cluster's id says that tokens jump, and the catalog overrules it.
+        leader.command("cluster token-jump off --reason 'a column is too narrow'")
         make_history(leader, 10)
         leader.acquire("pool", "h", **PERMIT)
         queue_for_a_permit(leader)
+        make_stuck_waiter(leader, waiter)
         leader.acquire("held/after", "a")
         locks = describe_locks(leader)
         end = leader.status()
