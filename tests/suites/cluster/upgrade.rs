@@ -13,7 +13,7 @@ use crate::PATIENCE;
 /// A binding shortens every TTL to this, which no test outlasts.
 const TTL_CAP_MS: u64 = 1_800_000;
 /// The newest command version that the last release knows.
-const RELEASED_COMMAND_VERSION: u16 = 5;
+const RELEASED_COMMAND_VERSION: u16 = 6;
 /// The newest command version without semaphores.
 const VERSION_BEFORE_PERMITS: u16 = 4;
 

@@ -247,7 +247,11 @@ fn names(document: &Value) -> BTreeMap<String, BTreeSet<String>> {
 #[test]
 fn no_released_name_or_field_has_left() {
     let today = names(&served());
-    for line in include_str!("../../../../tests/data/openapi-0.4.0.txt").lines() {
+    let releases = [
+        include_str!("../../../../tests/data/openapi-0.4.0.txt"),
+        include_str!("../../../../tests/data/openapi-0.5.0.txt"),
+    ];
+    for line in releases.into_iter().flat_map(str::lines) {
         let mut words = line.split(' ');
         let name = words.next().expect("a name");
         let parts = today.get(name).unwrap_or_else(|| panic!("{name} has left"));

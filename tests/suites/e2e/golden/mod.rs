@@ -4,6 +4,7 @@
 mod catalog;
 mod rust_client;
 mod since_0_4_0;
+mod since_0_5_0;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,11 +21,15 @@ use crate::configured;
 /// The expected API responses.
 const EXPECTED: &str = "expected.json";
 /// The data files of all formats, without the lock file.
-const FILES: [&str; 6] =
-    ["format", "log.wal", "log.redb", "watermark", "state.redb", "history.redb"];
+const FILES: [&str; 7] =
+    ["format", "log.wal", "log.redb", "watermark", "state.redb", "history.redb", "journal.redb"];
 /// How the name of a node's copy of an issuer's keys begins.
 const ISSUER_KEYS: &str = "jwt-keys-";
+/// The time of the recording. Releases from 0.5.0 on have this file.
+const RECORDED_AT: &str = "recorded-at";
 const LONG: u64 = 3_600_000;
+/// The floor of each restore and recovery. It is above all recorded tokens.
+const TOKEN_FLOOR: u64 = 1_000_000_000_000;
 
 type Files = BTreeMap<String, Vec<u8>>;
 
@@ -99,7 +104,7 @@ fn node() -> Builder {
         .flag("--claim-window-ms", LONG)
 }
 
-/// A stopped server on which the backup in `dir` is restored, with the token floor 100.
+/// A stopped server on which the backup in `dir` is restored.
 fn restored_from(dir: &Path) -> Server {
     // A restore notes its floor beside the backup.
     let home = tempfile::tempdir().expect("a directory");
@@ -108,7 +113,7 @@ fn restored_from(dir: &Path) -> Server {
     let server = stopped_on(&Files::new());
     let mut restore = clean_command(leasehold_bin());
     restore.arg("restore").arg(&backup).arg("--data-dir").arg(server.data_dir());
-    run(restore.args(["--token-floor", "100", "--no-wait"]));
+    run(restore.args(["--token-floor", &TOKEN_FLOOR.to_string(), "--no-wait"]));
     server
 }
 
@@ -116,7 +121,8 @@ fn restored_from(dir: &Path) -> Server {
 fn recovered_from(dir: &Path) -> Server {
     let mut server = stopped_on(&read(dir));
     let mut recover = clean_command(leasehold_bin());
-    recover.args(["recover", "--unsafe-from-one", "--token-floor", "1000", "--no-wait"]);
+    recover.args(["recover", "--unsafe-from-one", "--no-wait"]);
+    recover.arg("--token-floor").arg(TOKEN_FLOOR.to_string());
     run(recover.arg("--data-dir").arg(server.data_dir()));
     server.set_flag("--node-id", 2);
     server
@@ -209,7 +215,13 @@ fn a_golden_backup_is_restored() {
         let mut client = server.client().bearing(owner_of_locks(&dir).as_deref());
         assert_eq!(client.list("grants", 100, "").len(), 25);
         assert_eq!(client.get("/v1/domains?domain=payments").ok()["queue_max"], 9);
-        assert_eq!(client.acquire(&ask("held", "b", LONG)).token(), 101);
+        let token = client.acquire(&ask("held", "b", LONG)).token();
+        let tokens_jump = dir.join(RECORDED_AT).exists();
+        if tokens_jump {
+            assert!(token > TOKEN_FLOOR, "{token}");
+        } else {
+            assert_eq!(token, TOKEN_FLOOR + 1);
+        }
     }
 }
 

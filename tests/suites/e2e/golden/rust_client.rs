@@ -1,6 +1,6 @@
-//! The programs for the Rust clients of 0.3.0 and 0.4.0 run with today's client.
+//! The programs for the Rust clients from 0.3.0 on run with today's client.
 
-use super::{golden, issuer_keys_in};
+use super::{LONG, golden, issuer_keys_in};
 use crate::configured;
 
 // Newer formats and lints must not ask for an edit.
@@ -13,6 +13,11 @@ mod released_0_3_0;
 #[allow(warnings)]
 #[path = "../../../data/client-0.4.0.rs"]
 mod released_0_4_0;
+
+#[rustfmt::skip]
+#[allow(warnings)]
+#[path = "../../../data/client-0.5.0.rs"]
+mod released_0_5_0;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_for_the_client_of_0_3_0_runs_unchanged() {
@@ -33,4 +38,12 @@ async fn a_program_for_the_client_of_0_4_0_runs_unchanged() {
         .start();
     let admin_secret = server.data_dir().join("admin-credential");
     released_0_4_0::main(server.url(), admin_secret).await.expect("it succeeds");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_for_the_client_of_0_5_0_runs_unchanged() {
+    // The program looks at a waiter that is away.
+    let server = configured().flag("--auth", "required").flag("--claim-window-ms", LONG).start();
+    let admin_secret = server.data_dir().join("admin-credential");
+    released_0_5_0::main(server.url(), admin_secret).await.expect("it succeeds");
 }

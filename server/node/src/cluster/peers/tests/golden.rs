@@ -6,6 +6,7 @@ use crate::AUTH_REQUIRED_KEY;
 use crate::storage::history::Filter;
 use crate::storage::open::{Opened, Setup, open};
 use crate::storage::testing::{apply, setup};
+use leasehold_core::Command;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use std::fmt::Write as _;
 use std::fs;
@@ -59,14 +60,20 @@ async fn describe(opened: &mut Opened) -> String {
     let voters: Vec<u64> = members.membership().voter_ids().collect();
     writeln!(text, "voters {voters:?}").expect("a string grows");
     describe_table(opened, &mut text);
+    let (first, last) = apply_log(opened).await;
+    writeln!(text, "log {first} to {last}").expect("a string grows");
+    describe_table(opened, &mut text);
+    text
+}
+
+/// Applies the entries after the snapshot, and returns the first and the last index.
+async fn apply_log(opened: &mut Opened) -> (u64, u64) {
     let first = opened.shared.applied().expect("a snapshot of something").index + 1;
     let last = opened.log.last_index().expect("a log");
     let mut reader = opened.log.get_log_reader().await;
     let entries = reader.try_get_log_entries(first..=last).await.expect("they are all there");
-    writeln!(text, "log {first} to {last}").expect("a string grows");
     apply(&mut opened.machine, entries).await;
-    describe_table(opened, &mut text);
-    text
+    (first, last)
 }
 
 fn describe_table(opened: &Opened, text: &mut String) {
@@ -121,4 +128,19 @@ async fn golden_directories_of_members_are_read() {
         }
     }
     assert!(read > 0, "nothing is kept in {}", golden().display());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn in_a_log_of_the_sixth_version_an_absent_waiter_keeps_a_free_permit_from_the_next() {
+    let copy = copy_of(&golden().join("2-member-6ee8f9b"));
+    let mut opened = open_member(copy.path());
+    apply_log(&mut opened).await;
+
+    let table = opened.shared.table.read();
+    assert_eq!(table.command_version(), Command::SIXTH);
+    let holders = table.grants().filter(|grant| grant.resource.as_str() == "stuck");
+    assert_eq!(holders.count(), 1);
+    let queue = table.tickets().filter(|ticket| ticket.resource.as_str() == "stuck");
+    let waiters: Vec<_> = queue.map(|ticket| (ticket.attached, ticket.permits)).collect();
+    assert_eq!(waiters, [(false, Some(2)), (true, Some(2))]);
 }
