@@ -89,12 +89,11 @@ impl LockTable {
         lock: &Lock,
         place: Place,
     ) -> impl Iterator<Item = (Mode, Option<u16>)> {
-        let waiters = self.state.in_turn(lock).into_iter();
-        let before_it = waiters.flat_map(move |waiters| waiters.range(..place.key));
-        before_it.take(COUNTED_MAX).map(|((_, id), mode)| match mode {
-            Mode::Exclusive => (*mode, None),
-            Mode::Shared => (*mode, self.ticket(*id).and_then(|ticket| ticket.permits)),
-        })
+        let before_it = lock.queue.iter().flat_map(move |queue| queue.all.range(..place.key));
+        let tickets = before_it.take(COUNTED_MAX).filter_map(|((_, id), _)| self.ticket(*id));
+        let in_turn = tickets
+            .filter(|it| it.attached || !self.state.skips_detached(lock, it.mode, it.permits));
+        in_turn.map(|ticket| (ticket.mode, ticket.permits))
     }
 }
 

@@ -1,10 +1,11 @@
 //! A resource's queue: joining, ageing, granting and leaving.
 //!
 //! A ticket is detached between two parts of a long wait, and after a change of leader. It gets no
-//! grant then, because its client may be gone. While the lock is held, nobody passes it either: readers
-//! that overlap would keep a writer out for ever. A free lock skips it, and so never stands idle.
+//! grant then, because its client may be gone. It is skipped if the holders would admit it, so that
+//! its lock or permit does not stand idle. Otherwise nobody passes it: readers that overlap would keep a
+//! writer out for ever.
 
-use crate::command::{Command, EndedHow, LeftHow};
+use crate::command::{Command, EndedHow, LeftHow, Mode};
 use crate::ids::TicketId;
 use crate::machine::Step;
 use crate::name::{Owner, RequestId, ResourceName};
@@ -13,6 +14,7 @@ use crate::principals::{Used, metadata_bytes};
 use crate::row::{Got, Ticket};
 use crate::state::{Item, Lock, Queue, QueueKey, Request, RequestKey, State, Tickets};
 use std::cmp::Reverse;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 pub(crate) fn queue_key(ticket: &Ticket) -> QueueKey {
@@ -37,6 +39,14 @@ impl Step<'_> {
             }
         }
         self.drop_idle(resource);
+    }
+
+    /// Grants in every queue, after the rule of whose turn it is has changed.
+    pub(crate) fn grant_all_waiters(&mut self) {
+        let contended = self.state.index.contended.iter().map(|(resource, ())| resource.clone());
+        for resource in contended.collect::<Vec<_>>() {
+            self.grant_waiters(&resource);
+        }
     }
 
     /// Removes a lock without holders and waiters.
@@ -260,15 +270,24 @@ impl State {
         Some(if self.counts_detached() { &queue.all } else { &queue.attached })
     }
 
-    /// The tickets that no later request may pass.
-    pub(crate) fn in_turn<'a>(&self, lock: &'a Lock) -> Option<&'a Tickets> {
-        let is_free = lock.holders.is_empty();
-        if is_free { Some(&lock.queue.as_ref()?.attached) } else { self.waiters(lock) }
+    /// Whether later requests pass a detached ticket with this mode and these permits.
+    pub(crate) fn skips_detached(&self, lock: &Lock, mode: Mode, permits: Option<u16>) -> bool {
+        match self.head.command_version {
+            Command::SEVENTH.. => lock.admits(mode, permits),
+            // Logs of earlier versions need their own rules.
+            Command::SIXTH => lock.holders.is_empty(),
+            _ => true,
+        }
     }
 
-    /// The place of the first of them.
+    /// The place of the first ticket that no later request may pass.
     pub(crate) fn next_in_turn(&self, lock: &Lock) -> Option<QueueKey> {
-        self.in_turn(lock)?.keys().next().copied()
+        let queue = lock.queue.as_ref()?;
+        let groups = queue.detached.iter();
+        let blocking =
+            groups.filter(|((mode, permits), _)| !self.skips_detached(lock, *mode, *permits));
+        let first_of_each = blocking.filter_map(|(_, places)| places.first());
+        first_of_each.chain(queue.attached.keys().next()).min().copied()
     }
 }
 
@@ -290,6 +309,8 @@ impl Queue {
         self.all.insert(key, ticket.mode);
         if ticket.attached {
             self.attached.insert(key, ticket.mode);
+        } else {
+            self.detached.entry((ticket.mode, ticket.permits)).or_default().insert(key);
         }
     }
 
@@ -297,5 +318,11 @@ impl Queue {
         let key = queue_key(ticket);
         self.all.remove(&key);
         self.attached.remove(&key);
+        if let Entry::Occupied(mut group) = self.detached.entry((ticket.mode, ticket.permits)) {
+            group.get_mut().remove(&key);
+            if group.get().is_empty() {
+                group.remove();
+            }
+        }
     }
 }

@@ -101,16 +101,19 @@ impl LockTable {
         let Some(queue) = &lock.queue else { return };
         for (key, mode) in &queue.all {
             let known = self.state.tickets.get(&key.1).is_some_and(|ticket| {
+                let group = queue.detached.get(&(ticket.mode, ticket.permits));
                 queue_key(ticket) == *key
                     && ticket.mode == *mode
                     && ticket.resource == *name
                     && ticket.attached == queue.attached.contains_key(key)
+                    && ticket.attached != group.is_some_and(|places| places.contains(key))
             });
             if !known {
                 found.push(Breach::LooseTicket(key.1));
             }
         }
-        if queue.attached.keys().any(|key| !queue.all.contains_key(key)) || queue.all.is_empty() {
+        let mut places = queue.attached.keys().chain(queue.detached.values().flatten());
+        if places.any(|key| !queue.all.contains_key(key)) || queue.all.is_empty() {
             found.push(Breach::IdleLock(name.clone()));
         }
         if let Some((_, id)) = self.state.next_in_turn(lock)

@@ -77,6 +77,8 @@ pub(crate) struct Queue {
     pub(crate) all: Tickets,
     /// The attached tickets. They are kept apart, so that granting never scans detached ones.
     pub(crate) attached: Tickets,
+    /// The others, by mode and permits. The holders admit either all of a group or none.
+    pub(crate) detached: BTreeMap<(Mode, Option<u16>), BTreeSet<QueueKey>>,
     /// Whether any ticket here ever had a priority. Without one, no waiter overtakes another.
     pub(crate) mixed: bool,
 }

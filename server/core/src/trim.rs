@@ -1,6 +1,7 @@
 //! Retention, bootstrap, limits and the command version. Each goes through the log, so that all nodes
 //! change at the same entry.
 
+use crate::command::Command;
 use crate::ids::ClusterId;
 use crate::limits::Limits;
 use crate::machine::Step;
@@ -53,7 +54,12 @@ impl Step<'_> {
     ///
     /// Source: etcd's cluster version, Kafka's metadata.version.
     pub(crate) fn raise_command_version(&mut self, to: u16) -> Outcome {
-        self.state.head.command_version = self.state.head.command_version.max(to);
+        let from = self.state.head.command_version;
+        self.state.head.command_version = from.max(to);
+        let begins_to_skip_in_held_locks = from == Command::SIXTH && to > from;
+        if begins_to_skip_in_held_locks {
+            self.grant_all_waiters();
+        }
         Outcome::Done { more: false }
     }
 }

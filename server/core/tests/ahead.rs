@@ -55,3 +55,20 @@ fn an_absent_waiter_is_ahead_only_while_the_lock_is_held() {
     assert_eq!(holds_after(&["acquire r by=b lease=2 wait req=b", "detach 1 1"]), 2);
     assert_eq!(holds_after(&["release r 1"]), 0);
 }
+
+#[test]
+fn an_absent_waiter_takes_no_free_permit_in_the_prediction() {
+    let mut table = LockTable::default();
+    let lines = [
+        "level 7",
+        "acquire r by=a lease=1 shared permits=2",
+        "acquire r by=b lease=2 shared permits=2",
+        "acquire r by=c lease=3 shared permits=2 wait req=c",
+        "detach 1 1",
+        "release r 1",
+    ];
+    let commands = lines.map(|it| line::parse(it, 1, table.limits()));
+    table.apply(Header { term: 1, at_ms: 1 }, &commands);
+    let resource = ResourceName::parse("r").expect("a name");
+    assert_eq!(table.ahead(&resource, Place::last(Mode::Shared, Some(2))).holds, 0);
+}

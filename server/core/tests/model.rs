@@ -4,7 +4,7 @@
 use crate::draw::{Drawer, HistorySeed, histories, limits};
 use crate::naive::Naive;
 use crate::{pages, print, show};
-use leasehold_core::command::Command;
+use leasehold_core::command::{Command, Mode};
 use leasehold_core::outcome::{EventKind, Outcome, Refusal};
 use leasehold_core::row::Ticket;
 use leasehold_core::{Applied, Header, LockTable, TicketId};
@@ -251,7 +251,7 @@ impl Watch {
     }
 }
 
-/// While a lock stays held, no later request passes a waiter of its priority, whether that is attached or
+/// While a lock stays held, no later request passes a writer of its priority, whether that is attached or
 /// away. It is judged from the events alone. Priorities are left to the naive table, since they change
 /// without an event.
 fn passed_in_a_held_lock(
@@ -263,10 +263,13 @@ fn passed_in_a_held_lock(
         return None;
     }
     let mut holders: BTreeMap<_, _> = before.grants().map(|it| (it.token, &it.resource)).collect();
-    let mut waiters: BTreeMap<_, _> = before.tickets().map(|it| (it.id, &it.resource)).collect();
+    let writers = before.tickets().filter(|it| it.mode == Mode::Exclusive);
+    let mut waiters: BTreeMap<_, _> = writers.map(|it| (it.id, &it.resource)).collect();
     for event in &applied.events {
         match &event.kind {
-            EventKind::Queued { ticket, resource, .. } => drop(waiters.insert(*ticket, resource)),
+            EventKind::Queued { ticket, resource, mode: Mode::Exclusive, .. } => {
+                waiters.insert(*ticket, resource);
+            }
             EventKind::Left { ticket, .. } => drop(waiters.remove(ticket)),
             EventKind::Ended(record) => drop(holders.remove(&record.grant.token)),
             EventKind::Granted { grant, .. } => {

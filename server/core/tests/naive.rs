@@ -178,7 +178,14 @@ impl Naive {
             }
             Command::WriteCatalog(write) => self.write_catalog(write),
             Command::RaiseCommandVersion { to } => {
+                let leaves_sixth = self.command_version == 6 && *to > 6;
                 self.command_version = self.command_version.max(*to);
+                if leaves_sixth {
+                    let mut resources: Vec<_> =
+                        self.tickets.iter().map(|it| it.resource.clone()).collect();
+                    resources.sort();
+                    resources.iter().for_each(|resource| self.pump(resource));
+                }
                 DONE
             }
         };
@@ -228,7 +235,9 @@ impl Naive {
     /// Whether those behind this ticket have to wait for it.
     fn holds_back(&self, ticket: &Ticket) -> bool {
         let is_held = !self.holders(&ticket.resource).is_empty();
-        ticket.attached || (is_held && self.counts(ticket))
+        let has_room = self.admitted(&ticket.resource, ticket.mode, ticket.permits);
+        let keeps_its_turn = if self.command_version >= 7 { !has_room } else { is_held };
+        ticket.attached || (keeps_its_turn && self.counts(ticket))
     }
 
     fn first(&self, resource: &ResourceName) -> Option<&Ticket> {

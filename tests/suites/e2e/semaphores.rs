@@ -2,7 +2,7 @@
 
 use leasehold_harness::{Value, ask, eventually, json, with};
 
-use crate::server;
+use crate::{configured, server};
 
 pub(crate) fn permit(client: &str, permits: u16) -> Value {
     with(ask("pool", client, 60_000), json!({"mode": "shared", "permits": permits}))
@@ -163,4 +163,24 @@ fn a_candidate_that_is_shed_for_another_reason_raises_a_warning() {
         client.acquire(&request).problem(429, "shed");
     }
     eventually("nobody leads, and it says so", || client.concern("always_shed").is_some());
+}
+
+#[test]
+fn a_waiter_that_has_hung_up_keeps_its_place_but_no_free_permit() {
+    let server = configured().flag("--claim-window-ms", 3_600_000).start();
+    let mut client = server.client();
+    client.acquire(&permit("a", 2)).token();
+    let second = client.acquire(&permit("b", 2)).token();
+    let impatient = with(permit("c", 2), json!({"request_id": "1"}));
+    drop(server.enqueue(&impatient, 1));
+    eventually("it is away", || client.lock("pool")["queue"][0]["attached"] == false);
+
+    client.let_go("pool", second);
+    let passing = client.acquire(&permit("d", 2)).token();
+
+    let _later = server.enqueue(&permit("e", 2), 2);
+    let mut returned = server.enqueue(&impatient, 2);
+    eventually("it is back", || client.lock("pool")["queue"][0]["attached"] == true);
+    client.let_go("pool", passing);
+    assert_eq!(returned.finish().token(), passing + 1);
 }

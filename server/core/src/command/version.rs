@@ -19,8 +19,11 @@ impl Command {
     /// Adds no command. A detached ticket keeps later requests out of a lock that is held, and counts
     /// in deadlock detection.
     pub const SIXTH: u16 = 6;
+    /// Adds no command. A detached ticket keeps later requests out only while the holders would not
+    /// admit it.
+    pub const SEVENTH: u16 = 7;
     /// The highest version that this build applies.
-    pub const NEWEST: u16 = Self::SIXTH;
+    pub const NEWEST: u16 = Self::SEVENTH;
 
     /// Drops display-only fields that are too new for `command_version`, so that a cluster keeps granting
     /// during an upgrade.

@@ -1,6 +1,6 @@
 //! Backups that earlier releases can read.
 //!
-//! Version 6 of the commands stores nothing, and version 5 nothing until a semaphore is used.
+//! Versions 6 and 7 of the commands store nothing, and version 5 nothing until a semaphore is used.
 //! Version 4 stores audit records, which version 3 can hold by their names. So a
 //! backup is of version 3 at most, unless a domain has a share, or a binding an exception or a way
 //! to count. What version 2 stores is only for display, so a backup for release 0.1.0 restores the
@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// The command version of a backup of `state`, if possible one that the `first_release` can read.
 pub(super) fn command_version(state: &Frozen, first_release: bool) -> u16 {
-    let needed = if state.command_version() > Command::SIXTH {
+    let needed = if state.command_version() > Command::SEVENTH {
         state.command_version()
     } else if state.head().has_used_permits {
         Command::FIFTH

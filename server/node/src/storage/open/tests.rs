@@ -14,6 +14,9 @@ use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
 
+/// The command version of a newer release.
+const NEXT_VERSION: u16 = Command::NEWEST + 1;
+
 const FILES: [&str; 3] = [log::FILE, state::FILE, history::FILE];
 
 /// A directory with something in each file.
@@ -68,15 +71,19 @@ async fn a_newer_format_is_refused() {
 #[tokio::test]
 async fn what_a_newer_release_wrote_is_refused_by_the_log_and_by_the_snapshot() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let newer = || open(Setup { commands: 7, ..setup(dir.path()) }).expect("it knows them");
-    let raise = || entry(1, 2, vec![Command::RaiseCommandVersion { to: 7 }]);
+    let newer =
+        || open(Setup { commands: NEXT_VERSION, ..setup(dir.path()) }).expect("it knows them");
+    let raise = || entry(1, 2, vec![Command::RaiseCommandVersion { to: NEXT_VERSION }]);
     let mut opened = newer();
     append(&mut opened.log, vec![busy_entry(1, 1), raise()]).await.expect("synced");
     opened.close().expect("nothing failed");
     drop(opened);
     let text = refused(dir.path());
-    let says = "contains commands of version 7, but this binary supports command versions only up \
-                to 6";
+    let says = &format!(
+        "contains commands of version {NEXT_VERSION}, but this binary supports command versions \
+         only up to {}",
+        Command::NEWEST
+    );
     assert!(text.contains("log.wal") && text.contains(says), "{text}");
 
     let mut opened = newer();
@@ -88,14 +95,14 @@ async fn what_a_newer_release_wrote_is_refused_by_the_log_and_by_the_snapshot() 
     drop((opened, builder));
     let text = refused(dir.path());
     assert!(text.contains("state.redb") && text.contains(says), "{text}");
-    assert_eq!(newer().shared.table.read().command_version(), 7);
+    assert_eq!(newer().shared.table.read().command_version(), NEXT_VERSION);
 }
 
 #[tokio::test]
 async fn a_truncated_entry_of_a_newer_release_is_no_reason_to_refuse() {
     let dir = used().await;
     let mut opened = open_dir(dir.path());
-    let raise = entry(1, 200, vec![Command::RaiseCommandVersion { to: 7 }]);
+    let raise = entry(1, 200, vec![Command::RaiseCommandVersion { to: NEXT_VERSION }]);
     append(&mut opened.log, vec![raise]).await.expect("synced");
     opened.log.truncate_after(Some(log_id(1, 199))).await.expect("queued");
     assert_eq!(restart(opened, dir.path()).log.last_index(), Some(199));
