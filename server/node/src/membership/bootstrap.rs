@@ -262,12 +262,14 @@ impl Bootstrapper<'_> {
         Ok(())
     }
 
+    /// A witness has applied all that was committed when it asked. This must not wait for the commit of
+    /// the node's last entry: under load, a newer one always arrives first.
     async fn until_complete(&self) -> Result<(), StartError> {
-        let recovered = self.replica.raft.wait_for_recovery(None).await;
-        recovered.map_err(|cause| StartError::Recovery { cause: cause.to_string() })?;
         // The first leader writes the entry that bootstraps the cluster.
         let is_bootstrapped = || self.replica.shared.table.read().cluster().is_some();
         while !is_bootstrapped() || !self.replica.witnesses.is_witness() || self.prepares_alone() {
+            let running = self.replica.raft.metrics().borrow_watched().running_state.clone();
+            running.map_err(|cause| StartError::Recovery { cause: cause.to_string() })?;
             runtime::sleep(LOOK_AGAIN).await;
         }
         Ok(())

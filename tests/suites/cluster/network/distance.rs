@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use leasehold_harness::process::client_of;
-use leasehold_harness::{Relays, Value, ask, eventually, json, leasehold_bin, with};
+use leasehold_harness::{
+    Random, Relays, Roaming, Stop, Value, ask, by_tier, eventually, json, leasehold_bin, with,
+};
 
 use super::{apart, status, wait_until_measured};
-use crate::nodes;
+use crate::{PATIENCE, nodes};
 
 /// With a round trip for each, the last of these locks would expire before its turn.
 #[test]
@@ -81,6 +83,38 @@ fn several_entries_travel_at_once_without_a_flag() {
         // In this order, so that the difference errs on the low side.
         let sent = observer.metric("leasehold_batch_commands_count");
         sent >= observer.metric("leasehold_commit_seconds_count") + 2
+    });
+}
+
+/// At a distance, the last entry of a busy follower is never one that it knows to be committed.
+#[test]
+fn a_restarted_follower_becomes_ready_while_the_writes_go_on() {
+    const ROUND_TRIP_MS: u64 = 100;
+    const WRITERS: u64 = 16;
+    let (mut cluster, _relays) = apart(ROUND_TRIP_MS);
+    wait_until_measured(&cluster);
+    let leader = cluster.node(cluster.leader()).addr();
+    let follower = cluster.follower();
+    let stop = Stop::default();
+    let write = |writer| {
+        let mut client = Roaming::new(vec![leader]);
+        let mut random = Random::new(writer);
+        let request = with(ask("r", "a", 6_000), json!({"mode": "shared"}));
+        // The pauses spread the entries over the round trip.
+        while !stop.wait(Duration::from_millis(random.below(ROUND_TRIP_MS))) {
+            client.post("/v1/acquire-lock", &request, PATIENCE).expect("an answer");
+        }
+    };
+    std::thread::scope(|scope| {
+        let _stopping = stop.on_drop();
+        for writer in 0..WRITERS {
+            scope.spawn(move || write(writer));
+        }
+        for _ in 0..by_tier(4, 30) {
+            cluster.kill9(follower);
+            // It waits until the node is ready.
+            cluster.restart(follower);
+        }
     });
 }
 
