@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_harness::{Value, ask, eventually, json, with};
 
-use crate::server;
+use crate::{configured, server};
 
 fn named(resource: &str, request_id: &str, ttl_ms: u64) -> Value {
     with(ask(resource, "a", ttl_ms), json!({"request_id": request_id}))
@@ -139,4 +139,24 @@ fn a_quoted_key_is_the_request_id_inside_the_quotes() {
         .problem(400, "invalid_request");
     let quoted_twice = named("r", r#""q""#, 60_000);
     assert_eq!(keyed(r#""q""#, quoted_twice.clone()), client.acquire(&quoted_twice).token());
+}
+
+/// As when a proxy hedges a request, and then drops its second connection.
+#[test]
+fn a_waiter_whose_repeat_hangs_up_is_told_to_ask_again_while_it_has_its_place() {
+    let server = configured().flag("--claim-window-ms", 3_600_000).start();
+    let mut client = server.client();
+    let held = client.acquire(&ask("r", "holder", 600_000)).token();
+    let request = named("r", "1", 60_000);
+    let mut first = server.enqueue(&request, 1);
+    let _later = server.enqueue(&ask("r", "later", 60_000), 2);
+
+    // A repeat that hangs up too early is withdrawn, and never takes the ticket.
+    eventually("a repeat has taken the ticket and left it", || {
+        drop(server.enqueue(&request, 2));
+        client.lock("r")["queue"][0]["attached"] == false || first.has_answer()
+    });
+    first.finish().problem(503, "outcome_unknown");
+    assert_eq!(client.lock("r")["queue"][0]["client_id"], "a");
+    assert_eq!(client.holders("r"), [held]);
 }

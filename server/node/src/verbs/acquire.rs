@@ -40,7 +40,8 @@
 //! A repeat may attach to the ticket while the first attempt is still ending. Each attachment has a
 //! number, which `Leave`, `Detach` and `PassOn` carry. So a late command of an earlier attempt is
 //! void. That attempt is told of its time-out, and ends nothing that the newer one has. If the ticket
-//! has been granted in the meantime, step 5 holds for both attempts.
+//! has been granted in the meantime, step 5 holds for both attempts. If the newer attempt ends first,
+//! the earlier one gets a 503, so that its client repeats it.
 //!
 //! Two rules protect a client that may have the grant after all. A grant that has reached a request
 //! with `claim_ms` does not pass on before that time is over, and a repeat can take it until then.

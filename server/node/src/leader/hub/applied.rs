@@ -95,6 +95,7 @@ impl Step<'_> {
         for (reply, outcome) in direct {
             self.answer(reply, outcome);
         }
+        self.answer_detached(batch);
         self.continue_ending(batch);
         for (pass_on_at, grant) in std::mem::take(&mut self.unclaimed).into_values() {
             self.memory.due.add(pass_on_at, Due::PassOn(PassOn::of(&grant, false)));
@@ -295,6 +296,20 @@ impl Step<'_> {
             ended_at_ms: self.table.at_ms(),
         };
         self.answer(ReplyTo::Acquire(acquirer), Outcome::Refused(refusal));
+    }
+
+    /// An attempt can still wait for a ticket that a later one has detached. It would get no grant, so
+    /// it is told to repeat while the ticket has its place.
+    fn answer_detached(&mut self, batch: &Batch) {
+        for command in &batch.commands {
+            if let Command::Detach { ticket, .. } = command
+                && self.table.ticket(*ticket).is_some_and(|ticket| !ticket.attached)
+            {
+                for waiter in self.memory.waiting.remove(ticket).unwrap_or_default() {
+                    ReplyTo::Acquire(waiter).finish(Resolution::Failed(Failure::UNKNOWN));
+                }
+            }
+        }
     }
 
     fn continue_ending(&mut self, batch: &Batch) {
