@@ -30,6 +30,7 @@ jobs:
           - proof
           - proof-controls
           - chaos
+          - swarm
           - long-openapi
           - long-browser
           - long-clients

@@ -144,7 +144,8 @@ def environment_of_tests(made: Build) -> dict[str, str]:
     return env
 
 
-def passes(binary: Binary, test: str, env: dict[str, str]) -> bool:
+def failure(binary: Binary, test: str, env: dict[str, str]) -> str | None:
+    """Runs a test. Returns None if it passes, and else its output from the first panic on."""
     with tempfile.TemporaryFile() as output:
         process = subprocess.Popen(
             [ROOT / "tests/support/runner/launch", binary[0], "--exact", test, "--include-ignored"],
@@ -167,15 +168,22 @@ def passes(binary: Binary, test: str, env: dict[str, str]) -> bool:
     # The reader can tell whether it failed for the right reason.
     for line in re.findall(r"panicked at .*\n(.*)", said)[:1]:
         print(f"{'':17}{line:.140}")
-    return process.wait() == 0 and " 1 passed;" in said
+    has_passed = process.wait() == 0 and " 1 passed;" in said
+    return None if has_passed else said.partition("panicked at")[2]
 
 
-def verdict(fault: Fault, made: Build) -> str:
+def verdict(fault: Fault, made: Build, sound_tests: set[str]) -> str:
+    """`sound_tests` collects the tests that have passed without a fault."""
     binary = made.tests[fault["binary"]]
     env = environment_of_tests(made)
-    if not passes(binary, fault["test"], env | {SWITCH: "none"}):
+    test = fault["test"]
+    if test not in sound_tests and failure(binary, test, env | {SWITCH: "none"}) is not None:
         return "NO PROOF"
-    return "SURVIVED" if passes(binary, fault["test"], env | {SWITCH: fault["name"]}) else "caught"
+    sound_tests.add(test)
+    said = failure(binary, test, env | {SWITCH: fault["name"]})
+    if said is None:
+        return "SURVIVED"
+    return "caught" if fault.get("says", "") in said else "MISSED"
 
 
 def main() -> None:
@@ -197,15 +205,18 @@ def main() -> None:
     share_example_policies()
     made = build()
     verdicts = []
+    sound_tests: set[str] = set()
     for fault in faults:
         if fault["name"] in (options.names or [fault["name"]]):
             began = time.monotonic()
-            verdicts.append(verdict(fault, made))
+            verdicts.append(verdict(fault, made, sound_tests))
             took = time.monotonic() - began
             print(f"{verdicts[-1]:8} {took:4.0f} s  {fault['name']}: {fault['test']}", flush=True)
     print(f"{verdicts.count('caught')} of {len(verdicts)} faults were caught")
     if "NO PROOF" in verdicts:
         print("NO PROOF: the test is not there, or fails without its fault")
+    if "MISSED" in verdicts:
+        print("MISSED: the test has failed, but without the words of `says`")
     sys.exit(0 if set(verdicts) == {"caught"} else 1)
 
 

@@ -16,10 +16,17 @@ impl Job {
 
     /// Returns when the job holds its lock.
     pub(crate) fn start(resource: &str, servers: &[SocketAddr]) -> Self {
+        Self::start_with(resource, servers, &[])
+    }
+
+    /// Like `start`, with more flags of `exec`.
+    pub(crate) fn start_with(resource: &str, servers: &[SocketAddr], flags: &[&str]) -> Self {
         let urls: Vec<_> = servers.iter().map(|addr| format!("http://{addr}")).collect();
         let mut exec = clean_command(leasehold_bin())
             .env("LEASEHOLD_SERVER", urls.join(","))
-            .args(["exec", "--resource", resource, "--", "sh", "-c", "echo holds >&2; cat"])
+            .args(["exec", "--resource", resource])
+            .args(flags)
+            .args(["--", "sh", "-c", "echo holds >&2; cat"])
             .stdin(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()

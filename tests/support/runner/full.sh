@@ -3,15 +3,15 @@
 # Split a part that takes more than 45 minutes from a cold clone. .github/workflows/full.yml runs these.
 SCHEDULED_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     faults-killed faults-frozen faults-leader faults-network faults-other
-    upgrade old-copies proof proof-controls chaos
+    upgrade old-copies proof proof-controls chaos swarm
     long-openapi long-browser long-clients shedlock long-monitoring kubernetes systemd postgres stores
     bite portable rustdoc advisories packages)
 # These assert speeds, so they need a quiet machine.
 MEASURING_PARTS=(comparisons distance benchmarks client-speed semaphores overload endurance)
 FULL_PARTS=("${SCHEDULED_PARTS[@]}" "${MEASURING_PARTS[@]}")
 
-# Release 0.4.0.
-LAST_RELEASE=80573dd8
+# Release 0.5.0.
+LAST_RELEASE=6ee8f9ba
 
 # Unlike the CI tier, the long forms draw new seeds.
 long_tests() {
@@ -49,7 +49,13 @@ experiment() {
 
 chaos() {
     LEASEHOLD_FAULT_SECONDS=${LEASEHOLD_FAULT_SECONDS:-600} LEASEHOLD_FAULT_SEEDS=${LEASEHOLD_FAULT_SEEDS:-3} \
-        with_last_release experiment "test(faults::chaos::)"
+        with_last_release experiment "test(chaos::everything_goes_wrong)"
+}
+
+# Many short trials meet more mixes than a few long ones.
+swarm() {
+    LEASEHOLD_FAULT_SECONDS=${LEASEHOLD_FAULT_SECONDS:-60} LEASEHOLD_FAULT_SEEDS=${LEASEHOLD_FAULT_SEEDS:-12} \
+        experiment "test(chaos::each_seed_draws_its_own_mix)"
 }
 
 conformance_on_released_node() {
@@ -77,7 +83,7 @@ generate_week() {
 # One after the other: together, the server would get the features that the clients ask for.
 build_for_benchmarks() {
     cargo build --profile dist --locked -q -p leasehold &&
-        cargo build --profile bench --locked -q -p leasehold-load --features etcd
+        cargo build --release --locked -q -p leasehold-load --features etcd
 }
 
 benchmark() {
@@ -163,6 +169,7 @@ run_long_tests() {
         proof) experiment "test(proof::with_the_fence)" ;;
         proof-controls) experiment "test(proof::) - test(with_the_fence)" ;;
         chaos) chaos ;;
+        swarm) swarm ;;
         *) false ;;
     esac
 }
@@ -205,7 +212,7 @@ run_full_part() {
             suite dist "" build_for_benchmarks
             "$1"
             ;;
-        chaos) suite "$1" "nextest, CAP_SYS_ADMIN, TUN, nftables" run_long_tests "$1" ;;
+        chaos | swarm) suite "$1" "nextest, CAP_SYS_ADMIN, TUN, nftables" run_long_tests "$1" ;;
         proof | proof-controls | faults-leader | faults-network)
             suite "$1" "nextest, CAP_SYS_ADMIN" run_long_tests "$1"
             ;;

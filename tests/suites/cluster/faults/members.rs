@@ -18,10 +18,9 @@ fn one_member_after_the_other_is_replaced() {
             trial.progress("without the member that is gone");
             let new = newcomer(id, trial.cluster);
             change(trial.cluster, "remove", gone, |role| role.is_none());
-            change(trial.cluster, "promote", id, |role| {
-                matches!(role, Some("follower" | "leader"))
-            });
-            trial.cluster.exchange(gone, id, new);
+            change(trial.cluster, "promote", id, is_voter);
+            trial.cluster.forget(gone);
+            trial.cluster.insert(id, new);
             trial.progress("with the member that came");
         }
     });
@@ -37,6 +36,10 @@ fn newcomer(id: u64, cluster: &Cluster) -> Server {
         .start()
 }
 
+pub(super) fn is_voter(role: Option<&str>) -> bool {
+    matches!(role, Some("follower" | "leader"))
+}
+
 /// Repeats a membership change until it is visible, because responses may be lost.
 #[track_caller]
 pub(super) fn change(
@@ -46,7 +49,7 @@ pub(super) fn change(
     is_done: impl Fn(Option<&str>) -> bool,
 ) {
     within(PATIENCE, &format!("{what} {id} is done"), || {
-        let mut client = cluster.client(cluster.leader());
+        let mut client = cluster.node(cluster.leader()).try_client().ok()?;
         client.try_post(&format!("/v1/cluster/{what}"), &json!({ "id": id })).ok()?;
         let answer = client.try_call("GET", "/v1/cluster", &[], b"").ok()?;
         let view = if answer.status == 200 { answer.json() } else { return None };

@@ -12,7 +12,9 @@ mod killed;
 mod load;
 mod members;
 mod partitions;
+mod scene;
 mod trial;
 mod verdict;
+mod workload;
 
 pub(crate) use verdict::records;

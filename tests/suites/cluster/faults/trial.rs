@@ -1,58 +1,36 @@
 //! One trial: start the load, inject faults, heal, check.
 
+#![allow(clippy::print_stderr, reason = "the seed and the verdict are what a run shows")]
+
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{AddressBook, Cluster, History, Nodes, Random, rounds, within};
+use leasehold_harness::{Cluster, History, Nodes, Random, enforced, json, rounds, within};
 
-use super::load::{Worker, watch};
+use super::load::{self, readers};
+use super::scene::Scene;
 use super::verdict;
+use super::workload::{Feature, Kind, PREFIX, URGENT, Workload, priority_of};
 use crate::PATIENCE;
 
-const WORKERS: u64 = 16;
 /// The grants that prove progress: more than can be in flight when a fault begins.
 const PROGRESS: u64 = 20;
 /// Fewer grants in a trial would prove nothing.
 const GRANTS_MIN: usize = 50;
-
-/// Shared between the workers and the fault injector.
-pub(super) struct Scene {
-    pub(super) book: AddressBook,
-    pub(super) history: History,
-    hasty: u64,
-    acknowledged: AtomicU64,
-    over: OnceLock<Instant>,
-    abandoned: AtomicBool,
-}
-
-impl Scene {
-    /// Whether workers start new requests.
-    pub(super) fn goes_on(&self) -> bool {
-        self.over.get().is_none()
-    }
-
-    /// Whether workers abandon open requests, after a panic or a hang.
-    pub(super) fn is_given_up(&self) -> bool {
-        self.abandoned.load(Ordering::Relaxed)
-            || self.over.get().is_some_and(|since| since.elapsed() > PATIENCE)
-    }
-
-    /// Counts a grant.
-    pub(super) fn acknowledged(&self) {
-        self.acknowledged.fetch_add(1, Ordering::Relaxed);
-    }
-}
+/// Request ids age by the wall clock. This is longer than all its jumps in a trial.
+pub(super) const REMEMBER_MS: u64 = 86_400_000;
+/// The end of each node's log that a failure prints, for a run whose files are not kept.
+const LOG_LINES_SHOWN: usize = 3;
 
 /// Stops the workers on drop, so that a failed assertion does not hang the scope.
 struct Ending<'a>(&'a Scene);
 
 impl Drop for Ending<'_> {
     fn drop(&mut self) {
-        self.0.over.get_or_init(Instant::now);
-        self.0.abandoned.store(std::thread::panicking(), Ordering::Relaxed);
+        self.0.end();
     }
 }
 
@@ -60,7 +38,7 @@ impl Drop for Ending<'_> {
 pub(super) struct Trial<'a> {
     pub(super) cluster: &'a mut Cluster,
     pub(super) random: Random,
-    scene: &'a Scene,
+    pub(super) scene: &'a Scene,
     ends_at: OnceLock<Instant>,
 }
 
@@ -69,11 +47,6 @@ impl Trial<'_> {
     pub(super) fn goes_on(&self) -> bool {
         let now = Instant::now();
         now <= *self.ends_at.get_or_init(|| now + Duration::from_secs(seconds()))
-    }
-
-    /// The grants that clients have received.
-    pub(super) fn grants(&self) -> u64 {
-        self.scene.acknowledged.load(Ordering::Relaxed)
     }
 
     /// Lets the load run against the current fault.
@@ -90,17 +63,53 @@ impl Trial<'_> {
     /// Waits until clients have received new grants.
     #[track_caller]
     pub(super) fn progress(&self, when: &str) {
-        let before = self.grants();
-        within(PATIENCE, &format!("locks are granted {when}"), || {
-            (self.grants() >= before + PROGRESS).then_some(())
+        let before = self.scene.grants();
+        self.until(&format!("locks are granted {when}"), || {
+            self.scene.grants() >= before + PROGRESS
         });
+    }
+
+    /// Lets the load run until a condition holds. It fails at once if a promise has been broken.
+    #[track_caller]
+    pub(super) fn until(&self, what: &str, holds: impl Fn() -> bool) {
+        within(PATIENCE, what, || {
+            let is_reached = holds();
+            if let Some(breach) = self.scene.history.first_breach() {
+                panic!("{breach}");
+            }
+            is_reached.then_some(())
+        });
+    }
+
+    /// From now on the queues must follow today's rules. No node may run an earlier release.
+    pub(super) fn judge_queues(&self) {
+        self.until("the cluster uses its newest command version", || {
+            let mut client = self.cluster.client(self.cluster.leader());
+            client.metric("leasehold_command_level") == client.metric("leasehold_command_version")
+        });
+        self.scene.has_todays_rules.store(true, Ordering::Relaxed);
+    }
+
+    /// A trial proves nothing about a feature that has had no effect.
+    fn use_whole_workload(&self) {
+        let Scene { history, workload, .. } = self.scene;
+        self.until("enough grants", || history.grants() >= GRANTS_MIN);
+        self.until("the queues are judged", || history.views() > 0);
+        if workload.kinds.iter().any(|it| matches!(it, Kind::Semaphore | Kind::UnevenSemaphore)) {
+            self.until("a permit is granted", || history.has_permits());
+        }
+        for feature in &workload.features {
+            self.until(&format!("an effect of {feature:?}"), || self.scene.uses()[feature] > 0);
+        }
     }
 }
 
 /// Nodes that need little disk space.
 pub(super) fn nodes() -> Nodes {
     // A returning node must cope with snapshots and purged logs.
-    crate::nodes().flag("--reserve-bytes", 1 << 20).flag("--snapshot-log-bytes", 1 << 20)
+    let nodes =
+        crate::nodes().flag("--reserve-bytes", 1 << 20).flag("--snapshot-log-bytes", 1 << 20);
+    nodes.flag("--remember-ms", REMEMBER_MS)
 }
 
 /// Whether these are the long trials.
@@ -114,89 +123,116 @@ fn seconds() -> u64 {
 
 /// Runs each seed on a new three-node cluster. `harm` must undo its faults before it returns.
 pub(super) fn trial(nodes: &Nodes, harm: impl Fn(&mut Trial<'_>)) {
-    busy_trial(nodes, 0, harm);
+    for_each_seed(1, |seed| {
+        run(nodes.clone(), 3, Workload::plain(), seed, |trial| {
+            trial.judge_queues();
+            harm(trial);
+        });
+    });
 }
 
-/// Like `trial`, with more workers who hurry, so that each fault meets entries in flight.
-#[allow(clippy::print_stderr)]
-pub(super) fn busy_trial(nodes: &Nodes, hasty: u64, harm: impl Fn(&mut Trial<'_>)) {
+/// Runs consecutive seeds, by default `count`. One that fails does not keep the later ones from running.
+pub(super) fn for_each_seed(count: u64, run_seed: impl Fn(u64)) {
     let first = Random::seed_from_environment();
-    for nth in 0..rounds("LEASEHOLD_FAULT_SEEDS", 1, 1) {
+    let mut failed = Vec::new();
+    for nth in 0..rounds("LEASEHOLD_FAULT_SEEDS", count, count) {
         let seed = first.wrapping_add(nth);
         eprintln!("LEASEHOLD_SEED={seed}");
-        let grants = run_seed(nodes.clone(), hasty, seed, &harm);
-        eprintln!("{grants} grants, and no promise was broken");
+        if catch_unwind(AssertUnwindSafe(|| run_seed(seed))).is_err() {
+            eprintln!("Seed {seed} has failed. To repeat it:\n  {}", command_for(seed));
+            failed.push(seed);
+        }
     }
+    assert!(failed.is_empty(), "the seeds {failed:?} have failed");
 }
 
-fn run_seed(nodes: Nodes, hasty: u64, seed: u64, harm: &impl Fn(&mut Trial<'_>)) -> usize {
-    let mut cluster = nodes.start(3);
-    let scene = Scene {
-        book: cluster.book(),
-        hasty,
-        history: History::default(),
-        acknowledged: AtomicU64::new(0),
-        over: OnceLock::new(),
-        abandoned: AtomicBool::new(false),
-    };
+fn command_for(seed: u64) -> String {
+    let mut words = Vec::new();
+    for variable in ["LEASEHOLD_BIN", "LEASEHOLD_RELEASED_BIN", "LEASEHOLD_FULL"] {
+        words.extend(std::env::var(variable).map(|value| format!("{variable}={value}")));
+    }
+    words.push(format!("LEASEHOLD_SEED={seed} LEASEHOLD_FAULT_SEEDS=1"));
+    words.push(format!("LEASEHOLD_FAULT_SECONDS={}", seconds()));
+    words.push(format!(
+        "cargo test --test cluster -- --include-ignored --nocapture {}",
+        test_name()
+    ));
+    words.join(" ")
+}
+
+fn test_name() -> String {
+    std::thread::current().name().unwrap_or_default().to_owned()
+}
+
+/// Runs one trial on a new cluster of `size` nodes.
+pub(super) fn run(
+    nodes: Nodes,
+    size: u64,
+    workload: Workload,
+    seed: u64,
+    harm: impl FnOnce(&mut Trial<'_>),
+) {
+    let mut cluster = nodes.start(size);
+    let scene = Scene::new(cluster.book(), workload);
     let played = catch_unwind(AssertUnwindSafe(|| play(&mut cluster, &scene, seed, harm)));
     if let Err(panic) = played {
         keep_evidence(&cluster, &scene.history, seed);
+        // During a panic, each node would print its whole log.
+        drop(cluster);
         resume_unwind(panic);
     }
-    scene.history.grants()
+    eprintln!("The features had these effects: {:?}", scene.uses());
+    eprintln!("{} grants, and no promise was broken", scene.history.grants());
 }
 
-/// Keeps the history and the logs of a failed trial, and prints the command that repeats it.
-#[allow(clippy::print_stderr)]
+/// Keeps the history and the logs of a failed trial.
 fn keep_evidence(cluster: &Cluster, history: &History, seed: u64) {
-    let test = std::thread::current().name().unwrap_or_default().to_owned();
-    let name = format!("{}-{seed}", test.replace("::", "-"));
+    let name = format!("{}-{seed}", test_name().replace("::", "-"));
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let logs =
-        cluster.ids().into_iter().map(|id| (format!("{id}.log"), cluster.node(id).read_log()));
     std::fs::create_dir_all(&dir).expect("a directory can be made");
-    for (name, text) in logs.chain([("history.txt".to_owned(), history.table())]) {
-        std::fs::write(dir.join(name), text).expect("the file can be written");
+    std::fs::write(dir.join("history.txt"), history.table()).expect("the file can be written");
+    for id in cluster.ids() {
+        let log = cluster.node(id).read_log();
+        for line in log.lines().skip(log.lines().count().saturating_sub(LOG_LINES_SHOWN)) {
+            eprintln!("node {id}: {line}");
+        }
+        std::fs::write(dir.join(format!("{id}.log")), log).expect("the file can be written");
     }
-    let released = std::env::var("LEASEHOLD_RELEASED_BIN");
-    let released = released.map_or(String::new(), |it| format!("LEASEHOLD_RELEASED_BIN={it} "));
-    eprintln!(
-        "The history and the logs are in {}. To repeat the faults:\n  {released}LEASEHOLD_SEED={seed} \
-         LEASEHOLD_FAULT_SECONDS={} cargo test --workspace --test cluster -- --include-ignored \
-         --nocapture {test}",
-        dir.display(),
-        seconds()
-    );
+    eprintln!("The history and the logs are in {}.", dir.display());
 }
 
-fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: &impl Fn(&mut Trial<'_>)) {
+fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut Trial<'_>)) {
+    if scene.workload.has(Feature::Priorities) {
+        bind_priorities(cluster);
+    }
     let events = std::thread::scope(|scope| {
-        let ending = Ending(scene);
-        let watching = scope.spawn(|| watch(scene));
-        let working: Vec<_> = (0..WORKERS + scene.hasty)
-            .map(|id| Worker::new(scene, id, id >= WORKERS, seed))
-            .map(|worker| scope.spawn(move || worker.run()))
-            .collect();
-        let ends_at = OnceLock::new();
-        let random = Random::new(seed);
-        let mut trial = Trial { cluster: &mut *cluster, random, scene, ends_at };
+        let _ending = Ending(scene);
+        let mut random = Random::new(seed);
+        let watching = scope.spawn(|| readers::watch(scene));
+        scope.spawn(|| readers::view_locks(scene));
+        let working = load::start(scope, scene, &mut random);
+        let mut trial = Trial { cluster: &mut *cluster, random, scene, ends_at: OnceLock::new() };
         trial.progress("before anything goes wrong");
         harm(&mut trial);
         trial.progress("when all is healed");
-        within(PATIENCE, "enough grants", || (scene.history.grants() >= GRANTS_MIN).then_some(()));
-        within(PATIENCE, "a permit is granted", || scene.history.has_permits().then_some(()));
-        scene.over.get_or_init(Instant::now);
+        trial.use_whole_workload();
+        scene.end();
         working.into_iter().for_each(|worker| worker.join().expect("a worker ends"));
         verdict::everything_ends(cluster);
         verdict::mark_the_end(&scene.book);
-        let events = watching.join().expect("the watcher ends");
-        drop(ending);
-        events
+        watching.join().expect("the watcher ends")
     });
-    // The last release lets readers pass a waiter that is away.
-    if std::env::var_os("LEASEHOLD_RELEASED_BIN").is_none() {
-        scene.history.judge_fairness(&events);
-    }
+    scene.history.judge_fairness(&events, priority_of);
     verdict::judge(cluster, &scene.history, &events);
+}
+
+fn bind_priorities(cluster: &Cluster) {
+    let settings = json!({"classes": [format!("client:{URGENT}*=1")]});
+    let binding = enforced("priority-class", &format!("{PREFIX}**"), settings);
+    // On a busy machine the leader can change meanwhile.
+    let answer = within(PATIENCE, "the binding has an answer", || {
+        let answer = cluster.client(cluster.leader()).bind("priorities", &binding);
+        (answer.status != 503).then_some(answer)
+    });
+    answer.ok();
 }

@@ -6,10 +6,11 @@ use leasehold_harness::{
     AddressBook, Client, Cluster, History, Roaming, Value, ask, encode, json, with, within,
 };
 
-use super::load::{END, PREFIX};
+use super::workload::{END, PREFIX};
 use crate::PATIENCE;
 
-const NODES: usize = 3;
+/// One fault tends to cause many breaches.
+const BREACHES_SHOWN: usize = 5;
 const POLL: Duration = Duration::from_millis(200);
 
 /// Waits until all abandoned leases have expired.
@@ -52,7 +53,9 @@ pub(super) fn judge(cluster: &Cluster, history: &History, events: &[Value]) {
     history.judge_record(&records);
     history.judge_events(events, &records);
     metrics_agree(cluster);
-    assert_eq!(history.breaches(), []);
+    let breaches = history.breaches();
+    let shown: Vec<&str> = breaches.iter().take(BREACHES_SHOWN).map(|it| it.0.as_str()).collect();
+    assert!(breaches.is_empty(), "{}\n{} breaches in all", shown.join("\n"), breaches.len());
 }
 
 /// Takes two locks and checks that each node's gauges match its lists.
@@ -111,7 +114,7 @@ fn await_agreement(
         let ids = cluster.up().into_iter();
         let mut views: Vec<_> = ids.filter_map(|id| ask(&mut connect(cluster, id)?)).collect();
         let differ = differences(&views);
-        if views.len() == NODES && differ.is_empty() {
+        if views.len() == cluster.ids().len() && differ.is_empty() {
             return views.swap_remove(0);
         }
         assert!(Instant::now() < deadline, "{what} of {} nodes differ: {differ:#?}", views.len());

@@ -16,6 +16,9 @@ use crate::Response;
 /// Longer than the longest `wait_ms`, so only a hang exceeds it.
 const PATIENCE: Duration = Duration::from_secs(90);
 
+/// It allows for three lost packets.
+const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
+
 /// A node closes a connection that sends nothing in its first 5 s, and a busy test may take longer.
 const UNUSED_MAX: Duration = Duration::from_secs(3);
 
@@ -43,7 +46,12 @@ impl Client {
 
     /// Connects, for tests in which the server may be gone.
     pub fn try_new(addr: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&addr, Duration::from_secs(10))?;
+        Self::connect_within(addr, CONNECT_PATIENCE)
+    }
+
+    /// Like `try_new`, but gives up earlier if `patience` is shorter than the usual time.
+    pub fn connect_within(addr: SocketAddr, patience: Duration) -> io::Result<Self> {
+        let stream = TcpStream::connect_timeout(&addr, patience.min(CONNECT_PATIENCE))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.set_write_timeout(Some(PATIENCE))?;
@@ -150,9 +158,14 @@ impl Client {
     /// Sends a POST and returns at once, so one thread can wait in many queues.
     #[track_caller]
     pub fn begin(&mut self, path: &str, body: &Value) {
+        self.try_begin(path, body).unwrap_or_else(|error| panic!("POST {path}: {error}"));
+    }
+
+    /// Like `begin`, but returns I/O errors.
+    pub fn try_begin(&mut self, path: &str, body: &Value) -> io::Result<()> {
         let headers = [("Content-Type", "application/json")];
         let bytes = self.request("POST", path, &headers, body.to_string().as_bytes());
-        self.send_request(&bytes).unwrap_or_else(|error| panic!("POST {path}: {error}"));
+        self.send_request(&bytes)
     }
 
     /// Reads the response to `begin`.

@@ -275,12 +275,17 @@ impl Cluster {
         &self.peers
     }
 
-    /// Replaces a dead node with a running one.
-    #[track_caller]
-    pub fn exchange(&mut self, gone: u64, id: u64, new: Server) {
-        self.nodes.remove(&gone).expect("the node is one of the cluster");
-        self.down.remove(&gone);
+    /// Adds a running node.
+    pub fn insert(&mut self, id: u64, new: Server) {
         self.nodes.insert(id, new);
+        self.note_addresses();
+    }
+
+    /// Drops a node with its data, and kills it if it runs.
+    #[track_caller]
+    pub fn forget(&mut self, id: u64) {
+        self.nodes.remove(&id).expect("the node is one of the cluster");
+        self.down.remove(&id);
         self.note_addresses();
     }
 

@@ -40,7 +40,7 @@ pub use clock::{Clocks, WallClock, ahead};
 pub use cluster::{Cluster, Nodes, fake_dns, slow_sync};
 pub use disk::{Disk, Flood};
 pub use files::Files;
-pub use history::{Breach, History};
+pub use history::{Breach, Force, History, OpenAttempt};
 pub use network::Network;
 pub use policies::{enforced, enforced_by, guest, guest_path, padded_guest};
 pub use ports::free_ports;

@@ -27,8 +27,8 @@ pub struct Network {
     number: u32,
     size: u64,
     cut: Mutex<BTreeSet<(u64, u64)>>,
-    /// The nodes that have firewall rules.
-    walled: Mutex<BTreeSet<u64>>,
+    /// The arguments of each call of `block` that is in force.
+    rules: Mutex<Vec<(u64, u64, Block)>>,
 }
 
 impl Network {
@@ -46,7 +46,7 @@ impl Network {
         let (process, nth) = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
         let name = format!("lh{process}t{}", nth % 100);
         let number = process.wrapping_add(nth << 10);
-        let network = Self { name, number, size, cut: Mutex::default(), walled: Mutex::default() };
+        let network = Self { name, number, size, cut: Mutex::default(), rules: Mutex::default() };
         let named = |id| run(&["netns", "add", &network.namespace(id)], "");
         let made = network.ids().try_for_each(named).and_then(|()| network.wire());
         made.unwrap_or_else(|stderr| panic!("the network cannot be set up: {stderr}"));
@@ -110,7 +110,7 @@ impl Network {
             Port::Peer => PORTS.1,
         };
         self.nft(to, &block.script(self.address(from), port));
-        self.walled.lock().expect("no test thread panicked").insert(to);
+        self.rules.lock().expect("no test thread panicked").push((from, to, block));
     }
 
     #[track_caller]
@@ -122,13 +122,28 @@ impl Network {
     /// Undoes all cuts and firewall rules.
     #[track_caller]
     pub fn heal(&self) {
-        let walled = std::mem::take(&mut *self.walled.lock().expect("no test thread panicked"));
+        self.heal_except(&BTreeSet::new());
+    }
+
+    /// Undoes the cuts and firewall rules of each link that leads to none of the `broken` nodes.
+    #[track_caller]
+    pub fn heal_except(&self, broken: &BTreeSet<u64>) {
+        let stays = |from, to| broken.contains(&from) || broken.contains(&to);
+        let rules = std::mem::take(&mut *self.rules.lock().expect("no test thread panicked"));
+        let walled: BTreeSet<u64> = rules.iter().map(|(_, to, _)| *to).collect();
         for id in walled {
             self.nft(id, "flush ruleset\n");
         }
+        for (from, to, block) in rules {
+            if stays(from, to) {
+                self.block(from, to, block);
+            }
+        }
         let cut: Vec<_> = self.cuts().iter().copied().collect();
         for (from, to) in cut {
-            self.mend(from, to);
+            if !stays(from, to) {
+                self.mend(from, to);
+            }
         }
     }
 

@@ -34,6 +34,34 @@ impl Random {
         self.0.u64(..bound)
     }
 
+    /// One of `choices`, which must not be empty.
+    pub fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.0.usize(..choices.len())].clone()
+    }
+
+    /// Each of `choices` in `percent` of 100 calls, and always at least one.
+    pub fn some_of<T: Clone>(&mut self, choices: &[T], percent: u64) -> Vec<T> {
+        let mut chosen = choices.to_vec();
+        chosen.retain(|_| self.chance(percent));
+        if chosen.is_empty() {
+            chosen.push(self.pick(choices));
+        }
+        chosen
+    }
+
+    /// The items in a random order.
+    pub fn shuffled<T>(&mut self, items: impl IntoIterator<Item = T>) -> Vec<T> {
+        let mut items: Vec<T> = items.into_iter().collect();
+        self.0.shuffle(&mut items);
+        items
+    }
+
+    /// A generator of its own, whose use does not change what this one draws later.
+    #[must_use]
+    pub fn fork(&mut self) -> Self {
+        Self(self.0.fork())
+    }
+
     /// True in `percent` of 100 calls.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent

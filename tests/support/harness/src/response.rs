@@ -20,6 +20,15 @@ pub struct Response {
 }
 
 impl Response {
+    /// An outcome that came inside a batch or through a client library, as its own route would answer it.
+    pub fn of_outcome(status: u16, body: &Value, sent: Instant, received: Instant) -> Self {
+        let mut headers = Vec::new();
+        if body["mode"] == "exclusive" {
+            headers.push(("fencing-token".to_owned(), body["token"].to_string()));
+        }
+        Self { status, headers, body: body.to_string().into_bytes(), sent, received }
+    }
+
     /// The value of a header, by its lower-case name.
     pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(key, _)| key == name);

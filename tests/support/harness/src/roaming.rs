@@ -97,27 +97,37 @@ impl Roaming {
         self.tries = 0;
         while Instant::now() < give_up_at {
             self.tries += 1;
-            match self.try_post(path, body) {
-                Ok(answer) if answer.status != 503 => return Some(answer),
-                _ => self.next_node(),
+            if let Some(answer) = self.attempt(|client| client.try_post(path, body)) {
+                return Some(answer);
             }
-            // No event announces recovery, so poll.
-            std::thread::sleep(Duration::from_millis(20));
         }
         None
     }
 
-    fn try_post(&mut self, path: &str, body: &Value) -> std::io::Result<Response> {
-        let mut client = match self.client.take() {
+    /// Makes one call. After an error or a 503 it hangs up, and turns to the next node.
+    pub fn attempt(
+        &mut self,
+        call: impl FnOnce(&mut Client) -> std::io::Result<Response>,
+    ) -> Option<Response> {
+        let answer = self.connection().and_then(call).ok().filter(|it| it.status != 503);
+        if answer.is_none() {
+            self.next_node();
+            // No event announces recovery, so callers poll.
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        answer
+    }
+
+    /// The connection to the present node.
+    pub fn connection(&mut self) -> std::io::Result<&mut Client> {
+        let client = match self.client.take() {
             Some(client) => client,
             None => {
                 let address = self.book.nth(self.at).ok_or(std::io::ErrorKind::NotConnected)?;
-                let client = Client::try_new(address)?.patient_for(self.each)?;
+                let client = Client::connect_within(address, self.each)?.patient_for(self.each)?;
                 client.bearing(self.credential.as_deref()).trusting(self.authority.as_deref())
             }
         };
-        let answer = client.try_post(path, body)?;
-        self.client = Some(client);
-        Ok(answer)
+        Ok(self.client.insert(client))
     }
 }

@@ -233,6 +233,14 @@ impl Server {
         }
     }
 
+    /// Leaves a flag out from the next start on.
+    pub fn unset_flag(&mut self, name: &str) {
+        let args = &mut self.builder.args;
+        if let Some(at) = args.iter().position(|arg| arg == name) {
+            args.drain(at..=at + 1);
+        }
+    }
+
     /// Gives an environment variable another value from the next start on.
     pub fn set_env(&mut self, name: &str, value: impl Into<PathBuf>) {
         self.builder.environment.push((name.to_owned(), value.into()));

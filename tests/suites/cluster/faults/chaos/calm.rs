@@ -1,30 +1,44 @@
-//! After a storm, the service must grant again by itself, or have said what to do.
+//! After a storm or an operation, the service must serve again by itself, while the load goes on.
+//!
+//! The only help is a supervisor that starts the nodes that have ended. Afterwards an operator replaces
+//! a member that has asked for it.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::process::ExitStatus;
+use std::time::{Duration, Instant};
 
-use leasehold_harness::{Value, leasehold_bin, within};
+use leasehold_harness::{Value, ask, within};
 
 use super::Chaos;
 use crate::PATIENCE;
-use crate::faults::members::change;
+
+/// Long enough for most workers to begin a request.
+const CALM: Duration = Duration::from_millis(1_500);
 
 const REFUSED: i32 = 70;
 const DISK_FAILED: i32 = 74;
 const BARRED: i32 = 80;
 
 impl Chaos<'_, '_> {
-    pub(super) fn calm(&mut self, put_back: Option<u64>) {
-        self.site.heal();
-        self.supervise(put_back);
+    /// Call this when all faults have ended. `put_back` is the node that waits for its older files.
+    pub(super) fn recover(&mut self, put_back: Option<u64>) {
+        self.demand_service(
+            &put_back.into_iter().collect(),
+            self.bounds.recovery,
+            "after the faults",
+        );
+        self.healed = Instant::now();
         // Only now: that is safe only while another node has the later entries.
         if let Some(id) = put_back {
             self.older[&id].put(self.trial.cluster.node(id).data_dir());
+            self.demand_service(&BTreeSet::new(), self.bounds.recovery, "with an older copy");
         }
-        while let Some(id) = within(PATIENCE, "three voters are fit, or one is refused", || {
-            self.supervise(None);
+        while let Some(id) = within(PATIENCE, "all voters are fit, or one is refused", || {
+            self.supervise(&BTreeSet::new());
             self.unfit.pop_first().map(Some).or_else(|| self.are_all_fit().then_some(None))
         }) {
-            self.replace(id);
+            self.replace_unfit(id);
         }
         self.sick_disks.clear();
         for mut clone in std::mem::take(&mut self.clones) {
@@ -33,7 +47,59 @@ impl Chaos<'_, '_> {
             }
         }
         self.harmed = None;
+        self.calm();
+    }
+
+    /// Lets the load run undisturbed, until each waiter whose turn has come meanwhile has its answer.
+    pub(super) fn calm(&mut self) {
+        let history = &self.trial.scene.history;
+        history.begin_calm(self.healed, self.bounds.answer);
+        self.trial.progress("in the calm");
+        self.trial.stay(CALM);
+        let end = Instant::now();
+        self.trial.until("the locks can be read", || history.owing_since(end).is_none());
+        history.end_calm();
+        self.supervise(&BTreeSet::new());
         self.tell("Calm", format_args!("members {:?}", self.trial.cluster.ids()));
+    }
+
+    /// Asserts that within `bound`, each member that is neither `broken` nor unfit is ready and grants.
+    pub(super) fn demand_service(&mut self, broken: &BTreeSet<u64>, bound: Duration, when: &str) {
+        self.supervise(broken);
+        let began = Instant::now();
+        let mut awaited = self.trial.cluster.ids();
+        within(PATIENCE, "the members can be asked", || {
+            let is_last_chance = began.elapsed() > bound;
+            self.supervise(broken);
+            awaited.retain(|id| !broken.contains(id) && !self.unfit.contains(id));
+            let refusal = |id: &u64| Some((*id, self.probe(*id).err()?.to_string()));
+            let refusals: BTreeMap<u64, String> = awaited.iter().filter_map(refusal).collect();
+            if is_last_chance && let Some((id, why)) = refusals.first_key_value() {
+                panic!("node {id} does not serve within {bound:?} {when}: {why}");
+            }
+            awaited.retain(|id| refusals.contains_key(id));
+            awaited.is_empty().then_some(())
+        });
+        self.tell("Served", format_args!("within {:.1?} {when}", began.elapsed()));
+    }
+
+    /// Asks a node whether it is ready, and then for a lock that nobody else wants.
+    fn probe(&self, id: u64) -> Result<(), Box<dyn Error>> {
+        let cluster = &*self.trial.cluster;
+        if !cluster.up().contains(&id) {
+            return Err("it does not run".into());
+        }
+        let mut client = cluster.node(id).try_client()?.patient_for(self.bounds.answer)?;
+        let mut answer = client.try_call("GET", "/readyz", &[], b"")?;
+        if answer.status == 200 {
+            let ttl_ms = self.mix.workload.ttl_min.as_millis() as u64;
+            let request = ask(&format!("probe/{}", self.unique_name()), "probe", ttl_ms);
+            answer = client.try_post("/v1/acquire-lock", &request)?;
+        }
+        match answer.status {
+            200 => Ok(()),
+            _ => Err(String::from_utf8_lossy(&answer.body).into()),
+        }
     }
 
     pub(super) fn tell_end_of_clone(&mut self, status: ExitStatus) {
@@ -41,18 +107,13 @@ impl Chaos<'_, '_> {
         self.tell(kind, format_args!("{status}"));
     }
 
-    /// Starts the nodes that have ended, as systemd would, until clients get locks.
-    fn supervise(&mut self, except: Option<u64>) {
-        let before = self.trial.grants();
-        within(PATIENCE, "locks are granted in the calm", || {
-            for id in self.trial.cluster.ids() {
-                if Some(id) != except && !self.runs(id) && !self.unfit.contains(&id) {
-                    self.start(id);
-                }
+    /// Starts the nodes that have ended, as systemd would.
+    fn supervise(&mut self, except: &BTreeSet<u64>) {
+        for id in self.trial.cluster.ids() {
+            if !except.contains(&id) && !self.runs(id) && !self.unfit.contains(&id) {
+                self.start(id);
             }
-            assert!(self.unfit.len() <= 1, "{:?} refuse to run, and one was harmed", self.unfit);
-            (self.trial.grants() >= before + 20).then_some(())
-        });
+        }
     }
 
     /// Whether the node runs. If it has ended by itself, it must have had a reason.
@@ -84,33 +145,27 @@ impl Chaos<'_, '_> {
                 "nothing has happened to its disk"
             );
         } else {
+            assert!(
+                self.harmed == Some(id),
+                "node {id} was sound, and exited with {code:?}: {said}"
+            );
             assert!(matches!(code, Some(REFUSED | BARRED)), "node {id} ended with {code:?}");
             assert!(said.contains(" remove "), "node {id} does not say what to do");
-            assert_eq!(self.harmed, Some(id), "nothing has happened to its files");
             self.unfit.insert(id);
         }
     }
 
-    /// A new member takes over the machine, with a new id and an empty directory.
-    fn replace(&mut self, gone: u64) {
-        self.last_id += 1;
-        let (id, place) = (self.last_id, self.places.remove(&gone).expect("a member"));
-        self.tell("Replace", format_args!("node {gone} by {id}"));
-        let (network, is_crashed) = (&self.site.network, self.below(3) == 0);
-        let cluster = &mut *self.trial.cluster;
-        change(cluster, "remove", gone, |role| role.is_none());
-        let new = self.site.nodes(leasehold_bin()).builder(place, id);
-        let new = new.flag("--advertise-peer", self.site.name(place));
-        let new = new.flag("--join", network.peer(self.places[&cluster.leader()])).start();
-        if is_crashed {
-            let leader = cluster.leader();
-            cluster.kill9(leader);
-            cluster.restart(leader);
+    /// Sometimes the leader crashes before the new member has its vote.
+    fn replace_unfit(&mut self, gone: u64) {
+        self.remove_member(gone);
+        let id = self.add_learner();
+        if self.below(3) == 0 {
+            let leader = self.trial.cluster.leader();
+            self.tell("Kill", format_args!("node {leader}, the leader"));
+            self.trial.cluster.kill9(leader);
+            self.demand_service(&BTreeSet::new(), self.bounds.recovery, "after the crash");
         }
-        change(cluster, "promote", id, |role| matches!(role, Some("follower" | "leader")));
-        cluster.exchange(gone, id, new);
-        self.places.insert(id, place);
-        self.older.remove(&gone);
+        self.promote(id);
     }
 
     /// Every node is ready, and counts every other for a quorum.
@@ -123,6 +178,6 @@ impl Chaos<'_, '_> {
             get("/readyz").filter(|it| it.status == 200)?;
             Some(get("/v1/cluster")?.json()["nodes"].as_array()?.iter().all(is_fit))
         };
-        cluster.up().len() == 3 && cluster.up().iter().all(|id| agrees(id) == Some(true))
+        cluster.up() == cluster.ids() && cluster.up().iter().all(|id| agrees(id) == Some(true))
     }
 }

@@ -1,80 +1,119 @@
-//! All faults that the service claims to survive, up to three at once.
+//! The whole product under load, through ordinary operations and up to three faults at once.
 //!
-//! A *storm* deals faults from a shuffled deck (`storm`). In the *calm* after it, the machines are well
-//! again (`site`), and an operator does only what a supervisor would or what a node has said (`calm`).
-//! With `LEASEHOLD_RELEASED_BIN`, the cluster begins on that release and is upgraded amid faults.
+//! Each seed has a `mix` of work, surroundings, operations and faults. A round is either one of the
+//! `operations`, or a `storm` of faults from a shuffled deck. In the `calm` after it the machines of
+//! the `site` are well again, and the service must make progress within its `bounds`.
 
 #![allow(clippy::print_stderr, reason = "the story and the report are what a run shows")]
 
+mod bounds;
 mod calm;
 mod holder;
+mod membership;
+mod mix;
+mod operations;
 mod site;
 mod storm;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Files, Random, Server, leasehold_bin};
+use leasehold_harness::{Files, Server, leasehold_bin};
 
-use super::trial::{Trial, busy_trial, is_long};
+use super::trial::{self, Trial, for_each_seed, is_long};
 use crate::PATIENCE;
-use crate::job::Job;
-use holder::{assert_served, leaves_a_quorum};
+use bounds::Bounds;
+use mix::Mix;
+use operations::Operation;
 use site::Site;
 use storm::{Fault, Storm};
 
 #[test]
 #[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
+fn each_seed_draws_its_own_mix() {
+    // The first two seeds of CI have one node and five. The other tests here have three.
+    for_each_seed(2, |seed| run(&Mix::draw(seed), seed, leasehold_bin(), |chaos| chaos.deal()));
+}
+
+#[test]
+#[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
+fn all_work_goes_on_through_every_operation() {
+    let mix = Mix { operations: Operation::ALL.into(), ..Mix::of_all_work() };
+    let story = |chaos: &mut Chaos<'_, '_>| {
+        chaos.trial.judge_queues();
+        // In this order, each of them meets three nodes or more.
+        for (operation, round_trip) in mix.operations.iter().zip(mix.round_trips.iter().cycle()) {
+            chaos.set_round_trip(*round_trip);
+            chaos.operate(*operation);
+        }
+    };
+    for_each_seed(1, |seed| run(&mix, seed, leasehold_bin(), story));
+}
+
+/// With `LEASEHOLD_RELEASED_BIN`, the cluster begins on that release and is upgraded amid faults.
+#[test]
+#[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
 fn everything_goes_wrong() {
-    let site = Site::new();
+    let mix = Mix { faults: Fault::ALL.into(), ..Mix::of_all_work() };
     let released = std::env::var("LEASEHOLD_RELEASED_BIN").ok();
-    let initial_members = site.nodes(released.as_deref().unwrap_or(leasehold_bin()));
-    busy_trial(&initial_members, 4, |trial| {
+    let story = |chaos: &mut Chaos<'_, '_>| {
+        if released.is_some() {
+            chaos.upgrade();
+        }
+        chaos.storm(&[Fault::DeadDns, Fault::Kill], Demand::JobKeepsItsLock);
+        chaos.storm(&[Fault::KillAll], Demand::MajorityServesAlone);
+        chaos.deal();
+        for effect in ["CloneBarred", "PolicyInForce", "Removed", "Transferred"] {
+            let has_happened = chaos.counts.contains_key(effect);
+            assert!(has_happened || !is_long(), "no fault has led to {effect}");
+        }
+    };
+    for_each_seed(1, |seed| run(&mix, seed, released.as_deref().unwrap_or(leasehold_bin()), story));
+}
+
+fn run(mix: &Mix, seed: u64, binary: &str, story: impl FnOnce(&mut Chaos<'_, '_>)) {
+    let bounds = Bounds::of(mix);
+    eprintln!("{mix}\n  {bounds:?}");
+    let site = Site::new(mix);
+    trial::run(site.nodes(binary), mix.size, mix.workload.clone(), seed, |trial| {
         let mut chaos = Chaos {
             trial,
             site: &site,
-            places: (1..=3).map(|id| (id, id)).collect(),
-            last_id: 3,
+            mix,
+            bounds,
+            places: (1..=mix.size).map(|id| (id, id)).collect(),
+            last_id: mix.size,
             older: BTreeMap::new(),
             clones: Vec::new(),
             harmed: None,
             sick_disks: BTreeSet::new(),
             unfit: BTreeSet::new(),
             began: Instant::now(),
+            healed: Instant::now(),
             counts: BTreeMap::new(),
         };
-        // What happens in a round draws numbers too, and must not change the later rounds.
-        let mut dealer = Random::new(chaos.trial.random.below(u64::MAX));
-        if released.is_some() {
-            chaos.upgrade();
-        }
-        chaos.round(&[Fault::DeadDns, Fault::Kill], true);
-        while chaos.trial.goes_on() {
-            let mut deck = Fault::ALL.to_vec();
-            while !deck.is_empty() {
-                chaos.trial.random = Random::new(dealer.below(u64::MAX));
-                let hand = (1 + chaos.below(4)).min(3).min(deck.len());
-                let hand: Vec<_> =
-                    (0..hand).map(|_| deck.swap_remove(chaos.below(deck.len()))).collect();
-                // A holder makes a round last for its TTL, which is too long for CI.
-                chaos.round(&hand, is_long() && leaves_a_quorum(&hand));
-            }
-        }
-        chaos.counts.iter().for_each(|(what, count)| eprintln!("{count:>6} {what}"));
-        for effect in ["CloneBarred", "PolicyInForce", "Removed", "Transferred"] {
-            assert!(
-                !is_long() || chaos.counts.contains_key(effect),
-                "no fault has led to {effect}"
-            );
-        }
-        // The next seed begins as it would alone.
-        (1..=3).for_each(|place| site.machine(place).clock.step(0));
+        story(&mut chaos);
+        eprintln!("The story had these events: {:?}", chaos.counts);
     });
+}
+
+/// What a storm checks before all is healed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Demand {
+    Nothing,
+    /// The faults must leave a quorum.
+    JobKeepsItsLock,
+    /// A majority is healed first, while the others stay as they are.
+    ///
+    /// Source: the liveness mode of TigerBeetle's simulator.
+    MajorityServesAlone,
 }
 
 struct Chaos<'a, 'b> {
     trial: &'a mut Trial<'b>,
     site: &'a Site,
+    mix: &'a Mix,
+    bounds: Bounds,
     /// The machine of each member.
     places: BTreeMap<u64, u64>,
     last_id: u64,
@@ -89,55 +128,107 @@ struct Chaos<'a, 'b> {
     /// Members that are being removed, or have refused to run and said that they must be replaced.
     unfit: BTreeSet<u64>,
     began: Instant,
+    /// When all members served again after the last storm.
+    healed: Instant,
     counts: BTreeMap<String, u64>,
 }
 
 impl Chaos<'_, '_> {
-    fn round(&mut self, hand: &[Fault], has_holder: bool) {
-        let round_trip = Duration::from_millis([0, 2, 30][self.below(3)]);
-        self.tell("RoundTrip", format_args!("{round_trip:?}"));
-        (1..=3).for_each(|place| self.site.machine(place).uplink.set_round_trip(round_trip));
+    /// Plays each operation and fault of the mix in a random order, again and again until the time is over.
+    fn deal(&mut self) {
+        self.trial.judge_queues();
+        // What happens in a round draws numbers too, and must not change the later rounds.
+        let mut dealer = self.trial.random.fork();
+        while self.trial.goes_on() {
+            let mut operations = dealer.shuffled(self.mix.operations.clone());
+            let mut faults = dealer.shuffled(self.mix.faults.clone());
+            while !operations.is_empty() || !faults.is_empty() {
+                self.trial.random = dealer.fork();
+                self.set_round_trip(dealer.pick(&self.mix.round_trips));
+                let prefers_operation = faults.is_empty() || dealer.chance(50);
+                if prefers_operation && let Some(operation) = operations.pop() {
+                    self.operate(operation);
+                } else {
+                    let count = dealer.pick(&[1, 2, 3, 3]);
+                    let hand = faults.split_off(faults.len().saturating_sub(count));
+                    let demand = self.draw_demand(&hand);
+                    self.storm(&hand, demand);
+                }
+            }
+        }
+    }
+
+    fn set_round_trip(&mut self, round_trip: Duration) {
+        self.site.set_round_trip(round_trip);
+        if self.mix.round_trips.len() > 1 {
+            self.tell("RoundTrip", format_args!("{round_trip:?}"));
+        }
+    }
+
+    fn draw_demand(&mut self, hand: &[Fault]) -> Demand {
+        if self.minority() == 0 {
+            Demand::Nothing
+        } else if self.trial.random.chance(50) {
+            Demand::MajorityServesAlone
+        } else if is_long() && holder::leaves_a_quorum(hand) {
+            // A job makes a round last for its TTL, which is too long for CI.
+            Demand::JobKeepsItsLock
+        } else {
+            Demand::Nothing
+        }
+    }
+
+    fn storm(&mut self, hand: &[Fault], demand: Demand) {
+        self.take_snapshots();
+        let job = (demand == Demand::JobKeepsItsLock).then(|| self.start_job());
+        let mut storm = Storm::begin(self);
+        for fault in hand {
+            storm.inflict(self, *fault);
+            self.trial.stay_within(0..800);
+        }
+        match job {
+            Some(job) => self.assert_served(job),
+            None => self.trial.stay_within(1_000..4_000),
+        }
+        if demand == Demand::MajorityServesAlone {
+            let broken = storm.draw_minority(self);
+            storm.end_except(self, &broken);
+            self.tell("StillBroken", format_args!("nodes {broken:?}"));
+            self.demand_service(&broken, self.bounds.recovery, "beside a broken minority");
+        }
+        storm.end_except(self, &BTreeSet::new());
+        self.recover(storm.put_back());
+    }
+
+    /// As the snapshot of a volume: no write is in between.
+    fn take_snapshots(&mut self) {
         for id in self.trial.cluster.ids() {
             if !self.older.contains_key(&id) || self.below(10) == 0 {
-                // As the snapshot of a volume: no write is in between.
                 let node = self.trial.cluster.node(id);
                 node.freeze();
                 self.older.insert(id, Files::read(node.data_dir()));
                 node.thaw();
             }
         }
-        let holder = has_holder.then(|| Job::start("holder/job", &self.trial.cluster.addresses()));
-        let mut storm = Storm::begin(self);
-        for fault in hand {
-            storm.inflict(self, *fault);
-            self.trial.stay_within(0..800);
-        }
-        match holder {
-            Some(holder) => {
-                assert_served(holder, self.trial);
-                self.tell("LockKept", format_args!("through {hand:?}"));
-            }
-            None => self.trial.stay_within(1_000..4_000),
-        }
-        let put_back = storm.end(self);
-        self.calm(put_back);
     }
 
     /// Upgrades node by node, with faults while the releases are mixed.
     fn upgrade(&mut self) {
-        for id in 1..=3 {
+        // At a greater distance, a follower of 0.5.0 can stay unready for as long as the load runs.
+        self.set_round_trip(Duration::from_millis(2));
+        for id in self.trial.cluster.ids() {
             self.tell("Upgrade", format_args!("node {id}"));
             let cluster = &mut *self.trial.cluster;
             assert!(cluster.stop(id, PATIENCE).success());
             cluster.node_mut(id).run_from(leasehold_bin());
-            self.calm(None);
+            self.recover(None);
             let choices = [
                 [Fault::KeyRotation, Fault::PolicyChange],
                 [Fault::Kill, Fault::Freeze],
                 [Fault::Isolate, Fault::Cut],
             ];
             let hand = choices.map(|pair| pair[self.below(2)]);
-            self.round(&hand, false);
+            self.storm(&hand, Demand::Nothing);
         }
     }
 
@@ -149,11 +240,29 @@ impl Chaos<'_, '_> {
         }
     }
 
+    /// How many members the cluster can do without.
+    fn minority(&self) -> usize {
+        (self.places.len() - 1) / 2
+    }
+
+    /// The leader in half of the cases, and else any follower.
+    fn choose(&mut self, leader: u64) -> u64 {
+        let mut followers = self.trial.cluster.ids();
+        followers.retain(|id| *id != leader);
+        let takes_leader = followers.is_empty() || self.trial.random.chance(50);
+        if takes_leader { leader } else { self.trial.random.pick(&followers) }
+    }
+
     /// Adds a line to the story, and counts its kind for the report.
     fn tell(&mut self, kind: &str, detail: std::fmt::Arguments<'_>) {
-        let (at, grants) = (self.began.elapsed().as_secs_f64(), self.trial.grants());
-        eprintln!("{at:7.1} s {grants:>7} grants  {kind}: {detail}");
+        let at = self.began.elapsed().as_secs_f64();
+        eprintln!("{at:7.1} s {:>7} grants  {kind}: {detail}", self.trial.scene.grants());
         *self.counts.entry(kind.to_owned()).or_default() += 1;
+    }
+
+    /// For a lock or a request.
+    fn unique_name(&self) -> String {
+        self.began.elapsed().as_nanos().to_string()
     }
 
     fn below(&mut self, bound: usize) -> usize {

@@ -1,6 +1,8 @@
-//! Three machines, each with its own network, disk and clock.
+//! The machines of a cluster, each with its own network, disk and clock.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use leasehold_harness::process::{clean_command, text};
 use leasehold_harness::{
@@ -8,12 +10,20 @@ use leasehold_harness::{
 };
 use tempfile::TempDir;
 
+use super::mix::{Mix, Profile};
+use crate::faults::trial::REMEMBER_MS;
+
+/// The largest cluster. There is one machine more, for a replacement.
+pub(super) const MEMBERS_MAX: usize = 5;
 /// Enough for the history of an hour.
 const DISK: u64 = 512 << 20;
 
 pub(super) struct Site {
     pub(super) network: Network,
-    machines: [Machine; 3],
+    machines: Vec<Machine>,
+    profile: Profile,
+    /// That of a healthy disk.
+    sync: Duration,
     home: TempDir,
     /// For `LD_PRELOAD`.
     libraries: String,
@@ -34,17 +44,26 @@ impl Machine {
 }
 
 impl Site {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(mix: &Mix) -> Self {
         let home = TempDir::new().expect("a directory");
-        let network = Network::between(3);
-        let machines = [1, 2, 3].map(|place| Machine {
+        let network = Network::between(MEMBERS_MAX as u64 + 1);
+        let build_machine = |place| Machine {
             disk: Disk::mount(DISK),
             clock: WallClock::default(),
             uplink: Uplink::of(&network, place, home.path()),
             sync_file: home.path().join(format!("sync-{place}")),
-        });
+        };
+        let machines = network.ids().map(build_machine).collect();
         let libraries = [slow_sync, fake_dns].map(|build| build(home.path()).display().to_string());
-        let site = Self { network, machines, libraries: libraries.join(" "), home };
+        let site = Self {
+            network,
+            machines,
+            libraries: libraries.join(" "),
+            home,
+            profile: mix.profile,
+            sync: mix.sync,
+        };
+        site.heal_except(&BTreeSet::new());
         site.write_keys(&[&new_key()]);
         site
     }
@@ -53,10 +72,16 @@ impl Site {
         &self.machines[place as usize - 1]
     }
 
+    pub(super) fn set_round_trip(&self, round_trip: Duration) {
+        self.machines.iter().for_each(|machine| machine.uplink.set_round_trip(round_trip));
+    }
+
     /// The nodes have the default gate, and only flags that the last release knows too.
     pub(super) fn nodes(&self, binary: &str) -> Nodes {
         let nodes = Nodes::of(binary).on(&self.network).flag("--reserve-bytes", 8 << 20);
         let nodes = nodes.flag("--cluster-key-file", self.key_file().display());
+        let nodes =
+            nodes.flag("--raft-profile", self.profile.name).flag("--remember-ms", REMEMBER_MS);
         let mut nodes = nodes.flag("--snapshot-log-bytes", 1 << 20);
         for (place, machine) in (1..).zip(&self.machines) {
             // The verdict needs the whole history.
@@ -104,14 +129,15 @@ impl Site {
         std::fs::rename(next, self.key_file()).expect("it can be renamed");
     }
 
-    /// Clocks stay as they were stepped.
-    pub(super) fn heal(&self) {
-        self.network.heal();
+    /// Heals all but the `broken` machines and their links. Clocks stay as they were stepped.
+    pub(super) fn heal_except(&self, broken: &BTreeSet<u64>) {
+        self.network.heal_except(broken);
         // It is missing if DNS is well.
         let _ = std::fs::remove_file(self.dead_dns_file());
-        for machine in &self.machines {
+        for place in self.network.ids().filter(|place| !broken.contains(place)) {
+            let machine = self.machine(place);
             machine.disk.clear();
-            machine.sync_takes(0);
+            machine.sync_takes(self.sync.as_millis() as i64);
             machine.uplink.heal();
         }
     }

@@ -1,6 +1,6 @@
 //! The faults. None waits for the cluster, which another may have stopped.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use leasehold_harness::{
 use super::Chaos;
 use super::site::new_key;
 use crate::PATIENCE;
-use crate::faults::load::PREFIX;
+use crate::faults::workload::PREFIX;
 
 const FLOODERS: usize = 48;
 /// For a call that may fail.
@@ -82,6 +82,21 @@ impl Fault {
         Self::PolicyChange,
         Self::Flood,
     ];
+
+    /// The others pass by themselves, or are aimed at the whole cluster.
+    fn breaks_its_node(self) -> bool {
+        !matches!(
+            self,
+            Self::Forgotten
+                | Self::DeadDns
+                | Self::ClockStep
+                | Self::Clone
+                | Self::Transfer
+                | Self::KeyRotation
+                | Self::PolicyChange
+                | Self::Flood
+        )
+    }
 }
 
 /// The faults in force.
@@ -92,7 +107,10 @@ pub(super) struct Storm {
     casualty: u64,
     is_put_back: bool,
     frozen: BTreeSet<u64>,
-    full: Vec<Flood>,
+    /// The members that a fault has broken.
+    struck: BTreeSet<u64>,
+    /// What keeps the disk of a member full.
+    full: BTreeMap<u64, Flood>,
     flood: Flooding,
 }
 
@@ -111,31 +129,53 @@ impl Storm {
         let leader = chaos.trial.cluster.leader();
         Self {
             leader,
-            casualty: choose(chaos, leader),
+            casualty: chaos.choose(leader),
             is_put_back: false,
             frozen: BTreeSet::new(),
-            full: Vec::new(),
+            struck: BTreeSet::new(),
+            full: BTreeMap::new(),
             flood: Flooding::default(),
         }
     }
 
-    /// Returns the node that waits for its older files.
-    pub(super) fn end(self, chaos: &mut Chaos<'_, '_>) -> Option<u64> {
-        self.frozen.iter().for_each(|id| chaos.trial.cluster.node(*id).thaw());
+    /// The members that stay broken: first the one with harmed files, then others that were struck.
+    pub(super) fn draw_minority(&self, chaos: &mut Chaos<'_, '_>) -> BTreeSet<u64> {
+        let mut ids = chaos.trial.random.shuffled(chaos.trial.cluster.ids());
+        ids.sort_by_key(|id| (chaos.harmed != Some(*id), !self.struck.contains(id)));
+        ids.into_iter().take(chaos.minority()).collect()
+    }
+
+    /// Ends the faults, except those of the `broken` members.
+    pub(super) fn end_except(&mut self, chaos: &Chaos<'_, '_>, broken: &BTreeSet<u64>) {
+        for id in self.frozen.extract_if(.., |id| !broken.contains(id)) {
+            chaos.trial.cluster.node(id).thaw();
+        }
+        self.full.retain(|id, _| broken.contains(id));
+        self.flood = Flooding::default();
+        chaos.site.heal_except(&broken.iter().map(|id| chaos.places[id]).collect());
+    }
+
+    /// The node that waits for its older files.
+    pub(super) fn put_back(&self) -> Option<u64> {
         self.is_put_back.then_some(self.casualty)
     }
 
     pub(super) fn inflict(&mut self, chaos: &mut Chaos<'_, '_>, fault: Fault) {
         let is_harm =
             matches!(fault, Fault::Damage | Fault::PutBack | Fault::LostDisk | Fault::Remove);
-        let id = if is_harm { self.casualty } else { choose(chaos, self.leader) };
+        let id = if is_harm { self.casualty } else { chaos.choose(self.leader) };
+        let needs_peers = is_harm || matches!(fault, Fault::Cut | Fault::Clone | Fault::Transfer);
         let is_void = match fault {
+            _ if needs_peers && chaos.minority() == 0 => true,
             Fault::Kill | Fault::Freeze => !chaos.runs(id),
             Fault::Clone => !chaos.runs(id) || chaos.harmed == Some(id),
             _ => is_harm && chaos.harmed.is_some(),
         };
         if is_void {
             return;
+        }
+        if fault.breaks_its_node() {
+            self.struck.insert(id);
         }
         let role = if id == self.leader { "the leader" } else { "a follower" };
         chaos.tell(&format!("{fault:?}"), format_args!("node {id}, {role}"));
@@ -144,7 +184,7 @@ impl Storm {
         if matches!(fault, Fault::FullDisk | Fault::FailingDisk) {
             chaos.sick_disks.insert(place);
         }
-        let mut others = network.ids().filter(|other| *other != place);
+        let others: Vec<u64> = chaos.places.values().copied().filter(|it| *it != place).collect();
         match fault {
             Fault::Kill => self.kill(chaos, id),
             Fault::KillAll => {
@@ -155,9 +195,11 @@ impl Storm {
                 self.frozen.insert(id);
             }
             Fault::Isolate => network.isolate(place),
-            Fault::Cut => network.cut(place, others.nth(chaos.below(2)).expect("there are two")),
-            Fault::OneWay if chaos.below(2) == 0 => others.for_each(|to| network.cut(place, to)),
-            Fault::OneWay => others.for_each(|from| network.cut(from, place)),
+            Fault::Cut => network.cut(place, chaos.trial.random.pick(&others)),
+            Fault::OneWay if chaos.below(2) == 0 => {
+                others.iter().for_each(|to| network.cut(place, *to))
+            }
+            Fault::OneWay => others.iter().for_each(|from| network.cut(*from, place)),
             Fault::PacketLoss => machine.uplink.lose([1, 3][chaos.below(2)]),
             Fault::SmallMtu => machine.uplink.drop_above(1_000),
             Fault::Forgotten => machine.uplink.forget_connections(),
@@ -165,7 +207,7 @@ impl Storm {
             Fault::DeadDns => site.stop_dns(),
             Fault::ClockStep => machine.clock.step([-3_600, -5, 5, 3_600][chaos.below(4)]),
             Fault::SlowDisk => machine.sync_takes([20, 200, 2_000][chaos.below(3)]),
-            Fault::FullDisk => self.full.push(machine.disk.flood()),
+            Fault::FullDisk => drop(self.full.insert(id, machine.disk.flood())),
             Fault::FailingDisk => machine.sync_takes(-1),
             Fault::Damage | Fault::PutBack | Fault::LostDisk => self.harm(chaos, fault),
             Fault::Remove => {
@@ -266,12 +308,6 @@ fn clone_node(chaos: &mut Chaos<'_, '_>, id: u64, is_frozen: bool) {
         Ok(()) => chaos.clones.push(copy),
         Err(refused) => chaos.tell_end_of_clone(refused.status),
     }
-}
-
-/// The leader in half of the cases.
-fn choose(chaos: &mut Chaos<'_, '_>, leader: u64) -> u64 {
-    let ids = chaos.trial.cluster.ids();
-    ids.get(chaos.below(ids.len() + 1)).copied().unwrap_or(leader)
 }
 
 /// Binds new bytes to the locks of the workers. Their TTLs are within its limit.

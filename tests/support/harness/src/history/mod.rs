@@ -4,12 +4,16 @@
 //! sends the release or its validity ends. Validity counts from *sending* the request.
 //!
 //! `windows` checks mutual exclusion, `permits` semaphores, `record` the service's grant records,
-//! `events` a watch stream, and `fairness` the order of its grants.
+//! `events` a watch stream, `fairness` the order of its grants, `requests` repeated requests, and
+//! `waits` the progress of waiters.
 
 mod events;
 mod fairness;
 mod permits;
 mod record;
+mod requests;
+mod view;
+mod waits;
 mod windows;
 
 use std::collections::BTreeMap;
@@ -20,6 +24,10 @@ use serde_json::Value;
 
 use crate::Response;
 use permits::Permit;
+use requests::RequestKey;
+use view::View;
+pub use waits::OpenAttempt;
+use waits::{Calm, Waits};
 
 /// The description of a violated guarantee.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,6 +49,30 @@ struct Window {
     gave_back: bool,
     /// The service acknowledged the release.
     released: bool,
+    /// Its request had `claim_ms`.
+    may_pass_on: bool,
+    /// An operator has sent a forced release.
+    may_be_forced: bool,
+    /// When the service first said that it had ended.
+    ended: Option<Instant>,
+}
+
+/// An acquire with all its repeats.
+#[derive(Debug)]
+struct Request {
+    first_sent: Instant,
+    /// The calls that have neither an answer nor been given up.
+    open_calls: u32,
+}
+
+/// When a forced release ends its grant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Force {
+    /// At once, so the promised validity is void.
+    Now,
+    /// At its deadline, so the promise stands.
+    Drain,
 }
 
 type Windows = BTreeMap<String, BTreeMap<u64, Window>>;
@@ -49,22 +81,36 @@ type Windows = BTreeMap<String, BTreeMap<u64, Window>>;
 #[derive(Debug, Default)]
 pub struct History {
     windows: Mutex<Windows>,
-    /// The first send time of each unfinished acquire, by client and request id.
-    open: Mutex<BTreeMap<(String, String), Instant>>,
+    requests: Mutex<BTreeMap<RequestKey, Request>>,
+    waits: Mutex<Waits>,
     breaches: Mutex<Vec<Breach>>,
 }
 
 impl History {
-    /// Records an acquire before its first attempt.
+    /// Records a call of acquire before its first attempt. A request may be called several times.
     pub fn asking(&self, client: &str, request: &str) {
-        lock(&self.open).insert((client.to_owned(), request.to_owned()), Instant::now());
+        let key = (client.to_owned(), request.to_owned());
+        let new = Request { first_sent: Instant::now(), open_calls: 0 };
+        lock(&self.requests).entry(key).or_insert(new).open_calls += 1;
+    }
+
+    /// Records that a call ends without a grant, for a reason that its caller has brought about.
+    pub fn gave_up(&self, client: &str, request: &str) {
+        self.close_call(client, request).expect("the call is open");
+    }
+
+    /// Returns when the request was first sent, or `None` if it has no open call.
+    fn close_call(&self, client: &str, request: &str) -> Option<Instant> {
+        let mut requests = lock(&self.requests);
+        let request = requests.get_mut(&(client.to_owned(), request.to_owned()))?;
+        request.open_calls = request.open_calls.checked_sub(1)?;
+        Some(request.first_sent)
     }
 
     /// Records the final response to an acquire. Returns the token if it is a grant.
     #[track_caller]
     pub fn answered(&self, client: &str, request: &str, answer: &Response) -> Option<u64> {
-        let asked = lock(&self.open).remove(&(client.to_owned(), request.to_owned()));
-        let Some(asked) = asked else {
+        let Some(asked) = self.close_call(client, request) else {
             self.report(format!("{client}/{request} was answered without being open: {answer}"));
             return None;
         };
@@ -88,8 +134,9 @@ impl History {
         self.granted_since(answer.sent, client, answer)
     }
 
+    /// Like `granted`, for a request that was first sent at `asked`.
     #[track_caller]
-    fn granted_since(&self, asked: Instant, client: &str, answer: &Response) -> u64 {
+    pub fn granted_since(&self, asked: Instant, client: &str, answer: &Response) -> u64 {
         let grant = answer.ok();
         let token = answer.token();
         let resource = grant["resource"].as_str().unwrap_or_default().to_owned();
@@ -104,14 +151,16 @@ impl History {
             permit: Permit::of(&grant),
             gave_back: false,
             released: false,
+            may_pass_on: false,
+            may_be_forced: false,
+            ended: None,
         };
         let mut windows = lock(&self.windows);
         let known = windows.entry(resource.clone()).or_default().entry(token);
         known
             .and_modify(|known| {
                 if known.client == client {
-                    known.until = known.until.max(window.until);
-                    known.promised = known.promised.max(window.promised);
+                    self.extend(known, &resource, token, answer);
                 } else {
                     let text =
                         format!("{resource}: token {token} went to {} and {client}", known.client);
@@ -125,10 +174,35 @@ impl History {
     /// Records an acknowledged renewal.
     #[track_caller]
     pub fn renewed(&self, resource: &str, token: u64, answer: &Response) {
+        self.change(resource, token, |window| self.extend(window, resource, token, answer));
+    }
+
+    /// Takes the answer to a renewal or a repeat.
+    fn extend(&self, window: &mut Window, resource: &str, token: u64, answer: &Response) {
+        if let Some(ended) = window.ended.filter(|ended| *ended < answer.sent) {
+            let later = answer.sent - ended;
+            let body = answer.json();
+            self.report(format!("{resource}: {token} came back {later:?} after its end: {body}"));
+        }
         let until = answer.sent + answer.valid_for();
+        window.until = window.until.max(until);
+        window.promised = window.promised.max(until);
+    }
+
+    /// Records that the request of a grant had `claim_ms`.
+    pub fn must_claim(&self, resource: &str, token: u64) {
+        self.change(resource, token, |window| window.may_pass_on = true);
+    }
+
+    /// Records a forced release before it is sent.
+    pub fn forcing(&self, resource: &str, token: u64, force: Force) {
+        let now = Instant::now();
         self.change(resource, token, |window| {
-            window.until = window.until.max(until);
-            window.promised = window.promised.max(until);
+            window.may_be_forced = true;
+            if force == Force::Now {
+                window.until = window.until.min(now);
+                window.promised = window.promised.min(now);
+            }
         });
     }
 
@@ -143,7 +217,10 @@ impl History {
 
     /// Records an acknowledged release.
     pub fn released(&self, resource: &str, token: u64) {
-        self.change(resource, token, |window| window.released = true);
+        self.change(resource, token, |window| {
+            window.released = true;
+            window.ended.get_or_insert_with(Instant::now);
+        });
     }
 
     /// Records that a client learned that it lost its grant.
@@ -151,10 +228,48 @@ impl History {
         let mut early = None;
         self.change(resource, token, |window| {
             early = window.promised.checked_duration_since(answer.received);
+            window.ended.get_or_insert(answer.received);
         });
         if let Some(early) = early.filter(|early| !early.is_zero()) {
             self.report(format!("{resource}: {token} ended {early:?} too early: {answer}"));
         }
+    }
+
+    /// Begins a time without faults, in which a waiter is answered within this bound of its turn. That holds
+    /// for the attempts since `healed`, the end of the last fault.
+    pub fn begin_calm(&self, healed: Instant, answer_within: Duration) {
+        lock(&self.waits).calm = Some(Calm { began: Instant::now(), healed, answer_within });
+    }
+
+    /// Call this before the next fault.
+    pub fn end_calm(&self) {
+        lock(&self.waits).end_calm();
+    }
+
+    /// Records one attempt of an acquire, whose metadata `request` must name its request.
+    pub fn attempting(&self, body: &Value) -> OpenAttempt<'_> {
+        OpenAttempt::begin(&self.waits, body)
+    }
+
+    /// Checks a linearizable read of a lock. One thread must make all of these reads.
+    pub fn viewed(&self, answer: &Response) {
+        let found = lock(&self.waits).judge(View::of(answer));
+        found.into_iter().for_each(|text| self.report(text));
+    }
+
+    /// How many such reads were checked.
+    pub fn views(&self) -> u64 {
+        lock(&self.waits).views
+    }
+
+    /// A lock that has owed a waiter its answer since before `instant`. Further views decide the case.
+    pub fn owing_since(&self, instant: Instant) -> Option<String> {
+        lock(&self.waits).owing_since(instant)
+    }
+
+    /// The first breach that was found while the clients ran.
+    pub fn first_breach(&self) -> Option<String> {
+        lock(&self.breaches).first().map(|breach| breach.0.clone())
     }
 
     /// Records a breach that the caller found.
@@ -180,13 +295,15 @@ impl History {
 
     /// Checks a watch stream that runs from revision 0 until every grant has ended.
     pub fn judge_events(&self, events: &[Value], records: &[Value]) {
-        let found = events::judge(&lock(&self.windows), events, records);
+        let mut found = events::judge(&lock(&self.windows), events, records);
+        found.extend(requests::judge(events, records));
         found.into_iter().for_each(|text| self.report(text));
     }
 
-    /// Checks that nobody in such a stream passes a waiter while the lock stays held.
-    pub fn judge_fairness(&self, events: &[Value]) {
-        fairness::judge(events).into_iter().for_each(|text| self.report(text));
+    /// Checks that nobody in such a stream passes a writer while the lock stays held. All requests
+    /// of a client must have the priority that `priority_of` gives its name.
+    pub fn judge_fairness(&self, events: &[Value], priority_of: impl Fn(&str) -> u8) {
+        fairness::judge(events, priority_of).into_iter().for_each(|text| self.report(text));
     }
 
     /// How many grants were recorded.
@@ -236,8 +353,10 @@ impl History {
                 self.report(text);
             }
         }
-        for (client, request) in lock(&self.open).keys() {
-            self.report(format!("{client}/{request} never ended"));
+        for ((client, id), request) in lock(&self.requests).iter() {
+            if request.open_calls > 0 {
+                self.report(format!("{client}/{id} never ended"));
+            }
         }
         std::mem::take(&mut lock(&self.breaches))
     }
@@ -331,6 +450,31 @@ mod tests {
         history.releasing("r", 1);
         history.ended("r", 1, &ended(100));
         assert_eq!(history.breaches().len(), 1);
+    }
+
+    #[test]
+    fn a_grant_that_is_renewed_or_repeated_after_its_end_is_a_breach() {
+        let start = Instant::now();
+        let history = History::default();
+        history.granted("a", &grant("r", 1, start, 100));
+        history.released("r", 1);
+        history.renewed("r", 1, &grant("r", 1, start, 100));
+        assert_eq!(history.breaches(), [], "that one was sent before the end");
+        let late = grant("r", 1, Instant::now() + Duration::from_millis(1), 100);
+        history.renewed("r", 1, &late);
+        history.granted("a", &late);
+        assert_eq!(history.breaches().len(), 2);
+    }
+
+    #[test]
+    fn only_a_release_that_is_forced_at_once_may_break_the_validity() {
+        for (force, breaches) in [(Force::Now, 0), (Force::Drain, 1)] {
+            let history = History::default();
+            history.granted("a", &grant("r", 1, Instant::now(), 3_600_000));
+            history.forcing("r", 1, force);
+            history.ended("r", 1, &response(410, Instant::now(), &json!({"how": "forced"})));
+            assert_eq!(history.breaches().len(), breaches, "{force:?}");
+        }
     }
 
     #[test]

@@ -51,7 +51,9 @@ fn differs(resource: &str, window: &Window, record: &Value) -> Option<String> {
     let sound = match how {
         "released" => window.gave_back,
         "expired" | "live" => !window.released,
-        // Other ends need an operator or an unclaimed grant, and the client received this one.
+        "forced" => window.may_be_forced && !window.released,
+        // Without `claim_ms`, a grant that its client has received is claimed.
+        "passed_on" => window.may_pass_on && !window.released,
         _ => false,
     };
     (!same || !sound).then(|| format!("is on record as {record}"))

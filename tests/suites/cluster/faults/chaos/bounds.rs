@@ -1,0 +1,42 @@
+//! How long the service may take, by its settings. `docs/guarantees.md` states the same bounds.
+
+use std::time::Duration;
+
+use leasehold_harness::by_tier;
+
+use super::mix::Mix;
+
+/// Followers notice a silent leader within this time.
+const SILENCE: Duration = Duration::from_secs(2);
+/// A node waits this long for a peer on a connection that a fault has left dead.
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest chain is a failover: two connections with their handshakes, the pre-vote, the vote, the
+/// leader's first entry, the token jump, and a forwarded request with its own entry.
+const COMMITS: u32 = 10;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Bounds {
+    /// From a waiter's turn to its answer.
+    pub(super) answer: Duration,
+    /// From the loss of a leader, or the start of a member, until that is ready and grants.
+    pub(super) failover: Duration,
+    /// The same from the end of any fault.
+    pub(super) recovery: Duration,
+}
+
+impl Bounds {
+    pub(super) fn of(mix: &Mix) -> Self {
+        // Jitter adds up to a half.
+        let round_trip = *mix.round_trips.iter().max().expect("there is one") * 3 / 2;
+        // An entry can arrive just after a sync has begun.
+        let commit = round_trip + 2 * mix.sync;
+        // All nodes and callers share the processors, in CI also with other tests.
+        let allowance = Duration::from_secs(by_tier(18, 2));
+        let work = COMMITS * commit + allowance;
+
+        // The first election can end in a split vote.
+        let elections = SILENCE + 2 * mix.profile.election_max;
+        let failover = elections + work;
+        Self { answer: work, failover, recovery: PEER_TIMEOUT + failover }
+    }
+}

@@ -1,0 +1,113 @@
+//! What happens to a healthy cluster in the ordinary course of things. No member may exit because of it.
+
+use std::collections::BTreeSet;
+
+use super::Chaos;
+use super::site::MEMBERS_MAX;
+use crate::PATIENCE;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    RollingRestart,
+    /// All nodes die at once, and come back within a second or two of each other.
+    PowerCut,
+    Replace,
+    /// By two members, one at a time. A cluster that cannot grow shrinks first.
+    Grow,
+    /// The opposite.
+    Shrink,
+}
+
+impl Operation {
+    pub(super) const ALL: [Self; 5] =
+        [Self::RollingRestart, Self::PowerCut, Self::Replace, Self::Grow, Self::Shrink];
+}
+
+impl Chaos<'_, '_> {
+    pub(super) fn operate(&mut self, operation: Operation) {
+        let members = self.trial.cluster.ids();
+        self.tell(&format!("{operation:?}"), format_args!("members {members:?}"));
+        let keeps_a_quorum = match operation {
+            Operation::PowerCut => false,
+            Operation::RollingRestart => self.minority() > 0,
+            Operation::Replace | Operation::Grow | Operation::Shrink => true,
+        };
+        let steps = |chaos: &mut Self| match operation {
+            Operation::RollingRestart => chaos.restart_one_by_one(),
+            Operation::PowerCut => chaos.cut_power(),
+            Operation::Replace => chaos.replace_any(),
+            Operation::Grow => chaos.grow(),
+            Operation::Shrink => chaos.shrink(),
+        };
+        if keeps_a_quorum {
+            self.beside_a_holder(steps);
+        } else {
+            steps(self);
+        }
+        self.calm();
+    }
+
+    /// Like an orchestrator, it goes on as soon as the node is ready.
+    fn restart_one_by_one(&mut self) {
+        for id in self.trial.random.shuffled(self.trial.cluster.ids()) {
+            let status = self.trial.cluster.stop(id, PATIENCE);
+            assert!(status.success(), "node {id} was stopped, and ended with {status}");
+            self.all_serve(&format!("after the restart of node {id}"));
+        }
+    }
+
+    fn cut_power(&mut self) {
+        let ids = self.trial.random.shuffled(self.trial.cluster.ids());
+        // So that none sees another die.
+        ids.iter().for_each(|id| self.trial.cluster.node(*id).freeze());
+        ids.iter().for_each(|id| self.trial.cluster.kill9(*id));
+        for id in ids {
+            self.trial.stay_within(0..500);
+            self.start(id);
+        }
+        self.all_serve("after a power cut");
+    }
+
+    /// A dead member goes before the new one comes, and a running one after that.
+    fn replace_any(&mut self) {
+        let gone = self.choose(self.trial.cluster.leader());
+        if self.minority() > 0 && self.trial.random.chance(50) {
+            self.trial.cluster.kill9(gone);
+            self.remove_member(gone);
+            self.add_voter();
+        } else {
+            self.add_voter();
+            self.remove_member(gone);
+            self.all_serve("after a replacement");
+        }
+    }
+
+    fn grow(&mut self) {
+        if self.places.len() == MEMBERS_MAX {
+            self.shrink();
+        }
+        self.add_voter();
+        self.add_voter();
+    }
+
+    fn shrink(&mut self) {
+        if self.places.len() == 1 {
+            self.grow();
+        }
+        for _ in 0..2 {
+            let gone = self.choose(self.trial.cluster.leader());
+            self.remove_member(gone);
+            self.all_serve(&format!("after the removal of node {gone}"));
+        }
+    }
+
+    fn add_voter(&mut self) {
+        let id = self.add_learner();
+        self.promote(id);
+        self.all_serve(&format!("after the promotion of node {id}"));
+    }
+
+    fn all_serve(&mut self, when: &str) {
+        self.demand_service(&BTreeSet::new(), self.bounds.failover, when);
+    }
+}

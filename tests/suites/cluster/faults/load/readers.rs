@@ -1,0 +1,67 @@
+//! The callers that only read: one views the queues, and one follows the events.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use leasehold_harness::{Roaming, Value, WatchItem, Watcher, encode};
+
+use super::worker::SLACK;
+use crate::faults::scene::Scene;
+use crate::faults::workload::{END, PREFIX};
+
+/// After this silence the watcher suspects a partition and switches nodes.
+const SILENCE: Duration = Duration::from_secs(1);
+/// The order of grants shows only in consecutive views of one lock.
+const VIEWS_IN_A_ROW: usize = 5;
+/// Shorter than most holds.
+const VIEW_EVERY: Duration = Duration::from_millis(40);
+
+/// Shows the contended locks to the checker in turn, and first any that owes a waiter its answer.
+pub(in crate::faults) fn view_locks(scene: &Scene) {
+    let contended: Vec<_> = scene.workload.kinds.iter().flat_map(|kind| kind.resources()).collect();
+    let turns = contended.iter().flat_map(|resource| [resource; VIEWS_IN_A_ROW]).cycle();
+    let mut roaming = Roaming::by(scene.book.clone());
+    roaming.try_for(SLACK);
+    for next in turns.take_while(|_| scene.goes_on()) {
+        std::thread::sleep(VIEW_EVERY);
+        if !scene.has_todays_rules.load(Ordering::Relaxed) {
+            continue;
+        }
+        let owing = scene.history.owing_since(Instant::now());
+        let path = format!("/v1/lock?resource={}", encode(owing.as_ref().unwrap_or(next)));
+        if let Some(view) = roaming.attempt(|client| client.try_call("GET", &path, &[], b"")) {
+            scene.history.viewed(&view);
+        }
+    }
+}
+
+/// Collects all events of the trial, switching nodes when one is silent.
+pub(in crate::faults) fn watch(scene: &Scene) -> Vec<Value> {
+    let first = scene.book.nth(0).expect("all nodes run in the beginning");
+    let mut watcher = Watcher::new(first, &format!("prefix={PREFIX}"), Some(0));
+    let (mut events, mut at) = (Vec::new(), 0);
+    loop {
+        match watcher.next_within(SILENCE) {
+            Some(WatchItem::Event(event)) => {
+                let is_last = event["resource"] == END && event["event"] == "released";
+                events.push(event);
+                if is_last {
+                    return events;
+                }
+            }
+            Some(WatchItem::Gap(from, to)) => {
+                scene.history.broken(format!("a watcher missed what is from {from} to {to}"));
+            }
+            None if scene.is_given_up() => {
+                scene.history.broken("a watcher was not told of the end");
+                return events;
+            }
+            None => {
+                at += 1;
+                if let Some(address) = scene.book.nth(at) {
+                    watcher.moved_to(address);
+                }
+            }
+        }
+    }
+}
