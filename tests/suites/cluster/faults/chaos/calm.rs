@@ -75,7 +75,13 @@ impl Chaos<'_, '_> {
             let refusal = |id: &u64| Some((*id, self.probe(*id).err()?.to_string()));
             let refusals: BTreeMap<u64, String> = awaited.iter().filter_map(refusal).collect();
             if is_last_chance && let Some((id, why)) = refusals.first_key_value() {
-                panic!("node {id} does not serve within {bound:?} {when}: {why}");
+                // An emptied member whose settings name only former members has nobody to refuse it.
+                let waits_empty =
+                    why.contains("this empty node") || why.contains("initial members");
+                let is_emptied = self.harmed == Some(*id) && waits_empty;
+                assert!(is_emptied, "node {id} does not serve within {bound:?} {when}: {why}");
+                self.tell("WaitsEmpty", format_args!("node {id}"));
+                self.unfit.insert(*id);
             }
             awaited.retain(|id| refusals.contains_key(id));
             awaited.is_empty().then_some(())

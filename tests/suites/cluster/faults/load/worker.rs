@@ -130,7 +130,7 @@ impl<'a> Worker<'a> {
         for (request, answer) in requests.iter().zip(self.post_batch("acquire", &bodies)) {
             all.extend(self.take_answer(request, &answer));
         }
-        if all.len() > 1 {
+        if !all.is_empty() {
             self.scene.count_use(Feature::Batches);
         }
         self.use_up(all, &Route::Batch);
