@@ -99,7 +99,9 @@ impl Trial<'_> {
             self.until("a permit is granted", || history.has_permits());
         }
         for feature in &workload.features {
-            self.until(&format!("an effect of {feature:?}"), || self.scene.uses()[feature] > 0);
+            self.until(&format!("the workers get to use {feature:?}"), || {
+                self.scene.uses()[feature] > 0
+            });
         }
     }
 }

@@ -337,7 +337,8 @@ impl Cluster {
         self.book.write(self.addresses());
     }
 
-    fn leads(&self, id: u64) -> bool {
+    /// Whether a running node reports that it leads.
+    pub fn leads(&self, id: u64) -> bool {
         let client = self.node(id).try_client().and_then(|it| it.patient_for(PROBE_PATIENCE));
         let answer = client.and_then(|mut client| client.try_call("GET", "/metrics", &[], b""));
         answer.is_ok_and(|answer| {

@@ -75,6 +75,7 @@ impl Chaos<'_, '_> {
             let refusal = |id: &u64| Some((*id, self.probe(*id).err()?.to_string()));
             let refusals: BTreeMap<u64, String> = awaited.iter().filter_map(refusal).collect();
             if is_last_chance && let Some((id, why)) = refusals.first_key_value() {
+                self.tell_leaders();
                 // An emptied member whose settings name only former members has nobody to refuse it.
                 let waits_empty =
                     why.contains("this empty node") || why.contains("initial members");
@@ -87,6 +88,12 @@ impl Chaos<'_, '_> {
             awaited.is_empty().then_some(())
         });
         self.tell("Served", format_args!("within {:.1?} {when}", began.elapsed()));
+    }
+
+    fn tell_leaders(&mut self) {
+        let mut leaders = self.trial.cluster.up();
+        leaders.retain(|id| self.trial.cluster.leads(*id));
+        self.tell("Overdue", format_args!("while the nodes {leaders:?} lead"));
     }
 
     /// Asks a node whether it is ready, and then for a lock that nobody else wants.

@@ -11,18 +11,15 @@ use crate::faults::workload::{END, PREFIX};
 
 /// After this silence the watcher suspects a partition and switches nodes.
 const SILENCE: Duration = Duration::from_secs(1);
-/// The order of grants shows only in consecutive views of one lock.
-const VIEWS_IN_A_ROW: usize = 5;
-/// Shorter than most holds.
-const VIEW_EVERY: Duration = Duration::from_millis(40);
+/// With this pause, each lock is viewed several times during most waits.
+const VIEW_EVERY: Duration = Duration::from_millis(25);
 
 /// Shows the contended locks to the checker in turn, and first any that owes a waiter its answer.
 pub(in crate::faults) fn view_locks(scene: &Scene) {
     let contended: Vec<_> = scene.workload.kinds.iter().flat_map(|kind| kind.resources()).collect();
-    let turns = contended.iter().flat_map(|resource| [resource; VIEWS_IN_A_ROW]).cycle();
     let mut roaming = Roaming::by(scene.book.clone());
     roaming.try_for(SLACK);
-    for next in turns.take_while(|_| scene.goes_on()) {
+    for next in contended.iter().cycle().take_while(|_| scene.goes_on()) {
         std::thread::sleep(VIEW_EVERY);
         if !scene.has_todays_rules.load(Ordering::Relaxed) {
             continue;

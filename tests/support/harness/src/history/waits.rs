@@ -16,7 +16,7 @@ use super::requests::RequestKey;
 use super::view::{Party, View};
 
 /// The shortest election time-out. An election detaches all waiters, so the order is judged only
-/// between two views that leave no time for one.
+/// while the views follow each other too closely to leave time for one.
 const ELECTION_MIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
@@ -24,7 +24,8 @@ pub(super) struct Waits {
     pub(super) calm: Option<Calm>,
     /// How many have been judged.
     pub(super) views: u64,
-    last_view: Option<View>,
+    /// That of each lock, since the last time in which there could have been an election.
+    last_views: BTreeMap<String, View>,
     open: BTreeMap<u64, Attempt>,
     last_attempt: u64,
     attempts_by_request: BTreeMap<RequestKey, u64>,
@@ -78,7 +79,7 @@ impl Drop for OpenAttempt<'_> {
 impl Waits {
     pub(super) fn end_calm(&mut self) {
         self.calm = None;
-        self.last_view = None;
+        self.last_views.clear();
         self.open.values_mut().for_each(|attempt| attempt.turn = None);
     }
 
@@ -109,19 +110,20 @@ impl Waits {
             found.push(format!("{}: {waiter} waits although it has room: {view}", view.resource));
         }
         if let Some(calm) = self.calm.filter(|calm| calm.began < view.sent) {
+            let latest = self.last_views.values().map(|it| it.sent).max();
+            if latest.is_some_and(|latest| view.received - latest >= ELECTION_MIN) {
+                self.last_views.clear();
+            }
             found.extend(self.passed(&view, calm));
             found.extend(self.unanswered(&view, calm));
-            self.last_view = Some(view);
+            self.last_views.insert(view.resource.clone(), view);
         }
         found
     }
 
     /// Finds a waiter that has been present since the last view, while a later request got the lock.
     fn passed(&self, view: &View, calm: Calm) -> Option<String> {
-        let before = self.last_view.as_ref()?;
-        if view.received - before.sent >= ELECTION_MIN {
-            return None;
-        }
+        let before = self.last_views.get(&view.resource)?;
         for (place, waiter) in before.queue.iter().enumerate() {
             // Between two attempts it may have been absent.
             let attempts = waiter.key.as_ref().and_then(|key| self.attempts_by_request.get(key));
@@ -261,6 +263,7 @@ mod tests {
     fn only_an_absent_waiter_may_be_passed() {
         assert_eq!(breaches_in_a_calm("c", &[(0, "a b | c d"), (50, "a d | c")]), 1);
         assert_eq!(breaches_in_a_calm("c", &[(0, "a b | c"), (50, "a d | c")]), 1, "a newcomer");
+        assert_eq!(breaches_in_a_calm("c", &[(0, "a b | c"), (900, "a d | c")]), 0, "an election");
         assert_eq!(breaches_in_a_calm("c", &[(0, "a b | c? d"), (50, "a d | c")]), 0);
         assert_eq!(breaches_in_a_calm("c", &[(0, "a b | d c"), (50, "a d | c")]), 0);
     }
