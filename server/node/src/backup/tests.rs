@@ -475,10 +475,11 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
 
     let newer = home.path().join("newer");
     let mut config = NodeConfig { reserve_bytes: 0, ..NodeConfig::new(1, newer.clone()) };
-    config.commands = 7;
+    let next_version = leasehold_core::Command::NEWEST + 1;
+    config.commands = next_version;
     let metrics = Metrics::new(&prometheus::Registry::new()).expect("a fresh registry");
     let node = Node::start(config, metrics).await.expect("it starts");
-    while node.propose_version(7).await.is_err() {
+    while node.propose_version(next_version).await.is_err() {
         crate::runtime::sleep(std::time::Duration::from_millis(20)).await;
     }
     stop(node).await;
