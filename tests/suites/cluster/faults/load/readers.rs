@@ -36,7 +36,8 @@ pub(in crate::faults) fn view_locks(scene: &Scene) {
 pub(in crate::faults) fn watch(scene: &Scene) -> Vec<Value> {
     let first = scene.book.nth(0).expect("all nodes run in the beginning");
     let mut watcher = Watcher::new(first, &format!("prefix={PREFIX}"), Some(0));
-    let (mut events, mut at) = (Vec::new(), 0);
+    let mut events = Vec::new();
+    let mut at = 0;
     loop {
         match watcher.next_within(SILENCE) {
             Some(WatchItem::Event(event)) => {
