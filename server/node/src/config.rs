@@ -231,6 +231,10 @@ impl NodeConfig {
             // A follower that has lost the end of its log is refilled. Its vote guard keeps it from
             // electing a leader without that end meanwhile.
             allow_log_reversion: Some(true),
+            // `leader::succession` hands over sooner, and chooses better.
+            removed_leader_step_down: openraft::StepDownPolicy::After(
+                4 * self.timing.election_max_ms,
+            ),
             snapshot_policy: openraft::SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: 1_000,
             purge_batch_size: 500,

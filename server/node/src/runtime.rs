@@ -1,7 +1,6 @@
 //! The one seam to clock, timers, tasks and randomness.
 //!
-//! Everything in this crate goes through here, so that a simulation can drive a node: tokio's
-//! paused clock already does, since each instant below is tokio's.
+//! Everything in this crate goes through here, so that a reader can see which clock each rule uses.
 
 #![allow(clippy::disallowed_methods, reason = "this is the seam")]
 

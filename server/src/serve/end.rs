@@ -68,7 +68,7 @@ pub(super) async fn shut_down(
     systemd::notify("STOPPING=1");
     let stopped = async {
         // Transfer leadership while still serving, so that clients do not wait for an election.
-        server.hand_over().await;
+        node.hand_over().await;
         server.drain();
         node.refuse();
         server.stop(drain).await;

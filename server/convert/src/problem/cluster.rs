@@ -72,17 +72,12 @@ fn transfer(error: &TransferError) -> Problem<'static> {
         E::Learner { .. } => conflict("learner").with_field("to"),
         E::Silent { .. } => conflict("unreachable").with_field("to"),
         E::Behind { .. } => conflict("behind").with_field("to").with_retry_after_ms(CHANGED_MS),
+        E::LacksPolicy { .. } => conflict("policy").with_field("to"),
         E::NoCandidate => conflict("nobody"),
         E::UnderWay => conflict("in_progress").with_retry_after_ms(CHANGED_MS),
         E::NotDone { .. } => conflict("not_done").with_retry_after_ms(CHANGED_MS),
         E::Another { .. } => conflict("another_leads").with_field("to"),
     }
-}
-
-/// The target of a transfer can run fewer policies than the leader.
-pub fn lacks_policy(id: u64, why: &str) -> Problem<'static> {
-    let detail = format!("node {id} cannot run every policy that the leader runs: {why}");
-    conflict("policy", &detail).with_field("to")
 }
 
 fn conflict(reason: &'static str, error: &dyn ToString) -> Problem<'static> {

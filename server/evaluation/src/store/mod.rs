@@ -88,12 +88,12 @@ impl PolicyStore {
         })
     }
 
-    /// Follows the catalog, and keeps the leadership with a node that can run its policies. It
-    /// returns when the node stops.
+    /// Follows the catalog and the members. It returns when the node stops.
     pub async fn run(self: &Arc<Self>) {
+        self.node.rank_successors_with(Arc::<Self>::downgrade(self));
         tokio::select! {
             () = self.follow() => {}
-            () = self.keep_able_leader() => {}
+            () = self.follow_members() => {}
         }
     }
 
@@ -203,6 +203,16 @@ impl PolicyStore {
         self.note_members();
         let last_removed = self.members.lock().last_removed;
         Survey::new(self.node.id(), answers, last_removed)
+    }
+
+    /// It never returns.
+    async fn follow_members(&self) {
+        /// The time of a removal is shown in whole seconds.
+        const LOOK_EVERY: Duration = Duration::from_millis(500);
+        loop {
+            tokio::time::sleep(LOOK_EVERY).await;
+            self.note_members();
+        }
     }
 
     fn note_members(&self) {

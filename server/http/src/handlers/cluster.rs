@@ -88,10 +88,7 @@ fn changed(id: u64, standing: NodeStanding) -> Answer {
 pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::TransferLeadership<'_> = request.body_or_default()?;
     let node = shape.to.map(|to| from_wire::node_id("to", to)).transpose()?;
-    let transferring = async {
-        let to = app.policy_store.successor(node).await?;
-        app.node.transfer(to).await.map_err(ApiError::from)
-    };
+    let transferring = app.node.transfer(node);
     let change = change(
         app,
         request,

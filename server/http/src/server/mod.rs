@@ -109,12 +109,6 @@ impl Server {
         self.app.watchdog.ended().await
     }
 
-    /// Transfers leadership before a shutdown, if possible to a voter that can run the policies.
-    pub async fn hand_over(&self) {
-        let preferred = self.app.policy_store.successor(None).await.ok().flatten();
-        self.app.node.hand_over(preferred).await;
-    }
-
     /// Fails readiness and refuses new acquires. This is the first step of [`Server::stop`].
     pub fn drain(&self) {
         self.app.bounds.drain();

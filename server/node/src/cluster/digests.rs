@@ -11,6 +11,7 @@ use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;
 use crate::codec::{self, Reply};
 use crate::metrics::Metrics;
+use crate::quorum::majority_of;
 use crate::runtime;
 use crate::types::Member;
 use futures_util::future::join_all;
@@ -47,7 +48,7 @@ fn compare(ours: u128, others: &[Option<u128>], is_voter: bool, leader: Option<u
     for digest in others.iter().copied().flatten().chain(is_voter.then_some(ours)) {
         *counts.entry(digest).or_default() += 1;
     }
-    let agreed = counts.iter().find(|(_, count)| **count * 2 > voters);
+    let agreed = counts.iter().find(|(_, count)| **count >= majority_of(voters));
     match agreed {
         Some((digest, _)) if *digest != ours => Verdict::Diverged { theirs: *digest },
         Some(_) => Verdict::Sound,

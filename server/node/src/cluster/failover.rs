@@ -7,6 +7,7 @@
 
 use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;
+use crate::cluster::vote_guard::NOBODY;
 use crate::codec::{self, Reply};
 use crate::runtime;
 use crate::types::{LeaderId, Member, TransferRequest, Vote, VoteRequest, VoteResponse};
@@ -14,6 +15,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -59,8 +61,10 @@ impl Failover {
         let vote = self.vote_of_gone_leader()?;
         let last = self.replica.identity.log.last_id();
         let candidate = ask.vote.leader_id;
-        let wins_tie = candidate.voted_for < self.replica.id || !self.replica.guard.lets_stand();
-        let is_preferred = ask.last_log_id > last || (ask.last_log_id == last && wins_tie);
+        let own_id = if self.replica.guard.lets_stand() { self.replica.id } else { NOBODY };
+        // The longer log wins, and then the lower id.
+        let is_preferred =
+            (ask.last_log_id, Reverse(candidate.voted_for)) > (last, Reverse(own_id));
         if !is_preferred || candidate.term <= vote.leader_id.term {
             return None;
         }
@@ -98,11 +102,7 @@ impl Failover {
         let mut granted = vec![us];
         while let Some(granter) = answers.next().await {
             granted.extend(granter);
-            // During a change of members, the old and the new voters each need a majority.
-            let has_quorum = members.membership().get_joint_config().iter().all(|voters| {
-                granted.iter().filter(|id| voters.contains(id)).count() > voters.len() / 2
-            });
-            if has_quorum {
+            if self.replica.quorum().is_met_by(|id| granted.contains(&id)) {
                 return true;
             }
         }

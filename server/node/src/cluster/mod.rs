@@ -11,7 +11,7 @@
 //! 4. Only a quorum's answer to a later message confirms a leader (`confirm`).
 //! 5. Only members of the newest membership may forward and read (`peers::identity`). Any node of the
 //!    same cluster may send Raft messages, because a node that was away may not know a new member yet.
-//! 6. Leadership is transferred with nothing in flight (`leader::transfer`). If the target does not take
+//! 6. Leadership is transferred with nothing in flight (`leader::succession`). If the target does not take
 //!    over within an election, the leader steps down, because openraft would keep refusing entries.
 
 pub(crate) mod confirm;

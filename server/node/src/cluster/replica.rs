@@ -9,6 +9,7 @@ use crate::cluster::vote_guard::VoteGuard;
 use crate::cluster::witness::Witnesses;
 use crate::codec::Standing;
 use crate::config::Timing;
+use crate::quorum::Quorum;
 use crate::runtime::{self, Latch};
 use crate::status::Members;
 use crate::storage::restored::RestoreMark;
@@ -73,6 +74,10 @@ impl Replica {
             }
         });
         receiver
+    }
+
+    pub(crate) fn quorum(&self) -> Quorum {
+        Quorum::of(self.members().membership())
     }
 
     pub(crate) fn is_voter(&self, id: u64) -> bool {

@@ -4,7 +4,7 @@ use super::*;
 use crate::answer::{Call, Failure, Granted};
 use crate::change::WatchFilter;
 use crate::cluster::peers::tests::{Cluster, give_back, token};
-use crate::leader::transfer::TransferError;
+use crate::leader::succession::TransferError;
 use crate::node::Node;
 use crate::node::tests::acquire;
 use leasehold_core::RequestId;
@@ -105,6 +105,12 @@ async fn a_leader_that_goes_on_may_be_asked_again_and_one_that_is_lost_may_not()
     cluster.shutdown().await;
 }
 
+async fn until_eligible(leader: &Node, heir: Option<u64>) {
+    // Each choice asks the voters.
+    let chosen = async { while leader.inner.cluster.succession.choose(heir).await.is_err() {} };
+    tokio::time::timeout(Duration::from_secs(60), chosen).await.expect("a voter catches up");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_goes_to_the_chosen_node() {
     let cluster = Cluster::of(3).await;
@@ -116,7 +122,7 @@ async fn leadership_goes_to_the_chosen_node() {
     assert_eq!(node.transfer(Some(9)).await, Err(TransferError::Unknown { id: 9 }));
     assert_eq!(node.transfer(Some(leader)).await, Ok(leader));
     assert_eq!(term(node), led, "nothing has changed so far");
-    until(|| node.transferrer().choose_target(Some(heir)).is_ok()).await;
+    until_eligible(node, Some(heir)).await;
     assert_eq!(node.transfer(Some(heir)).await, Ok(heir));
     assert_eq!(cluster.leader().await, heir);
     assert_eq!(term(&cluster.nodes[&heir]), led + 1, "the one election that was asked for");
@@ -135,8 +141,7 @@ async fn a_leader_whose_heir_does_not_take_over_steps_down() {
     let led = term(&node);
     let heir = others(&cluster, leader)[0];
     cluster.stop(heir).await;
-    let before = node.inner.replica.leading.borrow().expect("it leads");
-    let result = node.transferrer().transfer_to(heir, before).await;
+    let result = node.inner.cluster.succession.transfer_to(heir).await;
     assert!(matches!(result, Err(TransferError::NotDone { .. })), "{result:?}");
     until(|| term(&node) > led && !node.is_leading()).await;
     assert_eq!(node.transfer(None).await, Err(TransferError::NotLeader { leader: None }));
@@ -154,8 +159,8 @@ async fn a_waiter_at_a_leaving_leader_keeps_its_ticket() {
     let held = token(node, "r/1").await;
     let waiting = waiter(node, "r/1");
     until(|| waiters(node) == 1).await;
-    until(|| node.transferrer().choose_target(None).is_ok()).await;
-    node.hand_over(None).await;
+    until_eligible(node, None).await;
+    node.hand_over().await;
     let result = waiting.await.expect("it ends");
     assert!(matches!(result, Err(Failure::ShuttingDown)), "{result:?}");
     let next = cluster.leader().await;

@@ -247,7 +247,7 @@ impl Bootstrapper<'_> {
         let raft = &self.replica.raft;
         let is_alone = || raft.voter_ids().eq([self.replica.id]);
         if is_alone() {
-            self.replica.guard.may_stand().await;
+            self.replica.guard.until_it_lets_stand().await;
         }
         if is_alone() && !raft.is_leader() {
             // The only voter need not wait for an election time-out.
@@ -335,7 +335,9 @@ impl Bootstrapper<'_> {
             );
         }
         let unhealthy = self.survey.unhealthy();
-        if silent.is_empty() || count.saturating_sub(silent.len() + unhealthy.len()) > count / 2 {
+        let can_help =
+            |id| !silent.contains(&id) && unhealthy.iter().all(|(other, _)| *other != id);
+        if silent.is_empty() || self.replica.quorum().is_met_by(can_help) {
             return "a leader and its log".to_owned();
         }
         let unhealthy =

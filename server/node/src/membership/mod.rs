@@ -28,6 +28,7 @@ use crate::cluster::confirm::Confirmer;
 use crate::cluster::replica::Replica;
 use crate::cluster::status::{Survey, Surveyed};
 use crate::leader::batcher::Batcher;
+use crate::quorum::majority_of;
 use crate::runtime;
 use crate::storage::history::History;
 use crate::types::{Member, Membership, Payload, StoredMembership, TypeConfig};
@@ -165,7 +166,7 @@ impl Reconfigurer {
             |one: &Surveyed| one.report().is_some_and(|it| it.unhealthy(false).is_none());
         let answers = |id: &u64| *id == own || round.get(id).is_some_and(is_healthy);
         let silent: Vec<u64> = voters.iter().copied().filter(|id| !answers(id)).collect();
-        let needed = voters.len() / 2 + 1;
+        let needed = majority_of(voters.len());
         if voters.len() - silent.len() < needed {
             return Err(MembershipError::QuorumAtRisk { voters: voters.len(), needed, silent });
         }

@@ -15,6 +15,7 @@ use crate::cluster::replica::Replica;
 use crate::codec::{MoveAuthor, Unwelcome};
 use crate::config::NodeConfig;
 use crate::membership::MembershipError;
+use crate::quorum::Quorum;
 use crate::runtime;
 use crate::types::StoredMembership;
 use futures_util::FutureExt as _;
@@ -141,8 +142,8 @@ impl Relocation<'_> {
         let unverified = refuse_originals(old, &arrived)?;
         let own = self.replica.identity.member().peer;
         let has_this_node = arrived.get(&self.replica.id).is_some_and(|it| it.info.peer == own);
-        let voters = members.voter_ids().filter(|id| arrived.contains_key(id)).count();
-        if !has_this_node || voters <= members.voter_ids().count() / 2 {
+        let has_quorum = Quorum::of(members.membership()).is_met_by(|id| arrived.contains_key(&id));
+        if !has_this_node || !has_quorum {
             return Err(no_move(
                 "`--join` must resolve to this node, and to a majority of the voters, each with \
                  its data directory. If those voters' data is lost, see `leasehold recover`",

@@ -12,8 +12,6 @@ use crate::cluster::status::Surveyed;
 use crate::codec::{MoveAuthor, Report};
 use crate::config::Timing;
 use crate::leader::propose::Class;
-use crate::leader::relief::Relief;
-use crate::leader::transfer::Transfer;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::status::{Members, RaftState};
@@ -51,7 +49,6 @@ pub(crate) struct Upkeep {
     /// report.
     short: BTreeSet<u64>,
     near: BTreeSet<u64>,
-    relief: Relief,
     /// Members whose differing timing was already logged.
     other_timing: BTreeMap<u64, Timing>,
     /// Members whose confirmed move this node has audited, and whose addresses are not stored yet.
@@ -70,7 +67,6 @@ impl Upkeep {
             is_stranger: false,
             short: BTreeSet::new(),
             near: BTreeSet::new(),
-            relief: Relief::default(),
             other_timing: BTreeMap::new(),
             audited_moves: BTreeSet::new(),
         }
@@ -112,7 +108,7 @@ impl Upkeep {
     async fn survey(&mut self) -> Duration {
         let round = self.reconfigurer.survey.round().await;
         let voters = round.iter().filter(|(_, one)| one.voter).map(|(id, one)| (*id, one.report()));
-        self.replica.guard.consider(&voters.collect()).await;
+        self.replica.guard.consider(&voters.collect(), &self.replica.quorum()).await;
         let own = OwnMembership::of(&self.replica);
         for (id, answered) in round.iter() {
             if let Ok((report, _)) = &answered.reply {
@@ -129,32 +125,9 @@ impl Upkeep {
             self.audit_moves(&round).await;
             self.update_addresses().await;
         }
-        self.hand_over_if_full(&round).await;
         let is_settled =
             self.replica.guard.is_confirmed() && self.reconfigurer.survey.unhealthy().is_empty();
         if is_settled { again } else { ASK_SOON }
-    }
-
-    /// A leader whose disk is full refuses acquires that a quorum of the others could take.
-    async fn hand_over_if_full(&mut self, round: &BTreeMap<u64, Surveyed>) {
-        let transfer = Transfer { replica: &self.replica, batcher: &self.reconfigurer.batcher };
-        let wanted = self.replica.is_leading() && self.reserve.is_needed();
-        let able = round.iter().filter_map(|(id, one)| {
-            let status = &one.reply.as_ref().ok()?.0.status;
-            (wanted && !status.storage_full && transfer.choose_target(Some(*id)).is_ok())
-                .then_some((*id, status.disk_free_bytes))
-        });
-        let Some(to) = self.relief.choose(&able.collect(), runtime::now()) else { return };
-        match transfer.run(Some(to)).await {
-            Ok(_) => tracing::warn!(
-                to,
-                "this node is low on disk space, so leadership was handed over to a member with \
-                 disk space"
-            ),
-            Err(why) => {
-                tracing::warn!(%why, "disk space is low, but leadership was not handed over")
-            }
-        }
     }
 
     /// A write that a quorum has no space for would use up their reserves.
@@ -164,7 +137,7 @@ impl Upkeep {
         for known in [&mut self.short, &mut self.near] {
             known.retain(|id| voters.contains_key(id));
         }
-        let mut with_space = 0;
+        let mut with_space = BTreeSet::new();
         for (id, one) in &voters {
             let Ok((report, _)) = &one.reply else { continue };
             let status = &report.status;
@@ -174,13 +147,13 @@ impl Upkeep {
                 *id,
                 Reserve::is_near(status.disk_free_bytes, status.reserve_bytes),
             );
-            with_space += usize::from(!status.storage_full);
+            note(&mut with_space, *id, !status.storage_full);
         }
         let is_voter = self.replica.is_voter(self.replica.id);
         let is_short = self.reserve.is_needed();
-        with_space += usize::from(is_voter && !is_short);
+        note(&mut with_space, self.replica.id, is_voter && !is_short);
         let short = self.short.len() + usize::from(is_voter && is_short);
-        self.reserve.compare(with_space, short, self.replica.raft.voter_ids().count());
+        self.reserve.compare(&with_space, short, &self.replica.quorum());
         if self.near.is_empty() && !is_short { ASK_AGAIN } else { ASK_SOON }
     }
 

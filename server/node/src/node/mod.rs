@@ -24,6 +24,7 @@ use crate::leader::batcher::Batcher;
 use crate::leader::hub::Hub;
 use crate::leader::quota::Quota;
 use crate::leader::refusals::Refusals;
+use crate::leader::succession::Succession;
 use crate::membership::Reconfigurer;
 use crate::membership::rivals::Surroundings;
 use crate::metrics::Metrics;
@@ -100,6 +101,7 @@ pub(crate) struct ClusterParts {
     pub(crate) reporter: Reporter,
     pub(crate) survey: Arc<Survey>,
     pub(crate) reconfigurer: Arc<Reconfigurer>,
+    pub(crate) succession: Arc<Succession>,
     pub(crate) surroundings: parking_lot::Mutex<Surroundings>,
     /// The id of the cluster, from when this node serves.
     pub(crate) served_id: OnceLock<ClusterId>,

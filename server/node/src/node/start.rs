@@ -27,7 +27,7 @@ use crate::leader::lease_timer::LeaseTimer;
 use crate::leader::quota::Quota;
 use crate::leader::refusals::Refusals;
 use crate::leader::retention::Trimmer;
-use crate::leader::stall::StallWatch;
+use crate::leader::succession::Succession;
 use crate::leader::takeover::Seed;
 use crate::membership::bootstrap::Bootstrapper;
 use crate::membership::rivals::Rivals;
@@ -284,23 +284,19 @@ impl Node {
     }
 
     fn watch_network(&self, failover: Arc<Failover>) {
-        let Inner { replica, cluster, metrics, .. } = &*self.inner;
+        let Inner { replica, cluster, .. } = &*self.inner;
         let monitors = monitor_members(
             replica.identity.clone(),
             replica.raft.clone(),
             replica.network.clone(),
         );
-        let stalls = StallWatch {
-            replica: replica.clone(),
-            survey: cluster.survey.clone(),
-            metrics: metrics.clone(),
-        };
+        let succession = cluster.succession.clone();
         let mut stop = cluster.stop_peers.subscribe();
         self.spawn_vital("network", async move {
             tokio::select! {
                 () = monitors => {}
                 () = failover.run() => {}
-                () = stalls.run() => {}
+                () = succession.watch() => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });
@@ -521,6 +517,15 @@ impl ClusterParts {
                 confirmer: leader.confirmer.clone(),
                 history: opened.history.clone(),
                 current: Default::default(),
+            }),
+            succession: Arc::new(Succession {
+                replica: replica.clone(),
+                survey: survey.clone(),
+                batcher: leader.batcher.clone(),
+                hub: leader.hub.clone(),
+                reserve: leader.reserve.clone(),
+                metrics: metrics.clone(),
+                policies: Default::default(),
             }),
             survey,
             follower_reads: FollowerReads::start(replica.identity.clone()),

@@ -5,6 +5,7 @@
 //! files need none: their writes wait in the [`Backlog`].
 
 use crate::metrics::Metrics;
+use crate::quorum::Quorum;
 use crate::runtime;
 use crate::storage::backlog::Backlog;
 use crate::storage::history::{self, History};
@@ -12,6 +13,7 @@ use crate::storage::log::{self, LogStore};
 use crate::storage::open::Opened;
 use crate::storage::open::directory::OLD_RESERVE;
 use crate::storage::{state, watermark};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -98,21 +100,20 @@ impl Reserve {
         self.is_needed() || self.status.quorum_full.load(Ordering::Acquire)
     }
 
-    /// Takes the numbers of voters that report space and shortage, this node included.
-    pub(crate) fn compare(&self, with_space: usize, short: usize, voters: usize) {
+    /// Takes the voters that report space, and the number that report a shortage, this node included.
+    pub(crate) fn compare(&self, with_space: &BTreeSet<u64>, short: usize, quorum: &Quorum) {
         // Silent voters alone are no reason to refuse; elections handle them.
-        let needed = short > 0 && with_space < voters / 2 + 1;
+        let needed = short > 0 && !quorum.is_met_by(|id| with_space.contains(&id));
         if self.status.quorum_full.swap(needed, Ordering::AcqRel) != needed {
             if needed {
                 tracing::warn!(
-                    with_space,
+                    ?with_space,
                     short,
-                    voters,
                     "no quorum of members has disk space: acquires are refused, but releases \
                      still work"
                 );
             } else {
-                tracing::info!(with_space, voters, "a quorum of members has disk space again");
+                tracing::info!(?with_space, "a quorum of members has disk space again");
             }
         }
     }
@@ -278,7 +279,8 @@ mod tests {
         let opened = crate::storage::testing::open_dir(dir.path());
         let reserve = Reserve::new(dir.path().to_owned(), 1, metrics, &opened);
         let refuses = |with_space, short, voters| {
-            reserve.compare(with_space, short, voters);
+            let voters: Vec<u64> = (0..voters).collect();
+            reserve.compare(&(0..with_space).collect(), short, &Quorum::of_sets(&[&voters]));
             reserve.refuses()
         };
         assert!(!refuses(1, 0, 1));

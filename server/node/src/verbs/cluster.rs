@@ -6,7 +6,7 @@ use crate::cluster::status::ClusterView;
 use crate::codec::MoveAuthor;
 use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer, Priority};
 use crate::leader::propose::Class;
-use crate::leader::transfer::{Transfer, TransferError};
+use crate::leader::succession::{PolicyLacks, TransferError};
 use crate::membership::MembershipError;
 use crate::membership::relocation::{ADVICE, ConfirmedMove, Relocation};
 use crate::membership::rivals::Surroundings;
@@ -17,7 +17,7 @@ use crate::verbs::administer::Operator;
 use futures_util::future::BoxFuture;
 use leasehold_core::{ClusterId, Command};
 use openraft::async_runtime::WatchReceiver as _;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// A longer body is forwarded in the session for uploads.
@@ -230,36 +230,22 @@ impl Node {
         Box::pin(members.change(format!("removing node {id}"), members.clone().remove(id)))
     }
 
-    /// Transfers leadership to a voter, by default the most up-to-date one. Returns the new leader.
+    /// Transfers leadership to a voter, by default the best one. Returns the new leader.
     /// Of the errors, only `NotDone` and `Another` mean that this node lost its leadership.
     #[inline(never)]
     pub fn transfer(&self, to: Option<u64>) -> BoxFuture<'_, Result<u64, TransferError>> {
-        Box::pin(async move { self.transferrer().run(to).await })
+        Box::pin(self.inner.cluster.succession.transfer(to))
     }
 
-    pub(crate) fn transferrer(&self) -> Transfer<'_> {
-        Transfer { replica: &self.inner.replica, batcher: self.batcher() }
-    }
-
-    /// Transfers leadership before a shutdown, if possible to the `preferred` voter. Waiters get
-    /// [`Failure::ShuttingDown`] and keep their tickets with the next leader.
+    /// Transfers leadership before a shutdown. Waiters get [`Failure::ShuttingDown`] and keep their
+    /// tickets with the next leader.
     #[inline(never)]
-    pub fn hand_over(&self, preferred: Option<u64>) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            let replica = &self.inner.replica;
-            if replica.leading.borrow().is_none() || replica.raft.voter_ids().count() < 2 {
-                return;
-            }
-            self.hub().leave();
-            let mut transferred = self.transfer(preferred).await;
-            if preferred.is_some() && transferred.is_err() && replica.is_leading() {
-                // Any voter is better than an election.
-                transferred = self.transfer(None).await;
-            }
-            match transferred {
-                Ok(to) => tracing::info!(to, "leadership was handed over"),
-                Err(why) => tracing::warn!(%why, "leadership was not handed over"),
-            }
-        })
+    pub fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.inner.cluster.succession.depart())
+    }
+
+    /// Lets the policies count in the choice of the next leader. Only the first call has an effect.
+    pub fn rank_successors_with(&self, policies: Weak<dyn PolicyLacks>) {
+        let _ = self.inner.cluster.succession.policies.set(policies);
     }
 }

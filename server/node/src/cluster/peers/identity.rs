@@ -12,6 +12,7 @@ use crate::codec::{
     Hello, MembershipView, MoveAuthor, NodeInfo, Notes, Reached, StatusRequest, Unwelcome,
 };
 use crate::config::NodeConfig;
+use crate::quorum::Quorum;
 use crate::runtime;
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::log::LogStore;
@@ -285,9 +286,10 @@ impl Identity {
 
     /// Whether a quorum can do without this node. If not, no leader is elected without its knowledge.
     pub(super) fn is_dispensable(&self) -> bool {
-        let voters =
-            |raft: &RaftMetrics| raft.borrow_watched().membership_config.voter_ids().count();
-        self.raft.get().is_some_and(|raft| voters(raft) > 2)
+        self.raft.get().is_some_and(|raft| {
+            let quorum = Quorum::of(raft.borrow_watched().membership_config.membership());
+            quorum.may_have_been_met_by(|id| id != self.id)
+        })
     }
 
     pub(super) fn token_jump(&self) -> TokenJump {

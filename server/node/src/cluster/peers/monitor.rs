@@ -8,6 +8,7 @@ use super::identity::Identity;
 use super::pool::{Pool, Reach};
 use crate::cluster::network_state::SharedNetworkState;
 use crate::codec::{self, Reply};
+use crate::quorum::Quorum;
 use crate::runtime::{self, Task};
 use crate::types::{Member, StoredMembership};
 use leasehold_util::dial::host_and_port;
@@ -70,9 +71,13 @@ fn quorum_round_trip(us: &Identity, members: &StoredMembership) -> Option<Durati
         true => Some(Duration::ZERO),
         false => us.pools.of(id)?.round_trip(),
     };
-    let mut round_trips: Vec<Duration> = members.voter_ids().filter_map(to_voter).collect();
-    round_trips.sort_unstable();
-    round_trips.get(members.voter_ids().count() / 2).copied()
+    let quorum = Quorum::of(members.membership());
+    let round_trips: BTreeMap<u64, Duration> =
+        members.voter_ids().filter_map(|id| Some((id, to_voter(id)?))).collect();
+    let reaches_quorum = |within: &Duration| {
+        quorum.is_met_by(|id| round_trips.get(&id).is_some_and(|it| it <= within))
+    };
+    round_trips.values().copied().filter(reaches_quorum).min()
 }
 
 struct Monitor {

@@ -133,7 +133,7 @@ async fn a_stale_or_oversized_write_is_refused_and_on_a_full_disk_a_growing_one(
     let oversized = put(node, "a", Some(1 << 20)).now_or_never().expect("it is not proposed");
     assert!(matches!(oversized, Err(Failure::Refused(Refusal::Full { .. }))), "{oversized:?}");
     for (bytes, grows) in [(Some(10), true), (Some(9), false), (None, false)] {
-        node.inner.leader.reserve.compare(0, 1, 1);
+        node.inner.leader.reserve.compare(&[].into(), 1, &node.inner.replica.quorum());
         let written = put(node, "a", bytes).await;
         assert!(
             matches!((&written, grows), (Err(Failure::StorageFull), true) | (Ok(_), false)),

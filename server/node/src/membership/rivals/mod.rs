@@ -15,6 +15,8 @@
 //!
 //! Every node listens before it looks, so of two that start together at least one sees the other.
 
+mod contest;
+
 use crate::answer::Failure;
 use crate::cluster::peers::{PeerClient, PeerError};
 use crate::cluster::replica::Replica;
@@ -24,12 +26,13 @@ use crate::codec::{Standing, Unwelcome};
 use crate::config::{NodeAtUrl, NodeConfig};
 use crate::leader::batcher::Batcher;
 use crate::runtime;
+use contest::{Contestant, Phase, Rival, Verdict};
 use futures_util::future::join_all;
 use leasehold_core::ClusterId;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Longer than a lookup and a connection to a node that answers.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
@@ -37,8 +40,6 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The pause of a starting node, which waits for a rival to give way.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
-/// The time for two looks of the rival, each of which may wait for a silent address.
-const GIVES_WAY_WITHIN: Duration = Duration::from_secs(10);
 
 /// What a sole voter has found at the addresses that it was given.
 #[derive(Debug, Clone, Default)]
@@ -48,14 +49,6 @@ pub struct Surroundings {
     pub other_cluster: Option<String>,
     /// The other addresses of `--peers` or `--join`. None of them has a voter of this cluster.
     pub listed: Vec<String>,
-}
-
-#[derive(Debug, Clone)]
-struct Rival {
-    address: String,
-    standing: Standing,
-    /// False for a node that this one knows of only by its call.
-    is_listed: bool,
 }
 
 pub(crate) struct Rivals<'a> {
@@ -75,12 +68,12 @@ impl Rivals<'_> {
         }
         let began = runtime::now();
         loop {
-            let mut rivals = self.look().await;
-            rivals.retain(|rival| is_sole_voter || rival.standing.has_quorum);
-            let Some(rival) = self.strongest(rivals) else { break };
-            if !rival.standing.has_quorum || self.must_give_way(&rival, began) {
-                return Err(self.give_way(rival).await);
-            }
+            let rival =
+                match self.decide(Phase::Starting, &self.look().await, runtime::since(began)) {
+                    Verdict::GoOn => break,
+                    Verdict::GiveWay(rival) => return Err(self.give_way(rival).await),
+                    Verdict::Await(rival) => rival,
+                };
             let what = format!("the node of another cluster at {} to stop", rival.address);
             self.replica.membership.wait_for(&what);
             runtime::sleep(LOOK_AGAIN).await;
@@ -106,16 +99,14 @@ impl Rivals<'_> {
                 *self.found.lock() = Surroundings::default();
                 continue;
             }
-            let mut rivals = self.look().await;
+            let rivals = self.look().await;
             let other_cluster = rivals.first().map(|rival| rival.address.clone());
             *self.found.lock() = Surroundings { other_cluster, listed: self.listed() };
-            rivals.retain(|rival| rival.standing.has_quorum);
-            let Some(rival) = self.strongest(rivals) else {
-                met_at = None;
-                continue;
-            };
-            if self.must_give_way(&rival, *met_at.get_or_insert_with(runtime::now)) {
-                return self.give_way(rival).await;
+            let waited = runtime::since(*met_at.get_or_insert_with(runtime::now));
+            match self.decide(Phase::Serving, &rivals, waited) {
+                Verdict::GoOn => met_at = None,
+                Verdict::GiveWay(rival) => return self.give_way(rival).await,
+                Verdict::Await(_) => {}
             }
         }
     }
@@ -125,23 +116,14 @@ impl Rivals<'_> {
         round.values().filter_map(|one| one.report()).any(|it| it.status.waits_for.is_none())
     }
 
-    fn strongest(&self, mut rivals: Vec<Rival>) -> Option<Rival> {
-        // A stale address in another cluster must not stop a service that is in use.
-        rivals.retain(|rival| rival.is_listed || self.replica.is_unused_restore());
-        rivals.into_iter().max_by_key(|rival| rival.standing)
+    fn decide(&self, phase: Phase, rivals: &[Rival], waited: Duration) -> Verdict {
+        let Some(standing) = self.replica.standing() else { return Verdict::GoOn };
+        let is_sole_voter = self.replica.is_sole_voter();
+        let is_unused_restore = self.replica.is_unused_restore();
+        Contestant { phase, standing, is_sole_voter, is_unused_restore }.decide(rivals, waited)
     }
 
-    /// R2.
-    fn must_give_way(&self, rival: &Rival, met_at: Instant) -> bool {
-        let own = self.replica.standing();
-        // The quorum of a starting cluster comes and goes. An unused rival may have seen it, and
-        // be giving way already.
-        let has_more_to_lose = own.is_some_and(|own| own.is_used) && !rival.standing.is_used;
-        let is_outranked = own < Some(rival.standing) && !has_more_to_lose;
-        is_outranked || runtime::since(met_at) >= GIVES_WAY_WITHIN
-    }
-
-    /// R3.
+    /// Stops serving, and bars a restored directory that has granted nothing (R3).
     async fn give_way(&self, Rival { address, standing, .. }: Rival) -> StartError {
         // No grant may be on its way while this node decides that it has made none.
         self.replica.refusing.set();

@@ -12,12 +12,15 @@
 //!   of the others has acknowledged it. Otherwise a deposed leader that was frozen would go on with
 //!   followers who have forgotten its successor, and no election would decide W3.
 
+mod campaign;
+
 use crate::cluster::staleness::Contact;
+use crate::quorum::Quorum;
 use crate::runtime;
 use crate::storage::log::LogStore;
-use crate::types::{LeaderId, LogId, Membership, VoteResponse};
+use crate::types::{LeaderId, VoteResponse};
+use campaign::{Ballot, Campaign, Winner};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -32,30 +35,12 @@ pub(crate) struct Witnesses {
     campaign: watch::Sender<Campaign>,
 }
 
-/// The last election in which this node has asked for votes.
-#[derive(Debug, Default)]
-struct Campaign {
-    term: u64,
-    began: Option<Instant>,
-    /// The voters that have been asked, and whose call has not ended.
-    awaited: BTreeSet<u64>,
-    /// The voters that have entered the term.
-    ballots: BTreeMap<u64, Ballot>,
-}
-
 /// What a voter has answered.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) response: VoteResponse,
     pub(crate) process: u64,
     pub(crate) is_witness: bool,
-}
-
-#[derive(Debug)]
-struct Ballot {
-    process: u64,
-    is_witness: bool,
-    last: Option<LogId>,
 }
 
 /// Taken before a process learns what is committed, because its log may change meanwhile.
@@ -75,7 +60,7 @@ impl Witnesses {
         LogVersion(self.log.rewrites())
     }
 
-    /// W1.
+    /// Notes that this version of the log has all that a serving leader had committed (W1).
     pub(crate) fn become_witness(&self, as_of: LogVersion) {
         *self.witness_as_of.lock() = Some(as_of.0);
     }
@@ -109,15 +94,13 @@ impl Witnesses {
         });
     }
 
-    /// W3, for the winner of `term`. Raft stops counting at the first quorum, so this waits for the
-    /// other answers while they could change the result.
-    pub(crate) async fn is_cold_start(
-        &self,
-        term: u64,
-        members: &Membership,
-        within: Duration,
-    ) -> bool {
-        let is_cold = |campaign: &Campaign| is_cold(members, &self.vouchers(campaign, term));
+    /// Whether the winner of `term` has had a cold start (W3). Raft stops counting at the first quorum,
+    /// so this waits for the other answers while they could change the result.
+    pub(crate) async fn is_cold_start(&self, term: u64, quorum: &Quorum, within: Duration) -> bool {
+        let is_cold = |campaign: &Campaign| {
+            let winner = Winner { id: self.id, term, is_witness: self.is_witness() };
+            campaign.is_cold(winner, quorum, |last| self.log.holds(last))
+        };
         let mut campaign = self.campaign.subscribe();
         let decided = async {
             let _ = campaign.wait_for(|it| it.awaited.is_empty() || !is_cold(it)).await;
@@ -126,60 +109,8 @@ impl Witnesses {
         is_cold(&self.campaign.borrow())
     }
 
-    /// W2.
-    fn vouchers(&self, campaign: &Campaign, term: u64) -> BTreeSet<u64> {
-        let holds = |last: LogId| last.leader_id.term == term || self.log.holds(last);
-        let mut vouchers = BTreeSet::new();
-        if self.is_witness() {
-            vouchers.insert(self.id);
-        }
-        for (voter, ballot) in &campaign.ballots {
-            if campaign.term == term && ballot.is_witness && ballot.last.is_none_or(holds) {
-                vouchers.insert(*voter);
-            }
-        }
-        vouchers
-    }
-
-    /// W4, for a process that has been running at least `since` then.
+    /// Whether this leader may send to a process that has been running at least `since` then (W4).
     pub(crate) fn admits(&self, voter: u64, process: u64, since: Instant) -> bool {
-        let campaign = self.campaign.borrow();
-        let has_voted = campaign.ballots.get(&voter).is_some_and(|it| it.process == process);
-        let is_older_than_election = campaign.began.is_some_and(|began| since <= began);
-        let is_outlived = self.contact.last_quorum_acked().is_some_and(|acked| since <= acked);
-        has_voted || is_older_than_election || is_outlived
-    }
-}
-
-/// During a change of members, the old and the new voters are each a way to commit.
-fn is_cold(members: &Membership, vouchers: &BTreeSet<u64>) -> bool {
-    let sets = members.get_joint_config();
-    sets.iter().any(|voters| voters.difference(vouchers).count() > voters.len() / 2)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::types::Member;
-
-    fn cold(sets: &[&[u64]], vouchers: &[u64]) -> bool {
-        let sets: Vec<BTreeSet<u64>> = sets.iter().map(|it| it.iter().copied().collect()).collect();
-        let nodes: BTreeMap<_, _> =
-            sets.iter().flatten().map(|id| (*id, Member::default())).collect();
-        let members = Membership::new(sets, nodes).expect("each voter has a node");
-        is_cold(&members, &vouchers.iter().copied().collect())
-    }
-
-    #[test]
-    fn a_start_is_cold_unless_every_quorum_has_a_voter_that_vouches() {
-        assert!(cold(&[&[1]], &[]));
-        assert!(!cold(&[&[1]], &[1]));
-        assert!(!cold(&[&[1, 2]], &[2]));
-        assert!(cold(&[&[1, 2, 3]], &[1]));
-        assert!(cold(&[&[1, 2, 3]], &[1, 4]), "a learner is in no quorum");
-        assert!(!cold(&[&[1, 2, 3]], &[1, 3]));
-        assert!(cold(&[&[1, 2, 3, 4, 5]], &[1, 2]));
-        assert!(!cold(&[&[1, 2, 3, 4, 5]], &[1, 2, 5]));
-        assert!(cold(&[&[1, 2, 3], &[3, 4, 5]], &[1, 2, 3]));
+        self.campaign.borrow().admits(voter, process, since, self.contact.last_quorum_acked())
     }
 }

@@ -15,8 +15,11 @@
 //!
 //! Source: "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 
+mod rules;
+
 use crate::codec::{Marks, Report};
-use crate::log_end::{GrantPause, LogEnd, PossibleLoss};
+use crate::log_end::{LogEnd, PossibleLoss};
+use crate::quorum::Quorum;
 use crate::runtime;
 use crate::status::RaftState;
 use crate::storage::fatal::Fatal;
@@ -26,6 +29,7 @@ use crate::storage::watermark::{self, Watermark};
 use crate::types::{CommittedLeader, LeaderId, LogId, Vote, VoteRequest, VoteResponse};
 use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
+use rules::{Logs, Settlement, Stance, stance};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,28 +39,8 @@ use tokio::sync::watch;
 /// No node has this id.
 pub(crate) const NOBODY: u64 = u64::MAX;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stance {
-    /// The other voters were not asked yet.
-    Starting,
-    Abstains,
-    /// It supports logs that end here or later.
-    From(Option<LogId>),
-    /// Raft decides alone.
-    Confirmed,
-}
-
-impl Stance {
-    fn supports(self, last: Option<LogId>) -> bool {
-        match self {
-            Self::Starting | Self::Abstains => false,
-            Self::From(least) => last >= least,
-            Self::Confirmed => true,
-        }
-    }
-}
-
 pub(crate) struct VoteGuard {
+    id: u64,
     raft: crate::Raft,
     watermark: Arc<Watermark>,
     /// The last term that this process has led, or 0.
@@ -87,6 +71,7 @@ impl VoteGuard {
     ) -> Self {
         let first_term = raft.server_metrics().borrow_watched().vote.leader_id.term;
         let guard = Self {
+            id: opened.node,
             raft,
             led_term: AtomicU64::new(0),
             first_term,
@@ -137,14 +122,14 @@ impl VoteGuard {
         })
     }
 
-    /// Before that, this node could follow a leader that it has voted out (V1).
+    /// Waits until the other voters were asked. Before that, this node could follow a leader that it has voted out (V1).
     pub(crate) async fn has_asked(&self) {
         if *self.stance.borrow() == Stance::Starting {
             let _ = self.stance.subscribe().wait_for(|it| *it != Stance::Starting).await;
         }
     }
 
-    pub(crate) async fn may_stand(&self) {
+    pub(crate) async fn until_it_lets_stand(&self) {
         let _ = self.stance.subscribe().wait_for(|it| it.supports(self.log_end().last)).await;
     }
 
@@ -161,23 +146,20 @@ impl VoteGuard {
     }
 
     /// Takes what the other voters have just reported; `None` for one that does not answer.
-    pub(crate) async fn consider(&self, voters: &BTreeMap<u64, Option<&Report>>) {
+    pub(crate) async fn consider(&self, voters: &BTreeMap<u64, Option<&Report>>, quorum: &Quorum) {
         let answers = || voters.iter().filter_map(|(id, report)| Some((*id, &(*report)?.status)));
         let others: Vec<_> = voters.values().map(|report| Some((*report)?.health?.log)).collect();
         if !self.raft.is_leader() && answers().all(|(_, it)| it.state != RaftState::Leader) {
             let mut healths = voters.values().filter_map(|report| (*report)?.health);
-            match (
-                self.log_end().possible_loss,
-                healths.find(|it| it.led_term >= self.first_term.max(1)),
-            ) {
-                (
-                    Some(possible_loss @ PossibleLoss { upto: None, has_vote: true, .. }),
-                    Some(leader),
-                ) => {
-                    self.bound(possible_loss, leader.log.last).await;
-                }
-                _ => self.settle(&others).await,
-            }
+            let last_leader = healths.find(|it| it.led_term >= self.first_term.max(1));
+            let logs = Logs {
+                id: self.id,
+                own: self.log_end(),
+                others: voters.keys().copied().zip(others.iter().copied()).collect(),
+                of_last_leader: last_leader.map(|it| it.log),
+                quorum,
+            };
+            self.record(logs.settle()).await;
         }
         if self.is_confirmed() {
             return;
@@ -214,15 +196,8 @@ impl VoteGuard {
         self.take(Stance::Confirmed);
     }
 
-    /// V4.
-    async fn settle(&self, others: &[Option<LogEnd>]) {
-        let Some(others) = others.iter().copied().collect::<Option<Vec<_>>>() else { return };
-        let own = self.log_end();
-        let (longest, pause) = loss(&[&others[..], &[own]].concat());
-        // Only a voter with a possible loss begins: it may yet learn more from its last leader.
-        let is_owed =
-            own.possible_loss.is_some() || others.iter().any(|end| end.owed.floor >= pause.floor);
-        if is_owed && own.owed.floor < pause.floor {
+    async fn record(&self, Settlement { owes, bounded }: Settlement) {
+        if let Some((pause, longest)) = owes {
             tracing::warn!(
                 floor = pause.floor,
                 ttl_ms = pause.ttl_ms,
@@ -237,19 +212,9 @@ impl VoteGuard {
             };
             self.save(move |marks| marks.end.owed = pause).await;
         }
-        if let Some(possible_loss) =
-            own.possible_loss.filter(|possible_loss| !possible_loss.is_covered_by(longest))
-            && others.iter().chain([&self.log_end()]).all(|end| end.owed.floor >= pause.floor)
-        {
-            self.bound(possible_loss, longest).await;
+        if bounded.is_some() {
+            self.save(move |marks| marks.end.possible_loss = bounded).await;
         }
-    }
-
-    async fn bound(&self, possible_loss: PossibleLoss, upto: Option<LogId>) {
-        self.save(move |marks| {
-            marks.end.possible_loss = Some(PossibleLoss { upto, ..possible_loss })
-        })
-        .await;
     }
 
     fn take(&self, stance: Stance) {
@@ -268,6 +233,9 @@ impl VoteGuard {
 
 /// Makes Raft vote in `term`, whatever its log and its leader's lease. Does nothing if Raft has
 /// reached that term, or has stopped.
+///
+/// openraft has no call to change its term, so this forges a request that it cannot refuse. The request
+/// never leaves this process.
 pub(crate) async fn force_vote(raft: &crate::Raft, term: u64, voted_for: u64) {
     // Raft refuses if its vote has changed meanwhile.
     while let Ok(own) = raft.with_raft_state(|state| *state.vote_ref()).await
@@ -279,90 +247,5 @@ pub(crate) async fn force_vote(raft: &crate::Raft, term: u64, voted_for: u64) {
             leadership_transfer_from: Some(own),
         };
         let _ = raft.vote(request).await;
-    }
-}
-
-/// The longest log of all voters, and the grant pause that covers what it may lack.
-fn loss(voters: &[LogEnd]) -> (Option<LogId>, GrantPause) {
-    let longest = voters.iter().filter_map(|end| end.last).max();
-    let beyond =
-        voters.iter().filter_map(|end| end.possible_loss).filter(|it| !it.is_covered_by(longest));
-    let is_quorum = beyond.clone().count() > voters.len() / 2;
-    (
-        longest,
-        beyond
-            .filter(|_| is_quorum)
-            .map(|possible_loss| possible_loss.cost)
-            .fold(GrantPause::default(), GrantPause::max),
-    )
-}
-
-/// V2 and V3.
-fn stance(own: LogEnd, others: &[Option<LogEnd>]) -> Stance {
-    let could_lead = |end: &&LogEnd| {
-        end.possible_loss.is_none_or(|possible_loss| possible_loss.is_covered_by(end.last))
-    };
-    let longest = others.iter().flatten().filter(could_lead).filter_map(|end| end.last).max();
-    match own.possible_loss {
-        Some(PossibleLoss { upto: None, .. }) => Stance::Abstains,
-        possible_loss => {
-            Stance::From(longest.max(possible_loss.and_then(|possible_loss| possible_loss.upto)))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::codec::samples::log_id;
-
-    fn whole(last: u64) -> LogEnd {
-        LogEnd { last: Some(log_id(2, last)), ..LogEnd::default() }
-    }
-
-    fn with_loss(last: u64, upto: Option<u64>) -> LogEnd {
-        let cost = GrantPause { floor: 1_000 + last, ttl_ms: 100 - last };
-        LogEnd {
-            possible_loss: Some(PossibleLoss {
-                upto: upto.map(|it| log_id(2, it)),
-                has_vote: true,
-                cost,
-            }),
-            ..whole(last)
-        }
-    }
-
-    /// The shortest log of the same term that it supports.
-    fn least(own: LogEnd, others: &[Option<LogEnd>]) -> Option<u64> {
-        (0..20).find(|last| stance(own, others).supports(Some(log_id(2, *last))))
-    }
-
-    #[test]
-    fn a_voter_supports_no_log_that_lacks_what_it_or_a_witness_may_have_acknowledged() {
-        assert_eq!(least(whole(5), &[None, None]), Some(0), "Raft compares with its own");
-        assert_eq!(least(whole(5), &[Some(whole(5)), Some(whole(9))]), Some(9));
-        assert_eq!(least(with_loss(5, Some(7)), &[Some(whole(6)), None]), Some(7));
-        assert_eq!(least(with_loss(5, None), &[Some(whole(19)), None]), None);
-        assert!(stance(with_loss(5, Some(7)), &[]).supports(Some(log_id(3, 6))), "a later term");
-    }
-
-    #[test]
-    fn a_longer_log_that_cannot_lead_blocks_no_election() {
-        assert_eq!(least(whole(5), &[Some(whole(5)), Some(with_loss(9, None)), None]), Some(5));
-        assert_eq!(least(whole(5), &[Some(with_loss(9, Some(9))), None]), Some(9));
-    }
-
-    #[test]
-    fn only_a_quorum_with_a_possible_loss_beyond_the_longest_log_costs_a_grant_pause() {
-        let pause = |voters: &[LogEnd]| loss(voters).1;
-        assert_eq!(pause(&[with_loss(5, None), whole(5), whole(4)]), GrantPause::default());
-        assert_eq!(
-            pause(&[with_loss(5, Some(7)), with_loss(6, Some(7)), whole(7)]),
-            GrantPause::default()
-        );
-        assert_eq!(pause(&[with_loss(5, None), whole(5)]), GrantPause::default());
-        let both = GrantPause { floor: 1_006, ttl_ms: 95 };
-        assert_eq!(pause(&[with_loss(5, Some(7)), with_loss(6, None), whole(6)]), both);
-        assert_eq!(pause(&[with_loss(5, None)]), GrantPause { floor: 1_005, ttl_ms: 95 });
     }
 }

@@ -1,0 +1,176 @@
+//! Chooses the next leader, whenever the present one gives up its role.
+//!
+//! | file | holds |
+//! | --- | --- |
+//! | this one | what the leader knows of the voters; transfers on request and before a shutdown |
+//! | `rank` | which voters are eligible on each occasion, and their order |
+//! | `watch` | the troubles for which a leader hands over by itself |
+//! | `pace` | the pause between those hand-overs |
+//! | `transfer` | the ways to pass the role on |
+//!
+//! A leader that dies or loses its quorum chooses nobody. Then the voters elect one (`cluster::failover`).
+
+mod error;
+mod pace;
+mod rank;
+mod transfer;
+mod watch;
+
+pub use error::TransferError;
+pub use rank::Lacks;
+
+use crate::cluster::replica::Replica;
+use crate::cluster::status::Survey;
+use crate::codec::{Reached, Report};
+use crate::leader::batcher::Batcher;
+use crate::leader::hub::Hub;
+use crate::metrics::Metrics;
+use crate::storage::reserve::Reserve;
+use crate::types::CommittedLeader;
+use futures_util::future::{BoxFuture, OptionFuture, join};
+use openraft::async_runtime::{Instant as _, WatchReceiver as _};
+use rank::{Candidates, Fitness, Occasion, Voter};
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+/// Tells which enforced policies the members cannot run. The node itself knows no policies.
+pub trait PolicyLacks: Send + Sync {
+    /// What this node lacks; `None` if no policy is in use.
+    fn own(&self) -> Option<Lacks>;
+
+    /// What each member that answers lacks, by its id.
+    fn of_members(&self) -> BoxFuture<'_, BTreeMap<u64, Lacks>>;
+}
+
+pub(crate) struct Succession {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) survey: Arc<Survey>,
+    pub(crate) batcher: Arc<Batcher>,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) reserve: Reserve,
+    pub(crate) metrics: Metrics,
+    pub(crate) policies: OnceLock<Weak<dyn PolicyLacks>>,
+}
+
+impl Succession {
+    /// Hands over to the voter that an operator has named, or to the best one. Returns the new leader.
+    pub(crate) async fn transfer(&self, named: Option<u64>) -> Result<u64, TransferError> {
+        self.term()?;
+        if named == Some(self.replica.id) {
+            return Ok(self.replica.id);
+        }
+        let leader = self.transfer_to(self.choose(named).await?).await?;
+        match named {
+            Some(id) if id != leader => Err(TransferError::Another { id, leader }),
+            _ => Ok(leader),
+        }
+    }
+
+    pub(crate) async fn choose(&self, named: Option<u64>) -> Result<u64, TransferError> {
+        if let Some(id) = named.filter(|id| self.replica.members().get_node(id).is_none()) {
+            return Err(TransferError::Unknown { id });
+        }
+        self.candidates().await.on_request(named)
+    }
+
+    /// Hands over before a shutdown, if this node leads other voters.
+    pub(crate) async fn depart(&self) {
+        if self.term().is_err() || self.replica.is_sole_voter() {
+            return;
+        }
+        let ranked = self.candidates().await.rank(Occasion::Departure);
+        self.hub.leave();
+        let transferred = match ranked.first() {
+            Some(successor) => self.transfer_to(*successor).await,
+            None => Err(TransferError::NoCandidate),
+        };
+        match transferred {
+            Ok(to) => tracing::info!(to, "leadership was handed over"),
+            Err(why) => tracing::warn!(%why, "leadership was not handed over"),
+        }
+    }
+
+    /// The term in which this node serves as the leader.
+    fn term(&self) -> Result<CommittedLeader, TransferError> {
+        let leading = *self.replica.leading.borrow();
+        leading.ok_or_else(|| TransferError::NotLeader { leader: self.replica.leader() })
+    }
+
+    /// Asks the voters how they are. A silent member delays that by a second, in which the leader serves on.
+    async fn candidates(&self) -> Candidates {
+        let policies = self.policies().filter(|policies| policies.own().is_some());
+        let asking = OptionFuture::from(policies.as_ref().map(|policies| policies.of_members()));
+        let (round, mut told) = join(self.survey.round(), asking).await;
+        let voters = round.iter().filter(|(_, one)| one.voter).map(|(id, one)| {
+            let lacks = match &mut told {
+                Some(told) => told.remove(id),
+                None => Some(Lacks::new()),
+            };
+            self.voter(*id, one.report(), lacks)
+        });
+        Candidates {
+            leader: self.fitness(),
+            voters: voters.collect(),
+            quorum: self.replica.quorum(),
+        }
+    }
+
+    fn policies(&self) -> Option<Arc<dyn PolicyLacks>> {
+        self.policies.get()?.upgrade()
+    }
+
+    fn fitness(&self) -> Fitness {
+        Fitness {
+            is_full: self.reserve.is_needed(),
+            lacks: Some(self.policies().and_then(|policies| policies.own()).unwrap_or_default()),
+            reaches: self.count_voters(&self.replica.identity.pools.reached()),
+        }
+    }
+
+    fn voter(&self, id: u64, report: Option<&Report>, lacks: Option<Lacks>) -> Voter {
+        let raft = self.replica.raft.data_metrics().borrow_watched().clone();
+        let lease = Duration::from_millis(self.replica.timing.election_max_ms);
+        let answered_at = raft.heartbeat.and_then(|all| *all.get(&id)?);
+        let follows = answered_at.is_some_and(|at| at.elapsed() < lease);
+        let matched = raft.replication.and_then(|all| *all.get(&id)?).map_or(0, |id| id.index);
+        let lag = raft.last_log.map_or(0, |id| id.index).saturating_sub(matched);
+        let Some(report) = report else { return Voter { id, follows, lag, ..Voter::default() } };
+
+        let status = &report.status;
+        let network = status.network.as_ref();
+        let reaches_quorum = network.is_some_and(|it| it.round_trip_us.is_some());
+        let uncallable = network.and_then(|it| it.uncallable_leader);
+        let is_disk_idle = network.is_some_and(|it| !it.is_syncing);
+        Voter {
+            id,
+            follows,
+            lag,
+            is_healthy: report.unhealthy(true).is_none(),
+            fitness: Fitness {
+                is_full: status.storage_full,
+                lacks,
+                reaches: self.reach_of(report),
+            },
+            free_bytes: status.disk_free_bytes,
+            cannot_call: reaches_quorum && uncallable == Some(self.replica.id),
+            awaits_entry: is_disk_idle && status.log_index < self.awaited_index(),
+        }
+    }
+
+    /// How many other voters the sender of the report reaches. Releases before 0.5.0 tell of none.
+    fn reach_of(&self, report: &Report) -> usize {
+        report.notes.as_ref().map_or(0, |notes| self.count_voters(&notes.reached))
+    }
+
+    fn count_voters(&self, reached: &[Reached]) -> usize {
+        reached.iter().filter(|member| self.replica.is_voter(member.id)).count()
+    }
+
+    /// The oldest entry that this node, as the leader, has not applied.
+    fn awaited_index(&self) -> Option<u64> {
+        let last = self.replica.raft.data_metrics().borrow_watched().last_log?.index;
+        let next = self.replica.shared.applied()?.index + 1;
+        (self.replica.raft.is_leader() && next <= last).then_some(next)
+    }
+}

@@ -1,0 +1,106 @@
+//! The ranking, through all kinds of leaders and voters.
+
+use super::Trouble::{DiskFull, EntriesLost, PolicyMissing, Uncallable, VoterCutOff};
+use super::*;
+
+const RELIEFS: [Occasion; 3] =
+    [Occasion::Trouble(DiskFull), Occasion::Trouble(PolicyMissing), Occasion::Trouble(VoterCutOff)];
+
+fn lacking(names: &str) -> Fitness {
+    let lacks = names.split_whitespace().map(|name| (Some(name.into()), name.to_owned()));
+    Fitness { is_full: false, lacks: Some(lacks.collect()), reaches: 2 }
+}
+
+fn every_fitness() -> Vec<Fitness> {
+    let mut all = Vec::new();
+    for names in ["", "a", "b", "a b"] {
+        for is_full in [false, true] {
+            all.extend([1, 2].map(|reaches| Fitness { is_full, reaches, ..lacking(names) }));
+        }
+    }
+    all
+}
+
+fn voter(id: u64, fitness: Fitness) -> Voter {
+    Voter { id, follows: true, is_healthy: true, fitness, ..Voter::default() }
+}
+
+fn of_three(leader: Fitness, voters: &[Voter]) -> Candidates {
+    Candidates { leader, voters: voters.into(), quorum: Quorum::of_sets(&[&[1, 2, 3]]) }
+}
+
+#[test]
+fn on_every_occasion_a_sound_voter_comes_before_a_flawed_one_with_a_longer_log() {
+    let sound = Voter { lag: 9, cannot_call: true, ..voter(3, lacking("")) };
+    let others = [Occasion::Request, Occasion::Departure, Occasion::Trouble(Uncallable)];
+    let mut flawed: Vec<Voter> = every_fitness().into_iter().map(|it| voter(2, it)).collect();
+    // That is the one fitness without a flaw.
+    flawed[1].is_healthy = false;
+    for flawed in flawed {
+        let voters = [Voter { cannot_call: true, ..flawed }, sound.clone()];
+        for leader in every_fitness() {
+            let candidates = of_three(leader, &voters);
+            assert_eq!(candidates.rank(Occasion::Departure), [3, 2]);
+            for occasion in RELIEFS.into_iter().chain(others) {
+                assert_ne!(candidates.rank(occasion).first(), Some(&2), "{candidates:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn hand_overs_that_nobody_asked_for_come_to_an_end() {
+    let relieves = |leader: &Fitness, next: &Fitness| {
+        let candidates = of_three(leader.clone(), &[voter(2, next.clone())]);
+        RELIEFS.iter().any(|occasion| !candidates.rank(*occasion).is_empty())
+    };
+    let mut leaders = every_fitness();
+    for _ in every_fitness() {
+        let mut successors = every_fitness();
+        successors.retain(|next| leaders.iter().any(|leader| relieves(leader, next)));
+        leaders = successors;
+    }
+    assert!(leaders.is_empty(), "these are in a circle: {leaders:?}");
+}
+
+#[test]
+fn a_trouble_is_relieved_only_by_a_voter_that_can_grant() {
+    let troubled = Fitness { is_full: true, reaches: 1, ..lacking("a") };
+    let sound = voter(2, lacking(""));
+    let unable = [
+        Voter { is_healthy: false, ..sound.clone() },
+        Voter { follows: false, ..sound.clone() },
+        Voter { lag: LAG_MAX + 1, ..sound.clone() },
+        voter(2, Fitness { is_full: true, ..lacking("") }),
+    ];
+    for occasion in RELIEFS {
+        assert_eq!(of_three(troubled.clone(), &[voter(2, lacking(""))]).rank(occasion), [2]);
+        assert!(of_three(troubled.clone(), &unable).rank(occasion).is_empty());
+    }
+}
+
+#[test]
+fn a_leader_resigns_only_for_a_quorum_that_would_elect_the_successor() {
+    let stuck =
+        |id, lag| Voter { lag, cannot_call: true, awaits_entry: true, ..voter(id, lacking("")) };
+    let one = of_three(lacking(""), &[stuck(2, 5), voter(3, lacking(""))]);
+    assert!(one.rank(Occasion::Trouble(Uncallable)).is_empty());
+    assert!(one.rank(Occasion::Trouble(EntriesLost)).is_empty());
+    let both = of_three(lacking(""), &[stuck(2, 5), stuck(3, 4)]);
+    assert_eq!(both.rank(Occasion::Trouble(Uncallable)), [3, 2]);
+    assert_eq!(both.rank(Occasion::Trouble(EntriesLost)), [3]);
+}
+
+#[test]
+fn an_operator_may_name_a_full_voter_but_none_that_runs_fewer_policies() {
+    let full = voter(2, Fitness { is_full: true, ..lacking("") });
+    let mut candidates = of_three(lacking(""), &[full, voter(3, lacking("a"))]);
+    let lacks_policy = Err(TransferError::LacksPolicy { id: 3, why: "a".to_owned() });
+    assert_eq!(candidates.on_request(Some(2)), Ok(2));
+    assert_eq!(candidates.on_request(Some(3)), lacks_policy);
+    candidates.voters[0].follows = false;
+    assert_eq!(candidates.on_request(Some(2)), Err(TransferError::Silent { id: 2 }));
+    assert_eq!(candidates.on_request(None), lacks_policy);
+    candidates.voters[1].follows = false;
+    assert_eq!(candidates.on_request(None), Err(TransferError::NoCandidate));
+}

@@ -1,0 +1,103 @@
+//! Passes the leader's role to a successor that has been chosen.
+
+use super::Succession;
+use super::error::TransferError;
+use crate::cluster::peers::PeerClient;
+use crate::leader::leadership::step_down;
+use crate::types::{CommittedLeader, TransferRequest, Vote};
+use crate::{codec, runtime};
+use openraft::async_runtime::WatchReceiver as _;
+use std::time::Duration;
+
+/// For this many elections a leader that has resigned does not stand. Its log is the longest, and would win.
+const ELECTIONS_SAT_OUT: u32 = 3;
+
+impl Succession {
+    /// Pauses the proposals, finishes those in flight, and then triggers the target's election. Returns the
+    /// new leader. Requests that queue meanwhile fail with `NoLeader`, so they are safe to retry.
+    pub(crate) async fn transfer_to(&self, target: u64) -> Result<u64, TransferError> {
+        let leader = self.term()?;
+        let held = self.batcher.hold().ok_or(TransferError::UnderWay)?;
+        let began = runtime::now();
+        // An entry that is still uncommitted then stays in the log for the next leader.
+        let election = self.replica.timing.election();
+        let _ = runtime::timeout_at(began + election / 2, held.idle()).await;
+        self.replica
+            .raft
+            .trigger()
+            .transfer_leader(target)
+            .await
+            .map_err(|_| TransferError::Stopping)?;
+        tracing::info!(to = target, "handing leadership over");
+        match runtime::timeout_at(began + election, self.await_successor(leader)).await {
+            Some(Ok(successor)) if successor != self.replica.id => Ok(successor),
+            Some(Err(error)) => Err(error),
+            // After a failed transfer, Raft stands for election by itself.
+            Some(Ok(_)) | None => {
+                step_down(&self.replica, leader).await;
+                Err(TransferError::NotDone { id: target, within_ms: runtime::ms(election) })
+            }
+        }
+    }
+
+    /// Waits for the leader of a term after `before`.
+    async fn await_successor(&self, before: CommittedLeader) -> Result<u64, TransferError> {
+        // Raft knows first. A caller that is told of the successor must not find this node leading.
+        let mut leading = self.replica.leading.clone();
+        leading.wait_for(|now| *now != Some(before)).await.map_err(|_| TransferError::Stopping)?;
+        let mut metrics = self.replica.raft.server_metrics();
+        loop {
+            {
+                let now = metrics.borrow_watched();
+                let term = now.vote.leader_id.term;
+                if let Some(leader) = now.current_leader.filter(|_| term > before.term) {
+                    return Ok(leader);
+                }
+            }
+            metrics.changed().await.map_err(|_| TransferError::Stopping)?;
+        }
+    }
+
+    /// Hands over after this node's removal. No successor will tell it of its election, so it waits for none.
+    pub(super) async fn retire(&self, successor: Option<u64>) {
+        let trigger = self.replica.raft.trigger();
+        // These calls fail only if Raft has stopped.
+        if let Some(successor) = successor {
+            let _ = trigger.transfer_leader(successor).await;
+            runtime::sleep(self.heartbeat()).await;
+        }
+        let _ = trigger.refresh_server_state(None, None).await;
+    }
+
+    /// Steps down, and asks the successor to stand. Unlike a transfer, this needs no entry to reach it.
+    pub(super) async fn resign(&self, successor: u64) {
+        let Ok(leader) = self.replica.raft.as_leader() else { return };
+        self.metrics.step_downs.inc();
+        let vote = self.replica.raft.server_metrics().borrow_watched().vote;
+        self.replica.guard.sit_out(true);
+        step_down(&self.replica, leader.to_committed_leader_id()).await;
+        self.ask_to_stand(successor, vote).await;
+        let until = runtime::now() + ELECTIONS_SAT_OUT * self.replica.timing.election();
+        while runtime::now() < until && self.others_are_quorum().await {
+            runtime::sleep(self.heartbeat()).await;
+        }
+        self.replica.guard.sit_out(false);
+    }
+
+    async fn ask_to_stand(&self, successor: u64, vote: Vote) {
+        let Some(member) = self.replica.members().get_node(&successor).cloned() else { return };
+        let mut client = PeerClient::new(self.replica.identity.clone(), successor, &member);
+        let message = codec::encode_transfer(&TransferRequest::new(vote, successor, None));
+        // If it is lost, the election begins after Raft's time-out.
+        let _ = client.call(message, self.replica.timing.awake()).await;
+    }
+
+    async fn others_are_quorum(&self) -> bool {
+        let round = self.survey.round().await;
+        self.replica.quorum().is_met_by(|id| round.get(&id).is_some_and(|one| one.reply.is_ok()))
+    }
+
+    fn heartbeat(&self) -> Duration {
+        Duration::from_millis(self.replica.timing.heartbeat_ms)
+    }
+}
