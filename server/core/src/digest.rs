@@ -63,6 +63,9 @@ impl Digest {
                 if let Some(ClusterId(id)) = head.cluster {
                     self.word((id >> 64) as u64).word(id as u64);
                 }
+                for set_back in head.calendar.set_backs() {
+                    self.word(12).word(set_back.stamp_ms).word(set_back.date_ms);
+                }
             }
             Row::Limits(limits) => self.limits(limits),
             Row::Domain { domain, settings } => {

@@ -25,6 +25,7 @@
 mod acquire;
 mod administer;
 pub mod ahead;
+mod calendar;
 pub mod catalog;
 pub mod client_position;
 mod clients;
@@ -63,6 +64,7 @@ mod trim;
 mod value;
 pub mod view;
 
+pub use calendar::Calendar;
 pub use catalog::Catalog;
 pub use command::{Command, Header};
 pub use ids::{ClusterId, LeaseId, Revision, TicketId, Token};

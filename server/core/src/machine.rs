@@ -27,7 +27,7 @@ impl LockTable {
     /// Applies one log entry. Commands take effect in order, and a refusal does not affect the
     /// others. Returns one outcome per command and one event per change.
     pub fn apply(&mut self, header: Header, commands: &[Command]) -> Applied {
-        self.state.head.at_ms = self.state.head.at_ms.max(header.at_ms);
+        self.state.head.advance(header.at_ms);
         let mut events = Vec::with_capacity(commands.len() * 2);
         let mut step = Step::new(&mut self.state, header.term, &mut events);
         let outcomes = commands.iter().map(|command| step.run(command)).collect();

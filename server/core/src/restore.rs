@@ -138,22 +138,35 @@ impl LockTable {
     /// A floor above every token issued since this state, at any realistic rate. Fails if the wall
     /// clock is behind the state.
     pub fn auto_token_floor(&self, now_ms: u64) -> Result<u64, RestoreError> {
-        if now_ms < self.state.head.at_ms {
-            return Err(RestoreError::ClockBehind { by_ms: self.state.head.at_ms - now_ms });
+        let date_ms = self.state.head.date_ms();
+        if now_ms < date_ms {
+            return Err(RestoreError::ClockBehind { by_ms: date_ms - now_ms });
         }
         Ok(self.state.head.last_token.saturating_add(self.jump(now_ms)))
     }
 
     /// A floor above every token that a later state can have reached by now, also by such a floor.
-    /// It is the last token if the wall clock is behind the state.
+    /// It is the last token if the wall clock is behind the state. The age is that of the stamps, which
+    /// count no time twice, so a clock that flaps does not use up the tokens.
     #[must_use]
     pub fn token_floor_by_age(&self, now_ms: u64) -> u64 {
         let head = &self.state.head;
-        head.last_token.saturating_add(jump_by_age(head.at_ms, now_ms)).min(FLOOR_MAX)
+        let mut later = *head;
+        later.advance(now_ms);
+        head.last_token.saturating_add(jump_by_age(head.at_ms, later.at_ms)).min(FLOOR_MAX)
+    }
+
+    /// The floor for a backup from before the stamps got ahead of the clock, if a token jump by their lead
+    /// can have passed its automatic floor. It suffices until that lead is gone.
+    #[must_use]
+    pub fn floor_for_outrun_backups(&self, now_ms: u64) -> Option<u64> {
+        let lead = jump_by_age(now_ms, self.state.head.at_ms);
+        let is_outrun = lead.min(self.state.head.last_token) > JUMP;
+        is_outrun.then(|| (self.token_floor_by_age(now_ms) + lead + JUMP).min(FLOOR_MAX))
     }
 
     fn jump(&self, now_ms: u64) -> u64 {
-        JUMP + jump_by_age(self.state.head.at_ms, now_ms)
+        JUMP + jump_by_age(self.state.head.date_ms(), now_ms)
     }
 
     /// The longest TTL that any open lease ever had.
@@ -193,7 +206,7 @@ impl LockTable {
         head.revision = revision.ok_or(RestoreError::NoRevision)?;
         head.cluster = Some(cluster);
         head.last_token = token_floor;
-        head.at_ms = head.at_ms.max(now_ms);
+        head.advance(now_ms);
         head.pause_ms = pause_ms.unwrap_or(longest_ms).min(PAUSE_MS_MAX);
         Ok(Restoring { table: self })
     }

@@ -6,6 +6,7 @@
 //!
 //! The order of fields and variants is the stored format: see [`crate::stored`].
 
+use crate::calendar::Calendar;
 use crate::command::{Command, EndedHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{ClusterId, LeaseId, TicketId, Token};
 use crate::limits::{DomainSettings, Limits};
@@ -80,7 +81,7 @@ pub struct Head {
     pub last_ticket: u64,
     /// The newest [`EndedRow::seq`].
     pub last_ended: u64,
-    /// The largest wall clock seen, in milliseconds.
+    /// The newest stamp, in milliseconds.
     pub at_ms: u64,
     /// The highest version of commands that the log may hold. See [`Command::version`].
     pub command_version: u16,
@@ -91,6 +92,25 @@ pub struct Head {
     /// so a backup needs [`Command::FIFTH`].
     #[serde(skip)]
     pub has_used_permits: bool,
+    /// The dates of the stamps. It is plain before [`Command::SEVENTH`].
+    #[serde(skip)]
+    pub calendar: Calendar,
+}
+
+impl Head {
+    /// The date of the newest stamp.
+    #[must_use]
+    pub fn date_ms(&self) -> u64 {
+        self.calendar.date_of(self.at_ms)
+    }
+
+    /// Moves the newest stamp to this reading of the wall clock.
+    pub(crate) fn advance(&mut self, now_ms: u64) {
+        if self.command_version >= Command::SEVENTH {
+            self.calendar = self.calendar.at(self.at_ms, now_ms);
+        }
+        self.at_ms = self.at_ms.max(self.calendar.stamp_of(now_ms));
+    }
 }
 
 impl Default for Head {
@@ -105,6 +125,7 @@ impl Default for Head {
             command_version: Command::FIRST,
             pause_ms: 0,
             has_used_permits: false,
+            calendar: Calendar::default(),
         }
     }
 }

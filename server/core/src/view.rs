@@ -1,6 +1,8 @@
 //! Bounded reads of single items. Lists are in [`list`](crate::list).
 
+use crate::calendar::Calendar;
 use crate::catalog::Catalog;
+use crate::command::Command;
 use crate::command::{Acquire, Metadata, Mode};
 use crate::ids::{ClusterId, LeaseId, TicketId, Token};
 use crate::limits::{DomainSettings, Limits};
@@ -114,6 +116,19 @@ impl LockTable {
     #[must_use]
     pub fn at_ms(&self) -> u64 {
         self.state.head.at_ms
+    }
+
+    /// The dates of the stamps.
+    #[must_use]
+    pub fn calendar(&self) -> Calendar {
+        self.state.head.calendar
+    }
+
+    /// Whether the calendar needs a log entry at this time, also one that changes nothing else.
+    #[must_use]
+    pub fn needs_stamp(&self, now_ms: u64) -> bool {
+        let head = &self.state.head;
+        head.command_version >= Command::SEVENTH && head.calendar.needs_entry(head.at_ms, now_ms)
     }
 
     /// The limits in force.

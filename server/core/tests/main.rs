@@ -7,6 +7,7 @@
 //! | `pages` | lists and standings agree with a full scan |
 //! | `replay` | the same log gives the same state, also through a snapshot at any index |
 //! | `restored` | a restored state holds nothing and issues no token twice |
+//! | `calendar` | a wrong wall clock does harm only while it is wrong |
 //! | `catalog` | the catalog keeps its bounds, and its rows their order |
 //! | `ids`, `scope` | how ids and scopes are written; a log shows no whole lease id |
 //! | `cost` | the work of a command does not grow with the table |
@@ -15,6 +16,7 @@
 //! results. Any failure can thus be pasted as a scenario.
 
 mod ahead;
+mod calendar;
 mod catalog;
 mod cost;
 mod draw;

@@ -6,6 +6,7 @@ use leasehold_convert::to_wire;
 use leasehold_core::command::{Acquire, Basis, Metadata, Mode};
 use leasehold_core::outcome::Grant;
 use leasehold_core::{Owner, ResourceName};
+use leasehold_node::date_of;
 use leasehold_node::{Call, Failure, group_of};
 use leasehold_policy_host::{Chain, Question};
 use leasehold_util::group::Grouping;
@@ -60,7 +61,7 @@ impl Evaluator {
         let Question { input, facts, .. } = &mut question;
         input.request.operation = PolicyOperation::Renew;
         input.request.ttl_ms = new_ttl_ms.unwrap_or(ttl_ms);
-        facts.held_ms = input.request.received_ms.saturating_sub(grant.granted_at_ms);
+        facts.held_ms = input.request.received_ms.saturating_sub(date_of(grant.granted_at_ms));
         facts.permits = grant.permit.map(|permit| permit.permits);
         question.needs_ttl_ms = self.needs(new_ttl_ms);
         question.address = grant.address;
@@ -74,7 +75,10 @@ impl Evaluator {
         let resource = resource.map_err(|wrong| Failure::Internal(wrong.to_string()))?;
         let record = self.node.previous_grant(resource).await?;
         question.facts.previous = record.map(|record| {
-            PreviousGrant::new(to_wire::history::ended_word(record.how), record.ended_at_ms)
+            PreviousGrant::new(
+                to_wire::history::ended_word(record.how),
+                date_of(record.ended_at_ms),
+            )
         });
         question.knows_previous = true;
         Ok(())
@@ -138,7 +142,7 @@ impl Evaluator {
         let load = self.node.load(resource);
         let holders = load.holders.iter().map(|holder| PolicyHolder {
             client_id: holder.grant.owner.client.as_str().to_owned(),
-            held_ms: now_ms.saturating_sub(holder.grant.granted_at_ms),
+            held_ms: now_ms.saturating_sub(date_of(holder.grant.granted_at_ms)),
             remaining_ms: holder.expires_in_ms.unwrap_or(0),
         });
         let [p50_us, p99_us] = self.latency.percentiles(Instant::now());

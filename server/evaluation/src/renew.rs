@@ -9,6 +9,7 @@ use leasehold_convert::ApiError;
 use leasehold_core::LeaseId;
 use leasehold_core::command::{Acquire, Caller, GrantRef};
 use leasehold_core::outcome::Grant;
+use leasehold_node::date_of;
 use leasehold_node::{Call, Failure, Renewed};
 use leasehold_policy_host::Occasion;
 use leasehold_wire::api::PolicyOperation;
@@ -58,7 +59,7 @@ impl Evaluator {
         let mut question = self.of_renewal((call, &chain), &grant, ttl_ms, Some(new_ttl_ms));
         let request = &mut question.input.request;
         (request.operation, request.ttl_ms) = (PolicyOperation::Acquire, ttl_ms);
-        request.received_ms = grant.granted_at_ms;
+        request.received_ms = date_of(grant.granted_at_ms);
         question.backdated_ms = std::mem::take(&mut question.facts.held_ms);
         question.occasion = Occasion::LongerTtl;
         input::without_itself(&mut question);

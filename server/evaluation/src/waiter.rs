@@ -8,6 +8,7 @@ use super::{Evaluator, Verdict, input, terms, was_new};
 use leasehold_convert::{ApiError, problem};
 use leasehold_core::command::Acquire;
 use leasehold_core::row::Ticket;
+use leasehold_node::date_of;
 use leasehold_node::{Call, Failure, Granted, Wait, WaitEnd, WaitReviewer};
 use leasehold_policy_host::{Chain, Occasion, Terms};
 use leasehold_util::metrics::GaugeGuard;
@@ -52,7 +53,7 @@ impl Evaluator {
         question.occasion = Occasion::Waiting;
         if let Some(ticket) = self.node.ticket_of(acquire) {
             question.facts.waited_ms =
-                question.input.request.received_ms.saturating_sub(ticket.asked_at_ms);
+                question.input.request.received_ms.saturating_sub(date_of(ticket.asked_at_ms));
         }
         input::without_itself(&mut question);
         let waited_ms = question.facts.waited_ms;

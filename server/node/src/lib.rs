@@ -60,6 +60,7 @@ pub use membership::relocation::ConfirmedMove;
 pub use membership::rivals::Surroundings;
 pub use metrics::{EndedWait, Ending, LogStage, Metrics};
 pub use node::Node;
+pub use runtime::dates::{date_of, stamp_of};
 pub use runtime::record_clock::{ClockJump, JumpEffect};
 pub use stale::{LostLease, StaleObserver, StaleUse};
 pub use status::{NetworkStatus, NodeStatus, RaftState};
@@ -85,7 +86,7 @@ pub use verbs::load::Load;
 pub use verbs::oldest::{LongestHeld, OldestGrant};
 pub use verbs::retention::Retention;
 pub use verbs::search::GrantMatches;
-pub use verbs::stats::{Stats, Usage};
+pub use verbs::stats::{ClockSigns, Stats, Usage};
 pub use verbs::watch::{Watch, Watched};
 pub use verbs::why::WhyStatus;
 

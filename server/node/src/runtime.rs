@@ -4,6 +4,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "this is the seam")]
 
+pub(crate) mod dates;
 pub(crate) mod for_raft;
 pub(crate) mod held;
 pub(crate) mod inline;

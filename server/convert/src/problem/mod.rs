@@ -5,11 +5,12 @@ mod overload;
 
 pub use overload::{busy, out_of_time};
 
+use crate::to_wire::date;
 use crate::{ApiError, to_wire};
 use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, CycleStep, Grant, Refusal};
 use leasehold_node::{CATALOG_WAITERS_MAX, Failure, Gone, Holder, OverQuota, WaitTimeout};
-use leasehold_wire::api::{Code, Problem, Time};
+use leasehold_wire::api::{Code, Problem};
 
 /// Retry delay for a short-lived cause.
 pub(crate) const SOON_MS: u64 = 1_000;
@@ -133,7 +134,7 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         Refusal::LeaseEnded { how, ended_at_ms } => {
             let mut problem = Problem::new(410, Code::LeaseEnded, "the lease has ended");
             problem.how = how.map(|how| to_wire::ended_how(how).into());
-            problem.ended_at = ended_at_ms.map(Time);
+            problem.ended_at = ended_at_ms.map(date);
             problem
         }
         Refusal::LeaseUnknown => {
@@ -159,7 +160,7 @@ fn refused(refusal: Refusal) -> Problem<'static> {
                 "the grant or wait that this request refers to has already ended",
             );
             problem.how = Some(to_wire::ended_how(how).into());
-            problem.ended_at = Some(Time(ended_at_ms));
+            problem.ended_at = Some(date(ended_at_ms));
             problem.token = token.map(|token| token.0);
             problem
         }
@@ -357,7 +358,7 @@ fn gone(gone: Gone) -> Problem<'static> {
             let detail = format!("grant {} has ended: {how}", record.grant.token);
             let mut problem = Problem::new(410, Code::GrantEnded, detail);
             problem.how = Some(how.into());
-            problem.ended_at = Some(Time(record.ended_at_ms));
+            problem.ended_at = Some(date(record.ended_at_ms));
             problem.token = Some(record.grant.token.0);
             problem
         }

@@ -1,5 +1,6 @@
 //! Wire shapes of events, grant records and audit records.
 
+use super::date;
 use super::{ended_how, left_how, mode, owned};
 use leasehold_core::command::{self, Action, ClusterChange};
 use leasehold_core::outcome::AuditResult;
@@ -8,7 +9,7 @@ use leasehold_wire::api::{self, EventKind, Time};
 
 /// An event of a watch.
 pub fn event(change: &Change) -> api::Event<'_> {
-    let blank = api::Event::new(change.revision, EventKind::LeaseEnding, Time(change.at_ms));
+    let blank = api::Event::new(change.revision, EventKind::LeaseEnding, date(change.at_ms));
     match &change.kind {
         ChangeKind::LeaseOpened { client, ttl_ms } => api::Event {
             event: EventKind::LeaseOpened,
@@ -49,7 +50,7 @@ pub fn event(change: &Change) -> api::Event<'_> {
         },
         ChangeKind::Ended { grant, granted_at_ms, how } => api::Event {
             event: ended(*how),
-            granted_at: Some(Time(*granted_at_ms)),
+            granted_at: Some(date(*granted_at_ms)),
             ..of_grant(grant, blank)
         },
         ChangeKind::Draining { grant } => {
@@ -118,11 +119,11 @@ pub fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> api::GrantRecord<'_
         grant.owner.client.as_str(),
         grant.owner.principal.as_str(),
         mode(grant.mode),
-        Time(grant.granted_at_ms),
+        date(grant.granted_at_ms),
     );
     shape.state = if how.is_some() { api::GrantState::Ended } else { api::GrantState::Live };
-    shape.asked_at = Time(grant.asked_at_ms);
-    shape.ended_at = ended_at_ms.map(Time);
+    shape.asked_at = date(grant.asked_at_ms);
+    shape.ended_at = ended_at_ms.map(date);
     shape.how = how.map(ended_word);
     shape.expires_in_ms = seen.expires_in_ms;
     shape.valid = at_ms.map(|at_ms| seen.was_valid_at(at_ms));
@@ -170,7 +171,7 @@ pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
     };
     api::AuditRecord {
         revision: entry.revision.to_string().into(),
-        happened_at: Time(entry.at_ms),
+        happened_at: date(entry.at_ms),
         principal: order.by.as_str().into(),
         source: (&*order.source).into(),
         action: action_name(&order.action).into(),

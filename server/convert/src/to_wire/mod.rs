@@ -16,6 +16,12 @@ use leasehold_wire::api::{self, HexId, Time};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+/// The time that the API shows for the stamp of a record.
+#[must_use]
+pub fn date(stamp_ms: u64) -> Time {
+    Time(leasehold_node::date_of(stamp_ms))
+}
+
 /// The answer to an acquire.
 pub fn granted(granted: &Granted) -> api::Grant<'_> {
     let grant = &*granted.grant;
@@ -25,7 +31,7 @@ pub fn granted(granted: &Granted) -> api::Grant<'_> {
         hex(grant.lease),
         grant.owner.client.as_str(),
         mode(grant.mode),
-        Time(grant.granted_at_ms),
+        date(grant.granted_at_ms),
     );
     shape.ttl_ms = granted.ttl_ms;
     shape.expires_in_ms = granted.validity.expires_in_ms;
@@ -86,7 +92,7 @@ pub fn ended_grants(lost: &[LostGrant]) -> Vec<api::EndedGrant<'static>> {
         resource: owned(lost.resource.as_str()),
         token: lost.token.0,
         how: ended_how(lost.how).into(),
-        ended_at: Time(lost.ended_at_ms),
+        ended_at: date(lost.ended_at_ms),
     };
     lost.iter().map(shape).collect()
 }
@@ -125,7 +131,7 @@ fn lock_summary(summary: &LockSummary) -> api::LockSummary<'_> {
     let mut shape = api::LockSummary::new(summary.resource.as_str(), holders);
     shape.holders_total = summary.holders_total;
     shape.queue_length = summary.queue_length;
-    shape.waiting_since = summary.waiting_since_ms.map(Time);
+    shape.waiting_since = summary.waiting_since_ms.map(date);
     shape.holder_principals = holder_principals(&summary.holders);
     shape.semaphore = semaphore(summary.permits, &summary.holders, summary.holders_total);
     shape.election = is_election(&summary.holders);
@@ -189,7 +195,7 @@ fn holder_in_brief(holder: &Holder) -> api::Holder<'static> {
         owned(grant.owner.client.as_str()),
         grant.token.0,
         mode(grant.mode),
-        Time(grant.granted_at_ms),
+        date(grant.granted_at_ms),
     );
     shape.expires_in_ms = holder.expires_in_ms;
     shape.draining = grant.draining;
@@ -214,7 +220,7 @@ pub fn lease(status: &LeaseStatus) -> api::Lease<'_> {
         resource: owned(grant.resource.as_str()),
         token: grant.token.0,
         mode: mode(grant.mode),
-        granted_at: Time(grant.granted_at_ms),
+        granted_at: date(grant.granted_at_ms),
     };
     let waiting_for = status.waiting_for.iter().map(|resource| resource.as_str().into());
     let mut shape = lease_summary(status);
@@ -229,7 +235,7 @@ pub fn lease_summary(status: &LeaseStatus) -> api::Lease<'_> {
         hex(status.id),
         status.client_id.as_str(),
         status.ttl_ms,
-        Time(status.opened_at_ms),
+        date(status.opened_at_ms),
     );
     shape.single = status.single;
     shape.earliest_end_in_ms = status.earliest_end_in_ms;

@@ -20,7 +20,7 @@ impl Command {
     /// in deadlock detection.
     pub const SIXTH: u16 = 6;
     /// Adds no command. A detached ticket keeps later requests out only while the holders would not
-    /// admit it.
+    /// admit it. Stamps go on advancing after the wall clock was set back.
     pub const SEVENTH: u16 = 7;
     /// The highest version that this build applies.
     pub const NEWEST: u16 = Self::SEVENTH;

@@ -8,6 +8,7 @@ use leasehold_access::Caller;
 use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::command::EndedHow;
 use leasehold_core::{ResourceName, Token};
+use leasehold_node::stamp_of;
 use leasehold_node::{GrantSeen, GrantsFilter, NoGrant};
 use leasehold_wire::api::{self, Code, Invalid, Problem, Time};
 
@@ -35,7 +36,10 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
             Invalid::field("to", "must not be before `from`", "a time at or after `from`").into()
         );
     }
-    let (from_ms, to_ms) = (from_ms.or(at_ms), to_ms.or(at_ms));
+    // The history is ordered by stamps.
+    let at_ms = at_ms.map(stamp_of);
+    let from_ms = from_ms.map(stamp_of).or(at_ms);
+    let to_ms = to_ms.map(stamp_of).or(at_ms);
     let resource = query.text("resource").map(from_wire::resource).transpose()?;
     resource.iter().try_for_each(|it| request.caller.may_read(it.as_str()))?;
     if let Some(token) = query.token()? {
@@ -67,7 +71,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let mut warnings = Vec::new();
     // The end of such a list would say that nothing came before.
     if from_ms.is_none() && page.value.next.is_none() && app.node.is_history_short().await? {
-        let since = Time(app.node.grants_complete_since_ms());
+        let since = to_wire::date(app.node.grants_complete_since_ms());
         warnings.push(format!("grants that ended before {since} {}", api::retention::INCOMPLETE));
     }
     answer::with_warnings(Ok(Answer::json(&shape).at(page.revision).no_store()), warnings)
@@ -145,7 +149,7 @@ fn unknown(token: Token, why: NoGrant) -> ApiError {
 
 /// An empty page would wrongly claim that no grant was valid.
 fn before_the_record(since_ms: u64) -> Problem<'static> {
-    let since = Time(since_ms);
+    let since = to_wire::date(since_ms);
     let detail = format!(
         "the grant history no longer covers the requested time: it is complete only since \
          {since}"

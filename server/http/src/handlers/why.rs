@@ -212,7 +212,7 @@ fn describe_holders(status: &WhyStatus) -> String {
         (None, _) => "nobody holds the lock at the moment".to_owned(),
         (Some(grant), 1) => {
             let (client, token) = (&grant.owner.client, grant.token);
-            let since = api::Time(grant.granted_at_ms);
+            let since = to_wire::date(grant.granted_at_ms);
             let of = to_wire::principal(&grant.owner.principal).map(|name| format!(" of {name}"));
             let of = of.unwrap_or_default();
             format!("client {client}{of} holds the lock since {since} under token {token}")

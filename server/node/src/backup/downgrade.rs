@@ -1,6 +1,7 @@
 //! Backups that earlier releases can read.
 //!
-//! Versions 6 and 7 of the commands store nothing, and version 5 nothing until a semaphore is used.
+//! Version 7 of the commands stores the calendar, which a backup needs only while stamps are ahead of
+//! their dates. Version 6 stores nothing, and version 5 nothing until a semaphore is used.
 //! Version 4 stores audit records, which version 3 can hold by their names. So a
 //! backup is of version 3 at most, unless a domain has a share, or a binding an exception or a way
 //! to count. What version 2 stores is only for display, so a backup for release 0.1.0 restores the
@@ -13,13 +14,15 @@ use crate::storage::history::Parcel;
 use leasehold_core::catalog::Catalog;
 use leasehold_core::command::{Action, LeftHow, PolicyVerdict, Stage};
 use leasehold_core::row::Row;
-use leasehold_core::{Command, Frozen};
+use leasehold_core::{Calendar, Command, Frozen};
 use std::sync::Arc;
 
 /// The command version of a backup of `state`, if possible one that the `first_release` can read.
 pub(super) fn command_version(state: &Frozen, first_release: bool) -> u16 {
     let needed = if state.command_version() > Command::SEVENTH {
         state.command_version()
+    } else if state.head().date_ms() < state.head().at_ms {
+        Command::SEVENTH
     } else if state.head().has_used_permits {
         Command::FIFTH
     } else if state.has_shares() || has_new_binding(state.catalog()) {
@@ -57,7 +60,10 @@ pub(super) fn row(mut row: Row, command_version: u16) -> Row {
         _ => {}
     }
     match &mut row {
-        Row::Head(head) => head.command_version = command_version,
+        Row::Head(head) if command_version < Command::SEVENTH => {
+            head.command_version = command_version;
+            head.calendar = Calendar::default();
+        }
         _ if command_version > Command::FIRST => {}
         Row::Lease(lease) => lease.address = None,
         Row::Grant(grant) => Arc::make_mut(grant).address = None,

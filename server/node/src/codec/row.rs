@@ -10,7 +10,10 @@ pub(crate) fn encode_row(row: &Row, out: &mut Vec<u8>) {
     write_bare(row, out);
     match row {
         Row::Domain { settings, .. } => write_tail(&settings.limits.share, out),
-        Row::Head(head) => write_tail(&head.has_used_permits, out),
+        Row::Head(head) => {
+            let calendar = Some(head.calendar).filter(|calendar| !calendar.is_plain());
+            write_tails(&head.has_used_permits, calendar, out);
+        }
         Row::Grant(grant) => write_tails(&grant.address, grant.permit, out),
         Row::Ticket(ticket) => write_tails(&ticket.address, ticket.permits, out),
         _ => write_tail(&row.address(), out),
@@ -22,7 +25,11 @@ pub(crate) fn decode_row(bytes: &[u8]) -> Result<Row, DecodeError> {
     let mut row: Row = reader.read()?;
     match &mut row {
         Row::Domain { settings, .. } => settings.limits.share = reader.tail()?,
-        Row::Head(head) => head.has_used_permits = reader.tail()?,
+        Row::Head(head) => {
+            let (has_used_permits, calendar) = reader.tails()?;
+            head.has_used_permits = has_used_permits;
+            head.calendar = calendar.unwrap_or_default();
+        }
         Row::Lease(lease) => lease.address = reader.tail()?,
         Row::Grant(grant) => {
             let grant = Arc::make_mut(grant);

@@ -17,6 +17,7 @@ use crate::leader::hub::Hub;
 use crate::leader::takeover::{Seed, Takeover};
 use crate::metrics::Metrics;
 use crate::runtime;
+use crate::runtime::dates::stamp_of;
 use crate::storage::history::History;
 use crate::token_floor::TokenFloor;
 use crate::types::CommittedLeader;
@@ -164,7 +165,8 @@ impl Leadership {
     /// any request and any new member.
     async fn begin_history(&self) -> bool {
         let at_ms = self.replica.shared.table.read().at_ms();
-        let (history, now_ms) = (self.history.clone(), runtime::wall_clock_ms().max(at_ms));
+        let now_ms = stamp_of(runtime::wall_clock_ms()).max(at_ms);
+        let history = self.history.clone();
         let begun = runtime::blocking(move || history.begin(now_ms)).await;
         begun.is_some_and(|begun| begun.is_ok())
     }

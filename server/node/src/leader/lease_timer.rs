@@ -45,6 +45,7 @@ impl LeaseTimer {
         let mut woke = runtime::now();
         let mut chores_at = woke;
         let mut trim_at = woke;
+        let mut stamp_at = woke;
         let mut confirmed_at = woke;
         while !self.replica.stopped.is_set() {
             let wake_at = self.next_wake(woke);
@@ -75,6 +76,10 @@ impl LeaseTimer {
                 self.expire(term, now);
             }
             self.due_commands.propose(term, now);
+            if now >= stamp_at {
+                stamp_at = now + CHORES;
+                self.trimmer.stamp_if_needed();
+            }
             if now >= trim_at {
                 trim_at = now + self.trimmer.trim(term).await;
             }

@@ -5,6 +5,7 @@ use crate::leader::batcher::Batcher;
 use crate::leader::hub::Hub;
 use crate::leader::propose::Class;
 use crate::runtime;
+use crate::runtime::dates::stamp_of;
 use crate::storage::history::{Filter, History};
 use leasehold_core::Command;
 use std::sync::Arc;
@@ -29,8 +30,8 @@ impl Trimmer {
             let table = self.replica.shared.table.read();
             (table.limits().clone(), table.oldest_ended_at_ms())
         };
-        let ended_before_ms = runtime::record_clock().cutoff(limits.remember_ms);
-        let history_before_ms = runtime::record_clock().cutoff(limits.history_ms);
+        let ended_before_ms = stamp_before(limits.remember_ms);
+        let history_before_ms = stamp_before(limits.history_ms);
         let requests = oldest.is_some_and(|oldest| oldest < ended_before_ms);
         let records = self.has_records_before(history_before_ms).await;
         if (requests || records) && self.hub.term() == Some(term) {
@@ -41,10 +42,25 @@ impl Trimmer {
         Duration::from_millis(age_ms / 16).clamp(*INTERVAL.start(), *INTERVAL.end())
     }
 
+    /// Writes an entry that trims nothing, if the calendar must learn of the time.
+    pub(super) fn stamp_if_needed(&self) {
+        let now_ms = runtime::wall_clock_ms();
+        if self.replica.shared.table.read().needs_stamp(now_ms) {
+            let nothing = Command::Trim { ended_before_ms: 0, history_before_ms: 0 };
+            self.batcher.propose(Class::Background, nothing);
+        }
+    }
+
     async fn has_records_before(&self, ended_before_ms: u64) -> bool {
         let history = self.history.clone();
         let until = Filter::EndedUntil(ended_before_ms.saturating_sub(1));
         let page = runtime::blocking(move || history.page(&until, None, 1)).await;
         page.and_then(Result::ok).is_some_and(|page| !page.records.is_empty())
     }
+}
+
+/// Records with an earlier stamp are older than this age.
+fn stamp_before(age_ms: u64) -> u64 {
+    let date_ms = runtime::record_clock().cutoff(age_ms);
+    stamp_of(date_ms)
 }

@@ -2,6 +2,7 @@
 
 use super::Node;
 use crate::answer::{Failure, Gone};
+use crate::runtime::dates::date_of;
 use crate::stale::{LostLease, StaleUse};
 use leasehold_core::command::{Caller, EndedHow};
 use leasehold_core::outcome::Refusal;
@@ -47,6 +48,6 @@ impl Node {
 
     /// For display only: an earlier leader's wall clock may have dated the end.
     fn ms_since(&self, ended_at_ms: u64) -> u64 {
-        self.wall_clock_ms().saturating_sub(ended_at_ms)
+        self.wall_clock_ms().saturating_sub(date_of(ended_at_ms))
     }
 }

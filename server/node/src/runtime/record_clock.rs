@@ -1,12 +1,14 @@
 //! The time for stamps and retention: the wall clock without its short-lived jumps.
 //!
-//! The history is ordered by its stamps, so they never fall, and a stamp from the future cannot be
-//! taken back. After a jump this clock therefore runs on the monotonic clock until the new time has
+//! A jump ahead makes every grant and record look old, and what is ended or deleted for that cannot be
+//! brought back. After a jump this clock therefore runs on the monotonic clock until the new time has
 //! lasted. It reads no clock itself. All numbers are milliseconds.
 
 const HOUR: u64 = 3_600_000;
 /// Clocks that differ by no more than this agree.
 const TOLERANCE: u64 = 5_000;
+/// The longest wait after a step back, which is usually a correction, and ends nothing if it is not.
+const BACK_WAIT_MAX: u64 = 30_000;
 
 /// A jump of the wall clock within the last hour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,9 +83,11 @@ impl RecordClock {
             let since = same.map_or(self.uptime, |(_, since)| since);
             // Follow at once a step back that stays after the newest stamp, and a step out of a
             // time long before that stamp.
-            let corrects = target >= self.newest_stamp && (by < 0 || self.stamps_ahead() > HOUR);
+            let corrects =
+                target >= self.newest_stamp && (by < 0 || self.lead_of(self.newest_stamp) > HOUR);
             // The larger the jump, the more harm it does if it is wrong.
-            if !corrects && self.uptime - since < (size / 60).min(HOUR) {
+            let wait = (size / 60).min(if by < 0 { BACK_WAIT_MAX } else { HOUR });
+            if !corrects && self.uptime - since < wait {
                 self.pending = Some((by, since));
                 return;
             }
@@ -119,9 +123,9 @@ impl RecordClock {
         self.now
     }
 
-    /// How far the newest stamp lies in the future; 0 if it does not.
-    pub(crate) fn stamps_ahead(&self) -> u64 {
-        let ahead = self.newest_stamp.saturating_sub(self.now);
+    /// How far a time lies in the future; 0 if it does not.
+    pub(crate) fn lead_of(&self, time: u64) -> u64 {
+        let ahead = time.saturating_sub(self.now);
         if ahead > TOLERANCE { ahead } else { 0 }
     }
 
@@ -199,6 +203,13 @@ mod tests {
             assert_eq!((clock.cutoff(KEPT), clock.cutoff(60_000)), (0, wrong));
             assert_eq!(read(clock, 61_000, TRUE), (TRUE, Some(Followed)));
         }
+    }
+
+    #[test]
+    fn a_clock_that_has_stamped_the_future_is_believed_soon_after_its_correction() {
+        let clock = &mut RecordClock { newest_stamp: AHEAD, ..RecordClock::new(AHEAD) };
+        assert_eq!(read(clock, DAY, TRUE), (AHEAD, Some(Ignored)));
+        assert_eq!(read(clock, DAY + BACK_WAIT_MAX, TRUE), (TRUE, Some(Followed)));
     }
 
     #[test]

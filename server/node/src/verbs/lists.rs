@@ -6,6 +6,7 @@
 use crate::answer::{AtRevision, Failure, Holder, LeaseStatus, Page};
 use crate::node::Node;
 use crate::runtime;
+use crate::runtime::dates::date_of;
 use leasehold_core::list::{ClientView, Counted, LeasesAfter, LockFilter, LocksAfter, Slice};
 use leasehold_core::search::{LockOrder, LockSearch, SortKey};
 use leasehold_core::view::{LeaseView, LockView};
@@ -355,7 +356,9 @@ impl Node {
         let table = self.table();
         let newest = table
             .lease_openings(&view.owner, LEASES_SAMPLED)
-            .max_by_key(|&(id, opened_at_ms)| self.hub().renewed_at_ms(id).unwrap_or(opened_at_ms))
+            .max_by_key(|&(id, opened_at_ms)| {
+                self.hub().renewed_at_ms(id).unwrap_or(date_of(opened_at_ms))
+            })
             .and_then(|(id, _)| table.lease_view(id, 0));
         drop(table);
         ClientStatus { view, lease: newest.map(|lease| self.lease_status(lease)) }

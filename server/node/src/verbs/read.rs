@@ -2,6 +2,7 @@
 
 use crate::answer::{AtRevision, Failure, FenceStatus, LeaseStatus, LockStatus, WaiterStatus};
 use crate::node::Node;
+use crate::runtime::dates::date_of;
 use leasehold_core::ahead::Place;
 use leasehold_core::command::Mode;
 use leasehold_core::outcome::Refusal;
@@ -99,7 +100,7 @@ pub(crate) fn waiter(position: usize, ticket: &Arc<Ticket>, now_ms: u64) -> Wait
         mode: ticket.mode,
         permits: ticket.permits,
         priority: ticket.priority,
-        waiting_ms: now_ms.saturating_sub(ticket.asked_at_ms),
+        waiting_ms: now_ms.saturating_sub(date_of(ticket.asked_at_ms)),
         attached: ticket.attached,
         address: ticket.address,
         metadata: ticket.metadata.clone(),

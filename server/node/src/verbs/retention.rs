@@ -4,6 +4,7 @@ use crate::answer::{AtRevision, Call, Failure};
 use crate::leader::propose::Class;
 use crate::node::Node;
 use crate::runtime;
+use crate::runtime::dates::date_of;
 use crate::verbs::administer::Operator;
 use leasehold_core::command::Action;
 use leasehold_core::{Command, Limits};
@@ -36,7 +37,7 @@ impl Node {
             history_max,
             history_ms,
             max_bytes: history.max_bytes(),
-            complete_since_ms: Some(history.complete_since_ms()).filter(|ms| *ms > 0),
+            complete_since_ms: Some(date_of(history.complete_since_ms())).filter(|ms| *ms > 0),
             dropped_early_ago: history.dropped_early_at().map(runtime::since),
         }
     }

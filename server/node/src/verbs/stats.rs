@@ -4,9 +4,10 @@ use crate::answer::Failure;
 use crate::node::Node;
 use crate::runtime::{self, record_clock::ClockJump};
 use crate::storage::history::History;
+use crate::token_jump::TokenJump;
 use leasehold_core::row::Ticket;
 use leasehold_core::view::Counts;
-use leasehold_core::{Limits, Token};
+use leasehold_core::{Limits, LockTable, Token};
 use std::sync::Arc;
 
 /// The node in numbers.
@@ -32,10 +33,8 @@ pub struct Stats {
     pub reserve_incomplete: bool,
     /// For how long a grant pause refuses all grants, in milliseconds.
     pub pause_ms: u64,
-    /// A jump of this node's wall clock within the last hour.
-    pub clock_jump: Option<ClockJump>,
-    /// How far the newest time stamp lies in the future, in milliseconds; 0 if it does not.
-    pub stamps_ahead_ms: u64,
+    /// The signs of a wall clock that is or was wrong.
+    pub clock: ClockSigns,
     /// Other voters that answer and could not help to form a quorum, and why.
     pub unhealthy: Vec<(u64, &'static str)>,
     /// A member as which a second process has called lately, and the address of that process.
@@ -46,6 +45,38 @@ pub struct Stats {
     pub oldest_waiter_ms: u64,
     /// That ticket.
     pub oldest_waiter: Option<Arc<Ticket>>,
+}
+
+/// The signs of a wall clock that is or was wrong.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct ClockSigns {
+    /// A jump of this node's wall clock within the last hour.
+    pub jump: Option<ClockJump>,
+    /// How far the date of the newest record lies in the future, in milliseconds; 0 if it does not.
+    pub records_ahead_ms: u64,
+    /// By how many milliseconds the cluster's clock was set back, if that was within the last day.
+    pub set_back_ms: Option<u64>,
+    /// The token floor that earlier backups need, if a token jump may have passed their automatic one.
+    pub floor_for_backups: Option<u64>,
+}
+
+impl ClockSigns {
+    fn of(table: &LockTable) -> Self {
+        /// Long enough for a set-back at night to be seen in the morning.
+        const SET_BACK_SHOWN_MS: u64 = 24 * 3_600_000;
+
+        let calendar = table.calendar();
+        let clock = runtime::record_clock();
+        let shown_since_ms = clock.now().saturating_sub(SET_BACK_SHOWN_MS);
+        let jumps = TokenJump::of(table) == TokenJump::On;
+        Self {
+            jump: clock.jump(),
+            records_ahead_ms: clock.lead_of(calendar.date_of(table.at_ms())),
+            set_back_ms: calendar.set_back_since(table.at_ms(), shown_since_ms),
+            floor_for_backups: table.floor_for_outrun_backups(clock.now()).filter(|_| jumps),
+        }
+    }
 }
 
 /// A bound and how far it is used up.
@@ -80,11 +111,7 @@ impl Node {
         let (counts, limits) = (table.counts(), table.limits().clone());
         let (revision, last_token) = (table.revision(), table.last_token());
         let (clients, pause_ms) = (table.clients_total(), table.pause_ms());
-        let (clock_jump, stamps_ahead_ms) = {
-            let mut clock = runtime::record_clock();
-            clock.set_newest_stamp(table.at_ms());
-            (clock.jump(), clock.stamps_ahead())
-        };
+        let clock = ClockSigns::of(&table);
         drop(table);
         let mut usage = usage(&counts, &limits, last_token);
         usage.push(Usage { name: "history_max", used: records, max: limits.history_max });
@@ -102,8 +129,7 @@ impl Node {
             storage_full,
             reserve_incomplete: self.inner.leader.reserve.is_incomplete(),
             pause_ms: self.hub().pause_left_ms().unwrap_or(pause_ms).min(pause_ms),
-            clock_jump,
-            stamps_ahead_ms,
+            clock,
             unhealthy: self.inner.cluster.survey.unhealthy(),
             twin: self.inner.replica.identity.twin(),
             oldest_waiter,

@@ -1,6 +1,6 @@
 //! Derives what needs an operator's attention. Pure functions.
 
-use leasehold_node::{ClockJump, JumpEffect, Retention, Surroundings, Usage};
+use leasehold_node::{Retention, Surroundings, Usage};
 use leasehold_wire::api::{About, Concern, Severity, Time};
 use std::time::Duration;
 
@@ -22,8 +22,6 @@ pub(crate) struct Seen<'a> {
     /// A member under whose identity a second process called, and where that one is.
     pub(crate) twin: Option<&'a (u64, String)>,
     pub(crate) panics: u64,
-    pub(crate) clock_jump: Option<ClockJump>,
-    pub(crate) stamps_ahead_ms: u64,
     pub(crate) oldest_waiter_ms: u64,
     /// Its resource and its client.
     pub(crate) oldest_waiter: (&'a str, &'a str),
@@ -57,7 +55,7 @@ const STATUS: &str = "leasehold cluster status";
 
 /// Whether every node that has this concern means the same by it.
 pub(crate) fn is_of_cluster(code: &str) -> bool {
-    OF_TRAFFIC.contains(&code) || matches!(code, "on_hold" | "shedding")
+    OF_TRAFFIC.contains(&code) || matches!(code, "on_hold" | "shedding" | "backups_outrun")
 }
 
 /// Adds to `concerns` and sorts them, worst first.
@@ -74,8 +72,6 @@ pub(crate) fn concerns(
         unhealthy(seen),
         seen.twin.map(duplicate_node),
         panicked(seen),
-        seen.clock_jump.map(clock_jumped),
-        stamps_ahead(seen),
         old_waiter(seen),
     ];
     concerns.extend(one_each.into_iter().flatten().chain(seen.usage.iter().filter_map(near)));
@@ -254,42 +250,6 @@ fn panicked(seen: &Seen<'_>) -> Option<Concern<'static>> {
     })
 }
 
-fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
-    let value = by_ms.unsigned_abs();
-    let off = format!("{} {}", roughly(value), if by_ms < 0 { "behind" } else { "ahead" });
-    let message = match effect {
-        JumpEffect::Ignored => format!(
-            "This node's wall clock is {off}, compared with its monotonic clock or its peers. \
-             Time stamps ignore the jump for now, and follow the wall clock within an hour unless \
-             the other members disagree. Set the clock if it is wrong."
-        ),
-        JumpEffect::Reverted => format!(
-            "This node's wall clock was {off} and came back. Time stamps ignored the jump, and no \
-             history was deleted because of it."
-        ),
-        JumpEffect::Followed => format!(
-            "This node's wall clock jumped ({off}), and time stamps follow it: durations across \
-             the jump are off by that much. The deletion of old history pauses for the length of \
-             the jump, a day at most. Set the clock if it is wrong."
-        ),
-    };
-    Concern::new(Severity::Warning, "clock_jumped", message, value, 0)
-}
-
-fn stamps_ahead(seen: &Seen<'_>) -> Option<Concern<'static>> {
-    (seen.stamps_ahead_ms > 0).then(|| {
-        let message = format!(
-            "The newest time stamp in the cluster's records is {} ahead of this node's clock: \
-             this clock is behind, or a leader's was ahead. Time stamps never go back, so new \
-             records carry that time until the leader's clock reaches it, and `grants --at` \
-             misses them. Locks are not affected, but until then tokens do not jump after a cold \
-             start.",
-            roughly(seen.stamps_ahead_ms)
-        );
-        Concern::new(Severity::Warning, "stamps_ahead", message, seen.stamps_ahead_ms, 0)
-    })
-}
-
 fn old_waiter(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.oldest_waiter_ms > OLD_WAITER_MS).then(|| {
         let (resource, client) = seen.oldest_waiter;
@@ -309,7 +269,7 @@ fn old_waiter(seen: &Seen<'_>) -> Option<Concern<'static>> {
     })
 }
 
-fn roughly(ms: u64) -> String {
+pub(super) fn roughly(ms: u64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
     let unit = units.into_iter().find(|(unit, _)| ms >= 2 * unit);
     let (unit, name) = unit.unwrap_or((1_000, "seconds"));
@@ -354,8 +314,6 @@ mod tests {
         unhealthy: &[],
         twin: None,
         panics: 0,
-        clock_jump: None,
-        stamps_ahead_ms: 0,
         oldest_waiter_ms: 900_000,
         oldest_waiter: ("r", "c"),
         usage: &[],
@@ -377,8 +335,6 @@ mod tests {
                 unhealthy: &[(2, "its disk is full")],
                 twin: Some(&(3, "b:7171".to_owned())),
                 panics: 2,
-                clock_jump: None,
-                stamps_ahead_ms: 0,
                 oldest_waiter_ms: 900_001,
                 oldest_waiter: ("r", "c"),
                 usage: &[],

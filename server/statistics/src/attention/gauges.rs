@@ -31,6 +31,7 @@ const WARNING: &[&str] = &[
     "tokens_behind",
     "clock_jumped",
     "stamps_ahead",
+    "backups_outrun",
     "handler_panicked",
     "connections_refused",
     "answers_refused",

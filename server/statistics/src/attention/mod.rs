@@ -1,5 +1,6 @@
 //! What needs an operator: the concerns of this node, and those of the whole cluster.
 
+mod clock;
 mod concerns;
 mod gauges;
 
@@ -112,8 +113,6 @@ impl Statistics {
             unhealthy: &stats.unhealthy,
             twin: stats.twin.as_ref(),
             panics: server.panics,
-            clock_jump: stats.clock_jump,
-            stamps_ahead_ms: stats.stamps_ahead_ms,
             oldest_waiter_ms: stats.oldest_waiter_ms,
             oldest_waiter: stats
                 .oldest_waiter
@@ -126,6 +125,7 @@ impl Statistics {
         others.extend(node.waiting_learners().as_deref().map(concerns::learners_waiting));
         others.extend(concerns::surroundings(&node.surroundings()));
         others.extend(to_wire::network::concerns(&node.network()));
+        others.extend(clock::concerns(stats.clock));
         others.extend(recorder.concerns());
         others.extend(self.journal.concern());
         others.extend(recorder.health.concerns(node, scope));

@@ -153,11 +153,13 @@ impl Coverage {
         gaps
     }
 
-    /// The nodes that have started again without a stop, each with the time in which it ended.
-    pub(crate) fn crashes(&self) -> Vec<(u64, Range<u64>)> {
+    /// The nodes that have started again without a stop, each with the time in which it ended. A
+    /// `live` run has not, even if an earlier run had its clock ahead and so seems to follow it.
+    pub(crate) fn crashes(&self, live: &[Run]) -> Vec<(u64, Range<u64>)> {
         let pairs = self.spans.iter().zip(self.spans.iter().skip(1));
         let is_crash = |(last, next): &(&Span, &Span)| {
-            last.run.node == next.run.node && last.run != next.run && last.end.is_none()
+            let is_followed = last.run.node == next.run.node && last.run != next.run;
+            is_followed && last.end.is_none() && !live.contains(&last.run)
         };
         let crash = |(last, _): (&Span, &Span)| {
             (last.run.node, last.to_ms..self.latest_end(last).max(last.to_ms))
@@ -304,7 +306,7 @@ mod tests {
         let behind = Span { end: Some(End::ClockSet), ..span(1, 0, 0, 2, Role::Leaderless) };
         let right = span(1, 600, 600, 900, Role::Leader);
         assert_eq!(gaps(&[behind, right]), [(2, 600, None, true)]);
-        assert_eq!(of(&[behind, right]).crashes(), []);
+        assert_eq!(of(&[behind, right]).crashes(&[]), []);
     }
 
     #[test]
@@ -321,11 +323,11 @@ mod tests {
         let first = span(1, 0, 0, 120, Role::Leader);
         let second = span(1, 600, 600, 900, Role::Leader);
         assert_eq!(gaps(&[first, second]), [(120, 180, Some(1), true), (180, 600, None, true)]);
-        assert_eq!(of(&[first, second]).crashes(), [(1, 120_000..180_000)]);
+        assert_eq!(of(&[first, second]).crashes(&[]), [(1, 120_000..180_000)]);
 
         let stopped = [Span { end: Some(End::Shutdown), ..first }, second];
         assert_eq!(gaps(&stopped), []);
-        assert_eq!(of(&stopped).crashes(), []);
+        assert_eq!(of(&stopped).crashes(&[]), []);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::coverage::{Coverage, outside_of};
 use super::entry::{Entry, Kind, NO_LEADER};
 use super::filter::{Filter, Found};
 use super::fold::{Room, SAME_SPELL_MS, fold};
-use super::period::Grid;
+use super::period::{Grid, Round};
 use super::row::{Change, Changed};
 use super::store::View;
 use leasehold_node::JournalFault;
@@ -22,6 +22,7 @@ const EXAMPLES_PER_JOB: usize = 5;
 pub(crate) fn events(
     view: &View<'_>,
     grid: &Grid,
+    round: &Round,
     filter: &Filter,
     kinds: &[JournalKind],
 ) -> Result<(Journal, Vec<Change>), JournalFault> {
@@ -51,7 +52,7 @@ pub(crate) fn events(
         journal.entries.extend(lasting(JournalKind::Outage, outages, filter.limit));
     }
     if is_wanted(JournalKind::Crash) && filter.is_of_cluster() {
-        let crashes = view.contents.coverage.crashes().into_iter();
+        let crashes = view.contents.coverage.crashes(&round.live_runs()).into_iter();
         let crashes =
             crashes.filter(|(_, time)| time.start < grid.to_ms && grid.from_ms < time.end);
         let crashes = crashes.map(|(node, time)| (Some(node), time)).collect();

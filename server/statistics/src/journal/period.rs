@@ -1,5 +1,6 @@
 //! Turns the period that a reader asks for into steps that the journal has.
 
+use super::coverage::Run;
 use super::row::Segment;
 use super::store::View;
 use super::tier::Tier;
@@ -37,6 +38,13 @@ pub(crate) struct Round {
     pub(crate) silent_leader: Option<u64>,
     /// The order that saves the new segments, if there were any.
     pub(crate) saving: Option<u64>,
+}
+
+impl Round {
+    /// The runs that have answered.
+    pub(crate) fn live_runs(&self) -> Vec<Run> {
+        self.drafts.iter().map(|draft| draft.span.run).collect()
+    }
 }
 
 /// Whole steps that cover a period.
@@ -167,8 +175,7 @@ fn steps_in(times_ms: &Range<u64>, step_ms: u64) -> u64 {
 /// A leader that does not answer may go on serving, so its gap lasts until now.
 fn gaps(view: &View<'_>, round: &Round, kept_since_ms: u64, now_ms: u64) -> Vec<JournalGap> {
     let coverage = &view.contents.coverage;
-    let live: Vec<_> = round.drafts.iter().map(|draft| draft.span.run).collect();
-    let mut gaps = coverage.gaps(&live, now_ms);
+    let mut gaps = coverage.gaps(&round.live_runs(), now_ms);
     if let Some(leader) = round.silent_leader {
         let own = coverage.spans().iter().filter(|span| span.run.node == leader);
         let from = Time(own.map(|span| span.to_ms).max().unwrap_or(kept_since_ms));

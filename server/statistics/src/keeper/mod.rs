@@ -136,7 +136,7 @@ impl Keeper {
         let asked = Arc::new((filter, kinds));
         let shared = Arc::clone(&asked);
         let read = self.read(period, move |view, grid, round| {
-            let (mut journal, changes) = list::events(view, &grid, &shared.0, &shared.1)?;
+            let (mut journal, changes) = list::events(view, &grid, round, &shared.0, &shared.1)?;
             journal.missing_nodes.clone_from(&round.missing_nodes);
             Ok((journal, changes, grid.row_times_ms()))
         });

@@ -6,6 +6,7 @@ use crate::recorder::Recorder;
 use leasehold_convert::to_wire;
 use leasehold_core::LeaseId;
 use leasehold_core::outcome::GrantRecord;
+use leasehold_node::date_of;
 use leasehold_node::{LostLease, StaleObserver, StaleUse};
 use leasehold_util::metrics::Maker;
 use parking_lot::Mutex;
@@ -55,7 +56,7 @@ impl Notes {
         self.recorder.note(Entry {
             code: to_wire::ended_how(record.how).into(),
             token: Some(grant.token.0),
-            ended_at_ms: Some(record.ended_at_ms),
+            ended_at_ms: Some(date_of(record.ended_at_ms)),
             ..self.entry(Names::of(&grant.resource, &grant.owner.client), uses)
         });
     }

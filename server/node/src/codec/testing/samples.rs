@@ -261,6 +261,7 @@ pub(crate) fn rows() -> Vec<Row> {
     vec![
         Row::Head(Head {
             has_used_permits: false,
+            calendar: Default::default(),
             cluster: Some(ClusterId(0x0123_4567_89ab_cdef_0011_2233_4455_6677)),
             revision: 900,
             last_token: 41,

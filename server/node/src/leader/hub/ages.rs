@@ -3,6 +3,7 @@
 
 use crate::metrics::{EndedWait, Ending, LockEvents};
 use crate::runtime;
+use crate::runtime::dates::date_of;
 use leasehold_core::ahead::Ahead;
 use leasehold_core::command::EndedHow;
 use leasehold_core::outcome::{Event, EventKind, Grant};
@@ -37,7 +38,7 @@ struct Takeover {
 
 impl Takeover {
     fn instant_of(self, stamp_ms: u64) -> Instant {
-        let earlier = Duration::from_millis(self.at_ms.saturating_sub(stamp_ms));
+        let earlier = Duration::from_millis(self.at_ms.saturating_sub(date_of(stamp_ms)));
         self.at.checked_sub(earlier).unwrap_or(self.at)
     }
 }

@@ -102,7 +102,7 @@ impl StateMachine {
         }
         // Before the sink: a request that it wakes may look up the ended grant or the catalog at once.
         self.history.record(&applied.events, id.index);
-        self.shared.publish_catalog(table);
+        self.shared.publish(table);
         self.shared.stamped_term.store(term, Ordering::Relaxed);
         self.sink.applied(id.index, term, batch, applied, table, began);
     }
@@ -154,7 +154,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             installing.await.ok_or_else(crate::runtime::lost)?.map_err(|fault| fault.to_io())?;
         let mut current = self.shared.table.write();
         *current = table;
-        self.shared.publish_catalog(&current);
+        self.shared.publish(&current);
         *self.shared.position.lock() =
             Position { last: meta.last_log_id, membership: meta.last_membership.clone() };
         let newest = current.revision();

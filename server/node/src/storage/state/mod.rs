@@ -28,6 +28,7 @@ pub(crate) use data::{SnapshotData, SnapshotError, Totals};
 pub(crate) use incoming::Incoming;
 pub(crate) use machine::StateMachine;
 
+use crate::runtime::dates;
 use crate::runtime::held;
 use crate::types::{Batch, LogId, StoredMembership};
 use digests::Digests;
@@ -79,6 +80,7 @@ pub(crate) struct Position {
 
 impl Shared {
     pub(crate) fn new(table: LockTable, position: Position) -> Self {
+        dates::publish(&table);
         let digests = Arc::default();
         let catalog = watch::Sender::new(table.catalog().clone());
         Self {
@@ -90,7 +92,9 @@ impl Shared {
         }
     }
 
-    fn publish_catalog(&self, table: &LockTable) {
+    /// Passes on what readers need without the lock of `table`.
+    fn publish(&self, table: &LockTable) {
+        dates::publish(table);
         let published = self.catalog.borrow().version();
         if published != table.catalog().version() {
             self.catalog.send_replace(table.catalog().clone());

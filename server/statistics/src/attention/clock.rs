@@ -1,0 +1,67 @@
+//! The concerns about a wall clock that is or was wrong.
+
+use super::concerns::roughly;
+use leasehold_node::{ClockJump, ClockSigns, JumpEffect};
+use leasehold_wire::api::{Concern, Severity};
+
+pub(super) fn concerns(signs: ClockSigns) -> impl Iterator<Item = Concern<'static>> {
+    let stamps = match signs.records_ahead_ms {
+        0 => signs.set_back_ms.map(was_set_back),
+        ahead_ms => Some(records_ahead(ahead_ms)),
+    };
+    [signs.jump.map(clock_jumped), stamps, signs.floor_for_backups.map(backups_outrun)]
+        .into_iter()
+        .flatten()
+}
+
+fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
+    let value = by_ms.unsigned_abs();
+    let off = format!("{} {}", roughly(value), if by_ms < 0 { "behind" } else { "ahead" });
+    let message = match effect {
+        JumpEffect::Ignored => format!(
+            "This node's wall clock is {off}, compared with its monotonic clock or its peers. \
+             Time stamps ignore the jump for now, and follow the wall clock within an hour unless \
+             the other members disagree. Set the clock if it is wrong."
+        ),
+        JumpEffect::Reverted => format!(
+            "This node's wall clock was {off} and came back. Time stamps ignored the jump, and no \
+             history was deleted because of it."
+        ),
+        JumpEffect::Followed => format!(
+            "This node's wall clock jumped ({off}), and time stamps follow it: durations across \
+             the jump are off by that much. The deletion of old history pauses for the length of \
+             the jump, a day at most. Set the clock if it is wrong."
+        ),
+    };
+    Concern::new(Severity::Warning, "clock_jumped", message, value, 0)
+}
+
+fn records_ahead(ahead_ms: u64) -> Concern<'static> {
+    let message = format!(
+        "The cluster's newest record is dated {} ahead of this node's clock: this clock is behind, \
+         or a leader's is or was ahead. While that holds for the leader's clock too, time stands \
+         still for hold limits, `previous`, the history and the token jump. Set the clocks, and \
+         finish any upgrade.",
+        roughly(ahead_ms)
+    );
+    Concern::new(Severity::Warning, "stamps_ahead", message, ahead_ms, 0)
+}
+
+fn was_set_back(by_ms: u64) -> Concern<'static> {
+    let message = format!(
+        "The cluster's clock was set back by {}: the leader's clock was ahead before, or is \
+         behind now. Set it if it is wrong. Records with a later date now have the date of that \
+         step, and their ages count from it.",
+        roughly(by_ms)
+    );
+    Concern::new(Severity::Warning, "stamps_ahead", message, by_ms, 0)
+}
+
+fn backups_outrun(floor: u64) -> Concern<'static> {
+    let message = format!(
+        "If a leader started with its clock ahead, tokens have jumped further than `--token-floor \
+         auto` would take a backup from before. Take a new backup. Restore an earlier one only with \
+         `--token-floor {floor}` or `--fence-url URL`, and keep that number with those backups."
+    );
+    Concern::new(Severity::Warning, "backups_outrun", message, floor, 0)
+}
