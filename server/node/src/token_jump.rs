@@ -1,14 +1,10 @@
 //! Whether tokens jump after a cold start. `leader::debts` makes the jump.
 
-use crate::runtime;
+use crate::cluster_id::{Lineage, has_jump_mark, with_jump_mark};
 use leasehold_core::{ClusterId, LockTable};
 
 /// The key of the catalog under which an operator's choice is stored.
 pub(crate) const KEY: &str = "tokens/jump";
-
-/// A cluster that begins with the jump on has an id that ends in these bits, as a UUID holds its
-/// version. The catalog could not say it: a cluster may grant before it can write to that.
-const ID_MARK: u32 = 0x0000_0005;
 
 /// Whether the first leader after a cold start raises the tokens by the age of the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,18 +20,16 @@ impl TokenJump {
     pub(crate) fn of(table: &LockTable) -> Self {
         let is_on = match table.catalog().get(KEY) {
             Some(chosen) => **chosen == *Self::On.as_str().as_bytes(),
-            None => table.cluster().is_some_and(|id| id.0 as u32 == ID_MARK),
+            None => table.cluster().is_some_and(has_jump_mark),
         };
         if is_on { Self::On } else { Self::Off }
     }
 
     /// The id of a new cluster that begins with this setting.
-    pub(crate) fn new_cluster_id(self) -> ClusterId {
-        let random = runtime::random();
+    pub(crate) fn new_cluster_id(self, lineage: Lineage) -> ClusterId {
         match self {
-            Self::On => ClusterId(random << u32::BITS | u128::from(ID_MARK)),
-            Self::Off if random as u32 == ID_MARK => ClusterId(!random),
-            Self::Off => ClusterId(random),
+            Self::On => with_jump_mark(lineage.draw_id()),
+            Self::Off => lineage.draw_id(),
         }
     }
 

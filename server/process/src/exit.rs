@@ -22,7 +22,7 @@ pub const REMOVED: u8 = 77;
 pub const OUTDATED: u8 = 78;
 /// `fence-proxy`: the drain time ended with writes in flight.
 pub const UNCLEAN: u8 = 79;
-/// `serve`: this node's state differs from the majority's.
+/// `serve`: this node's state differs from the majority's, or its data directory is barred.
 pub const DIVERGED: u8 = 80;
 /// `exec`: the command was found and cannot be run.
 pub const COMMAND_NOT_EXECUTABLE: u8 = 126;

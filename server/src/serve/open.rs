@@ -24,6 +24,10 @@ pub(super) async fn open(settings: &mut Settings, metrics: Metrics) -> Result<Op
             complain(&error_chain(&error));
             Err(ExitCode::from(exit::OUTDATED))
         }
+        Err(error @ StartError::Open(OpenError::Barred { .. })) => {
+            complain(&error_chain(&error));
+            Err(ExitCode::from(exit::DIVERGED))
+        }
         Err(error) => Err(failed(&error)),
     }
 }

@@ -43,7 +43,8 @@ pub(super) async fn check(flags: &ArgMatches, service: &Service) -> Result<(), F
         if have_one_id { " The id is the same, so one is a copy of the other." } else { "" };
     Err(Failure::DifferentClusters(format!(
         "these servers belong to different clusters, which grant the same locks to different \
-         clients: {}.{cause} Give clients the servers of one cluster only. A backup is restored on one \
+         clients: {}.{cause} Give clients the servers of one cluster only: that whose `leasehold \
+         grants` shows their latest grants. A backup is restored on one \
          node, and the others join it with empty data directories",
         each.join(", ")
     )))

@@ -5,6 +5,7 @@
 
 use super::floor_note;
 use super::read::BackupError;
+use crate::cluster_id::Lineage;
 use crate::runtime;
 use crate::storage::fatal::StorageFault;
 use crate::storage::history::{self, Effects, History, HistorySetup};
@@ -176,7 +177,10 @@ impl FloorChoice {
                 (table.auto_token_floor(now_ms)?.saturating_add(unrecorded).max(above_used), used)
             }
         };
-        let cluster = TokenJump::of(table).new_cluster_id();
+        // Data that has lost its id has lost that setting too, and gets the default.
+        let token_jump =
+            if table.cluster().is_some() { TokenJump::of(table) } else { TokenJump::On };
+        let cluster = token_jump.new_cluster_id(Lineage::child_of(table.cluster()));
         let restore = Restore { cluster, token_floor, now_ms, pause_ms };
         table.clone().restore(&restore)?;
 

@@ -19,6 +19,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+const JUMP_UNKNOWN: &str = "the data does not say whether the token jump was on, so it is on \
+    now: if it was off, run `leasehold cluster token-jump off` after the start";
+
 /// The arguments of [`recover`].
 #[derive(Debug, Clone)]
 pub struct RecoverSettings {
@@ -110,6 +113,14 @@ fn make(
         table.apply(Header { term, at_ms: 0 }, &[Command::RaiseTokenFloor { floor: marks.token }]);
         let longest_ms = table.longest_ttl_ms().max(table.pause_ms()).max(marks.recent_ttl_ms());
         pause_ms = pause_ms.or(Some(longest_ms).filter(|ms| *ms > 0));
+    }
+    match (table.cluster(), marks.cluster) {
+        (Some(_), _) => {}
+        (None, Some(cluster)) => {
+            let bootstrap = Command::Bootstrap { cluster, limits: Box::default() };
+            table.apply(Header { term, at_ms: 0 }, &[bootstrap]);
+        }
+        (None, None) => losses.push(JUMP_UNKNOWN.to_owned()),
     }
     let note = floor_note::inside(dir);
     let (restore, warnings) = settings.floor.plan(&table, pause_ms, Some(note.as_path()))?;

@@ -30,7 +30,7 @@ impl fmt::Display for Removed {
         if let Some(by) = self.by {
             write!(f, ", as node {by} reports")?;
         }
-        f.write_str("; to add it again, empty its data directory and join under a new id")
+        f.write_str(", which keeps the data; to add it again, empty its data directory and join under a new id")
     }
 }
 

@@ -4,6 +4,11 @@ use crate::config::NodeConfig;
 use crate::storage::fatal::AnyError;
 use crate::storage::open::OpenError;
 
+/// How an operator tells two clusters apart. Each message that leaves that choice includes it.
+pub const WHICH_IS_REAL: &str = "Before you empty a directory, run `leasehold grants` against \
+    each cluster, if need be while the other is stopped: the real data has your clients' latest \
+    grants. That a node serves, or has higher tokens, proves nothing";
+
 /// What helps when a node's own data cannot be used.
 fn way_out(config: &NodeConfig) -> String {
     let replace = match config.id {
@@ -71,7 +76,8 @@ pub enum StartError {
         "the node at {address} belongs to cluster {cluster} already, and this node is empty and \
          not a member: it will not bootstrap a second cluster. To join that cluster, replace \
          `--peers` with `--join` and `--peer-listen`, then run `leasehold cluster promote` with \
-         this node's id. Empty that cluster's nodes only if you want to discard its data for good"
+         this node's id. That cluster has data, which `leasehold grants` there shows, and \
+         this node has none: empty its nodes only to discard that data for good"
     )]
     OtherCluster {
         /// Where that peer is.
@@ -82,10 +88,9 @@ pub enum StartError {
     /// `--peers` or `--join` leads to another cluster.
     #[error(
         "the node at {address}, which `--peers` or `--join` names, belongs to another cluster than \
-         this node. Both clusters would grant the same locks. `leasehold cluster status` at that \
-         node shows whether it serves. If it does, let this node join it with an empty data \
-         directory; if it is left over from a lost cluster, empty that one instead. A backup is \
-         restored on one node only. If that cluster is unrelated, remove its address"
+         this node. Both clusters would grant the same locks. If that cluster is unrelated, or \
+         a drill, stop it or remove its address. {WHICH_IS_REAL}. The nodes of the other side can then \
+         join with empty data directories. A backup is restored on one node only"
     )]
     Rival {
         /// Where that node is.

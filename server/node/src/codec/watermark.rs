@@ -4,6 +4,7 @@ use super::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_
 use super::{DecodeError, Format, Reader, write_bare};
 use crate::log_end::{GrantPause, LogEnd, PossibleLoss};
 use crate::types::Vote;
+use leasehold_core::ClusterId;
 use serde::{Deserialize, Serialize};
 
 const MARKS: Format = Format { what: "watermark", version: 1 };
@@ -30,6 +31,10 @@ pub(crate) struct Marks {
     pub(crate) vote: Option<Vote>,
     #[serde(skip)]
     pub(crate) end: LogEnd,
+    /// The id that the log has bootstrapped, which no other file has before the first snapshot. Earlier
+    /// releases ignore it, and their padding reads as `None`.
+    #[serde(skip)]
+    pub(crate) cluster: Option<ClusterId>,
 }
 
 pub(super) type StoredLogEnd =
@@ -55,6 +60,7 @@ pub(crate) fn encode_marks(marks: &Marks) -> Vec<u8> {
     let mut out = Vec::with_capacity(MARKS_BYTES);
     out.extend_from_slice(&[MARKS.version, 0, 0, 0, 0]);
     write_bare(&(marks, marks.vote.as_ref().map(vote_out), log_end_out(marks.end)), &mut out);
+    write_bare(&marks.cluster, &mut out);
     out.resize(MARKS_BYTES, 0);
     let crc = crc32fast::hash(&out[5..]);
     out[1..5].copy_from_slice(&crc.to_le_bytes());
@@ -62,7 +68,7 @@ pub(crate) fn encode_marks(marks: &Marks) -> Vec<u8> {
 }
 
 pub(crate) fn decode_marks(bytes: &[u8]) -> Result<Marks, DecodeError> {
-    let (marks, vote, end): (Marks, Option<StoredVote>, _) =
+    let (marks, vote, end, cluster): (Marks, Option<StoredVote>, _, _) =
         Reader::checksummed(MARKS, bytes)?.read()?;
-    Ok(Marks { vote: vote.map(vote_in), end: log_end_in(end), ..marks })
+    Ok(Marks { vote: vote.map(vote_in), end: log_end_in(end), cluster, ..marks })
 }

@@ -1,6 +1,7 @@
 //! The commands that a new leader proposes by itself.
 
 use crate::cluster::replica::Replica;
+use crate::cluster_id::Lineage;
 use crate::leader::batcher::Batcher;
 use crate::leader::command_version::Raising;
 use crate::leader::propose::Class;
@@ -51,7 +52,7 @@ impl Takeover {
         if is_new {
             self.raise_token_floor().await;
             let bootstrap = Command::Bootstrap {
-                cluster: self.seed.token_jump.new_cluster_id(),
+                cluster: self.seed.token_jump.new_cluster_id(Lineage::new()),
                 limits: Box::new(self.seed.limits.clone()),
             };
             self.offer_while(|table| table.cluster().is_none().then(|| bootstrap.clone())).await;

@@ -1,5 +1,6 @@
 //! Errors of membership changes, worded for operators.
 
+use crate::cluster::start_error::WHICH_IS_REAL;
 use crate::types::TypeConfig;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 
@@ -70,8 +71,8 @@ pub enum MembershipError {
     /// The node has data, which could contradict the cluster's log.
     #[error(
         "node {id} at {address} is not empty, and not a member: it has the data of another \
-         cluster, or was removed from this one. Empty its data directory, and give it an id that \
-         was never used"
+         cluster, or was removed from this one. To add it, empty its data directory, and give it \
+         an id that was never used. {WHICH_IS_REAL}"
     )]
     NotEmpty {
         /// Its address.

@@ -10,7 +10,7 @@
 //!
 //! While one member stays where it was, none of this is needed: the others meet through that one.
 
-use crate::cluster::peers::{Occupant, PeerClient, PeerError};
+use crate::cluster::peers::{Introduction, Occupant, PeerClient, PeerError};
 use crate::cluster::replica::Replica;
 use crate::codec::{MoveAuthor, Unwelcome};
 use crate::config::NodeConfig;
@@ -157,7 +157,13 @@ impl Relocation<'_> {
     }
 
     async fn probe(&self, address: &str) -> Probed {
-        let answers = PeerClient::occupants(&self.replica.identity, address, PROBED_WITHIN).await;
+        let answers = PeerClient::occupants(
+            &self.replica.identity,
+            address,
+            Introduction::WithAddress,
+            PROBED_WITHIN,
+        )
+        .await;
         Probed { address: address.to_owned(), answers }
     }
 }

@@ -270,8 +270,8 @@ fn note(set: &mut BTreeSet<u64>, id: u64, holds: bool) {
 pub(crate) fn stranger(leader: u64) -> String {
     format!(
         "its cluster: the leader, node {leader}, does not list this node as a member. If this \
-         node was being added, that change was never committed: empty its data directory and add \
-         it again"
+         node was being added, that change was never committed, and the leader has all data: empty \
+         this node's data directory and add it again"
     )
 }
 

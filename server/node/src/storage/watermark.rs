@@ -80,10 +80,13 @@ impl Marks {
         self.ttl_ms[0].max(self.ttl_ms[1])
     }
 
-    /// Raises the bounds by all that `entry` may grant.
+    /// Raises the bounds by all that `entry` may grant, and notes the id of a new cluster.
     pub(crate) fn count(&mut self, entry: &Entry) {
         let Payload::Normal(batch) = &entry.payload else { return };
         for command in &batch.commands {
+            if let Command::Bootstrap { cluster, .. } = command {
+                self.cluster = Some(*cluster);
+            }
             let (token, ttl_ms) = match command {
                 Command::Acquire(acquire) => match acquire.basis {
                     Basis::Single { ttl_ms, .. } => {

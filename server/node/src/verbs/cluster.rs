@@ -36,7 +36,7 @@ impl Node {
         self.inner.cluster.served_id.get().copied()
     }
 
-    /// What this node has found at the addresses that it was given, if it is the only voter.
+    /// What this node has found at the addresses that it was given.
     #[must_use]
     pub fn surroundings(&self) -> Surroundings {
         self.inner.cluster.surroundings.lock().clone()

@@ -1,6 +1,6 @@
 //! Derives what needs an operator's attention. Pure functions.
 
-use leasehold_node::{Retention, Surroundings, Usage};
+use leasehold_node::{OtherCluster, Retention, Surroundings, Usage, WHICH_IS_REAL};
 use leasehold_wire::api::{About, Concern, Severity, Time};
 use std::time::Duration;
 
@@ -199,11 +199,15 @@ pub(crate) fn learners_waiting(ids: &[u64]) -> Concern<'static> {
 }
 
 pub(crate) fn surroundings(found: &Surroundings) -> Option<Concern<'static>> {
-    if let Some(address) = &found.other_cluster {
+    if let Some(OtherCluster { address, may_stop_a_start, .. }) = &found.other_cluster {
+        let threat = match may_stop_a_start {
+            true => " After a cold start, this cluster may give way to that one and exit.",
+            false => "",
+        };
         let message = format!(
             "The node at \"{address}\" belongs to another cluster, and one of the two lists the \
-             other's address. If both serve the same clients, they grant the same locks. Compare \
-             `leasehold cluster status` at both."
+             other's address. If both serve the same clients, they grant the same locks.{threat} \
+             Stop one of them, or remove the address from `--peers` or `--join`. {WHICH_IS_REAL}."
         );
         return Some(Concern::new(Severity::Critical, "other_cluster", message, 1, 0).see(STATUS));
     }
@@ -211,7 +215,8 @@ pub(crate) fn surroundings(found: &Surroundings) -> Option<Concern<'static>> {
     (count > 0).then(|| {
         let message = format!(
             "This node is a cluster of one, although `--peers` or `--join` lists {}. Promote \
-             those nodes once they have joined with empty data directories, or remove their addresses.",
+             those nodes once they have joined with empty data directories, or remove their \
+             addresses. {WHICH_IS_REAL}.",
             found.listed.join(", ")
         );
         Concern::new(Severity::Warning, "cluster_of_one", message, count, 0).see(STATUS)

@@ -41,6 +41,14 @@ impl Occupant {
     }
 }
 
+/// Whether a caller tells its own address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Introduction {
+    WithAddress,
+    /// A node of another cluster cannot call back, and so does not take the caller for a rival.
+    WithoutAddress,
+}
+
 /// Calls one peer over at most one connection.
 #[derive(Debug)]
 pub(crate) struct PeerClient {
@@ -54,6 +62,7 @@ pub(crate) struct PeerClient {
     incarnation: Option<u128>,
     connection: Option<Connection>,
     probe: bool,
+    introduction: Introduction,
 }
 
 impl PeerClient {
@@ -66,7 +75,16 @@ impl PeerClient {
     /// A client for a node whose incarnation is unknown.
     pub(crate) fn by_address(us: Arc<Identity>, peer: u64, address: String) -> Self {
         let entered = address.clone();
-        Self { us, peer, entered, address, incarnation: None, connection: None, probe: false }
+        Self {
+            us,
+            peer,
+            entered,
+            address,
+            incarnation: None,
+            connection: None,
+            probe: false,
+            introduction: Introduction::WithAddress,
+        }
     }
 
     /// Asks which process answers as the peer. That one does not probe back.
@@ -74,15 +92,17 @@ impl PeerClient {
         Ok(Self { probe: true, ..self }.connect().await?.1)
     }
 
-    /// Asks who is at each IP address of a name. Neither side remembers the other.
+    /// Asks who is at each IP address of a name.
     pub(crate) async fn occupants(
         us: &Arc<Identity>,
         address: &str,
+        introduction: Introduction,
         within: Duration,
     ) -> Vec<Result<Occupant, PeerError>> {
         let until = runtime::now() + within;
         let silent = || Err(PeerError::Silent { address: address.to_owned(), within });
         let client = Self::by_address(Arc::clone(us), NodeConfig::AUTO_ID, address.to_owned());
+        let client = Self { introduction, ..client };
         let sockets = match host_and_port(address) {
             Some((host, port)) => runtime::timeout_at(until, client.resolve(host, port)).await,
             None => Some(address.parse().map(|socket| vec![socket]).map_err(io::Error::other)),
@@ -270,7 +290,7 @@ impl PeerClient {
         socket: SocketAddr,
     ) -> Result<Occupant, PeerError> {
         let anybody = Self::by_address(Arc::clone(&self.us), id, address.to_owned());
-        let probe = Self { probe: true, ..anybody };
+        let probe = Self { probe: true, introduction: self.introduction, ..anybody };
         let (_, info, view) = probe.shake_hands(probe.open(address, socket).await?).await?;
         Ok(Occupant { id, info, is_empty: view.empty })
     }
@@ -349,7 +369,10 @@ impl PeerClient {
 
     async fn shake_hands(&self, mut connection: Connection) -> Result<Greeted, PeerError> {
         let greeting = async {
-            let hello = Hello { probe: self.probe, ..self.us.hello(self.peer) };
+            let mut hello = Hello { probe: self.probe, ..self.us.hello(self.peer) };
+            if self.introduction == Introduction::WithoutAddress {
+                hello.caller.peer.clear();
+            }
             connection.send(codec::encode_hello(&hello)).await?;
             let bytes = connection.next().await?;
             codec::decode_welcome(&bytes).map_err(|cause| connection.undecodable(cause))

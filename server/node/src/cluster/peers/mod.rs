@@ -42,7 +42,7 @@ mod serve;
 mod session;
 mod snapshot;
 
-pub(crate) use client::{Occupant, PeerClient};
+pub(crate) use client::{Introduction, Occupant, PeerClient};
 pub(crate) use connection::PeerError;
 pub(crate) use identity::{Identity, member_of};
 pub use link::ask_to_join;

@@ -521,6 +521,7 @@ pub(crate) fn health() -> codec::Health {
 
 pub(crate) fn marks() -> codec::Marks {
     codec::Marks {
+        cluster: None,
         incarnation: 3 << 100,
         node: 3,
         token: 700,

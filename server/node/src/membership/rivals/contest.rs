@@ -1,5 +1,6 @@
 //! Decides whether a node gives way to its rivals, from plain values.
 
+use crate::cluster_id::Lineage;
 use crate::codec::Standing;
 use std::time::Duration;
 
@@ -53,16 +54,107 @@ impl Contestant {
         if is_outranked || will_stay { Verdict::GiveWay(rival) } else { Verdict::Await(rival) }
     }
 
-    /// Whether the rival can stop this node at all.
-    fn heeds(&self, rival: &Rival) -> bool {
+    /// Whether the rival can stop this node at all (R1, R3, R4 and R5).
+    pub(super) fn heeds(&self, rival: &Rival) -> bool {
         // A stale address in another cluster must not stop a service that is in use.
         if !rival.is_listed && !self.is_unused_restore {
             return false;
         }
+        let may_succeed =
+            Lineage::of(rival.standing.cluster).may_succeed(Lineage::of(self.standing.cluster));
         match self.phase {
             Phase::Starting if self.is_sole_voter => true,
-            Phase::Starting => rival.standing.has_quorum,
+            Phase::Starting => rival.standing.has_quorum && may_succeed,
             Phase::Serving => self.is_sole_voter && rival.standing.has_quorum,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use leasehold_core::ClusterId;
+
+    /// Every node that can look for rivals, and so has a quorum.
+    fn every_node(cluster: ClusterId) -> Vec<Contestant> {
+        let mut all = Vec::new();
+        for phase in [Phase::Starting, Phase::Serving] {
+            let serves = phase == Phase::Serving;
+            let standing = Standing { has_quorum: true, is_used: true, serves, cluster };
+            let member =
+                Contestant { phase, standing, is_sole_voter: false, is_unused_restore: false };
+            let alone = Contestant { is_sole_voter: true, ..member };
+            let new = Contestant { standing: Standing { is_used: false, ..standing }, ..alone };
+            all.extend([member, alone, new, Contestant { is_unused_restore: true, ..new }]);
+        }
+        all
+    }
+
+    fn every_pair(other: fn(ClusterId) -> Lineage) -> Vec<(Contestant, Contestant)> {
+        let own = Lineage::new().draw_id();
+        let others = every_node(other(own).draw_id());
+        every_node(own)
+            .into_iter()
+            .flat_map(|own| others.iter().map(move |it| (own, *it)))
+            .collect()
+    }
+
+    fn child(parent: ClusterId) -> Lineage {
+        Lineage::child_of(Some(parent))
+    }
+
+    fn listed(node: Contestant) -> Rival {
+        Rival { address: "b:7171".to_owned(), standing: node.standing, is_listed: true }
+    }
+
+    fn gives_way(own: Contestant, rival: Rival, waited: Duration) -> bool {
+        matches!(own.decide(&[rival], waited), Verdict::GiveWay(_))
+    }
+
+    #[test]
+    fn no_stranger_and_no_ancestor_stops_or_delays_a_cluster_of_several_voters() {
+        let ancestors = every_pair(child).into_iter().map(|(parent, child)| (child, parent));
+        for (own, other) in every_pair(|_| Lineage::new()).into_iter().chain(ancestors) {
+            let goes_on = own.decide(&[listed(other)], GIVES_WAY_WITHIN) == Verdict::GoOn;
+            assert_eq!(goes_on, !own.is_sole_voter, "{own:?} {other:?}");
+        }
+    }
+
+    #[test]
+    fn a_possible_successor_that_stays_stops_all_but_a_larger_cluster_that_serves() {
+        for (own, other) in [every_pair(child), every_pair(|_| Lineage::child_of(None))].concat() {
+            let can_stop = own.is_sole_voter || own.phase == Phase::Starting;
+            assert_eq!(
+                gives_way(own, listed(other), GIVES_WAY_WITHIN),
+                can_stop,
+                "{own:?} {other:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn of_two_that_see_each_other_at_most_one_gives_way_at_once_and_never_the_only_used_one() {
+        for (own, other) in every_pair(child) {
+            let yields = gives_way(own, listed(other), Duration::ZERO);
+            let wins = gives_way(other, listed(own), Duration::ZERO);
+            assert!(!(yields && wins), "{own:?} {other:?}");
+            if own.is_sole_voter && other.is_sole_voter {
+                assert!(yields || wins, "{own:?} {other:?}");
+            }
+            if own.standing.is_used && !other.standing.is_used {
+                assert!(wins, "{own:?} {other:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_caller_stops_only_an_unused_restore_and_a_lost_node_only_a_sole_voter_that_starts() {
+        for (own, mut other) in every_pair(child) {
+            let caller = Rival { is_listed: false, ..listed(other) };
+            assert_eq!(gives_way(own, caller, GIVES_WAY_WITHIN), own.is_unused_restore);
+            other.standing.has_quorum = false;
+            let starts_alone = own.is_sole_voter && own.phase == Phase::Starting;
+            assert_eq!(gives_way(own, listed(other), Duration::ZERO), starts_alone);
         }
     }
 }

@@ -4,23 +4,24 @@
 //! another cluster it would grant the locks of that one. A *rival* is a node of another cluster at an
 //! address that this node was given.
 //!
-//! - **R1** A sole voter looks for rivals before it serves, and then for as long as it is one. Any
-//!   other node looks once, if no member of its own cluster serves yet.
+//! - **R1** A sole voter can give way at any time. Any other node can do so only at its start, if no
+//!   member of its own cluster serves yet. Every node keeps looking for rivals, and reports them.
 //! - **R2** It gives way at once to a rival of a higher [`Standing`]. One of a lower standing has a
 //!   few seconds to give way first, which it cannot if it knows no address of this node.
 //! - **R3** A restored directory that has granted nothing gives way for good: it is barred. It also
 //!   takes a node of another cluster that calls it for a rival. Any other node only exits.
 //! - **R4** A rival without a quorum stops only a sole voter that is starting. It may be a lost node
 //!   that has come back, which must not end the service that has replaced it.
+//! - **R5** A cluster of several voters gives way only to one that may be its successor, by their ids.
 //!
 //! Every node listens before it looks, so of two that start together at least one sees the other.
 
 mod contest;
 
 use crate::answer::Failure;
-use crate::cluster::peers::{PeerClient, PeerError};
+use crate::cluster::peers::{Introduction, PeerClient, PeerError};
 use crate::cluster::replica::Replica;
-use crate::cluster::start_error::StartError;
+use crate::cluster::start_error::{StartError, WHICH_IS_REAL};
 use crate::cluster::status::Survey;
 use crate::codec::{Standing, Unwelcome};
 use crate::config::{NodeAtUrl, NodeConfig};
@@ -38,17 +39,29 @@ use std::time::Duration;
 const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
 /// Two clusters that come within reach of each other both serve for this long.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The same for a node that only reports its rivals.
+const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// The pause of a starting node, which waits for a rival to give way.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// What a sole voter has found at the addresses that it was given.
+/// What a node has found at the addresses that it was given.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Surroundings {
-    /// The address of a node of another cluster, to which this node does not give way.
-    pub other_cluster: Option<String>,
-    /// The other addresses of `--peers` or `--join`. None of them has a voter of this cluster.
+    /// A node of another cluster, to which this node has not given way.
+    pub other_cluster: Option<OtherCluster>,
+    /// The other addresses of `--peers` or `--join`, if this node is the only voter.
     pub listed: Vec<String>,
+}
+
+/// A node of another cluster.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct OtherCluster {
+    /// Where it is.
+    pub address: String,
+    /// Whether this node may give way to it after a cold start.
+    pub may_stop_a_start: bool,
 }
 
 pub(crate) struct Rivals<'a> {
@@ -83,7 +96,7 @@ impl Rivals<'_> {
             tracing::warn!(
                 ?listed,
                 "this node is a cluster of one, although `--peers` or `--join` lists others: \
-                 they can join it only with empty data directories"
+                 they can join it only with empty data directories. {WHICH_IS_REAL}"
             );
             self.found.lock().listed = listed;
         }
@@ -94,14 +107,10 @@ impl Rivals<'_> {
     pub(crate) async fn watch(&self) -> StartError {
         let mut met_at = None;
         loop {
-            runtime::sleep(LOOK_EVERY).await;
-            if !self.replica.is_sole_voter() {
-                *self.found.lock() = Surroundings::default();
-                continue;
-            }
+            let is_sole_voter = self.replica.is_sole_voter();
+            runtime::sleep(if is_sole_voter { LOOK_EVERY } else { REPORT_EVERY }).await;
             let rivals = self.look().await;
-            let other_cluster = rivals.first().map(|rival| rival.address.clone());
-            *self.found.lock() = Surroundings { other_cluster, listed: self.listed() };
+            self.report(&rivals);
             let waited = runtime::since(*met_at.get_or_insert_with(runtime::now));
             match self.decide(Phase::Serving, &rivals, waited) {
                 Verdict::GoOn => met_at = None,
@@ -116,11 +125,33 @@ impl Rivals<'_> {
         round.values().filter_map(|one| one.report()).any(|it| it.status.waits_for.is_none())
     }
 
+    fn report(&self, rivals: &[Rival]) {
+        let starting = self.contestant(Phase::Starting);
+        let others = rivals.iter().map(|rival| OtherCluster {
+            address: rival.address.clone(),
+            may_stop_a_start: starting.is_some_and(|own| own.heeds(rival)),
+        });
+        let other_cluster = others.max_by_key(|other| other.may_stop_a_start);
+        let listed = if self.replica.is_sole_voter() { self.listed() } else { Vec::new() };
+        *self.found.lock() = Surroundings { other_cluster, listed };
+    }
+
     fn decide(&self, phase: Phase, rivals: &[Rival], waited: Duration) -> Verdict {
-        let Some(standing) = self.replica.standing() else { return Verdict::GoOn };
-        let is_sole_voter = self.replica.is_sole_voter();
-        let is_unused_restore = self.replica.is_unused_restore();
-        Contestant { phase, standing, is_sole_voter, is_unused_restore }.decide(rivals, waited)
+        self.contestant(phase).map_or(Verdict::GoOn, |own| own.decide(rivals, waited))
+    }
+
+    fn contestant(&self, phase: Phase) -> Option<Contestant> {
+        Some(Contestant {
+            phase,
+            standing: self.replica.standing()?,
+            is_sole_voter: self.replica.is_sole_voter(),
+            is_unused_restore: self.replica.is_unused_restore(),
+        })
+    }
+
+    /// Whether this node looks only for its report, because no rival can stop it any more.
+    fn only_reports(&self) -> bool {
+        !self.replica.is_sole_voter() && self.replica.membership.waits_for().is_none()
     }
 
     /// Stops serving, and bars a restored directory that has granted nothing (R3).
@@ -148,7 +179,8 @@ impl Rivals<'_> {
         };
         let why = format!(
             "this directory was restored or recovered and has granted nothing, and the node at \
-             {address} belongs to another cluster. Both clusters would grant the same locks. {advice}"
+             {address} belongs to another cluster. Both clusters would grant the same locks. \
+             {advice}. {WHICH_IS_REAL}"
         );
         self.replica.identity.bar(&why);
         StartError::Barred(why)
@@ -164,7 +196,11 @@ impl Rivals<'_> {
     }
 
     async fn look(&self) -> Vec<Rival> {
-        let listed = self.listed();
+        let mut listed = self.listed();
+        if self.only_reports() {
+            let members = self.replica.identity.pools.reached();
+            listed.retain(|address| members.iter().all(|member| member.peer != *address));
+        }
         let caller = self.replica.identity.foreign_caller();
         let asked = listed.iter().chain(&caller).map(|address| async {
             let standing = self.ask(address).await?;
@@ -208,7 +244,15 @@ impl Rivals<'_> {
 
     /// One item for each node of another cluster at this address: its standing, if it tells it.
     async fn ask_peer(&self, address: &str) -> Vec<Option<Standing>> {
-        let answers = PeerClient::occupants(&self.replica.identity, address, ANSWERED_WITHIN).await;
+        // A look that is only for the report must not bar a restored node, which may be the real successor.
+        let introduction = if self.only_reports() {
+            Introduction::WithoutAddress
+        } else {
+            Introduction::WithAddress
+        };
+        let answers =
+            PeerClient::occupants(&self.replica.identity, address, introduction, ANSWERED_WITHIN)
+                .await;
         let standings = answers.into_iter().filter_map(|answer| match answer {
             Err(PeerError::Unwelcome { why: Unwelcome::OtherCluster { standing }, .. }) => {
                 Some(standing)
