@@ -3,12 +3,16 @@
 use leasehold_process::{log, systemd};
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal as _, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::level_filters::LevelFilter;
 use tracing::{Level, Metadata};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 
 const DEFAULT: &str = "warn,leasehold=info,leasehold_http::refused=off,leasehold_fence_proxy::refused=off,openraft=off";
+
+static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 
 /// Starts logging. `LEASEHOLD_LOG` holds `tracing_subscriber` directives. The default is `info` for
 /// our crates and `warn` for others.
@@ -24,7 +28,7 @@ pub fn start(json: bool) {
         .with_env_filter(filter)
         // These would bypass the queue.
         .log_internal_errors(false)
-        .with_writer(Stderr(Level::INFO));
+        .with_writer(Stderr(Level::INFO).with_filter(is_wanted));
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
         let name = thread.name().unwrap_or_default();
@@ -47,6 +51,16 @@ pub fn start(json: bool) {
              `warn,leasehold=info`"
         );
     }
+}
+
+/// Silences the HTTP server's acceptor. Its workers stop before it does, so it reports a connection that
+/// arrives in between as an error.
+pub(crate) fn begin_stop() {
+    IS_STOPPING.store(true, Ordering::Relaxed);
+}
+
+fn is_wanted(event: &Metadata<'_>) -> bool {
+    !(IS_STOPPING.load(Ordering::Relaxed) && event.target().starts_with("actix_server"))
 }
 
 /// The queue of standard error, for events of one level. Each write is one whole event.

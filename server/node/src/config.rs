@@ -13,6 +13,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// So many entries stay in the log although a snapshot covers them, for members that lag a little.
+pub(crate) const ENTRIES_KEPT: u64 = 1_000;
+
 /// Settings of one node.
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
@@ -236,7 +239,7 @@ impl NodeConfig {
                 4 * self.timing.election_max_ms,
             ),
             snapshot_policy: openraft::SnapshotPolicy::Never,
-            max_in_snapshot_log_to_keep: 1_000,
+            max_in_snapshot_log_to_keep: ENTRIES_KEPT,
             purge_batch_size: 500,
             max_payload_entries: 1_024,
             install_snapshot_timeout: 60_000,

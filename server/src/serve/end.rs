@@ -1,6 +1,7 @@
 //! Why a node ends, and the order in which its parts stop. `leasehold_process::exit` has the codes.
 
 use super::report::{complain, failed};
+use crate::logging;
 use crate::otlp::Exporter;
 use leasehold_http::Server;
 use leasehold_node::{Node, Outdated, Removed, StartError, StorageFault};
@@ -71,6 +72,7 @@ pub(super) async fn shut_down(
         node.hand_over().await;
         server.drain();
         node.refuse();
+        logging::begin_stop();
         server.stop(drain).await;
         node.shutdown().await;
         if let Some(exporter) = exporter {

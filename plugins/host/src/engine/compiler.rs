@@ -23,8 +23,15 @@ pub(super) struct Loader {
 
 impl Loader {
     pub(super) fn load(&self, bytes: &[u8]) -> Result<Arc<Policy>, Rejection> {
+        self.measure(|| self.sandbox.load(bytes))
+    }
+
+    fn measure(
+        &self,
+        load: impl FnOnce() -> Result<Policy, Rejection>,
+    ) -> Result<Arc<Policy>, Rejection> {
         let _timer = self.seconds.start_timer();
-        let policy = self.sandbox.load(bytes).inspect_err(|_| self.failures.inc())?;
+        let policy = load().inspect_err(|_| self.failures.inc())?;
         if policy.tier() == sandbox::Tier::Large {
             self.cache_hits.inc_by(policy.is_from_cache().into());
             self.cache_bytes.set(self.sandbox.cache_bytes().try_into().unwrap_or(i64::MAX));
@@ -33,7 +40,9 @@ impl Loader {
     }
 
     fn compile(&self, module: &Module) {
-        module.attempt(|bytes| self.load(bytes).map_err(|why| why.to_string()));
+        module.attempt(|bytes| {
+            self.measure(|| self.sandbox.load_stored(bytes)).map_err(|why| why.to_string())
+        });
     }
 }
 

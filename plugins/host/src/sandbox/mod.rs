@@ -93,6 +93,17 @@ impl Sandbox {
     /// Blocks, also while another upload of its tier is compiled. The running program must answer
     /// [`COMPILE_COMMAND`] with [`compile_main`].
     pub fn load(&self, upload: &[u8]) -> Result<Policy, Rejection> {
+        self.load_within(upload, 1)
+    }
+
+    /// The same for a policy that the cluster has accepted, perhaps on a faster or less busy machine.
+    pub(crate) fn load_stored(&self, upload: &[u8]) -> Result<Policy, Rejection> {
+        /// The processors of two members rarely differ by more.
+        const TIME_FACTOR: u32 = 4;
+        self.load_within(upload, TIME_FACTOR)
+    }
+
+    fn load_within(&self, upload: &[u8], time_factor: u32) -> Result<Policy, Rejection> {
         if let Some(mut problem) =
             Problem::above("bytes in the policy file", upload.len(), self.upload_bytes())
         {
@@ -113,7 +124,12 @@ impl Sandbox {
         if let Some(policy) = kept() {
             return Ok(policy);
         }
-        let artifact = compile::in_child(upload, limits)?;
+        let of_compiler = Limits {
+            compile_cpu_seconds: limits.compile_cpu_seconds * u64::from(time_factor),
+            compile_wall: limits.compile_wall * time_factor,
+            ..*limits
+        };
+        let artifact = compile::in_child(upload, &of_compiler)?;
         let policy = link(limits, &artifact)?;
         if let Some(Err(error)) = slot.map(|slot| slot.write(artifact.code())) {
             self.warn_of_cache(&error);

@@ -33,16 +33,35 @@ impl FollowerReads {
 
     /// Gets a read index from the leader and waits until it is applied here.
     pub(crate) async fn catch_up(&self, replica: &Replica) -> Result<(), Failure> {
-        let leader = replica.leader_elsewhere().ok_or(Failure::NoLeader)?;
-        let index = self.0.ask(leader).await??;
-        let mut progress = replica.raft.data_metrics();
-        let give_up_at = runtime::now() + APPLIED_WITHIN;
-        while replica.shared.applied().map_or(0, |id| id.index) < index {
-            let changed = runtime::timeout_at(give_up_at, progress.changed()).await;
-            changed.ok_or(Failure::NoLeader)?.map_err(|_| Failure::ShuttingDown)?;
-        }
-        Ok(())
+        until_applied(replica, self.read_index(replica).await?).await
     }
+
+    /// The same for as long as the leader stays. A node that lags behind a load would never reach a newer index.
+    async fn catch_up_patiently(&self, replica: &Replica) -> Result<(), Failure> {
+        let vote = || replica.raft.server_metrics().borrow_watched().vote;
+        let asked_under = vote();
+        let index = self.read_index(replica).await?;
+        loop {
+            match until_applied(replica, index).await {
+                Err(Failure::NoLeader) if vote() == asked_under => {}
+                applied => return applied,
+            }
+        }
+    }
+
+    async fn read_index(&self, replica: &Replica) -> ReadIndex {
+        self.0.ask(replica.leader_elsewhere().ok_or(Failure::NoLeader)?).await?
+    }
+}
+
+async fn until_applied(replica: &Replica, index: u64) -> Result<(), Failure> {
+    let mut progress = replica.raft.data_metrics();
+    let give_up_at = runtime::now() + APPLIED_WITHIN;
+    while replica.shared.applied().map_or(0, |id| id.index) < index {
+        let changed = runtime::timeout_at(give_up_at, progress.changed()).await;
+        changed.ok_or(Failure::NoLeader)?.map_err(|_| Failure::ShuttingDown)?;
+    }
+    Ok(())
 }
 
 /// Makes a follower a [witness](crate::cluster::witness) whenever it is none. It never returns.
@@ -58,7 +77,7 @@ pub(crate) async fn stay_witness(replica: &Replica) {
         while !replica.witnesses.is_witness() {
             let reads = reads.get_or_insert_with(|| FollowerReads::start(replica.identity.clone()));
             let as_of = replica.witnesses.log_version();
-            match reads.catch_up(replica).await {
+            match reads.catch_up_patiently(replica).await {
                 Ok(()) => replica.witnesses.become_witness(as_of),
                 Err(_) => runtime::sleep(ASK_AGAIN).await,
             }

@@ -40,6 +40,8 @@ pub(crate) struct Replica {
     pub(crate) leading: watch::Receiver<Option<CommittedLeader>>,
     /// Held from reading the limits until their change commits: `SetLimits` replaces all of them.
     pub(crate) limits_turn: tokio::sync::Mutex<()>,
+    /// The node hands over before a shutdown, so the loss of its leadership is no fault.
+    pub(crate) departing: Latch,
     /// The node drains: new requests are refused and waits end.
     pub(crate) refusing: Latch,
     /// Nothing is proposed any more.
@@ -242,7 +244,9 @@ impl Replica {
                 }
                 *last = Some((runtime::now(), Some(leader)));
             }
-            (None, Some((at, Some(last_leader)))) if !self.refusing.is_set() => {
+            (None, Some((at, Some(last_leader))))
+                if !self.refusing.is_set() && !self.departing.is_set() =>
+            {
                 tracing::warn!(
                     last_leader,
                     "leader lost: nothing is granted or renewed until a quorum elects one"

@@ -9,7 +9,7 @@
 
 use crate::cluster::confirm::Confirmer;
 use crate::cluster::replica::Replica;
-use crate::cluster::vote_guard::force_vote;
+use crate::cluster::vote_guard::{force_vote, stand_again};
 use crate::config::Timing;
 use crate::leader::batcher::Batcher;
 use crate::leader::debts;
@@ -47,6 +47,9 @@ struct Won {
     leader: CommittedLeader,
     /// When the win was observed, which is after the last vote arrived.
     at: Instant,
+    /// From then on, the lack of any acknowledgement counts as silence. The voters save the result of the
+    /// election before they acknowledge, which takes about as long as their votes did.
+    first_ack_due: Instant,
     /// Whether it serves as the leader.
     began: bool,
     silence: Silence,
@@ -85,7 +88,10 @@ impl Leadership {
         if *over == Some(leader) {
             return step_down(&self.replica, leader).await;
         }
-        let won_now = won.get_or_insert_with(|| Won::now(leader, self.replica.timing));
+        let won_now = won.get_or_insert_with(|| {
+            let campaign = self.replica.witnesses.campaigned_for(leader.term);
+            Won::now(leader, self.replica.timing, campaign)
+        });
         if self.is_cut_off(won_now) {
             tracing::warn!(term = leader.term, "no quorum is reachable: stepping down");
             self.metrics.step_downs.inc();
@@ -95,8 +101,46 @@ impl Leadership {
             (*won, *over) = (None, Some(leader));
             return step_down(&self.replica, leader).await;
         }
+        if self.lacks_admitted_quorum() {
+            tracing::info!(
+                term = leader.term,
+                "this leader stands again, because its quorum needs a voter that has restarted"
+            );
+            self.lose();
+            *won = None;
+            *over = Some(leader);
+            return stand_again(&self.replica.raft, leader.term + 1).await;
+        }
         if !won_now.began {
-            won_now.began = self.gain(leader, won_now.at).await;
+            won_now.began = self.gain(won_now).await;
+        }
+    }
+
+    /// Whether the voters that answer are a quorum only with a process that this leader may not admit
+    /// ([W4](crate::cluster::witness)). No waiting can end that, but an election does.
+    fn lacks_admitted_quorum(&self) -> bool {
+        let Replica { id, identity, witnesses, timing, .. } = &*self.replica;
+        // By then the process has learnt the present term, and is free to vote in a later one.
+        let settled = Duration::from_millis(timing.heartbeat_ms);
+        let is_kept_out = |voter| {
+            identity.process_of(voter).is_some_and(|(process, since)| {
+                runtime::since(since) >= settled && !witnesses.admits(voter, process, since)
+            })
+        };
+        let answers = |voter| voter == *id || identity.pools.is_connected(voter);
+        let quorum = self.replica.quorum();
+        !quorum.is_met_by(|voter| answers(voter) && !is_kept_out(voter))
+            && quorum.is_met_by(answers)
+            && identity.screens_processes()
+    }
+
+    /// Returns when this node cannot go on in the term that it has won.
+    async fn term_ends(&self, won: &mut Won) {
+        while self.leader() == Some(won.leader)
+            && !self.is_cut_off(won)
+            && !self.lacks_admitted_quorum()
+        {
+            runtime::sleep(LOOK_AGAIN).await;
         }
     }
 
@@ -120,7 +164,7 @@ impl Leadership {
                 self.replica.contact.touch(at);
             }
         }
-        won.silence.lasts(runtime::now(), acked.unwrap_or(won.at).max(won.at))
+        won.silence.lasts(runtime::now(), acked.unwrap_or(won.first_ack_due).max(won.at))
     }
 
     /// Starts to serve once an entry of this term, and so everything before it, is applied.
@@ -129,12 +173,18 @@ impl Leadership {
     /// election after the last leader change. It is also late enough: an earlier leader anchored
     /// each promise before a quorum acknowledged it, and one of that quorum voted for this node
     /// later.
-    async fn gain(&self, leader: CommittedLeader, won_at: Instant) -> bool {
-        if self.confirmer.confirm().await.is_err() || !self.begin_history().await {
+    async fn gain(&self, won: &mut Won) -> bool {
+        let Won { leader, at: won_at, .. } = *won;
+        let is_confirmed = tokio::select! {
+            confirmed = self.confirmer.confirm() => confirmed.is_ok(),
+            () = self.term_ends(won) => false,
+        };
+        if !is_confirmed || !self.begin_history().await {
             return false;
         }
         let log_version = self.replica.witnesses.log_version();
-        if !debts::pay(&self.replica, leader).await || self.leader() != Some(leader) {
+        let is_paid = debts::pay(&self.replica, leader, self.term_ends(won)).await;
+        if !is_paid || self.leader() != Some(leader) {
             return false;
         }
         self.replica.witnesses.become_witness(log_version);
@@ -175,7 +225,7 @@ impl Leadership {
         let led = self.leading.send_replace(None).is_some();
         self.metrics.leading.set(0);
         self.hub.end();
-        match (led, self.replica.stopped.is_set()) {
+        match (led, self.replica.stopped.is_set() || self.replica.departing.is_set()) {
             (false, _) => {}
             (true, true) => tracing::info!("stopped leading"),
             (true, false) => tracing::warn!("this node is no longer the leader"),
@@ -184,11 +234,11 @@ impl Leadership {
 }
 
 impl Won {
-    fn now(leader: CommittedLeader, timing: Timing) -> Self {
+    fn now(leader: CommittedLeader, timing: Timing, campaign: Duration) -> Self {
         let at = runtime::now();
         let (limit, grace) = (timing.election(), timing.awake());
         let silence = Silence { limit, grace, looked: at, overdue: Duration::ZERO };
-        Self { leader, at, began: false, silence }
+        Self { leader, at, first_ack_due: at + campaign, began: false, silence }
     }
 }
 

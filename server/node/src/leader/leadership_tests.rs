@@ -180,7 +180,7 @@ async fn a_waiter_at_a_leaving_leader_keeps_its_ticket() {
 
 #[test]
 fn a_leader_that_was_frozen_first_hears_what_came_meanwhile() {
-    let mut won = Won::now(CommittedLeader::new(3), Timing::LAN);
+    let mut won = Won::now(CommittedLeader::new(3), Timing::LAN, Duration::ZERO);
     let (acked, grace) = (won.at, won.silence.grace);
     let thawed = acked + Duration::from_secs(30);
     assert!(!won.silence.lasts(thawed, acked));

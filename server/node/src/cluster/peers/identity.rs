@@ -285,15 +285,21 @@ impl Identity {
     }
 
     /// Whether a quorum can do without this node. If not, no leader is elected without its knowledge.
-    pub(super) fn is_dispensable(&self) -> bool {
+    fn is_dispensable(&self) -> bool {
         self.raft.get().is_some_and(|raft| {
             let quorum = Quorum::of(raft.borrow_watched().membership_config.membership());
             quorum.may_have_been_met_by(|id| id != self.id)
         })
     }
 
-    pub(super) fn token_jump(&self) -> TokenJump {
-        TokenJump::of(&self.shared.table.read())
+    /// Whether this node, as the leader, must admit each new process of a voter ([W4](crate::cluster::witness)).
+    pub(crate) fn screens_processes(&self) -> bool {
+        self.is_dispensable() && TokenJump::of(&self.shared.table.read()) == TokenJump::On
+    }
+
+    /// The process that speaks for a member, and when this node first saw it.
+    pub(crate) fn process_of(&self, member: u64) -> Option<(u64, Instant)> {
+        self.processes.lock().get(&member).map(|process| (process.id, process.first_seen))
     }
 
     /// Looks a node up in the newest membership.

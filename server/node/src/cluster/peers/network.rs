@@ -10,7 +10,6 @@ use crate::codec::{self, AppendResponse, AppendTiming, Reply};
 use crate::config::Timing;
 use crate::runtime;
 use crate::storage::state::{Snapshot, SnapshotData};
-use crate::token_jump::TokenJump;
 use crate::types::{
     AppendRequest, AppendResult, LogId, Member, TransferRequest, TransferResponse, TypeConfig,
     Vote, VoteRequest, VoteResponse,
@@ -28,9 +27,12 @@ use std::time::{Duration, Instant};
 
 /// Appends in flight to one follower.
 const WINDOW: usize = 64;
-/// A follower responds to entries after its sync, which a slow disk delays. The time-out that
-/// openraft suggests, the heartbeat interval, would treat every stall as a broken connection.
-const APPENDED_WITHIN: Duration = Duration::from_secs(10);
+/// A follower responds to entries and votes after its sync, which a slow disk delays. The time-outs
+/// that openraft suggests would treat every stall as a broken connection.
+const SYNCED_WITHIN: Duration = Duration::from_secs(10);
+/// An election saves four votes in a row: the candidate and then the voters save the vote, and then the
+/// result. So many may be left when this node has saved one.
+const SAVES_LEFT: u32 = 3;
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 /// The pause before dialling an unreachable peer again.
 const CONNECT_AGAIN: Duration = Duration::from_millis(200);
@@ -122,12 +124,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn vote(
         &mut self,
         rpc: VoteRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
         let term = rpc.vote.leader_id.term;
         let witnesses = Arc::clone(&self.peers.witnesses);
         witnesses.note_asked(term, self.id);
-        let answer = self.ask_vote(codec::encode_vote_request(&rpc, false), option).await;
+        let answer = self.ask_vote(codec::encode_vote_request(&rpc, false), SYNCED_WITHIN).await;
         witnesses.note_answer(term, self.id, answer.as_ref().ok());
         Ok(answer?.response)
     }
@@ -137,7 +139,14 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        Ok(self.ask_vote(codec::encode_vote_request(&rpc, true), option).await?.response)
+        // On slow disks Raft's time-outs would end each election before it has a result.
+        if let Some(saved) = self.peers.us.log.vote_saved()
+            && runtime::since(saved.end) < SAVES_LEFT * (saved.end - saved.start).min(SYNCED_WITHIN)
+        {
+            let why = "the last election may not be over";
+            return Err(RPCError::Network(NetworkError::from_string(why)));
+        }
+        Ok(self.ask_vote(codec::encode_vote_request(&rpc, true), option.hard_ttl()).await?.response)
     }
 
     async fn full_snapshot(
@@ -174,9 +183,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 }
 
 impl Peer {
-    async fn ask_vote(&mut self, message: Vec<u8>, option: RPCOption) -> Result<Answer, RpcError> {
-        // Use the longer time-out: the voter syncs before it responds.
-        let reply = self.client.call(message, option.hard_ttl()).await;
+    async fn ask_vote(&mut self, message: Vec<u8>, within: Duration) -> Result<Answer, RpcError> {
+        let reply = self.client.call(message, within).await;
         let process = self.client.process().unwrap_or_default();
         self.client.release();
         match reply.map_err(rpc_error)? {
@@ -195,8 +203,7 @@ impl Peer {
         let is_admitted = || {
             witnesses.admits(self.id, connection.process, since)
                 || !us.is_voter(self.id)
-                || !us.is_dispensable()
-                || us.token_jump() == TokenJump::Off
+                || !us.screens_processes()
         };
         let give_up_at = runtime::now() + timing.awake();
         while !is_admitted() {
@@ -300,7 +307,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
     /// until it has ended: its connection must be given up before the follower stands for election.
     fn patience(&self) -> Duration {
         match self.sent.front() {
-            Some(oldest) if oldest.last > oldest.prev => APPENDED_WITHIN,
+            Some(oldest) if oldest.last > oldest.prev => SYNCED_WITHIN,
             _ => Duration::from_millis(self.peers.timing.election_min_ms),
         }
     }

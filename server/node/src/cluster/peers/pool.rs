@@ -42,6 +42,10 @@ impl Pools {
         (pool.incarnation == incarnation).then(|| Arc::clone(pool))
     }
 
+    pub(crate) fn is_connected(&self, id: u64) -> bool {
+        self.of(id).is_some_and(|pool| pool.reach() == Reach::Connected)
+    }
+
     pub(crate) fn is_refusing(&self, id: u64) -> bool {
         self.of(id).is_some_and(|pool| pool.reach() == Reach::Refusing)
     }

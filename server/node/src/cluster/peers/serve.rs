@@ -192,9 +192,12 @@ impl Serving {
     }
 
     async fn answer(&mut self, ask: PeerRequest) -> Option<Reply> {
+        // A refusal would cost the candidate a whole time-out.
+        if matches!(ask, PeerRequest::Append(..) | PeerRequest::Vote(_)) {
+            self.host.guard.has_asked().await;
+        }
         match ask {
             PeerRequest::Append(ask, timing) => {
-                self.host.guard.has_asked().await;
                 let ids = ask.prev_log_id.into_iter().chain(ask.entries.iter().map(|it| it.log_id));
                 if let Err(why) = self.host.check_committed(&ask.vote, ids) {
                     return Some(Reply::Unable(why.to_owned()));

@@ -231,6 +231,14 @@ impl VoteGuard {
     }
 }
 
+/// Makes a leader give up its term, and stand for the one after `skipped`. Its followers vote for it
+/// although its lease still runs.
+pub(crate) async fn stand_again(raft: &crate::Raft, skipped: u64) {
+    force_vote(raft, skipped, NOBODY).await;
+    // If Raft has stopped, nobody is to lead.
+    let _ = raft.trigger().elect(false).await;
+}
+
 /// Makes Raft vote in `term`, whatever its log and its leader's lease. Does nothing if Raft has
 /// reached that term, or has stopped.
 ///

@@ -10,7 +10,8 @@
 //!   could have committed entries that nobody remembers.
 //! - **W4** A leader sends nothing to a voter's process that is newer than its election, until a quorum
 //!   of the others has acknowledged it. Otherwise a deposed leader that was frozen would go on with
-//!   followers who have forgotten its successor, and no election would decide W3.
+//!   followers who have forgotten its successor, and no election would decide W3. If it has
+//!   no quorum without that process, it stands again at once.
 
 mod campaign;
 
@@ -107,6 +108,12 @@ impl Witnesses {
         };
         runtime::timeout_at(runtime::now() + within, decided).await;
         is_cold(&self.campaign.borrow())
+    }
+
+    /// How long ago this node first asked for a vote in this term; zero if it had nobody to ask.
+    pub(crate) fn campaigned_for(&self, term: u64) -> Duration {
+        let campaign = self.campaign.borrow();
+        campaign.began.filter(|_| campaign.term == term).map_or(Duration::ZERO, runtime::since)
     }
 
     /// Whether this leader may send to a process that has been running at least `since` then (W4).

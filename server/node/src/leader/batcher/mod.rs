@@ -285,7 +285,10 @@ impl Batcher {
             let respond = CallBack::new(move |written| back.settle(handed, written));
             let sent = this.raft.write(batch).with_leader(leader).responder(respond).await;
             if let Err(fatal) = sent {
-                tracing::error!(error = %fatal, "raft has stopped");
+                // A proposal may cross an ordinary shutdown.
+                if !matches!(fatal, openraft::errors::Fatal::Stopped) {
+                    tracing::error!(error = %fatal, "raft has stopped");
+                }
                 this.give_up(seq, &Failure::UNKNOWN);
             }
         })

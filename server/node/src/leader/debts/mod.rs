@@ -9,7 +9,7 @@
 mod plan;
 
 use crate::cluster::replica::Replica;
-use crate::cluster::vote_guard::{NOBODY, force_vote};
+use crate::cluster::vote_guard::stand_again;
 use crate::runtime;
 use crate::token_jump::TokenJump;
 use crate::types::{Batch, CommittedLeader};
@@ -20,7 +20,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Returns whether the winner of this term may serve. If not, it may try again.
-pub(crate) async fn pay(replica: &Replica, leader: CommittedLeader) -> bool {
+///
+/// The commit has no time limit but `term_ends`: each new try would owe a new jump, and be as slow.
+pub(crate) async fn pay(
+    replica: &Replica,
+    leader: CommittedLeader,
+    term_ends: impl Future<Output = ()>,
+) -> bool {
     let owes_jump = owes_jump(replica, leader).await;
     let snapshot = replica.raft.data_metrics().borrow_watched().snapshot;
     let snapshot_term = snapshot.map_or(0, |id| id.leader_id.term);
@@ -37,13 +43,16 @@ pub(crate) async fn pay(replica: &Replica, leader: CommittedLeader) -> bool {
     match plan {
         Plan::Serve => true,
         Plan::Commit(commands) => {
-            commit(replica, Batch { proposer: 0, seq: 0, at_ms: winner.now_ms, commands }).await
+            commit(
+                replica,
+                Batch { proposer: 0, seq: 0, at_ms: winner.now_ms, commands },
+                term_ends,
+            )
+            .await
         }
         Plan::SkipTo { term } => {
             tracing::info!(term, "after a cold start, this leader stands again in a later term");
-            force_vote(&replica.raft, term, NOBODY).await;
-            // If Raft has stopped, nobody is to serve.
-            let _ = replica.raft.trigger().elect(false).await;
+            stand_again(&replica.raft, term).await;
             false
         }
     }
@@ -55,7 +64,7 @@ async fn owes_jump(replica: &Replica, leader: CommittedLeader) -> bool {
     is_on && replica.witnesses.is_cold_start(leader.term, &replica.quorum(), within).await
 }
 
-async fn commit(replica: &Replica, batch: Batch) -> bool {
+async fn commit(replica: &Replica, batch: Batch, term_ends: impl Future<Output = ()>) -> bool {
     let last_token = || replica.shared.table.read().last_token().0;
     if let Some(Command::RaiseTokenFloor { floor }) = batch.commands.last() {
         tracing::info!(
@@ -65,9 +74,10 @@ async fn commit(replica: &Replica, batch: Batch) -> bool {
         );
     }
     let was_unused = replica.restored.is_unused(&replica.shared.table.read());
-    let writing = replica.raft.client_write(Arc::new(batch));
-    let written = runtime::timeout_at(runtime::now() + replica.timing.election(), writing).await;
-    let is_paid = written.is_some_and(|written| written.is_ok());
+    let is_paid = tokio::select! {
+        written = replica.raft.client_write(Arc::new(batch)) => written.is_ok(),
+        () = term_ends => false,
+    };
     if is_paid && was_unused {
         let mark = Arc::clone(&replica.restored);
         let last_token = last_token();

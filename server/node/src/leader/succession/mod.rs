@@ -80,6 +80,7 @@ impl Succession {
             return;
         }
         let ranked = self.candidates().await.rank(Occasion::Departure);
+        self.replica.departing.set();
         self.hub.leave();
         let transferred = match ranked.first() {
             Some(successor) => self.transfer_to(*successor).await,
@@ -110,6 +111,7 @@ impl Succession {
             self.voter(*id, one.report(), lacks)
         });
         Candidates {
+            leader_id: self.replica.id,
             leader: self.fitness(),
             voters: voters.collect(),
             quorum: self.replica.quorum(),
@@ -132,7 +134,8 @@ impl Succession {
         let raft = self.replica.raft.data_metrics().borrow_watched().clone();
         let lease = Duration::from_millis(self.replica.timing.election_max_ms);
         let answered_at = raft.heartbeat.and_then(|all| *all.get(&id)?);
-        let follows = answered_at.is_some_and(|at| at.elapsed() < lease);
+        let is_gone = report.is_none() && !self.replica.identity.pools.is_connected(id);
+        let follows = !is_gone && answered_at.is_some_and(|at| at.elapsed() < lease);
         let matched = raft.replication.and_then(|all| *all.get(&id)?).map_or(0, |id| id.index);
         let lag = raft.last_log.map_or(0, |id| id.index).saturating_sub(matched);
         let Some(report) = report else { return Voter { id, follows, lag, ..Voter::default() } };

@@ -52,7 +52,7 @@ pub(super) struct Fitness {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Voter {
     pub(super) id: u64,
-    /// It has answered a heartbeat within the leader lease.
+    /// It has answered a heartbeat within the leader lease, and has not gone since.
     pub(super) follows: bool,
     /// How many of the leader's entries it lacks.
     pub(super) lag: u64,
@@ -69,6 +69,7 @@ pub(super) struct Voter {
 /// The leader and the voters that could succeed it.
 #[derive(Debug, Clone)]
 pub(super) struct Candidates {
+    pub(super) leader_id: u64,
     pub(super) leader: Fitness,
     pub(super) voters: Vec<Voter>,
     pub(super) quorum: Quorum,
@@ -115,7 +116,7 @@ impl Candidates {
     fn is_eligible(&self, voter: &Voter, occasion: Occasion) -> bool {
         match occasion {
             Occasion::Request => self.check_request(voter).is_ok(),
-            Occasion::Departure => voter.check_keeps_up().is_ok(),
+            Occasion::Departure => voter.check_keeps_up().is_ok() && self.can_elect(),
             Occasion::Trouble(trouble) => self.relieves(voter, trouble),
         }
     }
@@ -141,6 +142,12 @@ impl Candidates {
             }
             Trouble::VoterCutOff => can_grant && runs_as_much && fitness.reaches > leader.reaches,
         }
+    }
+
+    /// Whether the leader and those who follow it are still a quorum.
+    fn can_elect(&self) -> bool {
+        let follows = |id| self.voters.iter().any(|it| it.id == id && it.follows);
+        self.quorum.is_met_by(|id| id == self.leader_id || follows(id))
     }
 
     /// Whether the voters that `counts` selects are a quorum without the leader.

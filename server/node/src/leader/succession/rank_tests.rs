@@ -26,7 +26,12 @@ fn voter(id: u64, fitness: Fitness) -> Voter {
 }
 
 fn of_three(leader: Fitness, voters: &[Voter]) -> Candidates {
-    Candidates { leader, voters: voters.into(), quorum: Quorum::of_sets(&[&[1, 2, 3]]) }
+    Candidates {
+        leader_id: 1,
+        leader,
+        voters: voters.into(),
+        quorum: Quorum::of_sets(&[&[1, 2, 3]]),
+    }
 }
 
 #[test]
@@ -103,4 +108,12 @@ fn an_operator_may_name_a_full_voter_but_none_that_runs_fewer_policies() {
     assert_eq!(candidates.on_request(None), lacks_policy);
     candidates.voters[1].follows = false;
     assert_eq!(candidates.on_request(None), Err(TransferError::NoCandidate));
+}
+
+#[test]
+fn a_leader_that_stops_waits_for_no_election_without_a_quorum() {
+    let mut candidates = of_three(lacking(""), &[voter(2, lacking(""))]);
+    assert_eq!(candidates.rank(Occasion::Departure), [2]);
+    candidates.quorum = Quorum::of_sets(&[&[1, 2, 3, 4, 5]]);
+    assert!(candidates.rank(Occasion::Departure).is_empty());
 }

@@ -43,6 +43,7 @@ use contents::Contents;
 use parking_lot::Mutex;
 use queue::{Op, Queue};
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -104,6 +105,8 @@ struct View {
     committed: Mutex<Option<LogId>>,
     /// When the commit began that is being written.
     writing_since: Mutex<Option<Instant>>,
+    /// When the saving of the last vote began and ended.
+    vote_saved: Mutex<Option<Range<Instant>>>,
     /// The node is known to have been a member of its cluster.
     was_member: AtomicBool,
 }
@@ -123,6 +126,7 @@ impl LogStore {
 
         let queue = Arc::new(Queue::default());
         let view = Arc::new(View {
+            vote_saved: Mutex::default(),
             tail: Mutex::new(Tail::new(&contents, setup.tail_bytes)),
             committed: Mutex::new(committed),
             was_member: AtomicBool::new(contents.was_member),
@@ -197,6 +201,11 @@ impl LogStore {
     /// For how long the disk has been busy with the current commit.
     pub(crate) fn busy_for(&self) -> Duration {
         self.core.view.writing_since.lock().map_or(Duration::ZERO, crate::runtime::since)
+    }
+
+    /// When the saving of the last vote began and ended.
+    pub(crate) fn vote_saved(&self) -> Option<Range<Instant>> {
+        self.core.view.vote_saved.lock().clone()
     }
 
     /// The number of operations that wait for the writer.

@@ -2,6 +2,7 @@
 
 use super::queue::Op;
 use super::{LogReader, LogStore};
+use crate::runtime;
 use crate::storage::fatal::StorageFault;
 use crate::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote};
 use openraft::OptionalSend;
@@ -23,13 +24,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let began = runtime::now();
         let (done, durable) = oneshot::channel();
         self.submit(Op::Vote { vote: *vote, done })?;
         durable.await.unwrap_or_else(|_| {
             // The writer ended before it reached the vote.
             let closed = || StorageFault::new(super::FILE, "write", "the Raft log is closed");
             Err(self.core.queue.fault().unwrap_or_else(closed).to_io())
-        })
+        })?;
+        *self.core.view.vote_saved.lock() = Some(began..runtime::now());
+        Ok(())
     }
 
     /// Written with a later batch: its own commit would double the syncs.
