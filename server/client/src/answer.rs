@@ -4,6 +4,7 @@ use crate::clock::BootInstant;
 use crate::wire::{DrainingGrant, EndedGrant, Grant, LeaseOpened, Renewed, WithSlot};
 use leasehold_wire::api;
 use serde::Deserialize;
+use std::collections::HashSet;
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ pub struct Extension {
     pub(crate) ended_grants: Vec<EndedGrant<'static>>,
     #[serde(default)]
     pub(crate) draining_grants: Vec<DrainingGrant<'static>>,
+    /// The tokens of all grants on the lease, for a while after an election.
+    pub(crate) tokens: Option<HashSet<u64>>,
 }
 
 macro_rules! with_validity {

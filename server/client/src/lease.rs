@@ -1,5 +1,6 @@
 //! A lease that can hold many grants.
 
+use crate::answer::Answer;
 use crate::belief::Belief;
 use crate::client::Client;
 use crate::clock::BootInstant;
@@ -59,10 +60,17 @@ pub(crate) struct Shared {
 /// The grants on a lease, by token.
 #[derive(Debug, Default)]
 struct Grants {
-    believed: HashMap<u64, Belief>,
+    believed: HashMap<u64, Believed>,
     /// Losses that the last renewal reported. The service repeats them for a while, so they also
     /// apply to a grant whose acquire response arrives late.
     reported: HashMap<u64, Fate>,
+}
+
+#[derive(Debug)]
+struct Believed {
+    belief: Belief,
+    /// When the client learnt of the grant.
+    since: BootInstant,
 }
 
 /// Why a renewal of the lease did not keep a grant.
@@ -195,7 +203,10 @@ impl Shared {
         if let Some(lost) = self.belief.lost_now() {
             belief.end(lost);
         } else {
-            grants.believed.insert(grant.token, belief.clone());
+            grants.believed.insert(
+                grant.token,
+                Believed { belief: belief.clone(), since: BootInstant::now() },
+            );
             grants.apply_fates();
         }
     }
@@ -211,8 +222,9 @@ impl Shared {
         if let Renewal::Confirmed(reply) = renewal {
             grants.reported = fates(reply);
             grants.apply_fates();
+            grants.end_unlisted(reply);
         }
-        grants.believed.values().for_each(|belief| renewal.apply_to(belief));
+        grants.believed.values().for_each(|grant| renewal.apply_to(&grant.belief));
     }
 
     /// Marks the lease and its grants as lost.
@@ -220,16 +232,27 @@ impl Shared {
         // Hold the lock, so that a concurrent `add_grant` cannot miss the end.
         let mut grants = self.grants.lock();
         self.belief.end(why.clone());
-        for (_, belief) in grants.believed.drain() {
+        for (_, Believed { belief, .. }) in grants.believed.drain() {
             belief.end(why.clone());
         }
     }
 }
 
 impl Grants {
+    /// Gives up the grants that the service has forgotten. One that came after the request may just be too
+    /// new for the list.
+    fn end_unlisted(&mut self, reply: &Answer<Extension>) {
+        let Some(listed) = &reply.tokens else { return };
+        let forgotten =
+            self.believed.extract_if(|token, it| it.since < reply.sent && !listed.contains(token));
+        for (_, grant) in forgotten {
+            grant.belief.end(Lost::Ended { code: Code::GrantEnded, how: None });
+        }
+    }
+
     fn apply_fates(&mut self) {
         for (token, fate) in &self.reported {
-            let Some(belief) = self.believed.get(token) else { continue };
+            let Some(Believed { belief, .. }) = self.believed.get(token) else { continue };
             match fate {
                 Fate::Draining => belief.change(Validity::drain),
                 Fate::Ended(lost) => {

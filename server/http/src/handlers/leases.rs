@@ -46,7 +46,9 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
     let timing = (Measure::Renew, request.call.received.elapsed());
     app.statistics.served(None, &[timing]);
     let revision = renewed.revision;
-    Ok(Answer::json(&kept_alive(lease, &Ok(renewed))).at(revision))
+    let mut shape = kept_alive(lease, &Ok(renewed));
+    shape.tokens = app.node.tokens_after_election(lease);
+    Ok(Answer::json(&shape).at(revision))
 }
 
 /// `POST /v1/leases/keep-alive`
@@ -71,15 +73,7 @@ pub(crate) async fn keep_alive_many(app: &App, request: &Request<'_>) -> Answere
 }
 
 fn kept_alive(lease: LeaseId, renewed: &Verdict<Renewed>) -> KeptAlive<'static> {
-    let mut result = KeptAlive {
-        lease_id: to_wire::hex(lease),
-        expires_in_ms: None,
-        valid_for_ms: None,
-        remaining_ms: None,
-        code: None,
-        ended_grants: Vec::new(),
-        draining_grants: Vec::new(),
-    };
+    let mut result = KeptAlive::new(to_wire::hex(lease));
     match renewed {
         Ok(renewed) => {
             result.expires_in_ms = Some(renewed.validity.expires_in_ms);

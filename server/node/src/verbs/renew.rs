@@ -8,6 +8,7 @@ use crate::answer::{Call, DrainingGrant, Failure, Renewed, Validity};
 use crate::leader::hub::{CannotRenew, Renewing};
 use crate::leader::propose::Class;
 use crate::node::Node;
+use crate::runtime;
 use crate::stale::StaleUse;
 use futures_util::future::{join, join_all};
 use leasehold_core::command::{Caller, GrantRef};
@@ -136,6 +137,20 @@ impl Node {
             None => others.next().expect("each has a future"),
         };
         Ok(leases.into_iter().zip(started).map(result).collect())
+    }
+
+    /// The tokens on a lease, for as long as its client may believe in a grant that this leader has never
+    /// seen. The state may be an old copy, and a keep-alive names no grants. Ending the lease instead
+    /// would hit every healthy holder at each restart of a standalone node.
+    #[must_use]
+    pub fn tokens_after_election(&self, lease: LeaseId) -> Option<Vec<u64>> {
+        /// Such a grant is valid for one TTL. A keep-alive that has crossed its answer adds another.
+        const TTLS: u64 = 2;
+
+        let led_ms = runtime::ms(self.hub().memory().ages.of_term());
+        let (_, ttl_ms) = self.live_lease(lease)?;
+        let tokens = || self.lease_grants(lease, usize::MAX).iter().map(|it| it.token.0).collect();
+        (led_ms < TTLS * ttl_ms).then(tokens)
     }
 
     async fn keep_one_alive(

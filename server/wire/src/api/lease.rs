@@ -95,6 +95,7 @@ impl<'a> Shape<'a> for KeepAliveMany<'a> {
 
 /// The result of one lease: either the two durations or a code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct KeptAlive<'a> {
     /// The lease's id.
     pub lease_id: HexId,
@@ -117,6 +118,28 @@ pub struct KeptAlive<'a> {
     /// request it is always safe; counted from the answer, take off the time the answer travelled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_ms: Option<u64>,
+    /// The tokens of all grants on the lease. The keep-alive of one lease lists them for two TTLs after
+    /// each election. A grant that the client had when it sent the request, and that is not listed, is
+    /// lost: the service may have restarted on an old copy of its data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tokens: Option<Vec<u64>>,
+}
+
+impl KeptAlive<'_> {
+    /// A result that only names its lease.
+    #[must_use]
+    pub fn new(lease_id: HexId) -> Self {
+        Self {
+            lease_id,
+            expires_in_ms: None,
+            valid_for_ms: None,
+            code: None,
+            ended_grants: Vec::new(),
+            draining_grants: Vec::new(),
+            remaining_ms: None,
+            tokens: None,
+        }
+    }
 }
 
 /// One result per lease, in order.

@@ -154,6 +154,11 @@ impl Ages {
         Some(prediction.among(ahead.side_by_side))
     }
 
+    /// How long ago this node began to lead; zero if it does not lead.
+    pub(crate) fn of_term(&self) -> Duration {
+        self.takeover.map_or(Duration::ZERO, |takeover| runtime::since(takeover.at))
+    }
+
     fn inherited(&self, grant: &Grant) -> Option<Instant> {
         self.takeover.map(|takeover| takeover.instant_of(grant.granted_at_ms))
     }
