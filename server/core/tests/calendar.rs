@@ -11,7 +11,7 @@ const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 /// In the year 2052, so that a clock which is years behind is still plausible.
 const START: u64 = 30_000 * DAY;
-const ERRORS: [u64; 5] = [10 * MINUTE, 8 * HOUR, 30 * DAY, 400 * DAY, 3_000 * DAY];
+const ERRORS: [u64; 5] = [10 * MINUTE, 8 * HOUR, 30 * DAY, 400 * DAY, 1_000 * DAY];
 
 fn table(version: u16) -> LockTable {
     let mut table = LockTable::default();

@@ -25,6 +25,7 @@ mod rivals;
 mod rollback;
 mod silence;
 mod stale_holders;
+mod starts;
 mod storm;
 mod tails;
 mod telemetry;

@@ -7,7 +7,9 @@ use std::path::Path;
 use std::process::Output;
 
 use leasehold_harness::process::{clean_command, client_of, text};
-use leasehold_harness::{Roaming, Server, ask, free_ports, json, leasehold_bin, with, within};
+use leasehold_harness::{
+    Cluster, Roaming, Server, ask, free_ports, json, leasehold_bin, with, within,
+};
 
 use crate::naming::{Naming, ORDERS, Site, sample};
 use crate::{PATIENCE, nodes};
@@ -182,6 +184,7 @@ fn a_refused_twin_does_not_take_over_while_the_first_is_down() {
 
     cluster.kill9(2);
     let again = cluster.node_mut(1).try_restart().expect_err("it is barred");
+    assert_eq!(again.status.code(), Some(BARRED), "{}", again.output);
     assert!(again.output.contains("would grant the same locks"), "{}", again.output);
     cluster.restart(2);
     assert_eq!(cluster.client(2).holders("r"), [held]);
@@ -221,6 +224,61 @@ fn a_twin_that_has_granted_is_refused_but_never_barred() {
     cluster.kill9(2);
     cluster.restart(1);
     assert_eq!(cluster.client(1).holders("r"), [held]);
+}
+
+/// Three voters whose `--join` names an address at which nobody is yet.
+fn naming(address: &str) -> Cluster {
+    let mut cluster = Site::start(nodes(), Naming::JoinByUrl).cluster;
+    for id in 1..=3 {
+        cluster.kill9(id);
+        cluster.node_mut(id).set_flag("--join", address);
+    }
+    cluster.restart_all();
+    cluster
+}
+
+fn other_cluster(cluster: &Cluster) -> String {
+    let concern = within(PATIENCE, "it is reported", || cluster.client(1).concern("other_cluster"));
+    assert_eq!(concern["severity"], "critical");
+    concern["message"].to_string()
+}
+
+#[test]
+fn a_stranger_at_an_old_url_is_reported_and_stops_nobody_after_a_power_cut() {
+    let address = free_ports(1)[0];
+    let mut cluster = naming(&format!("http://{address}"));
+    let held = grant(cluster.node(1), "r");
+    let stranger = Server::builder(leasehold_bin()).flag("--listen", address).start();
+    grant(&stranger, "r");
+    assert!(!other_cluster(&cluster).contains("give way"));
+    (1..=3).for_each(|id| cluster.kill9(id));
+    cluster.restart_all();
+    assert_eq!(cluster.client(cluster.leader()).holders("r"), [held]);
+}
+
+#[test]
+fn a_successor_at_an_old_url_is_reported_and_stops_the_cluster_that_returns() {
+    let addresses = free_ports(2);
+    let mut cluster = naming(&format!("http://{}", addresses[0]));
+    let home = tempfile::tempdir().expect("a directory");
+    let file = home.path().join("backup");
+    back_up(cluster.node(1), &file);
+    let mut successor = Server::builder(leasehold_bin()).start();
+    successor.kill9();
+    restore(&file, &successor, 1);
+    successor.set_flag("--listen", addresses[0]);
+    successor.set_flag("--peer-listen", addresses[1]);
+    successor.restart();
+    assert!(other_cluster(&cluster).contains("give way"));
+
+    (1..=3).for_each(|id| cluster.kill9(id));
+    // The looks for the report have not barred it.
+    grant(&successor, "r");
+    (1..=2).for_each(|id| cluster.try_begin(id).expect("it has no quorum yet"));
+    let first =
+        within(PATIENCE, "one gives way", || (1..=2).find(|id| cluster.node_mut(*id).has_ended()));
+    assert_eq!(cluster.ended(first, PATIENCE).code(), Some(REFUSED));
+    assert!(cluster.node(first).read_log().contains("the real data"));
 }
 
 /// Two restored nodes that were given no address of each other.

@@ -1,6 +1,10 @@
-//! History retention while the server's wall clock is wrong.
+//! The history, the policies and the backups of a server whose wall clock is or was wrong.
 
-use leasehold_harness::{Server, WallClock, ask, eventually, json, with};
+use std::time::{Duration, SystemTime};
+
+use leasehold_client::wire::Time;
+use leasehold_harness::process::{clean_command, client_of};
+use leasehold_harness::{Server, WallClock, ask, eventually, json, leasehold_bin, with};
 
 use crate::configured;
 
@@ -67,4 +71,93 @@ fn a_start_in_the_future_keeps_the_history_and_its_stamps_are_reported() {
     server.restart();
     assert_on_record(&server, "old");
     assert!(attention(&server).contains("stamps_ahead"));
+}
+
+fn restart_at(server: &mut Server, clock: &WallClock, offset_seconds: i64) {
+    server.begin_stop();
+    assert!(server.finish_stop(Duration::from_secs(60)).success());
+    clock.step(offset_seconds);
+    server.restart();
+}
+
+#[track_caller]
+fn run(server: &Server, args: &[&str]) {
+    let output = client_of(leasehold_bin(), server).args(args).output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+}
+
+fn now_ms() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis() as u64
+}
+
+#[test]
+#[ignore = "needs libfaketime"]
+fn once_the_clock_is_right_again_so_are_hold_limits_previous_and_dates() {
+    for offset_seconds in [8 * 3_600, 4 * HUNDRED_DAYS, -8 * 3_600] {
+        let clock = WallClock::default();
+        let mut server = start(&clock);
+        let limit =
+            "policy bind hold --pattern held --policy ttl-limits --on-renew --set max_hold_ms=1s";
+        run(&server, &limit.split(' ').collect::<Vec<_>>());
+        let rule = r#"now - previous.ended >= duration("2s")"#;
+        run(&server, &["policy", "bind", "space", "--pattern", "job", "--rule", rule]);
+        run(&server, &["policy", "enforce", "hold"]);
+        run(&server, &["policy", "enforce", "space"]);
+        restart_at(&mut server, &clock, offset_seconds);
+        let held = server.client().acquire(&ask("held", "a", 600_000)).token();
+        let job = ask("job", "a", 600_000);
+        let first = server.client().acquire(&job).token();
+        server.client().let_go("job", first);
+        restart_at(&mut server, &clock, 0);
+
+        let mut client = server.client();
+        let began_ms = now_ms();
+        eventually("the hold ends", || client.renew("held", held).status == 403);
+        eventually("the job runs again", || client.acquire(&job).status == 200);
+        // A delayed tick compares these two.
+        let grants = client.get("/v1/grants?resource=job").ok();
+        let [second_ms, first_ms] = [0, 1].map(|nth| {
+            grants["items"][nth]["granted_at"].as_str().and_then(Time::read).expect("a time").0
+        });
+        assert!(
+            second_ms + 2 >= began_ms.max(first_ms + 2_000) && second_ms <= now_ms(),
+            "{grants}"
+        );
+        let then = client.get(&format!("/v1/grants?resource=job&at={}", Time(second_ms))).ok();
+        assert_eq!(then["items"][0]["token"], grants["items"][0]["token"]);
+        let journal = client.get("/v1/journal").ok().to_string();
+        assert!(!journal.contains("crash"), "{journal}");
+    }
+}
+
+#[test]
+#[ignore = "needs libfaketime"]
+fn after_a_start_in_the_future_a_new_backup_restores_with_auto_and_an_old_one_with_the_named_floor()
+{
+    let home = tempfile::tempdir().expect("a directory");
+    let [old, new] = ["old", "new"].map(|name| home.path().join(name).display().to_string());
+    let clock = WallClock::default();
+    let mut server = with_old_grant(&clock);
+    run(&server, &["backup", &old]);
+    for offset_seconds in [HUNDRED_DAYS, 0, HUNDRED_DAYS, 0] {
+        restart_at(&mut server, &clock, offset_seconds);
+        cycle(&server, &now_ms().to_string());
+    }
+    run(&server, &["backup", &new]);
+    let last = server.client().acquire(&ask("last", "a", 60_000)).token();
+    assert_eq!(last / 1_000_000 / HUNDRED_DAYS.unsigned_abs(), 1, "one jump pays for both starts");
+    let floor = server.client().concern("backups_outrun").expect("a concern")["value"].to_string();
+
+    for (file, floor) in [(&new, "auto"), (&old, &floor)] {
+        server.kill9();
+        std::fs::remove_dir_all(server.data_dir()).expect("it can be removed");
+        let mut restore = clean_command(leasehold_bin());
+        restore.args(["restore", file, "--no-wait", "--token-floor", floor, "--data-dir"]);
+        let output = restore.arg(server.data_dir()).output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        server.restart();
+        let grant = server.client().acquire(&ask("next", "a", 60_000));
+        assert!(grant.token() > last);
+        assert!(grant.ok()["granted_at"].as_str().and_then(Time::read) <= Some(Time(now_ms())));
+    }
 }

@@ -264,6 +264,22 @@ fn reply_later(answer: oneshot::Receiver<Reply>) -> impl FnMut() -> Reply + Send
 }
 
 #[tokio::test]
+async fn a_list_of_tokens_ends_no_grant_that_is_newer_than_its_request() {
+    let (answer, later) = oneshot::channel();
+    let (fake, client) = lease_service(20_000, reply_later(later)).await;
+    let lease = client.open_lease(Duration::from_secs(120)).await.expect("a lease");
+    fake.until(|received| received.iter().any(|one| one.path().ends_with("/keep-alive"))).await;
+    let newer = lease.acquire("a").await.expect("a grant");
+    let before = lease.valid_until();
+    let kept = serde_json::json!({"valid_for_ms": LONG_MS, "tokens": []});
+    assert!(answer.send(Reply::json(200, &kept)).is_ok());
+    while lease.valid_until() == before {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(newer.state(), State::Held);
+}
+
+#[tokio::test]
 async fn one_renewal_keeps_every_grant_of_a_lease_but_those_that_ended() {
     let (answer, later) = oneshot::channel();
     let (fake, client) = lease_service(20_000, reply_later(later)).await;

@@ -97,8 +97,9 @@ impl Member {
     }
 
     pub(crate) fn list(&self, period: Period, now_ms: u64, filter: &Filter) -> Journal {
-        let read =
-            self.read(period, now_ms, |view, grid, _| list::events(view, &grid, filter, &[]));
+        let read = self.read(period, now_ms, |view, grid, round| {
+            list::events(view, &grid, round, filter, &[])
+        });
         let (mut journal, changes) = read.expect("it is kept");
         list::finish(&mut journal, changes, filter, &[]);
         journal

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, Disk, Nodes, ask, json, slow_sync, with, within};
+use leasehold_harness::{Client, Cluster, Disk, Nodes, ask, json, slow_sync, with, within};
 
 use super::trial::{Trial, is_long, nodes, trial};
 use crate::PATIENCE;
@@ -58,6 +58,34 @@ fn a_majority_with_writers_that_do_not_stop_releases_restarts_and_elects() {
 
     drop(floods);
     within(PATIENCE, "acquires work again", || granted(&mut cluster.client(leader), "after"));
+}
+
+#[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
+fn a_leader_that_stops_or_is_removed_passes_over_a_voter_with_a_full_disk() {
+    let (disks, nodes) = on_small_disks(RESERVE);
+    let mut cluster = nodes.flag("--raft-profile", "wan").start(3);
+    for (full, roomy, is_removed) in [(2, 3, false), (3, 2, false), (3, 2, true)] {
+        cluster.hand_over(Some(1));
+        disk(&disks, full).fill(SHORT);
+        disk(&disks, roomy).clear();
+        within(PATIENCE, "both notice", || {
+            let is_full =
+                [full, roomy].map(|id| cluster.client(id).metric("leasehold_storage_full"));
+            (is_full == [1, 0]).then_some(())
+        });
+        let terms_led =
+            |cluster: &Cluster| cluster.node(full).read_log().matches(" leading ").count();
+        let before = terms_led(&cluster);
+        if is_removed {
+            cluster.client(1).post("/v1/cluster/remove", &json!({"id": 1})).ok();
+            cluster.ended(1, PATIENCE);
+        } else {
+            assert!(cluster.stop(1, PATIENCE).success());
+            cluster.restart(1);
+        }
+        assert_eq!((cluster.leader(), terms_led(&cluster)), (roomy, before));
+    }
 }
 
 #[test]

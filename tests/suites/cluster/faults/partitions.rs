@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_harness::Network;
+use leasehold_harness::{Network, eventually};
 
 use super::trial::{Trial, is_long, nodes, trial};
 
@@ -73,6 +73,8 @@ fn the_leader_loses_one_follower_of_two() {
         network.cut(follower, leader);
         trial.stay(cut_off() / 2);
         trial.progress("while two nodes are apart that a third one hears");
+        let third = 6 - leader - follower;
+        eventually("the third one leads", || trial.cluster.leads(third));
     });
 }
 

@@ -2,9 +2,12 @@
 
 mod sweep;
 
-use leasehold_harness::WallClock;
-use leasehold_harness::process::{client_of, text};
+use std::time::Duration;
+
+use leasehold_client::{Client, Lost};
+use leasehold_harness::process::{clean_command, client_of, text};
 use leasehold_harness::{Builder, Cluster, Files, Roaming, Server, ask, json, leasehold_bin, with};
+use leasehold_harness::{WallClock, free_ports};
 
 use crate::naming::Naming;
 use crate::{PATIENCE, nodes};
@@ -106,6 +109,47 @@ fn the_holder_that_a_standalone_node_has_forgotten_is_stale() {
     let mut client = server.client();
     assert_eq!(client.renew("r", forgotten).status, 410);
     assert_eq!(client.holders("first"), [1], "a jump ends no grant");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_lease_keeps_its_locks_through_a_restart_but_not_one_that_the_node_has_forgotten() {
+    let mut server = standalone().flag("--listen", free_ports(1)[0]).start();
+    let client = Client::new(server.url()).expect("a URL");
+    let lease = client.open_lease(Duration::from_secs(30)).await.expect("a lease");
+    let earlier = lease.acquire("earlier").await.expect("a grant");
+    server.kill9();
+    let copy = Files::read(server.data_dir());
+    server.restart();
+    let forgotten = lease.acquire("forgotten").await.expect("a grant");
+    server.kill9();
+    copy.put(server.data_dir());
+    server.restart();
+    let later = lease.acquire("later").await.expect("a grant");
+
+    let lost = tokio::time::timeout(PATIENCE, forgotten.lost()).await.expect("it is given up");
+    assert!(matches!(lost, Lost::Ended { .. }), "{lost:?}");
+    assert!(!earlier.remaining().is_zero() && !later.remaining().is_zero());
+}
+
+#[test]
+fn a_recovery_without_the_log_keeps_the_jump_as_it_was() {
+    let cases =
+        [("on", "log.wal", "on"), ("off", "log.wal", "off"), ("on", "log.wal watermark", "on")];
+    for (before, lost, after) in cases {
+        let mut server = standalone().flag("--token-jump", before).start();
+        server.client().acquire(&ask("r", "a", 600_000)).token();
+        server.kill9();
+        for file in lost.split(' ') {
+            std::fs::remove_file(server.data_dir().join(file)).expect("it is there");
+        }
+        let mut recover = clean_command(leasehold_bin());
+        recover.args(["recover", "--unsafe-from-one", "--no-wait", "--token-floor", "auto"]);
+        let output = recover.arg("--data-dir").arg(server.data_dir()).output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        server.restart();
+        let status = run(&server, "cluster status");
+        assert!(status.contains(&format!("The token jump is {after}")), "{lost}: {status}");
+    }
 }
 
 #[test]

@@ -217,6 +217,18 @@ fn what_the_fifth_version_adds_keeps_its_bytes() {
 }
 
 #[test]
+fn what_the_seventh_version_adds_keeps_its_bytes() {
+    use leasehold_core::row::{Head, Row};
+
+    let at_ms = 1_900_000_000_000;
+    let calendar = leasehold_core::Calendar::default().at(at_ms, at_ms - 3_600_000);
+    let row = Row::Head(Head { at_ms, calendar, ..Head::default() });
+    let bytes = encode_with(|out| encode_row(&row, out));
+    assert_eq!(decode_row(&bytes).expect("it was just written"), row);
+    check("seventh.hex", &[("Head".to_owned(), bytes)]);
+}
+
+#[test]
 fn what_the_fourth_version_adds_keeps_its_bytes() {
     use crate::codec::{self, Reply, Unwelcome, Welcome};
     use leasehold_core::command::{Action, Expected};

@@ -18,6 +18,8 @@ const COMMITS: u32 = 10;
 pub(super) struct Bounds {
     /// From a waiter's turn to its answer.
     pub(super) answer: Duration,
+    /// From the start of a follower that its leader needs for a quorum, until both grant.
+    pub(super) reelection: Duration,
     /// From the loss of a leader, or the start of a member, until that is ready and grants.
     pub(super) failover: Duration,
     /// The same from the end of any fault.
@@ -37,6 +39,11 @@ impl Bounds {
         // The first election can end in a split vote.
         let elections = SILENCE + 2 * mix.profile.election_max;
         let failover = elections + work;
-        Self { answer: work, failover, recovery: PEER_TIMEOUT + failover }
+        Self {
+            answer: work,
+            reelection: SILENCE + work,
+            failover,
+            recovery: PEER_TIMEOUT + failover,
+        }
     }
 }

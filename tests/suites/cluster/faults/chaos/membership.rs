@@ -24,6 +24,7 @@ impl Chaos<'_, '_> {
         let new = new.flag("--join", self.site.network.peer(self.places[&member]));
         self.trial.cluster.insert(id, new.begin());
         self.places.insert(id, place);
+        self.vacated.remove(&place);
         self.demand_service(&BTreeSet::new(), self.bounds.recovery, "after a node has joined");
         id
     }
@@ -37,7 +38,7 @@ impl Chaos<'_, '_> {
         self.tell("Leave", format_args!("node {id}"));
         change(self.trial.cluster, "remove", id, |role| role.is_none());
         self.trial.cluster.forget(id);
-        self.places.remove(&id);
+        self.vacated.extend(self.places.remove(&id));
         self.older.remove(&id);
         self.update_settings();
     }

@@ -13,6 +13,7 @@ mod membership;
 mod mix;
 mod operations;
 mod site;
+mod starts;
 mod storm;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,6 +83,7 @@ fn run(mix: &Mix, seed: u64, binary: &str, story: impl FnOnce(&mut Chaos<'_, '_>
             mix,
             bounds,
             places: (1..=mix.size).map(|id| (id, id)).collect(),
+            vacated: BTreeSet::new(),
             last_id: mix.size,
             older: BTreeMap::new(),
             clones: Vec::new(),
@@ -116,6 +118,8 @@ struct Chaos<'a, 'b> {
     bounds: Bounds,
     /// The machine of each member.
     places: BTreeMap<u64, u64>,
+    /// The free machines that once had a member.
+    vacated: BTreeSet<u64>,
     last_id: u64,
     /// The files of each member at an earlier time.
     older: BTreeMap<u64, Files>,

@@ -9,8 +9,15 @@ use crate::PATIENCE;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operation {
     RollingRestart,
-    /// All nodes die at once, and come back within a second or two of each other.
+    /// All nodes die at once, and come back within a second or two of each other. Meanwhile, new
+    /// services have been started at the addresses of former members.
     PowerCut,
+    /// A follower restarts while all members that the quorum can spare are stopped.
+    RestartInBareQuorum,
+    /// After a power cut, saving a vote takes longer than `lan` waits for an election.
+    StartOnSlowDisks,
+    /// After a power cut all clocks are wrong, and after the next one they are right.
+    StartWithWrongClocks,
     Replace,
     /// By two members, one at a time. A cluster that cannot grow shrinks first.
     Grow,
@@ -19,8 +26,16 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    pub(super) const ALL: [Self; 5] =
-        [Self::RollingRestart, Self::PowerCut, Self::Replace, Self::Grow, Self::Shrink];
+    pub(super) const ALL: [Self; 8] = [
+        Self::RollingRestart,
+        Self::Replace,
+        Self::PowerCut,
+        Self::RestartInBareQuorum,
+        Self::StartOnSlowDisks,
+        Self::StartWithWrongClocks,
+        Self::Grow,
+        Self::Shrink,
+    ];
 }
 
 impl Chaos<'_, '_> {
@@ -28,13 +43,19 @@ impl Chaos<'_, '_> {
         let members = self.trial.cluster.ids();
         self.tell(&format!("{operation:?}"), format_args!("members {members:?}"));
         let keeps_a_quorum = match operation {
-            Operation::PowerCut => false,
+            Operation::PowerCut
+            | Operation::RestartInBareQuorum
+            | Operation::StartOnSlowDisks
+            | Operation::StartWithWrongClocks => false,
             Operation::RollingRestart => self.minority() > 0,
             Operation::Replace | Operation::Grow | Operation::Shrink => true,
         };
         let steps = |chaos: &mut Self| match operation {
             Operation::RollingRestart => chaos.restart_one_by_one(),
-            Operation::PowerCut => chaos.cut_power(),
+            Operation::PowerCut => chaos.cut_power_beside_strangers(),
+            Operation::RestartInBareQuorum => chaos.restart_in_bare_quorum(),
+            Operation::StartOnSlowDisks => chaos.start_on_slow_disks(),
+            Operation::StartWithWrongClocks => chaos.start_with_wrong_clocks(),
             Operation::Replace => chaos.replace_any(),
             Operation::Grow => chaos.grow(),
             Operation::Shrink => chaos.shrink(),
@@ -50,22 +71,17 @@ impl Chaos<'_, '_> {
     /// Like an orchestrator, it goes on as soon as the node is ready.
     fn restart_one_by_one(&mut self) {
         for id in self.trial.random.shuffled(self.trial.cluster.ids()) {
-            let status = self.trial.cluster.stop(id, PATIENCE);
-            assert!(status.success(), "node {id} was stopped, and ended with {status}");
+            self.stop(id);
             self.all_serve(&format!("after the restart of node {id}"));
         }
     }
 
-    fn cut_power(&mut self) {
-        let ids = self.trial.random.shuffled(self.trial.cluster.ids());
-        // So that none sees another die.
-        ids.iter().for_each(|id| self.trial.cluster.node(*id).freeze());
-        ids.iter().for_each(|id| self.trial.cluster.kill9(*id));
-        for id in ids {
-            self.trial.stay_within(0..500);
-            self.start(id);
-        }
-        self.all_serve("after a power cut");
+    pub(super) fn stop(&mut self, id: u64) {
+        let logged = self.trial.cluster.node(id).read_log().len();
+        let status = self.trial.cluster.stop(id, PATIENCE);
+        assert!(status.success(), "node {id} was stopped, and ended with {status}");
+        let log = self.trial.cluster.node(id).read_log().split_off(logged);
+        assert!(!log.contains(" ERROR "), "node {id} was stopped, and logged: {log}");
     }
 
     /// A dead member goes before the new one comes, and a running one after that.
@@ -107,7 +123,7 @@ impl Chaos<'_, '_> {
         self.all_serve(&format!("after the promotion of node {id}"));
     }
 
-    fn all_serve(&mut self, when: &str) {
+    pub(super) fn all_serve(&mut self, when: &str) {
         self.demand_service(&BTreeSet::new(), self.bounds.failover, when);
     }
 }
