@@ -81,7 +81,7 @@ impl Client {
         self.post_once("/v1/cluster/remove", request).await
     }
 
-    /// Transfers leadership to the given voter, or to the most up-to-date one.
+    /// Transfers leadership to the given voter, or to the best-suited one.
     ///
     /// # Errors
     /// Like [`Client::add_node`], and with `not_found` if it is no member;

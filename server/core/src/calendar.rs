@@ -59,7 +59,7 @@ impl Calendar {
     #[must_use]
     pub fn at(mut self, newest_ms: u64, now_ms: u64) -> Self {
         // A hardware clock that is stuck returns to a little before its former time.
-        while self.has_leapt(newest_ms, now_ms, |step_ms| step_ms - step_ms / 4) {
+        while self.has_leapt(newest_ms, now_ms, |step_ms| step_ms - step_ms / 16) {
             self = self.without_newest();
         }
         let is_set_back = self.date_of(newest_ms).saturating_sub(now_ms) > SET_BACK_MIN_MS;

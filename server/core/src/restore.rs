@@ -70,6 +70,16 @@ impl UsedFloor {
     }
 }
 
+/// A token floor that is high enough until a time, from which on the automatic one is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct InterimFloor {
+    /// The floor.
+    pub floor: u64,
+    /// That time on the wall clock, in milliseconds.
+    pub until_ms: u64,
+}
+
 fn jump_by_age(then_ms: u64, now_ms: u64) -> u64 {
     now_ms.saturating_sub(then_ms).saturating_mul(JUMP_A_MS).min(JUMP_BY_AGE_MAX)
 }
@@ -157,12 +167,18 @@ impl LockTable {
     }
 
     /// The floor for a backup from before the stamps got ahead of the clock, if a token jump by their lead
-    /// can have passed its automatic floor. It suffices until that lead is gone.
+    /// can have passed its automatic floor.
     #[must_use]
-    pub fn floor_for_outrun_backups(&self, now_ms: u64) -> Option<u64> {
-        let lead = jump_by_age(now_ms, self.state.head.at_ms);
-        let is_outrun = lead.min(self.state.head.last_token) > JUMP;
-        is_outrun.then(|| (self.token_floor_by_age(now_ms) + lead + JUMP).min(FLOOR_MAX))
+    pub fn floor_for_outrun_backups(&self, now_ms: u64) -> Option<InterimFloor> {
+        let mut head = self.state.head;
+        head.advance(now_ms);
+        if jump_by_age(now_ms, head.at_ms).min(head.last_token) <= JUMP {
+            return None;
+        }
+        // At half speed, the stamps advance by their lead once more before the clock has caught up.
+        let until_ms = head.at_ms.saturating_add(head.at_ms - now_ms);
+        let floor = head.last_token + JUMP + jump_by_age(self.state.head.at_ms, until_ms);
+        Some(InterimFloor { floor: floor.min(FLOOR_MAX), until_ms })
     }
 
     fn jump(&self, now_ms: u64) -> u64 {

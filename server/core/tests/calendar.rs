@@ -83,9 +83,14 @@ fn after_a_start_in_the_future_ages_and_floors_hold_until_the_clock_has_caught_u
             if table.needs_stamp(now_ms) || now_ms > START + 2 * error {
                 start_cold(&mut table, now_ms);
             }
+            // In between, the age of the copy looks like the leap of a clock that was behind.
+            if !(START + error / 16 * 15..=START + 2 * error).contains(&now_ms) {
+                assert!(copy.token_floor_by_age(now_ms) >= table.token_floor_by_age(now_ms));
+            }
             let dates = [START, wrong, right].map(|stamp| table.calendar().date_of(stamp));
             assert_eq!(dates, [START, START + 2, START + 1_000]);
-            let floor = backup.auto_token_floor(now_ms).ok().max(named);
+            let named = named.filter(|it| now_ms < it.until_ms).map(|it| it.floor);
+            let floor = named.or(backup.auto_token_floor(now_ms).ok());
             assert!(floor > Some(table.last_token().0));
         }
         assert_eq!(table.at_ms(), START + 3 * error);

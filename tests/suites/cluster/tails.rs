@@ -243,9 +243,9 @@ fn a_witness_that_returns_too_late_stops_instead_of_naming_another_holder() {
     [2, 3].into_iter().for_each(|id| cluster.try_begin(id).expect("it starts"));
     assert_eq!(grant(&cluster, "lost"), lost, "no running node can know");
 
-    for code in [80, 70] {
+    for _ in 0..2 {
         let refused = cluster.node_mut(1).try_restart().expect_err("it contradicts the others");
-        assert_eq!(refused.status.code(), Some(code), "{refused:?}");
+        assert_eq!(refused.status.code(), Some(80), "{refused:?}");
         assert!(refused.output.contains("have lost acknowledged writes"), "{refused:?}");
     }
 }

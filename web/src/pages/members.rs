@@ -25,7 +25,7 @@ impl Confirmation<'_> {
     /// The options for the next leader. The first leaves the choice to the cluster.
     fn targets(&self) -> Vec<(String, String)> {
         let followers = self.cluster.nodes.iter().filter(|node| node.role == NodeRole::Follower);
-        let mut targets = vec![(String::new(), "The most up-to-date voter".to_owned())];
+        let mut targets = vec![(String::new(), "The best-suited voter".to_owned())];
         targets.extend(followers.map(|node| (node.id.to_string(), format!("Node {}", node.id))));
         targets
     }

@@ -115,7 +115,7 @@ pub(crate) enum Action {
     },
     /// Transfer leadership, for example before maintenance
     Transfer {
-        /// The ID of the new leader [default: the most up-to-date voter]
+        /// The ID of the new leader [default: the best-suited voter]
         #[arg(value_parser = node_id())]
         node: Option<u64>,
         #[command(flatten)]

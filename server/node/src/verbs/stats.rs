@@ -5,6 +5,7 @@ use crate::node::Node;
 use crate::runtime::{self, record_clock::ClockJump};
 use crate::storage::history::History;
 use crate::token_jump::TokenJump;
+use leasehold_core::restore::InterimFloor;
 use leasehold_core::row::Ticket;
 use leasehold_core::view::Counts;
 use leasehold_core::{Limits, LockTable, Token};
@@ -58,7 +59,7 @@ pub struct ClockSigns {
     /// By how many milliseconds the cluster's clock was set back, if that was within the last day.
     pub set_back_ms: Option<u64>,
     /// The token floor that earlier backups need, if a token jump may have passed their automatic one.
-    pub floor_for_backups: Option<u64>,
+    pub floor_for_backups: Option<InterimFloor>,
 }
 
 impl ClockSigns {

@@ -1,8 +1,9 @@
 //! The concerns about a wall clock that is or was wrong.
 
 use super::concerns::roughly;
+use leasehold_core::restore::InterimFloor;
 use leasehold_node::{ClockJump, ClockSigns, JumpEffect};
-use leasehold_wire::api::{Concern, Severity};
+use leasehold_wire::api::{Concern, Severity, Time};
 
 pub(super) fn concerns(signs: ClockSigns) -> impl Iterator<Item = Concern<'static>> {
     let stamps = match signs.records_ahead_ms {
@@ -51,17 +52,19 @@ fn was_set_back(by_ms: u64) -> Concern<'static> {
     let message = format!(
         "The cluster's clock was set back by {}: the leader's clock was ahead before, or is \
          behind now. Set it if it is wrong. Records with a later date now have the date of that \
-         step, and their ages count from it.",
+         step, and their ages count from it. For twice that time, do not rely on the token jump \
+         after a return to a disk snapshot: set a token floor.",
         roughly(by_ms)
     );
     Concern::new(Severity::Warning, "stamps_ahead", message, by_ms, 0)
 }
 
-fn backups_outrun(floor: u64) -> Concern<'static> {
+fn backups_outrun(InterimFloor { floor, until_ms, .. }: InterimFloor) -> Concern<'static> {
     let message = format!(
         "If a leader started with its clock ahead, tokens have jumped further than `--token-floor \
-         auto` would take a backup from before. Take a new backup. Restore an earlier one only with \
-         `--token-floor {floor}` or `--fence-url URL`, and keep that number with those backups."
+         auto` would take a backup from before. Take a new backup. Note with the earlier ones: \
+         until {}, they need `--token-floor {floor}` or `--fence-url URL`, and from then on `auto`.",
+        Time(until_ms)
     );
     Concern::new(Severity::Warning, "backups_outrun", message, floor, 0)
 }

@@ -141,7 +141,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<VoteResponse, RpcError> {
         // On slow disks Raft's time-outs would end each election before it has a result.
         if let Some(saved) = self.peers.us.log.vote_saved()
-            && runtime::since(saved.end) < SAVES_LEFT * (saved.end - saved.start).min(SYNCED_WITHIN)
+            && runtime::since(saved.at) < SAVES_LEFT * saved.usually_takes.min(SYNCED_WITHIN)
         {
             let why = "the last election may not be over";
             return Err(RPCError::Network(NetworkError::from_string(why)));

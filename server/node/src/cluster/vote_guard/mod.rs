@@ -210,10 +210,14 @@ impl VoteGuard {
             let Some(Ok(())) = runtime::blocking(move || history.rewind(upto)).await else {
                 return;
             };
-            self.save(move |marks| marks.end.owed = pause).await;
         }
-        if bounded.is_some() {
-            self.save(move |marks| marks.end.possible_loss = bounded).await;
+        if owes.is_some() || bounded.is_some() {
+            // One write, so that no node gives in without owing the pause.
+            let change = move |Marks { end, .. }: &mut Marks| {
+                end.owed = owes.map_or(end.owed, |(pause, _)| pause);
+                end.possible_loss = bounded.or(end.possible_loss);
+            };
+            self.save(change).await;
         }
     }
 

@@ -53,7 +53,7 @@ pub(super) struct Logs<'a> {
     pub(super) quorum: &'a Quorum,
 }
 
-/// What a node records about a possible loss, in the order of these fields.
+/// What a node records about a possible loss.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Settlement {
     /// The grant pause that it owes from now on, and the end of the longest log.

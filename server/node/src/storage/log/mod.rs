@@ -43,7 +43,6 @@ use contents::Contents;
 use parking_lot::Mutex;
 use queue::{Op, Queue};
 use std::io;
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -64,6 +63,15 @@ pub(crate) struct LogSync {
     /// Encoding and writing.
     pub(crate) write: Duration,
     pub(crate) sync: Duration,
+}
+
+/// The last save of a vote.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct VoteSaved {
+    pub(crate) at: Instant,
+    took: Duration,
+    /// The shorter of the last two saves. One stall does not make a disk slow.
+    pub(crate) usually_takes: Duration,
 }
 
 /// Called on the writer thread after each durable commit, before any acknowledgement.
@@ -105,8 +113,7 @@ struct View {
     committed: Mutex<Option<LogId>>,
     /// When the commit began that is being written.
     writing_since: Mutex<Option<Instant>>,
-    /// When the saving of the last vote began and ended.
-    vote_saved: Mutex<Option<Range<Instant>>>,
+    vote_saved: Mutex<Option<VoteSaved>>,
     /// The node is known to have been a member of its cluster.
     was_member: AtomicBool,
 }
@@ -203,9 +210,8 @@ impl LogStore {
         self.core.view.writing_since.lock().map_or(Duration::ZERO, crate::runtime::since)
     }
 
-    /// When the saving of the last vote began and ended.
-    pub(crate) fn vote_saved(&self) -> Option<Range<Instant>> {
-        self.core.view.vote_saved.lock().clone()
+    pub(crate) fn vote_saved(&self) -> Option<VoteSaved> {
+        *self.core.view.vote_saved.lock()
     }
 
     /// The number of operations that wait for the writer.

@@ -1,7 +1,7 @@
 //! Implements openraft's `RaftLogStorage` by queueing operations for the writer.
 
 use super::queue::Op;
-use super::{LogReader, LogStore};
+use super::{LogReader, LogStore, VoteSaved};
 use crate::runtime;
 use crate::storage::fatal::StorageFault;
 use crate::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote};
@@ -32,7 +32,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let closed = || StorageFault::new(super::FILE, "write", "the Raft log is closed");
             Err(self.core.queue.fault().unwrap_or_else(closed).to_io())
         })?;
-        *self.core.view.vote_saved.lock() = Some(began..runtime::now());
+        let took = runtime::since(began);
+        let usually_takes = self.vote_saved().map_or(took, |before| before.took.min(took));
+        *self.core.view.vote_saved.lock() =
+            Some(VoteSaved { at: runtime::now(), took, usually_takes });
         Ok(())
     }
 

@@ -32,9 +32,16 @@ impl Chaos<'_, '_> {
     fn start_stranger(&mut self, place: u64) -> Server {
         self.tell("Stranger", format_args!("on machine {place}"));
         let network = &self.site.network;
-        let stranger = self.site.nodes(leasehold_bin()).builder(place, 1);
-        let stranger = stranger.flag("--peers", format!("1={}", network.peer(place)));
-        stranger.flag("--listen", format!("{}:7080", network.address(place))).start()
+        // It gets its cluster, and thereby serves, only once it has left the former member's URL.
+        let empty = self.site.nodes(leasehold_bin()).builder(place, 1);
+        let mut stranger =
+            empty.flag("--peer-listen", format!("{}:7081", network.address(place))).begin();
+        stranger.kill9();
+        stranger.set_flag("--listen", format!("{}:7080", network.address(place)));
+        stranger.set_flag("--peer-listen", network.peer(place));
+        stranger.set_flag("--peers", format!("1={}", network.peer(place)));
+        stranger.restart();
+        stranger
     }
 
     pub(super) fn restart_in_bare_quorum(&mut self) {
