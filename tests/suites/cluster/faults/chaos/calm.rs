@@ -74,7 +74,9 @@ impl Chaos<'_, '_> {
             awaited.retain(|id| !broken.contains(id) && !self.unfit.contains(id));
             let refusal = |id: &u64| Some((*id, self.probe(*id).err()?.to_string()));
             let refusals: BTreeMap<u64, String> = awaited.iter().filter_map(refusal).collect();
-            if is_last_chance && let Some((id, why)) = refusals.first_key_value() {
+            // The bounds leave out the compiler, whose time no setting decides.
+            let overdue = refusals.iter().find(|(_, why)| !why.contains(") to compile"));
+            if is_last_chance && let Some((id, why)) = overdue {
                 self.tell_leaders();
                 // An emptied member whose settings name only former members has nobody to refuse it.
                 let waits_empty =
