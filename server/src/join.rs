@@ -12,12 +12,18 @@ use leasehold_core::ClusterId;
 use leasehold_node::{Node, NodeAtUrl};
 use leasehold_wire::api::{AddNode, Cluster, Health, NodeChanged, Problem};
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::time::Duration;
+use tracing::Dispatch;
+use tracing::instrument::WithSubscriber as _;
+use tracing::subscriber::NoSubscriber;
 
 /// The first and the longest pause between attempts. Each pause doubles.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
 /// Covers the leader's handshake with this node and a commit.
 const REQUEST_BUDGET: Duration = Duration::from_secs(10);
+
+static SILENT: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
 
 const PERMANENT: [&str; 2] = ["id_taken", "id_retired"];
 
@@ -91,7 +97,7 @@ pub(crate) fn ask_for_cluster(
     url: String,
     own: ClusterId,
 ) -> Pin<Box<dyn Future<Output = Option<NodeAtUrl>> + Send>> {
-    Box::pin(async move {
+    let asking = async move {
         // The node asks again and again, and limits the time itself.
         let client = Client::builder().servers([url]).build().ok()?.failing_fast(Duration::ZERO);
         // A probe comes first, because a member would log a call without credentials.
@@ -115,7 +121,9 @@ pub(crate) fn ask_for_cluster(
             }
         };
         (node.cluster != own).then_some(node)
-    })
+    };
+    // The URL of a former member fails at each look, which is no news.
+    Box::pin(asking.with_subscriber(SILENT.clone()))
 }
 
 fn node_in(status: &Cluster<'_>) -> Option<NodeAtUrl> {

@@ -128,7 +128,8 @@ impl fmt::Display for RestoreError {
             Self::ClockBehind { by_ms } => write!(
                 f,
                 "the clock of this machine is {by_ms} ms behind the last timestamp in the data, \
-                 and an automatic token floor is computed from the data's age: set the clock, or \
+                 and an automatic token floor is computed from the data's age: set the clock if it \
+                 is wrong. If the cluster's clock was ahead instead, \
                  give --token-floor a number above every token that was ever issued"
             ),
             Self::NothingOpen => write!(
@@ -178,7 +179,8 @@ impl LockTable {
         // At half speed, the stamps advance by their lead once more before the clock has caught up.
         let until_ms = head.at_ms.saturating_add(head.at_ms - now_ms);
         let floor = head.last_token + JUMP + jump_by_age(self.state.head.at_ms, until_ms);
-        Some(InterimFloor { floor: floor.min(FLOOR_MAX), until_ms })
+        // Rounded up, so that the number stays the same while an operator copies it.
+        Some(InterimFloor { floor: floor.next_multiple_of(JUMP).min(FLOOR_MAX), until_ms })
     }
 
     fn jump(&self, now_ms: u64) -> u64 {

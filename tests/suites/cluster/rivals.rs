@@ -251,6 +251,8 @@ fn a_stranger_at_an_old_url_is_reported_and_stops_nobody_after_a_power_cut() {
     let stranger = Server::builder(leasehold_bin()).flag("--listen", address).start();
     grant(&stranger, "r");
     assert!(!other_cluster(&cluster).contains("give way"));
+    let logs: String = (1..=3).map(|id| cluster.node(id).read_log()).collect();
+    assert!(!logs.contains("are failing"), "an address without a node is no fault: {logs}");
     (1..=3).for_each(|id| cluster.kill9(id));
     cluster.restart_all();
     assert_eq!(cluster.client(cluster.leader()).holders("r"), [held]);

@@ -117,8 +117,15 @@ async fn keep_alive(id: HexId, service: &Service) -> Result<(), Failure> {
     let answer = service.post::<KeptAlive<'static>>(&path, &KeepAlive::default()).await?;
     service.show(&answer, |kept| {
         let valid = kept.valid_for_ms.map(|ms| human(answer.remaining_ms(ms))).unwrap_or_default();
-        format!("valid for {valid}{}", losses(&kept.ended_grants, &kept.draining_grants))
+        let losses = losses(&kept.ended_grants, &kept.draining_grants);
+        let known = kept.tokens.as_deref().map(known_tokens).unwrap_or_default();
+        format!("valid for {valid}{losses}{known}")
     })
+}
+
+/// A line with the grants that a new leader knows on a lease.
+fn known_tokens(tokens: &[u64]) -> String {
+    format!("\nafter a recent election, the lease holds only the tokens {tokens:?}")
 }
 
 /// A line for each grant of a lease that its renewal did not keep.

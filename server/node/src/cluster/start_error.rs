@@ -89,7 +89,7 @@ pub enum StartError {
     #[error(
         "the node at {address}, which `--peers` or `--join` names, belongs to another cluster than \
          this node. Both clusters would grant the same locks. If that cluster is unrelated, or \
-         a drill, stop it or remove its address. {WHICH_IS_REAL}. The nodes of the other side can then \
+         a restore drill, stop it or remove its address. {WHICH_IS_REAL}. The nodes without it can then \
          join with empty data directories. A backup is restored on one node only"
     )]
     Rival {

@@ -18,10 +18,11 @@ pub(super) fn concerns(signs: ClockSigns) -> impl Iterator<Item = Concern<'stati
 fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
     let value = by_ms.unsigned_abs();
     let off = format!("{} {}", roughly(value), if by_ms < 0 { "behind" } else { "ahead" });
+    let wait = if by_ms < 0 { "30 seconds" } else { "an hour" };
     let message = match effect {
         JumpEffect::Ignored => format!(
             "This node's wall clock is {off}, compared with its monotonic clock or its peers. \
-             Time stamps ignore the jump for now, and follow the wall clock within an hour unless \
+             Time stamps ignore the jump for now, and follow the wall clock within {wait} unless \
              the other members disagree. Set the clock if it is wrong."
         ),
         JumpEffect::Reverted => format!(
@@ -30,7 +31,7 @@ fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
         ),
         JumpEffect::Followed => format!(
             "This node's wall clock jumped ({off}), and time stamps follow it: durations across \
-             the jump are off by that much. The deletion of old history pauses for the length of \
+             the jump are off by up to that much. The deletion of old history pauses for the length of \
              the jump, a day at most. Set the clock if it is wrong."
         ),
     };
@@ -52,9 +53,10 @@ fn was_set_back(by_ms: u64) -> Concern<'static> {
     let message = format!(
         "The cluster's clock was set back by {}: the leader's clock was ahead before, or is \
          behind now. Set it if it is wrong. Records with a later date now have the date of that \
-         step, and their ages count from it. For twice that time, do not rely on the token jump \
-         after a return to a disk snapshot: set a token floor.",
-        roughly(by_ms)
+         step, and their ages count from it. Within {} of the step, a return to a disk \
+         snapshot needs a token floor.",
+        roughly(by_ms),
+        roughly(by_ms.saturating_mul(2))
     );
     Concern::new(Severity::Warning, "stamps_ahead", message, by_ms, 0)
 }
@@ -62,7 +64,8 @@ fn was_set_back(by_ms: u64) -> Concern<'static> {
 fn backups_outrun(InterimFloor { floor, until_ms, .. }: InterimFloor) -> Concern<'static> {
     let message = format!(
         "If a leader started with its clock ahead, tokens have jumped further than `--token-floor \
-         auto` would take a backup from before. Take a new backup. Note with the earlier ones: \
+         auto` would take a backup from before that start. Backups taken since the clock is right \
+         are not affected. Note with the earlier ones: \
          until {}, they need `--token-floor {floor}` or `--fence-url URL`, and from then on `auto`.",
         Time(until_ms)
     );

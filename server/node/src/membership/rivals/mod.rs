@@ -133,7 +133,11 @@ impl Rivals<'_> {
         });
         let other_cluster = others.max_by_key(|other| other.may_stop_a_start);
         let listed = if self.replica.is_sole_voter() { self.listed() } else { Vec::new() };
-        *self.found.lock() = Surroundings { other_cluster, listed };
+        let mut found = self.found.lock();
+        if let (None, Some(OtherCluster { address, .. })) = (&found.other_cluster, &other_cluster) {
+            tracing::warn!(address, "a node of another cluster answers: see `leasehold attention`");
+        }
+        *found = Surroundings { other_cluster, listed };
     }
 
     fn decide(&self, phase: Phase, rivals: &[Rival], waited: Duration) -> Verdict {
@@ -170,7 +174,8 @@ impl Rivals<'_> {
         std::mem::forget(held);
         self.batcher.fail_queued(&Failure::ShuttingDown);
         let advice = if standing.has_quorum {
-            "A backup is restored on one node only: empty this directory, and start the node with \
+            "A backup is restored on one node only: if that cluster has the real data, \
+             empty this directory, and start the node with \
              `--join`. If that cluster is unrelated or gone for good, see that neither lists the \
              other's address, and remove the file `barred`"
         } else {
@@ -180,7 +185,7 @@ impl Rivals<'_> {
         let why = format!(
             "this directory was restored or recovered and has granted nothing, and the node at \
              {address} belongs to another cluster. Both clusters would grant the same locks. \
-             {advice}. {WHICH_IS_REAL}"
+             {WHICH_IS_REAL}. {advice}"
         );
         self.replica.identity.bar(&why);
         StartError::Barred(why)
