@@ -70,12 +70,15 @@ impl ClockSigns {
         let calendar = table.calendar();
         let clock = runtime::record_clock();
         let shown_since_ms = clock.now().saturating_sub(SET_BACK_SHOWN_MS);
-        let jumps = TokenJump::of(table) == TokenJump::On;
+        let floor_for_backups = match TokenJump::of(table) {
+            TokenJump::On => table.floor_for_outrun_backups(clock.now()),
+            TokenJump::Off => None,
+        };
         Self {
             jump: clock.jump(),
             records_ahead_ms: clock.lead_of(calendar.date_of(table.at_ms())),
             set_back_ms: calendar.set_back_since(table.at_ms(), shown_since_ms),
-            floor_for_backups: table.floor_for_outrun_backups(clock.now()).filter(|_| jumps),
+            floor_for_backups,
         }
     }
 }

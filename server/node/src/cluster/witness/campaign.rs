@@ -45,8 +45,10 @@ impl Campaign {
             if voter == winner.id {
                 return winner.is_witness;
             }
-            let ballot = self.ballots.get(&voter).filter(|_| self.term == winner.term);
-            ballot.is_some_and(|it| it.is_witness && it.last.is_none_or(is_known))
+            let is_this_election = self.term == winner.term;
+            let ballot = self.ballots.get(&voter);
+            is_this_election
+                && ballot.is_some_and(|it| it.is_witness && it.last.is_none_or(is_known))
         };
         quorum.may_have_been_met_by(|voter| !vouches(voter))
     }

@@ -113,7 +113,10 @@ impl Witnesses {
     /// How long ago this node first asked for a vote in this term; zero if it had nobody to ask.
     pub(crate) fn campaigned_for(&self, term: u64) -> Duration {
         let campaign = self.campaign.borrow();
-        campaign.began.filter(|_| campaign.term == term).map_or(Duration::ZERO, runtime::since)
+        match campaign.began {
+            Some(began) if campaign.term == term => runtime::since(began),
+            _ => Duration::ZERO,
+        }
     }
 
     /// Whether this leader may send to a process that has been running at least `since` then (W4).

@@ -49,8 +49,8 @@ impl Succession {
         loop {
             {
                 let now = metrics.borrow_watched();
-                let term = now.vote.leader_id.term;
-                if let Some(leader) = now.current_leader.filter(|_| term > before.term) {
+                let is_later_term = now.vote.leader_id.term > before.term;
+                if is_later_term && let Some(leader) = now.current_leader {
                     return Ok(leader);
                 }
             }
