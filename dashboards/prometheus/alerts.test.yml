@@ -531,6 +531,18 @@ tests:
           - { labels: '{alertname="LeaseholdPolicyDown", job="leasehold", code="policy_quarantined"}', value: 1 }
       - { eval_time: 12m, expr: *firing }
 
+  - name: a policy traps on every request
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_policy_evaluations_total{job="leasehold", instance="a", policy="p", mode="enforce", verdict="failed"}', values: 0+9x9 }
+    promql_expr_test:
+      - { eval_time: 5m, expr: *firing }
+      - eval_time: 7m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdPolicyDown", job="leasehold", code="policy_failing"}', value: 1 }
+
   - name: a follower cannot compile a policy, and then leads
     interval: 1m
     input_series:

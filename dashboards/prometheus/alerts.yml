@@ -327,7 +327,8 @@ groups:
           description: It gives no verdict on {{ $value | humanizePercentage }} of its requests.
           runbook_url: docs/runbooks.md#leaseholdpolicyfailing
 
-      # A quarantine ends after 30 s, and begins again if the policy still fails.
+      # A quarantine ends after 30 s, and begins again if the policy still fails. Traps start none, so
+      # the last part finds a policy that fails on every request.
       - alert: LeaseholdPolicyDown
         expr: |
           max by (job, namespace, code) (
@@ -337,6 +338,11 @@ groups:
             leasehold_attention{code=~"policy_not_compiled|policy_unreadable", severity="critical"}
             and on (job, namespace, instance, pod) max_over_time(leasehold_leading[1m]) == 1
           ) == 1
+          or on (job, namespace)
+          label_replace(max by (job, namespace) (
+            sum by (job, namespace, policy) (rate(leasehold_policy_evaluations_total{mode="enforce", verdict="failed"}[2m]))
+            / sum by (job, namespace, policy) (rate(leasehold_policy_evaluations_total{mode="enforce"}[2m]))
+          ) == 1, "code", "policy_failing", "", "")
         for: 5m
         labels: { severity: critical }
         annotations:

@@ -27,7 +27,7 @@ pub mod fence_proxy;
 pub mod highest_token;
 mod holder;
 mod nesting;
-mod notice;
+pub mod notice;
 pub mod output;
 mod pages;
 mod platform;

@@ -35,7 +35,7 @@ pub(crate) fn plain(code: &str, detail: &str) {
 }
 
 /// Prints a warning once, even if the command uses several clients.
-pub(crate) fn warning(text: &str) {
+pub fn warning(text: &str) {
     static PRINTED: Mutex<Vec<String>> = Mutex::new(Vec::new());
     let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
     if !printed.iter().any(|known| known == text) {

@@ -14,13 +14,13 @@ use std::sync::Arc;
 
 impl Step<'_> {
     /// Checks refusals in this order: a repeat of an ended or different request, the grant pause after a
-    /// restore, the lease, capacity, the holders, queue bounds, deadlock.
+    /// restore, the lease, capacity, the holders, the approval, queue bounds, deadlock.
     pub(crate) fn acquire(&mut self, request: &Acquire) -> Outcome {
         let fingerprint = fingerprint(request);
         let owner = self.state.intern(&request.owner);
         if let Some(id) = &request.request_id {
             let key = RequestKey { owner: owner.clone(), id: id.clone() };
-            if let Some(outcome) = self.repeat(&key, fingerprint, request.wait) {
+            if let Some(outcome) = self.repeat(&key, fingerprint, request) {
                 return outcome;
             }
         }
@@ -33,6 +33,10 @@ impl Step<'_> {
         }
         let lock = self.state.locks.get(&request.resource);
         if lock.is_none_or(|lock| self.state.is_free_for(lock, request)) {
+            if !self.state.outdating.allows_grant(request.approval, &request.resource, request.mode)
+            {
+                return self.call_at_once(request, owner, fingerprint);
+            }
             let has_queue = lock.is_some_and(|lock| lock.queue.is_some());
             return self.grant_at_once(request, owner, fingerprint, has_queue);
         }
@@ -43,6 +47,17 @@ impl Step<'_> {
             return Outcome::Refused(refusal);
         }
         self.enqueue(request, owner, fingerprint)
+    }
+
+    /// The lock is free, but the approval is outdated. A request that may wait keeps its turn.
+    fn call_at_once(&mut self, request: &Acquire, owner: Arc<Owner>, fingerprint: u64) -> Outcome {
+        let may_queue = request.wait && self.check_queue(request, &owner).is_ok();
+        if !may_queue {
+            return outdated(request);
+        }
+        let queued = self.enqueue(request, owner, fingerprint);
+        self.grant_waiters(&request.resource);
+        queued
     }
 
     fn check_basis(&self, request: &Acquire) -> Result<(), Refusal> {
@@ -193,6 +208,7 @@ impl Step<'_> {
             self.overtake(&request.resource, request.priority, TicketId(u64::MAX));
         }
         self.place_grant(grant.clone(), ttl_ms);
+        self.note_newest_grant(&request.resource, request.approval);
         if has_queue {
             // Ageing may have moved a compatible waiter to the front, or the first waiter's lease
             // may be ending.
@@ -225,6 +241,8 @@ impl Step<'_> {
             metadata: request.metadata.clone(),
             address: request.address,
             permits: request.permits,
+            approval: request.approval,
+            called: false,
             ttl_cap_ms: request.ttl_cap_ms,
             policies: request.policies.clone(),
         });
@@ -329,6 +347,10 @@ impl Step<'_> {
     fn count_metadata(&mut self, metadata: Option<&crate::command::Metadata>) {
         self.state.metadata_bytes += metadata_bytes(metadata);
     }
+}
+
+pub(crate) fn outdated(request: &Acquire) -> Outcome {
+    Outcome::Refused(Refusal::Outdated(Some(Box::new(request.clone()))))
 }
 
 impl State {

@@ -90,6 +90,10 @@ impl Step<'_> {
         }
         write.writes.iter().for_each(|(key, value)| catalog.set(key, value.as_ref()));
         catalog.version = catalog.version.saturating_add(1);
+        match &write.rebinds {
+            Some(prefixes) => prefixes.iter().for_each(|prefix| self.note_rebinding(prefix)),
+            None => self.note_rebinding(""),
+        }
         if let Some(CatalogAudit { by, source, reason, action, target }) = write.audit.clone() {
             self.emit(EventKind::CatalogChanged { action: action.clone(), target: target.clone() });
             let action = Action::ChangeCatalog { action, target };

@@ -242,6 +242,8 @@ impl LockTable {
 impl Lock {
     /// Whether an attached ticket waits.
     fn attached(&self) -> bool {
-        self.queue.as_ref().is_some_and(|queue| !queue.attached.is_empty())
+        self.queue
+            .as_ref()
+            .is_some_and(|queue| !queue.attached.is_empty() || !queue.called.is_empty())
     }
 }

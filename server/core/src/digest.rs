@@ -2,6 +2,7 @@
 //!
 //! Lengths and tags precede the fields, so different rows give different input.
 
+use crate::approval::{Covers, Outdating};
 use crate::command::{EndedHow, Metadata, Mode, PolicyVerdict};
 use crate::fnv::Digest;
 use crate::ids::{ClusterId, LeaseId};
@@ -82,6 +83,7 @@ impl Digest {
             Row::Ticket(ticket) => self.ticket(ticket),
             Row::Live(request) => self.live(request),
             Row::Ended(ended) => self.ended(ended),
+            Row::Outdating(outdating) => self.outdating(outdating),
             Row::Catalog { version } => {
                 self.word(10).word(*version);
             }
@@ -193,6 +195,26 @@ impl Digest {
         self.metadata(ticket.metadata.as_ref())
             .maybe(ticket.ttl_cap_ms)
             .policies(ticket.policies.as_deref());
+        // Older members agree on a ticket without these.
+        if ticket.called || !ticket.approval.is_default() {
+            self.word(14).word(u64::from(ticket.called)).word(ticket.approval.catalog_version);
+            match ticket.approval.covers {
+                Covers::AnyGrant => self.word(1),
+                Covers::GrantNow => self.word(2),
+                Covers::GrantAfter(token) => self.word(3).word(token.0),
+                Covers::PlaceOnly => self.word(4),
+            };
+        }
+    }
+
+    fn outdating(&mut self, Outdating { rebindings, grants }: &Outdating) {
+        self.word(13).word(rebindings.len() as u64);
+        for change in rebindings {
+            self.text(&change.prefix).word(change.catalog_version).word(change.last_token.0);
+        }
+        for (token, lock) in grants {
+            self.word(token.0).word(*lock);
+        }
     }
 
     fn live(&mut self, request: &LiveRequest) {

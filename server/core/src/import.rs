@@ -138,6 +138,7 @@ enum Key {
     Ended(u64),
     Catalog,
     CatalogEntry(Arc<str>),
+    Outdating,
 }
 
 /// Marks a single lease whose item has not been read yet. No ticket has this number.
@@ -162,6 +163,7 @@ impl Import {
             Row::Ended(row) => self.put_ended(row)?,
             Row::Catalog { version } => self.state.catalog.version = version,
             Row::CatalogEntry { key, value } => self.state.catalog.set(&key, Some(&value)),
+            Row::Outdating(outdating) => self.state.outdating = outdating,
         }
         Ok(())
     }
@@ -358,5 +360,6 @@ fn key_of(row: &Row) -> Result<Key, ImportError> {
         Row::Ended(row) => Key::Ended(row.seq),
         Row::Catalog { .. } => Key::Catalog,
         Row::CatalogEntry { key, .. } => Key::CatalogEntry(key.clone()),
+        Row::Outdating(_) => Key::Outdating,
     })
 }

@@ -9,6 +9,7 @@
 //! | `administer`, `force` | operator actions and audit records |
 //! | [`catalog`], `value` | a replicated map of bytes |
 //! | `queue`, `deadlock`, `requests` | queue order, deadlock detection, idempotency |
+//! | [`approval`], `turn` | how long a verdict of the policies holds, and the waiter that needs a new one |
 //! | `semaphore` | permits and slots |
 //! | [`row`], `snapshot`, `digest`, `import` | the state as canonical rows |
 //! | [`stored`] | the rules of the stored format |
@@ -25,6 +26,7 @@
 mod acquire;
 mod administer;
 pub mod ahead;
+pub mod approval;
 mod calendar;
 pub mod catalog;
 pub mod client_position;
@@ -61,9 +63,11 @@ mod sound;
 mod state;
 pub mod stored;
 mod trim;
+mod turn;
 mod value;
 pub mod view;
 
+pub use approval::{Approval, Covers};
 pub use calendar::Calendar;
 pub use catalog::Catalog;
 pub use command::{Command, Header};

@@ -121,6 +121,7 @@ mod tests {
             ttl_cap_ms: None,
             permits: None,
             policies: None,
+            approval: Default::default(),
         }))
     }
 

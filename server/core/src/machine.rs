@@ -1,7 +1,7 @@
 //! The state machine: applies a log entry and returns outcomes and events.
 
 use crate::command::{Command, Header};
-use crate::ids::{LeaseId, Revision};
+use crate::ids::{LeaseId, Revision, TicketId};
 use crate::limits::Limits;
 use crate::outcome::{Applied, Event, EventKind, Outcome, Refusal};
 use crate::state::State;
@@ -31,7 +31,8 @@ impl LockTable {
         let mut events = Vec::with_capacity(commands.len() * 2);
         let mut step = Step::new(&mut self.state, header.term, &mut events);
         let outcomes = commands.iter().map(|command| step.run(command)).collect();
-        Applied { outcomes, events }
+        let called = step.called;
+        Applied { outcomes, events, called }
     }
 }
 
@@ -42,11 +43,12 @@ pub(crate) struct Step<'a> {
     events: &'a mut Vec<Event>,
     /// Renewal times from this entry's [`Command::NoteRenewals`].
     pub(crate) renewals: BTreeMap<LeaseId, u64>,
+    pub(crate) called: Vec<TicketId>,
 }
 
 impl<'a> Step<'a> {
     pub(crate) fn new(state: &'a mut State, term: u64, events: &'a mut Vec<Event>) -> Self {
-        Self { state, term, events, renewals: BTreeMap::new() }
+        Self { state, term, events, renewals: BTreeMap::new(), called: Vec::new() }
     }
 
     fn run(&mut self, command: &Command) -> Outcome {
@@ -57,7 +59,10 @@ impl<'a> Step<'a> {
             Command::Acquire(acquire) => self.acquire(acquire),
             Command::Release(grant) => self.release(grant),
             Command::OpenLease(open) => self.open_lease(open),
-            Command::Renew { grant, ttl_ms } => self.renew(grant, *ttl_ms),
+            Command::Renew { grant, ttl_ms, approved_in } => {
+                self.renew(grant, *ttl_ms, *approved_in)
+            }
+            Command::Approve(order) => self.approve(order),
             Command::EndLease { lease, caller } => self.end_lease(*lease, caller),
             Command::CancelWait { owner, request_id } => self.cancel_wait(owner, request_id),
             Command::Administer(order) => self.administer(order),
@@ -106,6 +111,7 @@ fn decided_in(command: &Command) -> Option<u64> {
         | Command::Detach { term, .. }
         | Command::Leave { term, .. }
         | Command::EndGrantPause { term } => Some(*term),
+        Command::Approve(order) => Some(order.term),
         _ => None,
     }
 }

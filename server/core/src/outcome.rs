@@ -3,7 +3,7 @@
 //! Where a type derives `Serialize`, the order of fields and variants is the stored format: see
 //! [`crate::stored`].
 
-use crate::command::{Administer, EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};
+use crate::command::{Acquire, Administer, EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{LeaseId, Revision, TicketId, Token};
 use crate::name::{Owner, RequestId, ResourceName};
 use serde::{Deserialize, Serialize};
@@ -246,6 +246,9 @@ pub enum Refusal {
     },
     /// The command was decided in another term, or its subject changed since.
     Void,
+    /// The policies must evaluate the request again. An acquire is handed back, so that no request
+    /// has to keep a copy for this rare case.
+    Outdated(Option<Box<Acquire>>),
 }
 
 /// The result of one command.
@@ -411,4 +414,7 @@ pub struct Applied {
     pub outcomes: Vec<Outcome>,
     /// One per change, in order.
     pub events: Vec<Event>,
+    /// The tickets that were [called](crate::row::Ticket::called). Only the leader acts on that, so it
+    /// is no event.
+    pub called: Vec<TicketId>,
 }

@@ -12,13 +12,20 @@ use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{EventKind, Outcome, Refusal};
 use crate::principals::{Used, metadata_bytes};
 use crate::row::{Got, Ticket};
+use crate::semaphore::holders_max;
 use crate::state::{Item, Lock, Queue, QueueKey, Request, RequestKey, State, Tickets};
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 pub(crate) fn queue_key(ticket: &Ticket) -> QueueKey {
-    (Reverse(ticket.priority), ticket.id)
+    let priority = if ticket.called { u8::MAX } else { ticket.priority };
+    (Reverse(priority), ticket.id)
+}
+
+/// The key in [`Queue::called`].
+pub(crate) fn call_key(ticket: &Ticket) -> (usize, TicketId) {
+    (holders_max(ticket.mode, ticket.permits), ticket.id)
 }
 
 impl Step<'_> {
@@ -31,9 +38,7 @@ impl Step<'_> {
                 // The ticket of a partly ended lease must neither be granted nor block others.
                 self.end_ticket(&ticket, LeftHow::LeaseEnded);
             } else if admitted && ticket.attached {
-                self.leave_queue(&ticket);
-                self.overtake(resource, ticket.priority, ticket.id);
-                self.grant_ticket(&ticket);
+                self.take_turn(&ticket);
             } else {
                 break;
             }
@@ -62,11 +67,11 @@ impl Step<'_> {
         Some((ticket.clone(), lock.admits(ticket.mode, ticket.permits)))
     }
 
-    /// Whether this ticket is granted as soon as it is attached.
+    /// Whether it is this ticket's turn as soon as it is attached.
     pub(crate) fn would_be_next(&self, ticket: &Ticket) -> bool {
         let Some(lock) = self.state.locks.get(&ticket.resource) else { return false };
         let is_first = self.state.next_in_turn(lock).is_none_or(|next| next >= queue_key(ticket));
-        is_first && lock.admits(ticket.mode, ticket.permits)
+        ticket.called || (is_first && lock.admits(ticket.mode, ticket.permits))
     }
 
     pub(crate) fn join_queue(&mut self, ticket: Arc<Ticket>) {
@@ -86,7 +91,7 @@ impl Step<'_> {
     }
 
     /// Dequeues a ticket. Its lease and request still refer to it.
-    fn leave_queue(&mut self, ticket: &Ticket) {
+    pub(crate) fn leave_queue(&mut self, ticket: &Ticket) {
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {
             self.state.on_behalf.remove(&(*lease, ticket.id));
         }
@@ -162,6 +167,13 @@ impl Step<'_> {
     }
 
     pub(crate) fn leave(&mut self, id: TicketId, attachment: u32, how: LeftHow) -> Outcome {
+        // A denial is of the request, so no other attempt of it may get the lock.
+        let ends_all =
+            how == LeftHow::Denied && self.state.head.command_version >= Command::SEVENTH;
+        let attachment = match self.state.tickets.get(&id) {
+            Some(ticket) if ends_all => ticket.attachment,
+            _ => attachment,
+        };
         match self.attached_as(id, attachment) {
             Ok(ticket) => {
                 self.end_ticket(&ticket, how);
@@ -230,10 +242,18 @@ impl Step<'_> {
     }
 
     fn set_attached(&mut self, ticket: &Ticket, attached: bool, attachment: u32) {
+        self.change_ticket(ticket, |ticket| {
+            ticket.attached = attached;
+            ticket.attachment = attachment;
+            ticket.called &= attached;
+        });
+    }
+
+    /// Changes a ticket, and moves it within its queue.
+    pub(crate) fn change_ticket(&mut self, ticket: &Ticket, change: impl FnOnce(&mut Ticket)) {
         let Some(slot) = self.state.tickets.get_mut(&ticket.id) else { return };
         let changed = Arc::make_mut(slot);
-        changed.attached = attached;
-        changed.attachment = attachment;
+        change(changed);
         let changed = changed.clone();
         if let Some(queue) =
             self.state.locks.get_mut(&ticket.resource).and_then(|lock| lock.queue.as_mut())
@@ -307,7 +327,9 @@ impl Queue {
         let key = queue_key(ticket);
         self.mixed |= ticket.priority != 0;
         self.all.insert(key, ticket.mode);
-        if ticket.attached {
+        if ticket.called {
+            self.called.insert(call_key(ticket));
+        } else if ticket.attached {
             self.attached.insert(key, ticket.mode);
         } else {
             self.detached.entry((ticket.mode, ticket.permits)).or_default().insert(key);
@@ -318,6 +340,7 @@ impl Queue {
         let key = queue_key(ticket);
         self.all.remove(&key);
         self.attached.remove(&key);
+        self.called.remove(&call_key(ticket));
         if let Entry::Occupied(mut group) = self.detached.entry((ticket.mode, ticket.permits)) {
             group.get_mut().remove(&key);
             if group.get().is_empty() {

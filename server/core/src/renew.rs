@@ -4,12 +4,17 @@
 use crate::command::GrantRef;
 use crate::ids::{LeaseId, Token};
 use crate::machine::Step;
-use crate::outcome::{EventKind, Outcome, Refusal};
+use crate::outcome::{EventKind, Grant, Outcome, Refusal};
 use std::collections::BTreeSet;
 
 impl Step<'_> {
-    pub(crate) fn renew(&mut self, request: &GrantRef, ttl_ms: u64) -> Outcome {
-        match self.check_renew(request, ttl_ms) {
+    pub(crate) fn renew(
+        &mut self,
+        request: &GrantRef,
+        ttl_ms: u64,
+        approved_in: Option<u64>,
+    ) -> Outcome {
+        match self.check_renew(request, ttl_ms, approved_in) {
             Ok(lease) => {
                 if let Some(living) = self.state.leases.get_mut(&lease) {
                     living.ttl_ms = ttl_ms;
@@ -22,7 +27,12 @@ impl Step<'_> {
         }
     }
 
-    fn check_renew(&self, request: &GrantRef, ttl_ms: u64) -> Result<LeaseId, Refusal> {
+    fn check_renew(
+        &self,
+        request: &GrantRef,
+        ttl_ms: u64,
+        approved_in: Option<u64>,
+    ) -> Result<LeaseId, Refusal> {
         let grant = self.live_grant(request)?;
         if !grant.single {
             return Err(Refusal::LeaseIsExplicit);
@@ -31,9 +41,30 @@ impl Step<'_> {
             return Err(Refusal::Draining);
         }
         self.check_ttl(ttl_ms)?;
+        if ttl_ms > self.state.live_lease(grant.lease)?.ttl_ms {
+            self.check_raise(&grant, ttl_ms, approved_in)?;
+        }
+        Ok(grant.lease)
+    }
+
+    /// The grant's own cap holds for as long as the bindings that have set it.
+    fn check_raise(
+        &self,
+        grant: &Grant,
+        ttl_ms: u64,
+        approved_in: Option<u64>,
+    ) -> Result<(), Refusal> {
+        let outdating = &self.state.outdating;
+        let is_outdated = match approved_in {
+            Some(version) => outdating.is_rebound_after_version(&grant.resource, version),
+            None => outdating.is_rebound_after_grant(&grant.resource, grant.token),
+        };
         match grant.ttl_cap_ms {
-            Some(cap_ms) if ttl_ms > cap_ms => Err(Refusal::TtlAboveCap { cap_ms }),
-            _ => Ok(grant.lease),
+            _ if is_outdated => Err(Refusal::Outdated(None)),
+            Some(cap_ms) if approved_in.is_none() && ttl_ms > cap_ms => {
+                Err(Refusal::TtlAboveCap { cap_ms })
+            }
+            _ => Ok(()),
         }
     }
 

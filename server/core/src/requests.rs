@@ -1,5 +1,6 @@
 //! Idempotency: remembers request ids and handles repeats.
 
+use crate::acquire::outdated;
 use crate::clients::Client;
 use crate::command::{Acquire, Basis, EndedHow, Mode};
 use crate::fnv::Fnv;
@@ -19,7 +20,7 @@ impl Step<'_> {
         &mut self,
         key: &RequestKey,
         fingerprint: u64,
-        wait: bool,
+        request: &Acquire,
     ) -> Option<Outcome> {
         match *self.state.requests.get(key)? {
             Request::Ended(seq) => Some(Outcome::Refused(self.ended_refusal(seq, fingerprint))),
@@ -31,11 +32,16 @@ impl Step<'_> {
                 let ticket = self.state.tickets.get(&id)?.clone();
                 Some(if let Err(refusal) = self.state.live_lease(ticket.lease) {
                     Outcome::Refused(refusal)
-                } else if wait || self.would_be_next(&ticket) {
+                } else if request.wait {
                     self.attach_again(&ticket)
-                } else {
+                } else if !self.would_be_next(&ticket) {
                     // A repeat that does not wait must not displace the request that does.
                     Outcome::Refused(Refusal::Held(self.blockers(&ticket.resource)))
+                } else if self.needs_call(&ticket) {
+                    // Only a request that waits can answer a call.
+                    outdated(request)
+                } else {
+                    self.attach_again(&ticket)
                 })
             }
         }

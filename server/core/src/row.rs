@@ -1,11 +1,12 @@
 //! The state as a stream of rows, for snapshots and digests.
 //!
 //! The order is canonical: [`Row::Head`], limits, domains, leases, grants, tickets, live requests,
-//! ended ones and the catalog, each by key. Equal states give equal streams, whatever their
-//! history.
+//! ended ones and the catalog, each by key, and then [`Row::Outdating`]. Equal states give equal
+//! streams, whatever their history.
 //!
 //! The order of fields and variants is the stored format: see [`crate::stored`].
 
+use crate::approval::{Approval, Outdating};
 use crate::calendar::Calendar;
 use crate::command::{Command, EndedHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{ClusterId, LeaseId, TicketId, Token};
@@ -53,6 +54,8 @@ pub enum Row {
         /// Its value.
         value: Value,
     },
+    /// What outdates approvals, if there is anything.
+    Outdating(Arc<Outdating>),
 }
 
 impl Row {
@@ -212,6 +215,12 @@ pub struct Ticket {
     /// It is granted only while fewer than this many hold the lock.
     #[serde(skip)]
     pub permits: Option<u16>,
+    /// What its policies saw when it arrived. A call notes the newest token here.
+    #[serde(skip)]
+    pub approval: Approval,
+    /// Its turn has come, and the lock is reserved for it while its policies evaluate it again.
+    #[serde(skip)]
+    pub called: bool,
 }
 
 impl Ticket {

@@ -73,10 +73,27 @@ pub(crate) fn has_room(holders: usize, permits: Option<u16>) -> bool {
     permits.is_none_or(|permits| holders < usize::from(permits))
 }
 
+/// The most holders that such a request can be one of.
+pub(crate) fn holders_max(mode: Mode, permits: Option<u16>) -> usize {
+    match mode {
+        Mode::Exclusive => 1,
+        Mode::Shared => permits.map_or(usize::MAX, usize::from),
+    }
+}
+
 impl Lock {
-    /// Whether the holders let such a request in.
+    /// Whether the holders let such a request in. A called ticket counts as a holder, and must
+    /// still fit afterwards.
     pub(crate) fn admits(&self, mode: Mode, permits: Option<u16>) -> bool {
-        self.is_compatible_with(mode) && has_room(self.holders.len(), permits)
+        let mut taken = self.holders.len();
+        let mut room = holders_max(mode, permits);
+        if let Some(queue) = &self.queue
+            && let Some((least_room, _)) = queue.called.first()
+        {
+            taken += queue.called.len();
+            room = room.min(*least_room);
+        }
+        self.is_compatible_with(mode) && taken < room
     }
 }
 

@@ -1,5 +1,6 @@
 //! The state as rows, and its digest.
 
+use crate::approval::Outdating;
 use crate::catalog::Catalog;
 use crate::ids::LeaseId;
 use crate::machine::LockTable;
@@ -44,6 +45,8 @@ impl Frozen {
             Request::Ended(_) => None,
         });
         let ended = state.ended.iter().map(|(_, row)| Row::Ended((**row).clone()));
+        let has_outdating = *state.outdating != Outdating::default();
+        let outdating = has_outdating.then(|| Row::Outdating(state.outdating.clone()));
         head.into_iter()
             .chain(domains)
             .chain(leases)
@@ -52,6 +55,7 @@ impl Frozen {
             .chain(live)
             .chain(ended)
             .chain(state.catalog.rows())
+            .chain(outdating)
     }
 
     /// A 128-bit digest of the rows. It detects faults and is not cryptographic.

@@ -6,8 +6,8 @@ use crate::index::ByLabel;
 use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::principals::{Principals, Used, metadata_bytes};
-use crate::queue::queue_key;
-use crate::row::Got;
+use crate::queue::{call_key, queue_key};
+use crate::row::{Got, Ticket};
 use crate::semaphore::Slots;
 use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +39,8 @@ pub enum Breach {
     LooseTicket(TicketId),
     /// The ticket whose turn it is could have been granted.
     Sleeper(TicketId),
+    /// A called ticket could not be granted.
+    WrongCall(TicketId),
     /// A lease's counts or its ending mark are wrong.
     WrongLease(LeaseId),
     /// A client's counts are wrong.
@@ -105,11 +107,19 @@ impl LockTable {
                 queue_key(ticket) == *key
                     && ticket.mode == *mode
                     && ticket.resource == *name
-                    && ticket.attached == queue.attached.contains_key(key)
+                    && ticket.called == queue.called.contains(&call_key(ticket))
+                    && (ticket.attached && !ticket.called) == queue.attached.contains_key(key)
                     && ticket.attached != group.is_some_and(|places| places.contains(key))
             });
             if !known {
                 found.push(Breach::LooseTicket(key.1));
+            }
+        }
+        for (holders_max, id) in &queue.called {
+            let fits = |ticket: &Arc<Ticket>| ticket.called && lock.is_compatible_with(ticket.mode);
+            let has_room = lock.holders.len() + queue.called.len() <= *holders_max;
+            if !has_room || !self.state.tickets.get(id).is_some_and(fits) {
+                found.push(Breach::WrongCall(*id));
             }
         }
         let mut places = queue.attached.keys().chain(queue.detached.values().flatten());

@@ -1,5 +1,6 @@
 //! The data of the lock table.
 
+use crate::approval::Outdating;
 use crate::catalog::Catalog;
 use crate::clients::{Client, Clients};
 use crate::command::{EndedHow, Mode};
@@ -46,6 +47,7 @@ pub(crate) struct State {
     pub(crate) ending: BTreeSet<LeaseId>,
     pub(crate) index: Index,
     pub(crate) catalog: Catalog,
+    pub(crate) outdating: Arc<Outdating>,
 }
 
 /// The holders and waiters of a resource.
@@ -65,7 +67,7 @@ pub(crate) enum Holders {
     Many(BTreeSet<Token>),
 }
 
-/// Sorts waiters: the highest priority first, then the earliest arrival.
+/// Sorts waiters: the called ones first, then the highest priority, then the earliest arrival.
 pub(crate) type QueueKey = (Reverse<u8>, TicketId);
 
 /// Tickets of one resource, in the order of its queue.
@@ -75,7 +77,9 @@ pub(crate) type Tickets = BTreeMap<QueueKey, Mode>;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Queue {
     pub(crate) all: Tickets,
-    /// The attached tickets. They are kept apart, so that granting never scans detached ones.
+    /// The called tickets, each after the most holders that it can be one of.
+    pub(crate) called: BTreeSet<(usize, TicketId)>,
+    /// The other attached tickets. They are kept apart, so that granting never scans detached ones.
     pub(crate) attached: Tickets,
     /// The others, by mode and permits. The holders admit either all of a group or none.
     pub(crate) detached: BTreeMap<(Mode, Option<u16>), BTreeSet<QueueKey>>,

@@ -56,6 +56,10 @@ impl Step<'_> {
     pub(crate) fn raise_command_version(&mut self, to: u16) -> Outcome {
         let from = self.state.head.command_version;
         self.state.head.command_version = from.max(to);
+        if from < Command::SEVENTH {
+            // No earlier ticket says what its policies have seen.
+            self.note_rebinding("");
+        }
         let begins_to_skip_in_held_locks = from == Command::SIXTH && to > from;
         if begins_to_skip_in_held_locks {
             self.grant_all_waiters();

@@ -269,10 +269,22 @@ impl LockTable {
             .or_else(|| full(BoundOf::Tickets, state.tickets.len(), limits.tickets_max))
     }
 
-    /// Whether a resource has a holder.
+    /// Whether a resource has a holder, or is reserved for a called ticket.
     #[must_use]
     pub fn is_held(&self, resource: &ResourceName) -> bool {
-        self.state.locks.get(resource).is_some_and(|lock| !lock.holders.is_empty())
+        !self.admits(resource, Mode::Exclusive, None)
+    }
+
+    /// Whether the holders and the called tickets of a resource let such a request in.
+    #[must_use]
+    pub fn admits(&self, resource: &ResourceName, mode: Mode, permits: Option<u16>) -> bool {
+        self.state.locks.get(resource).is_none_or(|lock| lock.admits(mode, permits))
+    }
+
+    /// Whether the bindings that are enforced on a grant's lock may have changed since it was made.
+    #[must_use]
+    pub fn is_rebound_since(&self, grant: &Grant) -> bool {
+        self.state.outdating.is_rebound_after_grant(&grant.resource, grant.token)
     }
 
     /// A live grant.

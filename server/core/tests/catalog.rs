@@ -22,7 +22,7 @@ fn write(
     let state = |table: &LockTable| (table.catalog().version(), table.catalog().bytes());
     let before = state(table);
     let writes = writes.into_iter().map(|(key, new)| (format!("{key:08}").into(), new)).collect();
-    let write = Box::new(WriteCatalog { expected: before.0, writes, audit: None });
+    let write = Box::new(WriteCatalog { expected: before.0, writes, audit: None, rebinds: None });
     match table.apply(HEADER, &[Command::WriteCatalog(write)]).outcomes[0] {
         Outcome::Done { .. } => None,
         Outcome::Refused(Refusal::Full { bound, .. }) if state(table) == before => Some(bound),

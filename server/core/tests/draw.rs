@@ -10,7 +10,9 @@ use leasehold_core::limits::{DomainLimits, Limits, Share};
 use leasehold_core::name::{ClientId, Owner, Principal, RequestId, ResourceName};
 use leasehold_core::outcome::Grant;
 use leasehold_core::row::Ticket;
-use leasehold_core::{ClusterId, Header, LeaseId, LockTable, Revision, TicketId, Token};
+use leasehold_core::{
+    Approval, ClusterId, Covers, Header, LeaseId, LockTable, Revision, TicketId, Token,
+};
 use proptest::prelude::*;
 use std::fmt;
 use std::sync::Arc;
@@ -135,7 +137,12 @@ impl Drawer {
         let grant = pick(&table.grants().cloned().collect::<Vec<_>>(), seed.pick);
         let ticket = pick(&table.tickets().cloned().collect::<Vec<_>>(), seed.pick);
         let lease = self.lease(seed, table);
+        let called: Vec<_> = table.tickets().filter(|it| it.called).map(|it| it.id).collect();
         match seed.kind {
+            // A call is usually answered soon.
+            0..10 if let Some(id) = pick(&called, seed.pick) => approve(seed, id, term, table),
+            10 if let Some(ticket) = &ticket => approve(seed, ticket.id, term, table),
+            11 => write_catalog(seed, table),
             0..40 => Command::Acquire(Box::new(self.acquire(seed, table))),
             40..44 => {
                 let again = ticket.as_deref().and_then(|ticket| self.again(seed, ticket, table));
@@ -152,6 +159,7 @@ impl Drawer {
             64..66 => Command::Renew {
                 grant: grant_ref(seed, grant.as_deref(), table),
                 ttl_ms: ttl(seed) * 2,
+                approved_in: (seed.who == 1).then(|| approval(seed, table).catalog_version),
             },
             66..69 => Command::EndLease { lease, caller: caller(seed, None) },
             69..72 => match ticket
@@ -177,8 +185,9 @@ impl Drawer {
             }
             88..91 => {
                 let (ticket, attachment) = place(seed, ticket.as_deref());
-                let how = [LeftHow::TimedOut, LeftHow::Disconnected, LeftHow::Cancelled]
-                    [usize::from(seed.flags) % 3];
+                let how =
+                    [LeftHow::TimedOut, LeftHow::Disconnected, LeftHow::Cancelled, LeftHow::Denied]
+                        [usize::from(seed.flags / 12) % 4];
                 Command::Leave { ticket, attachment, how, term }
             }
             91..92 => Command::NoteRenewals(vec![(lease, self.header.at_ms - 1)]),
@@ -252,6 +261,7 @@ impl Drawer {
             ttl_cap_ms: (seed.pick % 16 == 5)
                 .then(|| [1_000, 500, 499, 0][usize::from(seed.pick / 16 % 4)]),
             policies: None,
+            approval: approval(seed, table),
         }
     }
 
@@ -293,6 +303,28 @@ impl Drawer {
             .map(|n| self.lease(Seed { pick: seed.pick.wrapping_add(n * 7), ..seed }, table))
             .collect()
     }
+}
+
+/// Mostly of the present state, sometimes of an earlier one.
+fn approval(seed: Seed, table: &LockTable) -> Approval {
+    if table.command_version() < Command::SEVENTH {
+        return Approval::default();
+    }
+    let covers = match seed.flags >> 13 {
+        4 => Covers::GrantNow,
+        5 | 6 => {
+            Covers::GrantAfter(Token(table.last_token().0.saturating_sub(u64::from(seed.pick % 9))))
+        }
+        7 => Covers::PlaceOnly,
+        _ => Covers::AnyGrant,
+    };
+    Approval::new(table.catalog().version().saturating_sub(u64::from(seed.pick % 11 == 1)), covers)
+}
+
+fn approve(seed: Seed, ticket: TicketId, term: u64, table: &LockTable) -> Command {
+    let cap = if seed.who == 1 { "cap=1000" } else { "" };
+    let approval = crate::print::approval(approval(seed, table));
+    parse(&format!("approve {ticket} ttl=2000 {cap}{approval}"), term, table.limits())
 }
 
 fn explicit(table: &LockTable) -> Vec<LeaseId> {
@@ -404,8 +436,13 @@ fn set_domain(seed: Seed, table: &LockTable) -> Command {
 fn write_catalog(seed: Seed, table: &LockTable) -> Command {
     let version = table.catalog().version() + u64::from(seed.flags % 5 == 4);
     let audit = if seed.flags.is_multiple_of(2) { "" } else { "audit=k" };
-    let text =
-        format!("write {version} k{} k{}:{} {audit}", seed.pick % 3, seed.what % 3, seed.pick);
+    let rebinds = ["", "rebinds=", "rebinds=x", "rebinds=d/,y"][usize::from(seed.flags / 2 % 4)];
+    let text = format!(
+        "write {version} k{} k{}:{} {audit} {rebinds}",
+        seed.pick % 3,
+        seed.what % 3,
+        seed.pick
+    );
     parse(&text, 0, table.limits())
 }
 

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! acquire R by=A [as=P] (lease=ID ttl=N | on=ID) [shared] [wait] [req=ID] [prio=N] [claim=N]
-//!         [keep] [permits=N] [cap=N] [holding=R#T,R#T] [meta=k:v,k:v] [from=IP]
-//! release R T [by=A]           renew R T ttl=N [by=A]      force R T drain|now   revoke L
+//!         [keep] [permits=N] [cap=N] [holding=R#T,R#T] [meta=k:v,k:v] [from=IP] [APPROVAL]
+//! approve TICKET [ttl=N] [cap=N] [APPROVAL]                APPROVAL: [saw=VERSION] [now|after=T|place]
+//! release R T [by=A]           renew R T ttl=N [saw=N]     force R T drain|now   revoke L
 //! open ID by=A ttl=N [meta=..] end ID [by=A]               continue ID
 //! cancel REQ by=A              detach TICKET N             leave TICKET N HOW
 //! expire ID ID ..              drained T                   passon T N
@@ -11,7 +12,7 @@
 //! confirm ID T,T               level N                     unhold
 //! hold FLOOR TTL               lift
 //! floor N                      renewed ID:MS ID:MS ..
-//! write VERSION KEY:VALUE KEY .. [audit=TARGET]            a key alone is removed
+//! write VERSION KEY:VALUE KEY .. [audit=TARGET] [rebinds=PREFIX,..]   a key alone is removed
 //! ```
 //!
 //! The principal defaults to `dev`. A leader's decision carries the current term unless `term=N`
@@ -19,12 +20,13 @@
 
 use leasehold_core::catalog::Value;
 use leasehold_core::command::{
-    Acquire, Action, Administer, Basis, Caller, CatalogAudit, ClusterChange, Command, Expected,
-    ForceWhen, GrantRef, Holding, LeftHow, Metadata, Mode, OpenLease, Stage, WriteCatalog,
+    Acquire, Action, Administer, Approve, Basis, Caller, CatalogAudit, ClusterChange, Command,
+    Expected, ForceWhen, GrantRef, Holding, LeftHow, Metadata, Mode, OpenLease, Stage,
+    WriteCatalog,
 };
 use leasehold_core::limits::{DomainLimits, Limits, Share};
 use leasehold_core::name::{ClientId, Owner, Principal, RequestId, ResourceName};
-use leasehold_core::{ClusterId, LeaseId, Restore, Revision, TicketId, Token};
+use leasehold_core::{Approval, ClusterId, Covers, LeaseId, Restore, Revision, TicketId, Token};
 use std::sync::Arc;
 
 /// A parsed line: positional words and `key=value` pairs.
@@ -104,10 +106,16 @@ pub(crate) fn parse(line: &str, term: u64, limits: &Limits) -> Command {
     let term = words.number("term").unwrap_or(term);
     match words.at(0) {
         "acquire" => Command::Acquire(Box::new(acquire(&words))),
-        "release" => Command::Release(words.grant()),
-        "renew" => {
-            Command::Renew { grant: words.grant(), ttl_ms: words.number("ttl").expect("ttl=") }
+        "approve" => {
+            let request = acquire(&Words::of(&format!("{line} by=a lease=0")));
+            Command::Approve(Box::new(Approve::new(ticket(words.at(1)), term, &request)))
         }
+        "release" => Command::Release(words.grant()),
+        "renew" => Command::Renew {
+            grant: words.grant(),
+            ttl_ms: words.number("ttl").expect("ttl="),
+            approved_in: words.number("saw"),
+        },
         "open" => Command::OpenLease(OpenLease {
             lease: lease(words.at(1)),
             owner: words.owner(),
@@ -205,6 +213,16 @@ fn acquire(words: &Words<'_>) -> Acquire {
         permits: words.number("permits"),
         ttl_cap_ms: words.number("cap"),
         policies: None,
+        approval: Approval::new(words.number("saw").unwrap_or(0), covers(words)),
+    }
+}
+
+fn covers(words: &Words<'_>) -> Covers {
+    match words.number("after") {
+        Some(token) => Covers::GrantAfter(Token(token)),
+        None if words.has("now") => Covers::GrantNow,
+        None if words.has("place") => Covers::PlaceOnly,
+        None => Covers::AnyGrant,
     }
 }
 
@@ -220,7 +238,9 @@ fn write(words: &Words<'_>) -> WriteCatalog {
         action: Arc::from("put"),
         target: Arc::from(target),
     });
-    WriteCatalog { expected: number(words.at(1)), writes: writes.collect(), audit }
+    let rebinds =
+        words.get("rebinds").map(|all| all.split_terminator(',').map(Arc::from).collect());
+    WriteCatalog { expected: number(words.at(1)), writes: writes.collect(), audit, rebinds }
 }
 
 fn held((name, token): (&str, &str)) -> Holding {
@@ -284,6 +304,7 @@ fn left(word: &str) -> LeftHow {
         "timed_out" => LeftHow::TimedOut,
         "disconnected" => LeftHow::Disconnected,
         "cancelled" => LeftHow::Cancelled,
+        "denied" => LeftHow::Denied,
         other => panic!("nobody leaves like {other:?}"),
     }
 }

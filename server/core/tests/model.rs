@@ -58,6 +58,7 @@ fn random_histories_meet_every_outcome_and_event() {
         "request reused",
         "not waiting",
         "void",
+        "outdated",
         "done, more",
         "queued",
         "renewed",
@@ -169,6 +170,9 @@ fn difference(applied: &Applied, expected: &Applied) -> Option<String> {
             ));
         }
     }
+    if applied.called != expected.called {
+        return Some(format!("called {:?} instead of {:?}", applied.called, expected.called));
+    }
     if applied.events == expected.events {
         return None;
     }
@@ -219,12 +223,17 @@ impl Watch {
     ) -> Option<String> {
         let waited: Vec<&Arc<Ticket>> = before
             .tickets()
+            // A called ticket has its own permit, so nobody takes its turn.
+            .filter(|old| !old.called && !applied.called.contains(&old.id))
             .filter(|old| old.attached && after.ticket(old.id).is_some_and(|new| new.attached))
             .collect();
         // A ticket that detached and came back within one entry may have been passed meanwhile.
         let stayed = !commands.iter().any(|command| matches!(command, Command::Detach { .. }));
         for event in &applied.events {
             let EventKind::Granted { grant, .. } = &event.kind else { continue };
+            if was_called(grant.ticket, applied, before) {
+                continue;
+            }
             let arrival = grant.ticket.unwrap_or(TicketId(u64::MAX));
             for ticket in waited
                 .iter()
@@ -249,6 +258,13 @@ impl Watch {
         }
         None
     }
+}
+
+/// The order of such a grant was decided at its call.
+fn was_called(ticket: Option<TicketId>, applied: &Applied, before: &LockTable) -> bool {
+    ticket.is_some_and(|id| {
+        applied.called.contains(&id) || before.ticket(id).is_some_and(|it| it.called)
+    })
 }
 
 /// While a lock stays held, no later request passes a writer of its priority, whether that is attached or
@@ -277,7 +293,10 @@ fn passed_in_a_held_lock(
                 let was_held = holders.values().any(|resource| **resource == grant.resource);
                 let mut earlier = waiters.range(..arrival);
                 let passed = earlier.find(|(_, resource)| ***resource == grant.resource);
-                if was_held && let Some((ticket, _)) = passed {
+                if was_held
+                    && !was_called(grant.ticket, applied, before)
+                    && let Some((ticket, _)) = passed
+                {
                     return Some(format!("#{} passed ticket {ticket} in a held lock", grant.token));
                 }
                 waiters.remove(&arrival);

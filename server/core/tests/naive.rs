@@ -2,6 +2,7 @@
 //! slow but easy to check.
 
 mod acquire;
+mod approval;
 mod catalog;
 mod deadlock;
 mod ends;
@@ -64,6 +65,11 @@ pub(crate) struct Naive {
     renewals: BTreeMap<LeaseId, u64>,
     /// Every write that was made, oldest first.
     catalog: Vec<WriteCatalog>,
+    /// Every change of bindings: its prefix, its version of the catalog, and the last token before it.
+    rebindings: Vec<(String, u64, u64)>,
+    /// Every grant whose policies have read the previous one.
+    spaced: Vec<Arc<Grant>>,
+    called: Vec<TicketId>,
 }
 
 impl Naive {
@@ -80,7 +86,11 @@ impl Naive {
         self.term = header.term;
         self.renewals.clear();
         let outcomes = commands.iter().map(|command| self.run(command)).collect();
-        Applied { outcomes, events: std::mem::take(&mut self.events) }
+        Applied {
+            outcomes,
+            events: std::mem::take(&mut self.events),
+            called: std::mem::take(&mut self.called),
+        }
     }
 
     pub(crate) fn grants(&self) -> &[Arc<Grant>] {
@@ -108,7 +118,10 @@ impl Naive {
             Command::OpenLease(open) => {
                 self.open(open.lease, &open.owner, open.ttl_ms, open.metadata.as_ref())
             }
-            Command::Renew { grant, ttl_ms } => self.renew(grant, *ttl_ms),
+            Command::Renew { grant, ttl_ms, approved_in } => {
+                self.renew(grant, *ttl_ms, *approved_in)
+            }
+            Command::Approve(order) => self.in_term(order.term).and_then(|()| self.approve(order)),
             Command::EndLease { lease, caller } => self.end_lease(*lease, caller),
             Command::CancelWait { owner, request_id } => self.cancel(owner, request_id),
             Command::Administer(order) => Ok(self.administer(order)),
@@ -179,7 +192,11 @@ impl Naive {
             Command::WriteCatalog(write) => self.write_catalog(write),
             Command::RaiseCommandVersion { to } => {
                 let leaves_sixth = self.command_version == 6 && *to > 6;
+                let had_no_approvals = self.command_version < 7;
                 self.command_version = self.command_version.max(*to);
+                if had_no_approvals {
+                    self.rebind("");
+                }
                 if leaves_sixth {
                     let mut resources: Vec<_> =
                         self.tickets.iter().map(|it| it.resource.clone()).collect();
@@ -211,7 +228,12 @@ impl Naive {
     }
 
     fn admitted(&self, resource: &ResourceName, mode: Mode, permits: Option<u16>) -> bool {
-        if permits.is_some_and(|permits| self.holders(resource).len() >= permits.into()) {
+        let called: Vec<_> = self.line(resource).into_iter().filter(|it| it.called).collect();
+        let taken = self.holders(resource).len() + called.len();
+        let mut all_permits = called.iter().filter_map(|it| it.permits).chain(permits);
+        if all_permits.any(|permits| taken >= permits.into())
+            || called.iter().any(|it| deadlock::clash(it.mode, mode))
+        {
             return false;
         }
         self.holders(resource)
@@ -223,7 +245,7 @@ impl Naive {
     pub(crate) fn line(&self, resource: &ResourceName) -> Vec<&Ticket> {
         let mut line: Vec<&Ticket> =
             self.tickets.iter().filter(|ticket| ticket.resource == *resource).collect();
-        line.sort_by_key(|ticket| (Reverse(ticket.priority), ticket.id));
+        line.sort_by_key(|ticket| place(ticket));
         line
     }
 
@@ -237,7 +259,7 @@ impl Naive {
         let is_held = !self.holders(&ticket.resource).is_empty();
         let has_room = self.admitted(&ticket.resource, ticket.mode, ticket.permits);
         let keeps_its_turn = if self.command_version >= 7 { !has_room } else { is_held };
-        ticket.attached || (keeps_its_turn && self.counts(ticket))
+        !ticket.called && (ticket.attached || (keeps_its_turn && self.counts(ticket)))
     }
 
     fn first(&self, resource: &ResourceName) -> Option<&Ticket> {
@@ -293,6 +315,10 @@ impl Naive {
             queue_length: self.line(resource).len(),
         })
     }
+}
+
+fn place(ticket: &Ticket) -> (Reverse<u8>, TicketId) {
+    (Reverse(if ticket.called { u8::MAX } else { ticket.priority }), ticket.id)
 }
 
 fn bytes(metadata: Option<&Metadata>) -> u64 {

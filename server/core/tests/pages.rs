@@ -354,6 +354,8 @@ fn cycle(got: &ClientPosition, naive: &Naive, resource: &ResourceName) -> Option
 /// A hypothetical exclusive wait.
 fn unborn(owner: &Arc<Owner>, resource: &ResourceName) -> Ticket {
     Ticket {
+        approval: Default::default(),
+        called: false,
         id: TicketId(u64::MAX),
         resource: resource.clone(),
         owner: owner.clone(),

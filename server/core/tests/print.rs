@@ -6,6 +6,7 @@ use leasehold_core::command::{
 };
 use leasehold_core::limits::Limits;
 use leasehold_core::name::Owner;
+use leasehold_core::{Approval, Covers};
 use std::fmt::Write as _;
 
 /// The line of a command, in an entry of this term.
@@ -18,6 +19,7 @@ pub(crate) fn line(command: &Command, term: u64) -> String {
         | Command::Detach { term, .. }
         | Command::Leave { term, .. }
         | Command::EndGrantPause { term } => Some(*term),
+        Command::Approve(order) => Some(order.term),
         _ => None,
     };
     if let Some(decided) = decided.filter(|decided| *decided != term) {
@@ -30,7 +32,13 @@ fn body(command: &Command) -> String {
     match command {
         Command::Acquire(asked) => acquire(asked),
         Command::Release(grant) => format!("release {}", grant_ref(grant)),
-        Command::Renew { grant, ttl_ms } => format!("renew {} ttl={ttl_ms}", grant_ref(grant)),
+        Command::Renew { grant, ttl_ms, approved_in } => {
+            format!("renew {} ttl={ttl_ms}{}", grant_ref(grant), optional("saw", *approved_in))
+        }
+        Command::Approve(order) => {
+            let terms = optional("ttl", order.ttl_ms) + &optional("cap", order.ttl_cap_ms);
+            format!("approve {}{terms}{}", order.ticket, approval(order.approval))
+        }
         Command::OpenLease(open) => {
             let meta = metadata(open.metadata.as_ref()) + &address(open.address);
             format!("open {:x} {} ttl={}{meta}", open.lease.0, owner(&open.owner), open.ttl_ms)
@@ -69,6 +77,9 @@ fn body(command: &Command) -> String {
                 if let Some(value) = value {
                     push(&mut text, format_args!(":{}", value.bytes().escape_ascii()));
                 }
+            }
+            if let Some(prefixes) = &write.rebinds {
+                push(&mut text, format_args!(" rebinds={}", prefixes.join(",")));
             }
             if let Some(audit) = &write.audit {
                 push(&mut text, format_args!(" audit={}", audit.target));
@@ -117,7 +128,21 @@ fn acquire(asked: &Acquire) -> String {
             asked.holding.iter().map(|one| format!("{}#{}", one.resource, one.token)).collect();
         push(&mut text, format_args!(" holding={}", held.join(",")));
     }
-    text + &metadata(asked.metadata.as_ref()) + &address(asked.address)
+    text + &metadata(asked.metadata.as_ref()) + &address(asked.address) + &approval(asked.approval)
+}
+
+pub(crate) fn approval(approval: Approval) -> String {
+    let saw = optional("saw", Some(approval.catalog_version).filter(|version| *version > 0));
+    match approval.covers {
+        Covers::GrantNow => saw + " now",
+        Covers::GrantAfter(token) => format!("{saw} after={token}"),
+        Covers::PlaceOnly => saw + " place",
+        _ => saw,
+    }
+}
+
+fn optional(key: &str, number: Option<u64>) -> String {
+    number.map(|number| format!(" {key}={number}")).unwrap_or_default()
 }
 
 /// An operator's action in the scenario language.
@@ -197,6 +222,7 @@ fn left(how: LeftHow) -> &'static str {
     match how {
         LeftHow::TimedOut => "timed_out",
         LeftHow::Cancelled => "cancelled",
+        LeftHow::Denied => "denied",
         _ => "disconnected",
     }
 }

@@ -65,7 +65,8 @@ proptest! {
         let copy = LockTable::import(rows).expect("own rows");
         prop_assert_eq!(copy.freeze().digest(), table.freeze().digest());
         let unhold = line::parse("unhold", 50, table.limits());
-        let acquire = line::parse("acquire new by=n lease=ffffffff ttl=1000", 50, table.limits());
+        let text = format!("acquire new by=n lease=ffffffff saw={}", table.catalog().version());
+        let acquire = line::parse(&text, 50, table.limits());
         let applied = table.apply(Header { term: 50, at_ms: 0 }, &[unhold, acquire]);
         match &applied.outcomes[1] {
             Outcome::Granted { grant, .. } => {

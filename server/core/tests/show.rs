@@ -66,6 +66,7 @@ fn why(refusal: &Refusal) -> String {
         ),
         Refusal::GrantsPaused { pause_ms } => format!("on hold for {pause_ms}"),
         Refusal::Void => "void".to_owned(),
+        Refusal::Outdated(_) => "outdated".to_owned(),
     }
 }
 
@@ -147,7 +148,13 @@ fn grant(grant: &Grant) -> String {
 }
 
 pub(crate) fn ticket(ticket: &Ticket) -> String {
-    let attached = if ticket.attached { "" } else { " detached" };
+    let attached = if ticket.called {
+        " called"
+    } else if ticket.attached {
+        ""
+    } else {
+        " detached"
+    };
     format!(
         "ticket={} by={}{} prio={} overtaken={} attachment={}{attached}",
         ticket.id,

@@ -1,17 +1,13 @@
-//! Evaluates and runs acquires, alone or in a batch.
+//! Evaluates and runs one acquire.
 
 use super::quota_mutexes::{QuotaKey, QuotaMutexGuard};
-use super::waiter::{Allowed, Attempt};
-use super::{Evaluator, Verdict, merge, retain_allowed, send_again};
-use super::{input, terms};
-use leasehold_convert::{ApiError, problem};
+use super::waiter::{Allowed, Attempt, conclude};
+use super::{Evaluator, Verdict, input, send_again};
+use leasehold_convert::ApiError;
 use leasehold_core::command::Acquire;
-use leasehold_core::outcome::Refusal;
-use leasehold_core::row::Ticket;
-use leasehold_node::{AtRevision, Call, Failure, Granted, Operated, Operation, Wait};
+use leasehold_node::{Call, Failure, Granted, Operation, Wait};
 use leasehold_policy_host::{Chain, Terms};
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
-use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 /// How long an acquire waits for an enforced policy that is being compiled. A short compilation then
@@ -20,16 +16,6 @@ const COMPILE_WAIT: Duration = Duration::from_secs(2);
 /// How long an acquire waits behind others that count against the same quota. Each takes about one
 /// commit, so a wait this long means overload.
 const QUOTA_WAIT: Duration = Duration::from_secs(2);
-/// How often one acquire is evaluated before the client must send it again. Each further attempt
-/// takes a lost race for its request id, which is rare.
-const ATTEMPTS_MAX: usize = 3;
-
-/// An acquire that the policies have yet to evaluate.
-struct Candidate<'a> {
-    acquire: &'a mut Acquire,
-    chain: Option<Chain>,
-    verdict: &'a mut Verdict<Terms>,
-}
 
 impl Evaluator {
     /// Acquires a lock on the terms of its policies. The command is boxed, or each of the futures
@@ -37,45 +23,61 @@ impl Evaluator {
     pub async fn acquire(
         &self,
         call: Call,
-        acquire: Box<Acquire>,
+        mut acquire: Box<Acquire>,
         wait: Wait,
     ) -> Result<Granted, ApiError> {
-        let catalog_version = self.node.catalog_version();
+        acquire.approval.catalog_version = self.node.catalog_version();
         if self.may_have_policies()? {
             self.node.check_gate(call, &acquire)?;
             // Boxed, so that the future of an acquire without policies stays small.
             return Box::pin(self.evaluate_and_acquire(call, acquire, wait)).await;
         }
-        if wait.ms == 0 {
-            return Ok(self.node.acquire_reviewed(call, acquire, wait, (), &mut ()).await?);
-        }
-        // A policy may be bound while it waits.
-        let allowed = Allowed { acquire, wait, terms: Terms::default(), catalog_version };
-        match Box::pin(self.propose(call, allowed, ())).await? {
+        let attempt = if wait.ms == 0 {
+            conclude(
+                self.node.acquire_reviewed(call, acquire, wait, (), &mut ()).await,
+                &Terms::default(),
+            )?
+        } else {
+            // A policy may be bound while it waits.
+            Box::pin(self.propose(call, Allowed { acquire, wait, terms: Terms::default() }, ()))
+                .await?
+        };
+        match attempt {
             Attempt::Granted(granted) => Ok(granted),
+            Attempt::Outdated(acquire) => {
+                Box::pin(self.evaluate_and_acquire(call, acquire, wait)).await
+            }
             Attempt::EvaluateAgain => Err(send_again().into()),
         }
     }
 
+    /// Each further attempt follows a race that another request has won, so only the time bounds them.
     pub(crate) async fn evaluate_and_acquire(
         &self,
         call: Call,
         asked: Box<Acquire>,
-        wait: Wait,
+        mut wait: Wait,
     ) -> Result<Granted, ApiError> {
-        for _ in 0..ATTEMPTS_MAX {
-            if let Attempt::Granted(granted) = self.attempt(call, &asked, wait).await? {
-                return Ok(granted);
+        loop {
+            match self.attempt(call, &asked, wait).await? {
+                Attempt::Granted(granted) => return Ok(granted),
+                // It is its ticket's turn, and only a request that waits can answer the call.
+                Attempt::Outdated(_) if self.node.ticket_of(&asked).is_some() => {
+                    wait.ms = wait.ms.max(1)
+                }
+                Attempt::Outdated(_) | Attempt::EvaluateAgain => {}
             }
+            if Instant::now() >= call.give_up_at() {
+                return Err(send_again().into());
+            }
+            tokio::task::yield_now().await;
         }
-        Err(send_again().into())
     }
 
     async fn attempt(&self, call: Call, asked: &Acquire, wait: Wait) -> Result<Attempt, ApiError> {
-        let catalog_version = self.node.catalog_version();
-        self.policies.sync().await?;
-        let ticket = self.repeated_ticket(asked);
         let mut acquire = Box::new(asked.clone());
+        acquire.approval.catalog_version = self.node.catalog_version();
+        self.policies.sync().await?;
         let (verdict, quota_mutexes) = match self.cap_unless_new(asked) {
             None => self.evaluate_new(call, &mut acquire, wait.ms).await?,
             // Rare paths are boxed: their size would be copied with every request.
@@ -85,14 +87,17 @@ impl Evaluator {
             Ok(terms) => terms,
             Err(problem) => {
                 drop(quota_mutexes);
-                return Box::pin(self.refuse(asked, ticket.as_deref(), problem)).await;
+                if is_denial(&problem) && !Box::pin(self.make_denial_final(&acquire)).await? {
+                    return Ok(Attempt::EvaluateAgain);
+                }
+                return Err(problem.into());
             }
         };
 
         let is_new = !is_repeat(&acquire);
         let wait = Wait { ms: terms.wait_ms.unwrap_or(wait.ms), ..wait };
         let proposed = Instant::now();
-        let allowed = Allowed { acquire, wait, terms, catalog_version };
+        let allowed = Allowed { acquire, wait, terms };
         let attempt = self.propose(call, allowed, quota_mutexes).await?;
         if is_new && let Attempt::Granted(granted) = &attempt {
             self.record_latency(call, proposed, granted);
@@ -112,7 +117,7 @@ impl Evaluator {
         wait_until_compiled(call, &chain).await;
         let counted = input::enforced_counts(&chain, acquire);
         let quota_mutexes = self.lock_counts(counted).await?;
-        let question = self.of_acquire((call, &chain), acquire, wait_ms, |_| 0);
+        let question = self.of_acquire(&chain, acquire, wait_ms, |_| 0);
         Ok((self.terms(call, chain, question, acquire).await, quota_mutexes))
     }
 
@@ -132,22 +137,13 @@ impl Evaluator {
         Ok((verdict, quota_mutexes))
     }
 
-    /// `ticket` is that of the waiter which the acquire repeats.
-    async fn refuse(
-        &self,
-        asked: &Acquire,
-        ticket: Option<&Ticket>,
-        problem: Box<Problem<'static>>,
-    ) -> Result<Attempt, ApiError> {
-        // A problem with a token refuses only the renewal that a repeat of a grant would be.
-        let is_denial = problem.code == Code::PolicyDenied && problem.token.is_none();
-        if is_denial && let Some(ticket) = ticket {
-            self.node.dismiss(ticket).await?;
-        } else if is_denial && self.node.will_remember(asked).await {
-            // A denial is final, so it must not answer the repeat of a request that was in flight.
-            return Ok(Attempt::EvaluateAgain);
+    /// Ends the wait of a denied acquire. Returns false if an earlier attempt of it got further
+    /// meanwhile: a denial is final, so it must leave neither a ticket nor a grant behind.
+    pub(crate) async fn make_denial_final(&self, asked: &Acquire) -> Result<bool, Failure> {
+        match self.repeated_ticket(asked) {
+            Some(ticket) if is_repeat(asked) => self.node.dismiss(&ticket).await,
+            _ => Ok(!self.node.will_remember(asked).await),
         }
-        Err(problem.into())
     }
 
     /// It counts from the proposal, or from the end of the wait. So no slow client or policy can
@@ -158,189 +154,22 @@ impl Evaluator {
         self.latency.record(from.elapsed(), Instant::now());
     }
 
-    /// Runs the operations that the policies allow. A refusal is the result of its operation.
-    pub async fn batch(
-        &self,
-        call: Call,
-        mut operations: Vec<Operation>,
-    ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
-        let has_policies = self.may_have_policies()?;
-        let (mut verdicts, quota_mutexes) = match has_policies {
-            true => self.evaluate(call, &mut operations, 0).await?,
-            false => (vec![Ok(Terms::default()); operations.len()], Vec::new()),
-        };
-        for (operation, verdict) in operations.iter().zip(&mut verdicts) {
-            if let (Operation::Renew(grant, Some(ttl_ms)), Ok(terms)) = (operation, verdict) {
-                self.count_longer_ttl_in_shadow(call, grant, *ttl_ms);
-                *terms = self.terms_of(grant.token);
-            }
-        }
-        let timed = has_policies && !renews(&operations);
-        retain_allowed(&mut operations, &verdicts);
-        let proposed = Instant::now();
-        let AtRevision { value, revision } =
-            self.node.batch(call, operations, quota_mutexes).await?;
-        if timed && value.iter().any(|it| matches!(it, Ok(Operated::Granted(_)))) {
-            self.latency.record(proposed.elapsed(), Instant::now());
-        }
-        Ok(AtRevision { value: merge(verdicts, value, terms::name_cause), revision })
-    }
-
-    /// Writes the policies' terms into the acquires. Returns a verdict for each operation, and the
-    /// locks on the counts that they have read.
-    ///
-    /// | operation | the policies evaluate it as |
-    /// | --- | --- |
-    /// | a new acquire | an acquire |
-    /// | the repeat of a queued acquire | a waiter |
-    /// | a renewal, or the repeat of a granted acquire | a renewal |
-    /// | any other repeat, an acquire on a dead lease, a release | nothing: it gains no lock |
-    ///
-    /// All are evaluated before the first runs. So an allowed acquire counts as held for the later
-    /// ones of its client, and a release makes no room under a quota.
-    async fn evaluate(
-        &self,
-        call: Call,
-        operations: &mut [Operation],
-        wait_ms: u64,
-    ) -> Result<(Vec<Verdict<Terms>>, Vec<QuotaMutexGuard>), ApiError> {
-        self.policies.sync().await?;
-        let is_batch = operations.len() > 1;
-        let mut verdicts = self.evaluate_renewals(call, operations).await?;
-        let candidates = self.select_candidates(call, operations, &mut verdicts).await;
-        let mut counted = Vec::new();
-        for Candidate { acquire, chain, .. } in &candidates {
-            if let Some(chain) = chain
-                && !is_repeat(acquire)
-            {
-                counted.extend(input::enforced_counts(chain, acquire));
-            }
-        }
-        let quota_mutexes = self.lock_counts(counted).await?;
-        self.evaluate_candidates(call, candidates, wait_ms, is_batch).await;
-        Ok((verdicts, quota_mutexes))
-    }
-
-    /// Returns a verdict for each operation. One that extends no lease is allowed so far.
-    async fn evaluate_renewals(
-        &self,
-        call: Call,
-        operations: &[Operation],
-    ) -> Result<Vec<Verdict<Terms>>, ApiError> {
-        let mut renewals = self.renewals(call).await?;
-        let mut verdicts = Vec::with_capacity(operations.len());
-        for operation in operations {
-            let verdict = match (operation, &mut renewals) {
-                (Operation::Acquire(acquire), Some(renewals)) => renewals.repeat(acquire).await,
-                (Operation::Renew(grant, ttl), Some(renewals)) => renewals.grant(grant, *ttl).await,
-                _ => Ok(()),
-            };
-            verdicts.push(verdict.map(|()| Terms::default()));
-        }
-        Ok(verdicts)
-    }
-
-    /// Selects the new acquires and the repeats of waiters, and waits for their policies to compile.
-    async fn select_candidates<'a>(
-        &self,
-        call: Call,
-        operations: &'a mut [Operation],
-        verdicts: &'a mut [Verdict<Terms>],
-    ) -> Vec<Candidate<'a>> {
-        // A lease could expire while its renewal waits for the compiler.
-        let may_wait = !renews(operations);
-        let mut candidates = Vec::new();
-        for (operation, verdict) in operations.iter_mut().zip(verdicts) {
-            let Operation::Acquire(acquire) = operation else { continue };
-            if verdict.is_err() {
-                continue;
-            }
-            let resource = acquire.resource.as_str();
-            let chain = self.policies.engine.chain(resource, PolicyOperation::Acquire);
-            let mut candidate = Candidate { acquire, chain, verdict };
-            if !self.screen(&mut candidate) {
-                continue;
-            }
-            if may_wait && let Some(chain) = &candidate.chain {
-                wait_until_compiled(call, chain).await;
-            }
-            candidates.push(candidate);
-        }
-        candidates
-    }
-
-    /// Returns whether the policies must evaluate the acquire. Caps one that is not new, so that it
-    /// cannot gain a lock if the state changes before it is applied.
-    fn screen(&self, candidate: &mut Candidate<'_>) -> bool {
-        let acquire = &mut *candidate.acquire;
-        let Some(cap_ms) = self.cap_unless_new(acquire) else { return true };
-        acquire.ttl_cap_ms = candidate.chain.is_some().then_some(cap_ms);
-        let is_queued = self.node.ticket_of(acquire).is_some();
-        if !is_queued || candidate.chain.as_ref().is_none_or(Chain::is_empty) {
-            return false;
-        }
-        if self.repeated_ticket(acquire).is_none() {
-            // It must not take the waiter's place with content that no policy has seen.
-            let reused = problem::of(Failure::Refused(Refusal::RequestReused));
-            *candidate.verdict = Err(reused.into());
-            return false;
-        }
-        true
-    }
-
     /// Locks each count of a client or group that an enforced policy reads. Otherwise two
     /// concurrent acquires would see the same count, and together exceed a quota.
-    async fn lock_counts(&self, counted: Vec<QuotaKey>) -> Result<Vec<QuotaMutexGuard>, Failure> {
+    pub(crate) async fn lock_counts(
+        &self,
+        counted: Vec<QuotaKey>,
+    ) -> Result<Vec<QuotaMutexGuard>, Failure> {
         if counted.is_empty() {
             return Ok(Vec::new());
         }
         let quota_mutexes =
-            tokio::time::timeout(QUOTA_WAIT, self.quota_mutexes.take(&counted)).await;
+            tokio::time::timeout(QUOTA_WAIT, self.quota_mutexes.take_on_arrival(&counted)).await;
         quota_mutexes.map_err(|_| Failure::Overloaded)
     }
 
-    /// Runs the policies of each candidate in order, and writes its verdict.
-    async fn evaluate_candidates(
-        &self,
-        call: Call,
-        candidates: Vec<Candidate<'_>>,
-        wait_ms: u64,
-        is_batch: bool,
-    ) {
-        // The acquires allowed so far, which the node's counts do not include yet.
-        let mut allowed = HashMap::<QuotaKey, u32>::new();
-        for Candidate { acquire, chain, verdict } in candidates {
-            let Some(chain) = chain else {
-                *allowed.entry(QuotaKey::Client(acquire.owner.clone())).or_default() += 1;
-                continue;
-            };
-            if is_batch && !chain.is_empty() {
-                // Other requests of this thread wait for one chain at most.
-                tokio::task::yield_now().await;
-            }
-            if is_repeat(acquire) {
-                *verdict = self.evaluate_waiter(call, chain, acquire, wait_ms).await;
-                // A waiter that a policy refuses or cuts short loses its place in the queue.
-                acquire.keep_place &= verdict.as_ref().is_ok_and(|terms| terms.wait_ms.is_none());
-                continue;
-            }
-            let mut counts_for: Vec<QuotaKey> = Vec::new();
-            if is_batch {
-                counts_for.extend(input::counted(&chain, acquire));
-            }
-            let earlier = |who| allowed.get(&who).copied().unwrap_or(0);
-            let question = self.of_acquire((call, &chain), acquire, wait_ms, earlier);
-            *verdict = self.terms(call, chain, question, acquire).await;
-            if verdict.is_ok() {
-                for who in counts_for {
-                    *allowed.entry(who).or_default() += 1;
-                }
-            }
-        }
-    }
-
     /// The TTL cap for an acquire that is not new. Under it the core grants nothing new.
-    fn cap_unless_new(&self, acquire: &Acquire) -> Option<u64> {
+    pub(crate) fn cap_unless_new(&self, acquire: &Acquire) -> Option<u64> {
         if self.node.remembers(acquire) {
             return Some(Acquire::REPEAT_ONLY);
         }
@@ -349,7 +178,7 @@ impl Evaluator {
 }
 
 /// A chain that is still compiling afterwards refuses the acquire, whatever its failure mode.
-async fn wait_until_compiled(call: Call, chain: &Chain) {
+pub(crate) async fn wait_until_compiled(call: Call, chain: &Chain) {
     if chain.is_compiling() {
         let until = call.received + COMPILE_WAIT;
         let until = call.deadline.map_or(until, |deadline| deadline.min(until));
@@ -357,11 +186,12 @@ async fn wait_until_compiled(call: Call, chain: &Chain) {
     }
 }
 
-/// Whether [`Evaluator::screen`] has capped the acquire as a repeat.
-fn is_repeat(acquire: &Acquire) -> bool {
+/// Whether the acquire has been capped as a repeat.
+pub(crate) fn is_repeat(acquire: &Acquire) -> bool {
     acquire.ttl_cap_ms == Some(Acquire::REPEAT_ONLY)
 }
 
-fn renews(operations: &[Operation]) -> bool {
-    operations.iter().any(|operation| matches!(operation, Operation::Renew(..)))
+/// A problem with a token refuses only the renewal that a repeat of a grant would be.
+pub(crate) fn is_denial(problem: &Problem<'_>) -> bool {
+    problem.code == Code::PolicyDenied && problem.token.is_none()
 }

@@ -5,10 +5,11 @@ use super::quota_mutexes::QuotaKey;
 use leasehold_convert::to_wire;
 use leasehold_core::command::{Acquire, Basis, Metadata, Mode};
 use leasehold_core::outcome::Grant;
+use leasehold_core::row::Ticket;
 use leasehold_core::{Owner, ResourceName};
 use leasehold_node::date_of;
-use leasehold_node::{Call, Failure, group_of};
-use leasehold_policy_host::{Chain, Question};
+use leasehold_node::{Failure, group_of};
+use leasehold_policy_host::{Chain, LoadParts, Occasion, Question};
 use leasehold_util::group::Grouping;
 use leasehold_wire::api::{
     PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyRequest, PreviousGrant,
@@ -27,13 +28,19 @@ impl Evaluator {
     /// `earlier` tells how many allowed acquires the node does not know yet.
     pub(crate) fn of_acquire(
         &self,
-        (call, chain): (Call, &Chain),
+        chain: &Chain,
         acquire: &Acquire,
         wait_ms: u64,
         earlier: impl Fn(QuotaKey) -> u32,
     ) -> Question {
         let Acquire { resource, owner, mode, metadata, .. } = acquire;
-        let mut question = self.gather((call, chain), resource, owner, *mode, metadata.as_ref());
+        let mut question = self.gather(
+            |now_ms| chain.wanted_load(now_ms),
+            resource,
+            owner,
+            *mode,
+            metadata.as_ref(),
+        );
         let Question { input, facts, .. } = &mut question;
         input.request.ttl_ms = self.ttl_ms(acquire).unwrap_or(0);
         input.request.wait_ms = wait_ms;
@@ -49,21 +56,56 @@ impl Evaluator {
         question
     }
 
+    /// `ticket` is `None` while the acquire is on its way to the log.
+    pub(crate) fn of_waiter(
+        &self,
+        chain: &Chain,
+        acquire: &Acquire,
+        ticket: Option<&Ticket>,
+        wait_ms: u64,
+    ) -> Question {
+        let mut question = self.of_acquire(chain, acquire, wait_ms, |_| 0);
+        self.place_in_queue(&mut question, ticket);
+        question
+    }
+
+    /// Takes a waiter and those behind it out of the load. The other waiters of its client or group
+    /// are left out too, or each of them would be refused because of the others.
+    pub(crate) fn place_in_queue(&self, question: &mut Question, ticket: Option<&Ticket>) {
+        question.occasion = Occasion::Waiting;
+        // Without any waiter, it is counted as a holder that is in flight.
+        change_counts(question, |(held, queued)| (held.saturating_sub(u32::from(queued == 0)), 0));
+        let Some(ticket) = ticket else { return };
+        let Question { input, facts, .. } = question;
+        facts.waited_ms = input.request.received_ms.saturating_sub(date_of(ticket.asked_at_ms));
+        question.earlier_cap_ms = ticket.ttl_cap_ms;
+        if question.gathered.pressure {
+            input.load.queue_depth =
+                self.node.waiters_before(ticket).try_into().unwrap_or(u32::MAX);
+        }
+    }
+
     pub(crate) fn of_renewal(
         &self,
-        (call, chain): (Call, &Chain),
+        chain: &Chain,
         grant: &Grant,
         ttl_ms: u64,
         new_ttl_ms: Option<u64>,
     ) -> Question {
         let Grant { resource, owner, mode, metadata, .. } = grant;
-        let mut question = self.gather((call, chain), resource, owner, *mode, metadata.as_ref());
+        let mut question = self.gather(
+            |now_ms| chain.wanted_load(now_ms),
+            resource,
+            owner,
+            *mode,
+            metadata.as_ref(),
+        );
         let Question { input, facts, .. } = &mut question;
         input.request.operation = PolicyOperation::Renew;
         input.request.ttl_ms = new_ttl_ms.unwrap_or(ttl_ms);
         facts.held_ms = input.request.received_ms.saturating_sub(date_of(grant.granted_at_ms));
         facts.permits = grant.permit.map(|permit| permit.permits);
-        question.needs_ttl_ms = self.needs(new_ttl_ms);
+        question.needs_ttl_ms = self.needs(new_ttl_ms.filter(|new_ttl_ms| *new_ttl_ms > ttl_ms));
         question.address = grant.address;
         question.counts = self.counts(chain, resource, owner, |_| 0);
         question
@@ -85,7 +127,7 @@ impl Evaluator {
     }
 
     /// No cap is below the shortest TTL.
-    fn needs(&self, ttl_ms: Option<u64>) -> Option<u64> {
+    pub(crate) fn needs(&self, ttl_ms: Option<u64>) -> Option<u64> {
         ttl_ms.filter(|ttl_ms| *ttl_ms > self.node.limits().ttl_min_ms)
     }
 
@@ -105,16 +147,15 @@ impl Evaluator {
     }
 
     /// What acquires and renewals have in common, with the parts of the load that are wanted.
-    fn gather(
+    pub(crate) fn gather(
         &self,
-        (call, chain): (Call, &Chain),
+        wanted_at: impl FnOnce(u64) -> LoadParts,
         resource: &ResourceName,
         owner: &Owner,
         mode: Mode,
         metadata: Option<&Metadata>,
     ) -> Question {
         let now_ms = self.node.wall_clock_ms();
-        let age_ms = u64::try_from(call.received.elapsed().as_millis()).unwrap_or(u64::MAX);
         let anonymous = owner.principal.is_anonymous();
         let request = PolicyRequest {
             resource: resource.as_str().to_owned(),
@@ -123,10 +164,10 @@ impl Evaluator {
             principal: if anonymous { "" } else { owner.principal.as_str() }.to_owned(),
             mode: to_wire::mode(mode),
             metadata: metadata.map(to_wire::metadata).unwrap_or_default(),
-            received_ms: now_ms.saturating_sub(age_ms),
+            received_ms: now_ms,
             ..PolicyRequest::default()
         };
-        let gathered = chain.wanted_load(now_ms);
+        let gathered = wanted_at(now_ms);
         let mut load = match gathered.pressure {
             true => self.pressure(resource, now_ms),
             false => PolicyLoad::default(),
@@ -160,14 +201,21 @@ impl Evaluator {
     }
 }
 
-/// Takes a waiter out of the load that it is evaluated against. The other waiters of its client or
-/// group are left out too, or each of them would be refused because of the others.
-pub(crate) fn without_itself(question: &mut Question) {
-    let less = |(held, queued): (u32, u32)| (held.saturating_sub(u32::from(queued == 0)), 0);
+/// Turns a question about a holder into the acquire that it would send if it did not hold the lock yet.
+pub(crate) fn as_if_not_held(question: &mut Question) {
+    change_counts(question, |(held, _)| (held.saturating_sub(1), 0));
+    let PolicyInput { request, load } = &mut question.input;
+    request.operation = PolicyOperation::Acquire;
+    load.queue_depth = 0;
+    load.resource_holders.retain(|holder| holder.client_id != request.client_id);
+    question.facts.held_ms = 0;
+}
+
+/// Changes each count of grants and waiters.
+fn change_counts(question: &mut Question, change: impl Fn((u32, u32)) -> (u32, u32)) {
     let load = &mut question.input.load;
-    (load.client_held, load.client_queued) = less((load.client_held, load.client_queued));
-    load.queue_depth = load.queue_depth.saturating_sub(1);
-    question.counts.iter_mut().for_each(|counts| *counts = less(*counts));
+    (load.client_held, load.client_queued) = change((load.client_held, load.client_queued));
+    question.counts.iter_mut().for_each(|counts| *counts = change(*counts));
 }
 
 /// Everybody that an acquire counts for.
@@ -176,12 +224,17 @@ pub(crate) fn counted(chain: &Chain, acquire: &Acquire) -> Vec<QuotaKey> {
     groups.chain([QuotaKey::Client(acquire.owner.clone())]).collect()
 }
 
-/// Those among them whose count an enforced binding reads.
+/// Those among them whose count an enforced binding reads, and the request itself if its attempts
+/// can get different verdicts.
 pub(crate) fn enforced_counts(chain: &Chain, acquire: &Acquire) -> Vec<QuotaKey> {
     let enforced = chain.groupings().filter(|(_, is_enforced)| *is_enforced);
     let groups = enforced.filter_map(|(by, _)| group(&*by, acquire));
     let client = chain.enforces_counts().then(|| QuotaKey::Client(acquire.owner.clone()));
-    groups.chain(client).collect()
+    let request = match &acquire.request_id {
+        Some(id) if chain.varies() => Some(QuotaKey::Request(acquire.owner.clone(), id.clone())),
+        _ => None,
+    };
+    groups.chain(client).chain(request).collect()
 }
 
 fn group(by: &dyn Grouping, acquire: &Acquire) -> Option<QuotaKey> {

@@ -8,15 +8,20 @@
 //! acquire came alone, in a batch or from another node. A waiter is evaluated again while it waits.
 //!
 //! - Every acquire compares the catalog's version, so it meets each change that was acknowledged before
-//!   it. Its command carries the effect and the verdicts of the policies.
+//!   it. Its command carries the verdicts of the policies, and an approval that says what they saw.
+//! - The core grants nothing on an outdated approval. A try is then evaluated again, and a waiter is
+//!   evaluated at its turn (`waiter`).
 //! - A repeat for a lock with a binding is proposed with the TTL cap `REPEAT_ONLY`, under which the
 //!   core grants nothing new.
 //! - A version that is still compiling refuses what it covers. A leader that cannot run an enforced
 //!   version hands over to a voter that can (`store::lead`).
 
 mod acquire;
+mod batch;
 mod input;
+mod present;
 mod quota_mutexes;
+mod raise;
 mod renew;
 mod store;
 mod terms;
@@ -90,11 +95,13 @@ fn was_new(failure: &Failure) -> bool {
     matches!(failure, Failure::Refused(Refusal::TtlAboveCap { cap_ms: Acquire::REPEAT_ONLY }))
 }
 
+fn is_outdated(failure: &Failure) -> bool {
+    matches!(failure, Failure::Refused(Refusal::Outdated(_)))
+}
+
+/// The answer to a request whose time is over before a verdict on it has held.
 fn send_again() -> Problem<'static> {
-    let detail = "the deduplication record of the request_id has just expired; nothing was done: send the request again".into();
-    let mut problem = problem::of(Failure::NotReady);
-    problem.detail = detail;
-    problem
+    problem::of(Failure::Refused(Refusal::Outdated(None)))
 }
 
 fn retain_allowed<T, U>(operations: &mut Vec<T>, verdicts: &[Verdict<U>]) {
@@ -123,6 +130,8 @@ fn merge<T, U>(
     merged.collect()
 }
 
+#[cfg(test)]
+mod order_tests;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! An acquire holds the mutex of a count from reading it until the node counts that acquire too.
 //! Otherwise concurrent requests would all see the same count, and all pass a quota.
 
-use leasehold_core::Owner;
+use leasehold_core::{Owner, RequestId};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash};
@@ -18,6 +18,8 @@ pub(crate) type QuotaMutexGuard = OwnedMutexGuard<()>;
 pub(crate) enum QuotaKey {
     Client(Owner),
     Group(u64),
+    /// The attempts of one request. One that is denied must know of another that was allowed.
+    Request(Owner, RequestId),
 }
 
 /// The mutexes, by a keyed hash of their names.
@@ -35,6 +37,15 @@ impl QuotaMutexes {
             quota_mutexes.push(mutex.lock_owned().await);
         }
         quota_mutexes
+    }
+
+    /// The same for a request that has just arrived. Those queue among themselves first, so a waiter at its
+    /// turn, for which a lock stands idle, waits for one of them at most.
+    pub(crate) async fn take_on_arrival(&self, owners: &[impl Hash]) -> Vec<QuotaMutexGuard> {
+        let lines: Vec<_> = owners.iter().map(|owner| ("arrivals", owner)).collect();
+        let mut guards = self.take(&lines).await;
+        guards.extend(self.take(owners).await);
+        guards
     }
 
     fn mutex(&self, owner: &impl Hash) -> Arc<CountMutex> {
@@ -61,6 +72,20 @@ mod tests {
     fn owner(n: u32) -> Owner {
         let client = ClientId::parse(&n.to_string()).expect("a name");
         Owner { principal: Principal::parse("p").expect("a name"), client }
+    }
+
+    #[test]
+    fn a_turn_goes_before_the_arrivals_that_wait() {
+        let quota_mutexes = QuotaMutexes::default();
+        let counted = [owner(0)];
+        let first = quota_mutexes.take_on_arrival(&counted).now_or_never().expect("free");
+        let mut second = Box::pin(quota_mutexes.take_on_arrival(&counted));
+        let mut turn = Box::pin(quota_mutexes.take(&counted));
+        assert!((&mut second).now_or_never().is_none() && (&mut turn).now_or_never().is_none());
+        drop(first);
+        assert!((&mut second).now_or_never().is_none());
+        assert!(turn.now_or_never().is_some());
+        assert!(second.now_or_never().is_some());
     }
 
     #[test]

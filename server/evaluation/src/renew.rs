@@ -4,15 +4,13 @@
 //! runs to its deadline. A policy that fails or is slow never blocks a renewal.
 
 use super::{Evaluator, Verdict, merge, retain_allowed};
-use super::{input, terms};
 use leasehold_convert::ApiError;
 use leasehold_core::LeaseId;
 use leasehold_core::command::{Acquire, Caller, GrantRef};
 use leasehold_core::outcome::Grant;
-use leasehold_node::date_of;
 use leasehold_node::{Call, Failure, Renewed};
-use leasehold_policy_host::Occasion;
 use leasehold_wire::api::PolicyOperation;
+use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -30,40 +28,9 @@ impl Evaluator {
         if let Some(mut renewals) = self.renewals(call).await? {
             Box::pin(renewals.grant(&grant, ttl_ms)).await?;
         }
-        let token = grant.token;
-        if let Some(ttl_ms) = ttl_ms {
-            self.count_longer_ttl_in_shadow(call, &grant, ttl_ms);
-        }
-        self.node
-            .renew(call, grant, ttl_ms)
-            .await
-            .map_err(|failure| terms::error(failure, &self.terms_of(token)))
-    }
-
-    /// Lets shadow bindings count a renewal that their cap would refuse. No renewal waits for a
-    /// thread for that, so large policies are left out.
-    pub(crate) fn count_longer_ttl_in_shadow(
-        &self,
-        call: Call,
-        named: &GrantRef,
-        new_ttl_ms: u64,
-    ) -> Option<()> {
-        let chain = self.policies.engine.chain(named.resource.as_str(), PolicyOperation::Acquire);
-        let chain = chain.filter(|chain| chain.has_shadow_binding() && !chain.is_large())?;
-        let grant = self.node.live_grant(named.token);
-        let grant = grant.filter(|it| {
-            it.single && it.resource == named.resource && named.caller.is(&it.owner)
-        })?;
-        let (_, ttl_ms) =
-            self.node.live_lease(grant.lease).filter(|(_, ttl_ms)| new_ttl_ms > *ttl_ms)?;
-        let mut question = self.of_renewal((call, &chain), &grant, ttl_ms, Some(new_ttl_ms));
-        let request = &mut question.input.request;
-        (request.operation, request.ttl_ms) = (PolicyOperation::Acquire, ttl_ms);
-        request.received_ms = date_of(grant.granted_at_ms);
-        question.backdated_ms = std::mem::take(&mut question.facts.held_ms);
-        question.occasion = Occasion::LongerTtl;
-        input::without_itself(&mut question);
-        chain.evaluate(question, Instant::now().into_std()).ok().map(drop)
+        let Some(ttl_ms) = ttl_ms else { return Ok(self.node.renew(call, grant, None).await?) };
+        self.count_longer_ttl_in_shadow(&grant, ttl_ms);
+        Box::pin(self.change_ttl(call, grant, ttl_ms)).await
     }
 
     /// Renews leases. Each has its own result.
@@ -75,8 +42,8 @@ impl Evaluator {
     ) -> Result<Vec<Verdict<Renewed>>, ApiError> {
         let mut verdicts = vec![Ok(()); leases.len()];
         if let Some(mut renewals) = self.renewals(call).await? {
-            for (lease, verdict) in leases.iter().zip(&mut verdicts) {
-                *verdict = Box::pin(renewals.lease(&caller, *lease, None)).await;
+            for index in from_random_start(leases.len()) {
+                verdicts[index] = Box::pin(renewals.lease(&caller, leases[index], None)).await;
             }
         }
         retain_allowed(&mut leases, &verdicts);
@@ -91,6 +58,12 @@ impl Evaluator {
         let until = || Instant::now() + BUDGET;
         Ok(asked.then(|| Renewals { evaluator: self, call, until: until(), overdue: false }))
     }
+}
+
+/// Each index below `count`, so that [`BUDGET`] does not spare the same renewals every time.
+pub(crate) fn from_random_start(count: usize) -> impl Iterator<Item = usize> {
+    let start = RandomState::new().hash_one(count) as usize % count.max(1);
+    (start..count).chain(0..start)
 }
 
 /// Evaluates the renewals of one request. What the node will refuse anyway passes.
@@ -127,7 +100,9 @@ impl Renewals<'_> {
         if self.overdue {
             return self.pass_unevaluated();
         }
-        for grant in node.lease_grants(lease, usize::MAX).iter().filter(|grant| !grant.draining) {
+        let mut grants = node.lease_grants(lease, usize::MAX);
+        grants.retain(|grant| !grant.draining);
+        for grant in from_random_start(grants.len()).map(|index| &grants[index]) {
             if self.overdue {
                 return self.pass_unevaluated();
             }
@@ -153,7 +128,7 @@ impl Renewals<'_> {
         };
         // Other requests of this thread wait for one chain at most.
         tokio::task::yield_now().await;
-        let question = evaluator.of_renewal((self.call, &chain), grant, ttl_ms, new_ttl_ms);
+        let question = evaluator.of_renewal(&chain, grant, ttl_ms, new_ttl_ms);
         match timeout_at(self.until, evaluator.run(self.call, chain, question)).await {
             Ok(evaluated) => evaluated.map(drop),
             Err(_) => self.pass_unevaluated(),
@@ -163,5 +138,19 @@ impl Renewals<'_> {
     fn pass_unevaluated(&self) -> Verdict {
         self.evaluator.renewals_unevaluated.inc();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn each_renewal_comes_first_at_times_and_none_is_left_out() {
+        let firsts: BTreeSet<_> = (0..5_000).filter_map(|_| from_random_start(50).next()).collect();
+        assert_eq!(firsts.len(), 50);
+        assert_eq!(from_random_start(50).collect::<BTreeSet<_>>(), firsts);
+        assert_eq!(from_random_start(0).count(), 0);
     }
 }

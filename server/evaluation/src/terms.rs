@@ -3,9 +3,9 @@
 use super::{Evaluator, Verdict};
 use leasehold_convert::ApiError;
 use leasehold_core::command::{Acquire, PolicyVerdict};
-use leasehold_core::{Command, Token};
+use leasehold_core::{Command, Covers, Token};
 use leasehold_node::{Call, Failure};
-use leasehold_policy_host::{Chain, Question, Ruling, Terms};
+use leasehold_policy_host::{Chain, Occasion, Question, Ruling, Terms};
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::time::Instant;
 
@@ -21,6 +21,7 @@ impl Evaluator {
         question: Question,
         acquire: &mut Acquire,
     ) -> Verdict<Terms> {
+        acquire.approval.covers = self.covers(&chain, acquire, question.occasion);
         let evaluated_ttl_ms = question.input.request.ttl_ms;
         let mut terms = self.run(call, chain, question).await?;
         if !terms.verdicts.is_empty() {
@@ -47,6 +48,26 @@ impl Evaluator {
         // A kept place would undo a shortened wait.
         acquire.keep_place &= terms.wait_ms.is_none();
         Ok(terms)
+    }
+
+    /// What the verdict will be good for. Call it before the previous grant is read.
+    fn covers(&self, chain: &Chain, acquire: &Acquire, occasion: Occasion) -> Covers {
+        if !chain.varies() {
+            return Covers::AnyGrant;
+        }
+        let reads_previous = chain.enforces_previous();
+        if !reads_previous && !acquire.wait {
+            return Covers::GrantNow;
+        }
+        let room = self.node.room_for(acquire);
+        let is_blocked = !room.is_free && occasion != Occasion::Turn;
+        if is_blocked {
+            Covers::PlaceOnly
+        } else if reads_previous {
+            Covers::GrantAfter(room.last_token)
+        } else {
+            Covers::GrantNow
+        }
     }
 
     /// Runs a chain, and times it if it has a policy.
@@ -84,7 +105,7 @@ impl Evaluator {
         terms.ttl_cap_ms.map(|cap_ms| cap_ms.max(self.node.limits().ttl_min_ms))
     }
 
-    /// For [`name_cause`]: who set the cap of a grant, even if its binding is gone.
+    /// For [`name_cause`]: who set the cap of a grant.
     pub(crate) fn terms_of(&self, token: Token) -> Terms {
         let grant = self.node.live_grant(token);
         let by = grant.as_ref().and_then(|grant| PolicyVerdict::of_cap(grant.policies.as_deref()?));
@@ -95,6 +116,17 @@ impl Evaluator {
             notes: Vec::new(),
         });
         Terms { ttl_by, ..Terms::default() }
+    }
+}
+
+/// An acquire without the terms of an earlier evaluation.
+pub(crate) fn as_asked(acquire: Acquire) -> Acquire {
+    Acquire {
+        priority: 0,
+        ttl_cap_ms: None,
+        policies: None,
+        approval: Default::default(),
+        ..acquire
     }
 }
 

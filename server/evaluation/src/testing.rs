@@ -1,16 +1,16 @@
 //! Test support: an evaluator with a real single node.
 
 use crate::{Evaluator, PolicyStore};
-use leasehold_node::{Metrics, Node, NodeConfig};
-use leasehold_policy_host::sandbox::Sandbox;
-use leasehold_policy_host::{Options, Redaction};
+use leasehold_node::{Metrics, Node, NodeConfig, Operator};
+use leasehold_policy_host::sandbox::{self, Sandbox};
+use leasehold_policy_host::{Options, Rank, Redaction};
 use leasehold_statistics::Statistics;
 use prometheus::Registry;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(crate) struct Alone {
     pub(crate) node: Node,
@@ -19,8 +19,15 @@ pub(crate) struct Alone {
     files: TempDir,
 }
 
+#[test]
+#[ignore = "the process that compiles a policy for the tests, not a test"]
+fn compile_child() {
+    let _ = sandbox::compile_main();
+}
+
 /// A node that has no cluster yet.
 pub(crate) async fn starting() -> Alone {
+    sandbox::start_compiler_with(&["--ignored", "--exact", "testing::compile_child"]);
     let files = tempfile::tempdir().expect("a directory");
     let registry = Registry::new();
     let metrics = Metrics::new(&registry).expect("new names");
@@ -41,10 +48,15 @@ pub(crate) async fn ready_for_policies() -> Alone {
     let config = NodeConfig::new(1, alone.files.path().to_owned());
     alone.node.take_part(&config).await.expect("an empty directory is bootstrapped");
     let raised = async {
-        while alone.node.check_catalog_supported().is_err() {
+        while alone.node.check_command_version(leasehold_core::Command::NEWEST).is_err() {
             tokio::task::yield_now().await;
         }
     };
     tokio::time::timeout(PATIENCE, raised).await.expect("the command version rises");
     alone
+}
+
+pub(crate) fn admin() -> (Operator, Rank) {
+    let by = leasehold_core::Principal::anonymous();
+    (Operator { by, source: "unknown".into(), reason: "a test".into() }, Rank::Admin)
 }

@@ -58,7 +58,7 @@ async fn a_policy_is_told_the_request_and_the_load_as_they_are() {
     alone.store.sync().await.expect("it is read");
     let chain = alone.store.engine.chain("pay/x", PolicyOperation::Acquire).expect("a chain");
     let PolicyInput { request: told, load } =
-        evaluator.of_acquire((call, &chain), &ask("pay/x", "a"), 60_000, |_| 0).input;
+        evaluator.of_acquire(&chain, &ask("pay/x", "a"), 60_000, |_| 0).input;
     let asked: PolicyRequest = serde_json::from_str(&json("pay/x", "a")).expect("a request");
     let received_ms = told.received_ms;
     assert_eq!(told, PolicyRequest { domain: "pay".into(), received_ms, ..asked });

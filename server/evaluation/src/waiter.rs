@@ -1,15 +1,14 @@
-//! Evaluates a request again while it waits: at each part of a long wait, and at each change of a
-//! binding.
+//! Evaluates a request again while it waits.
 //!
-//! The hand-over of a lock runs no policy. A waiter that is refused ends its wait by a command first.
-//! `verbs/acquire.rs` of the node tells what happens if a grant comes in between.
+//! The verdict at its turn decides on the grant. The evaluations at each part of a long wait and at
+//! each change of a binding only end a wait early. `verbs/acquire.rs` of the node tells how.
 
 use super::{Evaluator, Verdict, input, terms, was_new};
 use leasehold_convert::{ApiError, problem};
 use leasehold_core::command::Acquire;
+use leasehold_core::outcome::Refusal;
 use leasehold_core::row::Ticket;
-use leasehold_node::date_of;
-use leasehold_node::{Call, Failure, Granted, Wait, WaitEnd, WaitReviewer};
+use leasehold_node::{Approved, Call, Failure, Granted, Wait, WaitEnd, WaitReviewer};
 use leasehold_policy_host::{Chain, Occasion, Terms};
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
@@ -17,17 +16,22 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// An acquire, and the terms on which one version of the catalog has allowed it.
+/// How long a waiter's verdict may take. It is also how long a lock stands idle for that verdict, and as
+/// long as a new acquire waits for its quota.
+const VERDICT_WITHIN: Duration = Duration::from_secs(2);
+
+/// An acquire, and the terms on which its policies have allowed it.
 pub(crate) struct Allowed {
     pub(crate) acquire: Box<Acquire>,
     pub(crate) wait: Wait,
     pub(crate) terms: Terms,
-    pub(crate) catalog_version: u64,
 }
 
 /// How an attempt at an acquire has ended, unless it was refused.
 pub(crate) enum Attempt {
     Granted(Granted),
+    /// What its policies saw had changed when it reached the log.
+    Outdated(Box<Acquire>),
     /// It was evaluated as a repeat and is new, or the other way round.
     EvaluateAgain,
 }
@@ -41,21 +45,16 @@ impl Evaluator {
         })
     }
 
-    /// Of the terms only the wait counts: the ticket has its TTL cap and its priority already.
+    /// Of the terms only the wait counts: the ticket keeps its priority, and gets its TTL cap at its turn.
     pub(crate) async fn evaluate_waiter(
         &self,
         call: Call,
         chain: Chain,
         acquire: &Acquire,
+        ticket: Option<&Ticket>,
         wait_ms: u64,
     ) -> Verdict<Terms> {
-        let mut question = self.of_acquire((call, &chain), acquire, wait_ms, |_| 0);
-        question.occasion = Occasion::Waiting;
-        if let Some(ticket) = self.node.ticket_of(acquire) {
-            question.facts.waited_ms =
-                question.input.request.received_ms.saturating_sub(date_of(ticket.asked_at_ms));
-        }
-        input::without_itself(&mut question);
+        let question = self.of_waiter(&chain, acquire, ticket, wait_ms);
         let waited_ms = question.facts.waited_ms;
         let mut terms = Terms { waited_ms, ..self.run(call, chain, question).await? };
         // Without any wait the repeat would be a try, which leaves the ticket in its queue.
@@ -63,14 +62,14 @@ impl Evaluator {
         Ok(terms)
     }
 
-    /// Gives an allowed acquire to the node, and evaluates it again if a binding changes while it waits.
+    /// Gives an allowed acquire to the node, and evaluates it again while it waits.
     pub(crate) async fn propose(
         &self,
         call: Call,
         allowed: Allowed,
         quota_mutexes: impl Send,
     ) -> Result<Attempt, ApiError> {
-        let Allowed { acquire, wait, mut terms, catalog_version } = allowed;
+        let Allowed { acquire, wait, mut terms } = allowed;
         let _waiting = (wait.ms > 0).then(|| GaugeGuard::new(&self.waiting));
         // The repeat of a granted request is no waiter.
         let may_wait = wait.ms > 0 && self.node.token_of(&acquire).is_none();
@@ -82,8 +81,9 @@ impl Evaluator {
 
         let mut reviewer = Reviewer {
             evaluator: self,
-            asked: acquire.clone(),
-            catalog_version,
+            asked: terms::as_asked(Acquire::clone(&acquire)),
+
+            catalog_version: acquire.approval.catalog_version,
             terms: &mut terms,
             ends: call.received + Duration::from_millis(wait.ms),
             is_shortened: false,
@@ -91,18 +91,25 @@ impl Evaluator {
         };
         let acquired =
             self.node.acquire_reviewed(call, acquire, wait, quota_mutexes, &mut reviewer).await;
-        // After any other failure, the node does not know that the wait is over.
-        let has_ended = matches!(acquired, Err(Failure::WaitTimeout(_) | Failure::Refused(_)));
-        if has_ended && let Some(refusal) = reviewer.refusal {
-            return Err(refusal.into());
+        // The node does not know a policy's words.
+        match (&acquired, reviewer.refusal) {
+            (Err(Failure::Denied), Some(refusal)) if refusal.code == Code::PolicyDenied => {
+                return Err(refusal.into());
+            }
+            (Err(Failure::NotEvaluated), Some(refusal)) => return Err(refusal.into()),
+            _ => {}
         }
         conclude(acquired, &terms)
     }
 }
 
-fn conclude(acquired: Result<Granted, Failure>, terms: &Terms) -> Result<Attempt, ApiError> {
+pub(crate) fn conclude(
+    acquired: Result<Granted, Failure>,
+    terms: &Terms,
+) -> Result<Attempt, ApiError> {
     match acquired {
         Ok(granted) => Ok(Attempt::Granted(granted)),
+        Err(Failure::Refused(Refusal::Outdated(Some(acquire)))) => Ok(Attempt::Outdated(acquire)),
         Err(failure) if was_new(&failure) => Ok(Attempt::EvaluateAgain),
         Err(failure) => Err(terms::error(failure, terms)),
     }
@@ -111,7 +118,7 @@ fn conclude(acquired: Result<Granted, Failure>, terms: &Terms) -> Result<Attempt
 /// Reviews one waiting request.
 struct Reviewer<'a> {
     evaluator: &'a Evaluator,
-    asked: Box<Acquire>,
+    asked: Acquire,
     /// The newest version that has allowed it.
     catalog_version: u64,
     terms: &'a mut Terms,
@@ -132,19 +139,55 @@ impl WaitReviewer for Reviewer<'_> {
         }
     }
 
-    async fn review(&mut self) -> Option<WaitEnd> {
-        if let Err(refusal) = self.evaluate_if_changed().await {
-            let is_denial = refusal.code == Code::PolicyDenied;
-            self.refusal = Some(refusal);
-            return Some(if is_denial { WaitEnd::Denied } else { WaitEnd::NotEvaluated });
+    async fn review(&mut self, ticket: Option<&Ticket>) -> Option<WaitEnd> {
+        if let Err(refusal) = in_time(self.evaluate_if_changed(ticket)).await {
+            return Some(self.end_with(refusal));
         }
         let is_over = self.is_shortened && self.ends <= Instant::now();
         is_over.then_some(WaitEnd::TimedOut)
     }
+
+    async fn evaluate_turn(&mut self, ticket: &Ticket) -> Result<Approved, WaitEnd> {
+        in_time(self.approve(ticket)).await.map_err(|refusal| self.end_with(refusal))
+    }
+}
+
+async fn in_time<T>(evaluation: impl Future<Output = Verdict<T>>) -> Verdict<T> {
+    let verdict = tokio::time::timeout(VERDICT_WITHIN, evaluation).await;
+    verdict.map_err(|_| problem::of(Failure::NotEvaluated))?
 }
 
 impl Reviewer<'_> {
-    async fn evaluate_if_changed(&mut self) -> Verdict {
+    /// The rest of its wait. With none at all, a policy would take it for a try.
+    fn left_ms(&self) -> u64 {
+        (self.ends.saturating_duration_since(Instant::now()).as_millis() as u64).max(1)
+    }
+
+    fn end_with(&mut self, refusal: Box<Problem<'static>>) -> WaitEnd {
+        let is_denial = refusal.code == Code::PolicyDenied;
+        self.refusal = Some(refusal);
+        if is_denial { WaitEnd::Denied } else { WaitEnd::NotEvaluated }
+    }
+
+    /// Of the terms only the TTL cap counts. It waits for no compiler, so that others can have the lock.
+    async fn approve(&self, ticket: &Ticket) -> Verdict<Approved> {
+        let Evaluator { node, policies, quota_mutexes, .. } = self.evaluator;
+        let mut acquire = self.asked.clone();
+        acquire.approval.catalog_version = node.catalog_version();
+        policies.sync().await.map_err(problem::of)?;
+        let Some(chain) =
+            policies.engine.chain(acquire.resource.as_str(), PolicyOperation::Acquire)
+        else {
+            return Ok(Approved::new(acquire, ()));
+        };
+        let guards = quota_mutexes.take(&input::enforced_counts(&chain, &acquire)).await;
+        let mut question = self.evaluator.of_waiter(&chain, &acquire, Some(ticket), self.left_ms());
+        question.occasion = Occasion::Turn;
+        self.evaluator.terms(Call::now(), chain, question, &mut acquire).await?;
+        Ok(Approved::new(acquire, guards))
+    }
+
+    async fn evaluate_if_changed(&mut self, ticket: Option<&Ticket>) -> Verdict {
         let Evaluator { node, policies, .. } = self.evaluator;
         let before = std::mem::replace(&mut self.catalog_version, node.catalog_version());
         policies.sync().await.map_err(|failure| Box::new(problem::of(failure)))?;
@@ -152,8 +195,10 @@ impl Reviewer<'_> {
         let Some(chain) = chain.filter(|chain| chain.changed_since(before)) else { return Ok(()) };
 
         let call = Call::now();
-        let left_ms = self.ends.saturating_duration_since(call.received).as_millis() as u64;
-        let terms = self.evaluator.evaluate_waiter(call, chain, &self.asked, left_ms).await?;
+        let terms = self
+            .evaluator
+            .evaluate_waiter(call, chain, &self.asked, ticket, self.left_ms())
+            .await?;
         if let Some(wait_ms) = terms.wait_ms {
             self.ends = call.received + Duration::from_millis(wait_ms);
             self.is_shortened = true;

@@ -34,7 +34,9 @@ impl Call {
         Self { received: runtime::now(), deadline: None, team: None }
     }
 
-    pub(crate) fn give_up_at(self) -> Instant {
+    /// When the caller gets an answer at the latest, unless it waits for a lock.
+    #[must_use]
+    pub fn give_up_at(self) -> Instant {
         self.deadline.unwrap_or(self.received + ANSWER_WITHIN)
     }
 }
@@ -234,6 +236,10 @@ pub enum Failure {
     },
     /// The wait is over without a grant.
     WaitTimeout(Box<WaitTimeout>),
+    /// A policy has denied a waiter, and its ticket has left the queue.
+    Denied,
+    /// The policies of a waiter gave no verdict. A repeat may be allowed.
+    NotEvaluated,
     /// The wait was not begun.
     WaitRefused(Box<WaitRefused>),
     /// The grant asked about is not live.
@@ -328,6 +334,8 @@ pub struct WaiterStatus {
     pub waiting_ms: u64,
     /// Whether a live request waits for it.
     pub attached: bool,
+    /// The lock is reserved for it while its policies evaluate it.
+    pub called: bool,
     /// The address that the request came from.
     pub address: Option<IpAddr>,
     /// What the client attached.

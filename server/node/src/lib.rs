@@ -74,7 +74,6 @@ pub use team::{Portion, Team, TeamQuota};
 pub use token_floor::TokenFloor;
 pub use token_jump::TokenJump;
 pub use types::Outdated;
-pub use verbs::acquire::{WaitEnd, WaitReviewer};
 pub use verbs::administer::{AuditEntry, ForceReleased, Operator};
 pub use verbs::batch::{Operated, Operation};
 pub use verbs::catalog::{AUTH_REQUIRED_KEY, CREDENTIAL_KEYS, CatalogAudit};
@@ -83,9 +82,11 @@ pub use verbs::grants::{GrantSeen, GrantsFilter, NoGrant};
 pub use verbs::lists::{
     ClientStatus, ClientsFilter, LeasesFilter, LockState, LockSummary, LocksFilter,
 };
-pub use verbs::load::Load;
+pub use verbs::load::{Load, Room};
 pub use verbs::oldest::{LongestHeld, OldestGrant};
+pub use verbs::renew::NewTtl;
 pub use verbs::retention::Retention;
+pub use verbs::review::{Approved, WaitEnd, WaitReviewer};
 pub use verbs::search::GrantMatches;
 pub use verbs::stats::{ClockSigns, Stats, Usage};
 pub use verbs::watch::{Watch, Watched};

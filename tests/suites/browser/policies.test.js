@@ -91,6 +91,7 @@ for (const js of [true, false]) {
     await page.goto(node.ui("backtest", { binding: name }));
     await submit(page, "Run back-test", { "Minimum TTL": "" });
     await shows(page, "2 of 2 requests would get");
+    await shows(page, /Affected now\s*\d of 1 holder/);
     if (js) await assertAccessible(page);
     await submit(page, "Bind with these settings");
     await submit(page, "Save binding", { Reason: "too strict" });
@@ -167,7 +168,7 @@ test("an edit keeps odd settings and what was typed, and shows a concurrent chan
 });
 
 test("a quarantine shows, and the binding can be turned off", async (t) => {
-  await enforce("hostile", "--set=does=trap");
+  await enforce("hostile", "--set=does=loop");
   await node.acquireFromMany("hostile/1");
   assert.equal(await acquire("hostile/1"), 503);
   const page = await open(t, node.ui("policies"));
@@ -176,7 +177,7 @@ test("a quarantine shows, and the binding can be turned off", async (t) => {
   await shows(page, "Acquires are refused meanwhile");
   await shows(page, /Failed\s*6/);
   await follow(page, "Turn off");
-  await submit(page, "Turn off", { Reason: "it traps" });
+  await submit(page, "Turn off", { Reason: "it loops" });
   assert.equal(await acquire("hostile/1"), 200);
 });
 

@@ -149,10 +149,8 @@ fn a_change_keeps_what_it_does_not_name_and_loses_to_an_earlier_one() {
         1,
         "revision is",
     );
-    let older =
-        with_words("policy push ttl-limits ttl-limits.wasm", |args| leasehold(&server, args));
-    let said = text(&older.stderr);
-    assert!(said.contains("still ttl-limits@2") && said.contains("ttl-limits@1"), "{said}");
+    says(&server, "policy push ttl-limits ttl-limits.wasm", 0, "ttl-limits@1 was already uploaded");
+    says(&server, "policy bind b --policy ttl-limits", 0, "ttl-limits@1");
 }
 
 #[test]
@@ -194,10 +192,10 @@ async fn a_failed_policy_is_asked_once_and_a_quarantine_is_named() {
     static NAMED: tokio::sync::Notify = tokio::sync::Notify::const_new();
     let server = server();
     server.client().push("hostile");
-    json_of(&server, "policy bind b --pattern ** --policy hostile --mode enforce --set does=trap");
+    json_of(&server, "policy bind b --pattern ** --policy hostile --mode enforce --set does=loop");
     says(&server, "acquire a", 69, "the policy `hostile`");
     let metrics = server.client().get("/metrics");
-    assert_eq!(metrics.total("leasehold_policy_failures_total", &[("kind", "trap")]), 1);
+    assert_eq!(metrics.total("leasehold_policy_failures_total", &[("kind", "cpu")]), 1);
 
     for caller in 2..=5 {
         let mut curl = std::process::Command::new("curl");

@@ -18,7 +18,7 @@ fn a_refusal_that_follows_from_the_terms_names_the_policy() {
 
     let waits = json!({"wait_ms": 60_000, "request_id": "r", "keep_place": true});
     let on_lease = ask_on("pay/z", "a", &client.open_lease("a", TTL_MS));
-    let longer = json!({"resource": "pay/x", "token": token, "ttl_ms": TTL_MS});
+    let longer = json!({"resource": "pay/x", "token": token, "ttl_ms": TTL_MS + 1});
     for problem in [
         client.acquire(&with(ask("pay/x", "b", TTL_MS), waits)).problem(409, "wait_timeout"),
         client.acquire(&on_lease).problem(403, "policy_denied"),

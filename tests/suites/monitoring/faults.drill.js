@@ -124,7 +124,7 @@ drill("an enforced policy traps", async (t) => {
   await bindPolicy(first, "hostile", "reports", "--mode=enforce", "--set=does=trap");
   t.after(repeat(() => first.acquireFromMany("reports/daily"), 20));
   await fires("PolicyFailing", { policy: "hostile" });
-  await fires("PolicyDown", { code: "policy_quarantined" });
+  await fires("PolicyDown", { code: "policy_failing" });
 });
 
 drill("the leader's disk fills up, then all do", async (t) => {

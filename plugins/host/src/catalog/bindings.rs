@@ -57,7 +57,7 @@ impl Catalog {
     pub fn bind(
         &self,
         name: &str,
-        wanted: SetBinding,
+        mut wanted: SetBinding,
         author: &Author,
     ) -> Result<Change<Binding>, Refusal> {
         let (key, mark) = (key(BINDING, name)?, self.mark(name, author, author.rank)?);
@@ -66,31 +66,23 @@ impl Catalog {
         let old = self.binding(name).ok();
         let before = old.map(|old| &old.current);
         let except =
-            wanted.except.or(before.map(|before| before.except.clone())).unwrap_or_default();
+            wanted.except.take().or(before.map(|before| before.except.clone())).unwrap_or_default();
         pattern.exceptions(&except).map_err(wrong)?;
         let offered = self.offered(&wanted.policy, wanted.version);
         let stored = offered
             .map(|(ready, file)| self.upload(&wanted.policy, file, &ready.about, author))
             .transpose()?;
-        let current = BindingRevision {
-            revision: before.map_or_else(|| self.retired.last(&key), |b| b.revision) + 1,
-            version: match &stored {
-                Some(stored) => stored.value.version,
-                None => self.stored_version(&wanted.policy, wanted.version)?.version,
-            },
-            except,
-            count_by: wanted.count_by.or(before.map(|before| before.count_by)).unwrap_or_default(),
-            mode: wanted.mode.or(before.map(|before| before.mode)).unwrap_or(BindingMode::Shadow),
-            pattern: wanted.pattern,
-            policy: wanted.policy,
-            settings: wanted.settings,
-            order: wanted.order,
-            role: wanted.role,
-            on_failure: wanted.on_failure,
-            on_renew: wanted.on_renew,
-            changed_at: Time(author.now_ms),
-            changed_by: author.name.clone(),
-        };
+        wanted.version = Some(match &stored {
+            Some(stored) => stored.value.version,
+            None => self.stored_version(&wanted.policy, wanted.version)?.version,
+        });
+        wanted.except = Some(except);
+        wanted.count_by = wanted.count_by.or(before.map(|before| before.count_by));
+        wanted.mode = wanted.mode.or(before.map(|before| before.mode));
+        wanted.on_turn = wanted.on_turn.or(before.map(|before| before.on_turn));
+        let revision = before.map_or_else(|| self.retired.last(&key), |b| b.revision) + 1;
+        let current =
+            BindingRevision::new(revision, wanted, Time(author.now_ms), author.name.clone());
         self.check_pools(name, &current, &pattern, author.rank)?;
         let earlier =
             old.into_iter().flat_map(revisions).take(REVISIONS_MAX - 1).cloned().collect();
@@ -146,6 +138,24 @@ impl Catalog {
             [self.retire(&key(BINDING, name)?, last), self.mark(name, author, Rank::Admin)?]
                 .concat(),
         )
+    }
+
+    /// The prefixes of the locks whose enforced bindings these writes change.
+    #[must_use]
+    pub fn rebound_by(&self, writes: &Writes) -> Vec<Arc<str>> {
+        let mut prefixes = Vec::new();
+        for (key, value) in writes {
+            let Some(name) = key.strip_prefix(BINDING) else { continue };
+            let new = value.as_deref().and_then(Bound::parse);
+            for bound in self.bindings.get(name).into_iter().chain(&new) {
+                let rule = &bound.binding.current;
+                if rule.mode == BindingMode::Enforce {
+                    prefixes.extend(rule.pattern.split('*').next().map(Arc::from));
+                }
+            }
+        }
+        prefixes.dedup();
+        prefixes
     }
 
     /// The rank of whoever made the current revision.
@@ -332,7 +342,7 @@ fn overlap_bound(among: &[&Bound], comparisons: &mut usize) -> usize {
 }
 
 /// Newest first.
-fn revisions(binding: &Binding) -> impl Iterator<Item = &BindingRevision> {
+pub(super) fn revisions(binding: &Binding) -> impl Iterator<Item = &BindingRevision> {
     std::iter::once(&binding.current).chain(&binding.earlier)
 }
 

@@ -233,9 +233,14 @@ fn key(kind: &str, name: &str) -> Result<String, Refusal> {
 struct Room {
     policies: usize,
     versions: usize,
+    /// The newest versions of a policy, which are not pruned. The rest of `versions` is for those that
+    /// revisions name.
+    versions_kept: usize,
     bindings: usize,
     bytes: usize,
 }
 
-const STANDARD: Room = Room { policies: 256, versions: 10, bindings: 1024, bytes: 64 << 20 };
-const LARGE: Room = Room { policies: 8, versions: 3, bindings: 32, bytes: 256 << 20 };
+const STANDARD: Room =
+    Room { policies: 256, versions: 32, versions_kept: 10, bindings: 1024, bytes: 64 << 20 };
+const LARGE: Room =
+    Room { policies: 8, versions: 16, versions_kept: 3, bindings: 32, bytes: 256 << 20 };

@@ -30,7 +30,7 @@ const RETIRED_MAX: usize = 512;
 pub(super) struct StoredPolicy {
     /// The highest number given out. That version may be deleted.
     pub last: u64,
-    /// Oldest first.
+    /// In the order of their last uploads.
     pub versions: Vec<StoredVersion>,
 }
 

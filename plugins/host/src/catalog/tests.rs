@@ -180,12 +180,13 @@ fn at_most_sixteen_bindings_of_a_mode_match_a_resource() -> Test {
 
 #[test]
 fn each_tier_has_its_limits() -> Test {
-    for (size, policies, versions, bindings) in [(1, 256, 10, 1024), ((1 << 20) + 1, 8, 3, 32)] {
+    for (size, policies, versions, bindings) in [(1, 256, 32, 1024), ((1 << 20) + 1, 8, 16, 32)] {
         let mut store = Store::default();
         let about = |bytes| PolicyAbout { summary: "x".repeat(bytes), ..PolicyAbout::default() };
         refused(store.0.upload("p", b"abc", &about(12_000), &author()), 422, "11264");
         for n in 0..versions {
-            store.apply(|c| c.upload("p", &vec![n; size], &about(11_200), &author()))?;
+            store.apply(|c| c.upload("p", &vec![n; size], &about(3_000), &author()))?;
+            store.bind(&format!("b{n}"), json!({"pattern": format!("a/{n}")}))?;
         }
         let bytes = vec![99; size];
         assert_eq!(
@@ -230,4 +231,18 @@ fn an_unreadable_policy_stops_changes_that_would_delete_its_bytes() -> Test {
     store.write(set("policy/p", &1));
     refused(store.upload("q", b"three"), 503, "`policy/p`");
     Ok(())
+}
+
+#[test]
+fn a_pipeline_never_runs_out_of_versions_and_can_roll_back_to_each_kept_revision() {
+    let mut store = Store::default();
+    for version in 1..=40 {
+        assert_eq!(store.upload("p", version.to_string().as_bytes()), Ok(version));
+        let binding = if version == 1 { "pinned" } else { "b" };
+        store.bind(binding, json!({"policy": "p"})).expect("it is bound");
+    }
+    let kept: Vec<_> = store.0.versions().map(|(_, it)| it.version).collect();
+    assert_eq!(kept, [1].into_iter().chain(30..=40).collect::<Vec<_>>());
+    assert_eq!(store.0.entries.keys().filter(|key| key.starts_with(WASM)).count(), kept.len());
+    assert_eq!(store.upload("p", b"2"), Ok(41), "a number is not given out again");
 }

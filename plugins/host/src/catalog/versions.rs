@@ -1,14 +1,17 @@
 //! Reading, uploading and deleting the versions of policies.
 
+use super::bindings::revisions;
 use super::stored::{CHUNK_BYTES, POLICY, StoredPolicy, StoredVersion, json};
-use super::{Author, Catalog, Change, LARGE, STANDARD, key, set};
+use super::{Author, Catalog, Change, LARGE, STANDARD, Writes, key, set};
 use crate::refusal::{Refusal, at_most, conflict, invalid_policy, listed, not_found, quoted};
 use crate::sandbox;
 use leasehold_wire::api::{Policy, PolicyAbout, PolicyVersion, Tier, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// All versions of a policy must fit into one value.
+/// The keys of so many large files fit into one command, beside the list of versions.
+const PRUNED_MAX: usize = 2;
+/// The versions of all kept revisions of a binding, and a new one, must fit into one value.
 const ABOUT_BYTES_MAX: usize = 11 << 10;
 /// The bindings that a refusal names.
 const USERS_NAMED_MAX: usize = 8;
@@ -42,7 +45,8 @@ impl Catalog {
         Ok(self.show_version(name, self.stored_version(name, version)?))
     }
 
-    /// Adds bytes that the sandbox has accepted. Bytes that the policy has keep their version.
+    /// Makes bytes that the sandbox has accepted the newest version. Bytes that the policy has keep
+    /// their number.
     pub fn upload(
         &self,
         name: &str,
@@ -56,9 +60,13 @@ impl Catalog {
             Some(policy) => StoredPolicy::clone(policy),
             None => StoredPolicy { last: self.retired.last(&key), versions: Vec::new() },
         };
-        if let Some(same) = policy.versions.iter().find(|kept| kept.sha256 == sha256) {
-            let value = self.show_version(name, same);
-            return Ok(Change { value, prepare: Vec::new(), commit: Vec::new() });
+        if let Some(at) = policy.versions.iter().position(|kept| kept.sha256 == sha256) {
+            let value = self.show_version(name, &policy.versions[at]);
+            if at + 1 == policy.versions.len() {
+                return Ok(Change { value, prepare: Vec::new(), commit: Vec::new() });
+            }
+            policy.versions[at..].rotate_left(1);
+            return self.change(value, set(&key, &policy));
         }
         policy.last += 1;
         let new = StoredVersion {
@@ -73,9 +81,13 @@ impl Catalog {
             uploaded_at: Time(author.now_ms),
             uploaded_by: author.name.clone(),
         };
-        self.check_room(name, &new)?;
+        let pruned = self.pruned_for(name, new.tier);
+        self.check_room(name, &new, &pruned)?;
+        let gone = policy.versions.extract_if(.., |kept| pruned.contains(&kept.version));
+        let mut commit: Writes = gone.flat_map(|gone| self.delete_chunks(&gone)).collect();
         policy.versions.push(new.clone());
-        let mut change = self.change(self.show_version(name, &new), set(&key, &policy))?;
+        commit.extend(set(&key, &policy));
+        let mut change = self.change(self.show_version(name, &new), commit)?;
         change.prepare = self.sweep(Some(&new));
         for (key, chunk) in new.chunk_keys().zip(bytes.chunks(CHUNK_BYTES)) {
             let is_stored = self.entries.get(&key).is_some_and(|stored| **stored == *chunk);
@@ -86,7 +98,28 @@ impl Catalog {
         Ok(change)
     }
 
-    fn check_room(&self, name: &str, new: &StoredVersion) -> Result<(), Refusal> {
+    /// The versions that make way for a new one of this tier: those beyond the newest few, unless a kept
+    /// revision of a binding names them.
+    #[must_use]
+    pub fn pruned_for(&self, name: &str, tier: Tier) -> Vec<u64> {
+        let Some(policy) = self.policies.get(name) else { return Vec::new() };
+        let room = if tier == Tier::Large { LARGE } else { STANDARD };
+        let revisions = self.bindings().flat_map(revisions).filter(|it| it.policy == name);
+        let named: BTreeSet<_> = revisions.map(|revision| revision.version).collect();
+        let of_tier = policy.versions.iter().filter(|kept| kept.tier == tier);
+        let older = of_tier.rev().skip(room.versions_kept - 1).map(|kept| kept.version);
+        older.filter(|version| !named.contains(version)).take(PRUNED_MAX).collect()
+    }
+
+    /// The writes that delete a version's file, unless another version has it too.
+    fn delete_chunks(&self, gone: &StoredVersion) -> Writes {
+        match self.copies(gone) {
+            1 => gone.chunk_keys().map(|key| (key, None)).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn check_room(&self, name: &str, new: &StoredVersion, pruned: &[u64]) -> Result<(), Refusal> {
         let about = json(&new.about).len();
         if about > ABOUT_BYTES_MAX {
             return Err(invalid_policy(format!(
@@ -95,7 +128,9 @@ impl Catalog {
             )));
         }
         let advice = "delete policy versions that no binding uses";
-        let all: Vec<_> = self.versions().chain([(name, new)]).collect();
+        let kept =
+            self.versions().filter(|(policy, it)| *policy != name || !pruned.contains(&it.version));
+        let all: Vec<_> = kept.chain([(name, new)]).collect();
         let large: Vec<_> = all.iter().copied().filter(|(_, v)| v.tier == Tier::Large).collect();
         for (versions, room, size) in [(&all, STANDARD, ""), (&large, LARGE, "large ")] {
             let names: BTreeSet<_> = versions.iter().map(|(name, _)| name).collect();
@@ -131,9 +166,7 @@ impl Catalog {
         } else {
             set(&key, &policy)
         };
-        if self.copies(gone) == 1 {
-            commit.extend(gone.chunk_keys().map(|key| (key, None)));
-        }
+        commit.extend(self.delete_chunks(gone));
         Ok(Change { prepare: self.sweep(None), ..self.change((), commit)? })
     }
 

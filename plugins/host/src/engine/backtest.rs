@@ -1,18 +1,16 @@
 //! Puts the recorded requests to a version, and says what that may have missed. It blocks.
 
-use super::Policies;
-use super::load_parts::LoadParts;
 use super::question::{settle, terms};
 use super::recording::{Record, Redaction, Said, Step, hide_words};
 use super::refused::Refused;
 use super::snapshot::Snapshot;
 use super::survey::Survey;
-use crate::refusal::{Refusal, conflict, wrong};
+use super::trial::Trial;
+use crate::refusal::{Refusal, conflict};
 use crate::sandbox::{Failure, FailureKind, Needs};
-use leasehold_wire::api::pattern::Pattern;
 use leasehold_wire::api::{
-    Backtest, BacktestChange, Backtested, Coverage, CoverageGap, PolicyInput, PolicyOperation,
-    PolicyOutcome, Time, Verdict, VerdictCounts,
+    BacktestChange, Backtested, Coverage, CoverageGap, PolicyInput, PolicyOperation, PolicyOutcome,
+    Time, Verdict, VerdictCounts,
 };
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -24,47 +22,29 @@ const TIME_FOR_RARE: Duration = Duration::from_secs(3);
 /// How many of the changed requests it shows.
 const CHANGES_MAX: usize = 50;
 
-impl Policies {
-    /// Puts the recorded requests to a version, newest first. Compares its answers with those of
+impl Trial {
+    /// Puts the recorded requests to it, newest first. Compares its answers with those of
     /// the named binding, or else of a binding of the same policy, an enforced one first. Where
     /// there was none, the request counts as allowed.
     pub fn backtest(
         &self,
-        name: &str,
-        version: u64,
-        asked: Backtest,
         survey: &Survey,
         may_see: impl Fn(&str) -> bool,
     ) -> Result<Backtested, Refusal> {
-        let snapshot = self.snapshot();
-        let binding = asked.binding.as_deref();
-        let rule =
-            binding.map(|name| snapshot.catalog.binding(name)).transpose()?.map(|b| &b.current);
-        let pattern = asked.pattern.as_ref().or(rule.map(|rule| &rule.pattern));
-        let pattern = Pattern::parse(pattern.map_or("**", String::as_str)).map_err(wrong)?;
-        let settings = asked.settings.or_else(|| rule.map(|rule| rule.settings.clone()));
-        let given = settings.unwrap_or_default();
-        let (policy, settings, needs) = self.checked(name, version, &given, Self::COMPILE_WAIT)?;
-        let sha256 = match snapshot.catalog.offered(name, Some(version)) {
-            Some((offered, _)) => offered.sha256,
-            None => snapshot.module(name, version)?.sha256.clone(),
-        };
-        let reads = LoadParts::read_by(&sha256, &given);
+        let Self { name, policy, settings, bound, snapshot, .. } = self;
+        let binding = bound.as_ref().map(|bound| bound.binding.name.as_str());
+        let rule = bound.as_ref().map(|bound| &bound.binding.current);
         if !snapshot.recording.is_on() {
             return Err(conflict(
                 "request recording is disabled on this node: raise --policy-recording-max".into(),
             ));
         }
-        let bound = snapshot.catalog.bound().find(|bound| Some(&*bound.binding.name) == binding);
-        let is_tested = |resource: &str| {
-            let is_excepted = bound.is_some_and(|bound| bound.excepts(resource));
-            !is_excepted && pattern.matches(resource) && may_see(resource)
-        };
+        let is_tested = |resource: &str| self.matches(resource) && may_see(resource);
 
         // The copy comes first, so that what is evicted meanwhile counts as a gap.
         let records = snapshot.recording.records(is_tested);
         let oldest = snapshot.recording.oldest();
-        let not_recorded = gaps_of_recording(&snapshot, oldest, survey);
+        let not_recorded = gaps_of_recording(snapshot, oldest, survey);
 
         let mut found = Findings::default();
         let mut seen = HashSet::new();
@@ -87,7 +67,7 @@ impl Policies {
             found.without_holding += u64::from(!record.knows_holding);
             found.has_renewal |= !is_acquire;
 
-            if !record.gathered.covers(reads) {
+            if !record.gathered.covers(self.reads) {
                 // A verdict on zeros would look like a true one.
                 found.without_load += 1;
                 continue;
@@ -96,7 +76,7 @@ impl Policies {
             if started.elapsed() >= time {
                 continue;
             }
-            let after = match policy.evaluate(&record.input, &record.facts, &settings) {
+            let after = match policy.evaluate(&record.input, &record.facts, settings) {
                 Ok(said) => Ok(settle(said.outcome, &record.input.request, record.needs_ttl_ms)),
                 Err(failure) if failure.kind == FailureKind::Busy => continue,
                 Err(failure) => Err(failure),
@@ -106,7 +86,7 @@ impl Policies {
         }
 
         let since = oldest.filter(|_| found.report.recorded > 0);
-        let gaps = [found.gaps(needs), not_recorded].concat();
+        let gaps = [found.gaps(self.needs), not_recorded].concat();
         let mut report = found.report;
         report.coverage = Some(Coverage::new(since, gaps, found.refused.more));
         report.refused = found.refused.rows();
@@ -129,7 +109,7 @@ impl Findings {
     fn gaps(&self, needs: Needs) -> Vec<CoverageGap> {
         let Backtested { recorded, evaluated, .. } = self.report;
         if recorded == 0 {
-            let message = "Nothing was tested. A leader records requests once a policy is stored.";
+            let message = "No recorded request was tested. A leader records requests once a policy is stored.";
             return vec![CoverageGap::new("nothing_recorded", message)];
         }
         let mut gaps = Vec::new();

@@ -35,10 +35,15 @@ pub struct Terms {
 }
 
 impl Terms {
-    fn tighten(&mut self, outcome: &PolicyOutcome, asked_wait_ms: u64, by: &Ruling) {
-        if outcome.ttl_ms.is_some_and(|ms| self.ttl_cap_ms.is_none_or(|cap| ms < cap)) {
-            (self.ttl_cap_ms, self.ttl_by) = (outcome.ttl_ms, Some(by.clone()));
+    fn cap(&mut self, ttl_ms: Option<u64>, by: &Ruling) {
+        if ttl_ms.is_some_and(|ms| self.ttl_cap_ms.is_none_or(|cap| ms < cap)) {
+            self.ttl_cap_ms = ttl_ms;
+            self.ttl_by = Some(by.clone());
         }
+    }
+
+    fn tighten(&mut self, outcome: &PolicyOutcome, asked_wait_ms: u64, by: &Ruling) {
+        self.cap(outcome.ttl_ms, by);
         if outcome.wait_ms.is_some_and(|ms| ms < self.wait_ms.unwrap_or(asked_wait_ms)) {
             (self.wait_ms, self.wait_by) = (outcome.wait_ms, Some(by.clone()));
         }
@@ -91,6 +96,26 @@ impl Chain {
     #[must_use]
     pub fn changed_since(&self, version: u64) -> bool {
         self.links().any(|link| link.enforced() && link.since > version) || self.readable().is_err()
+    }
+
+    /// Whether an enforced verdict holds only for the moment, so that a waiter needs a new one at its turn.
+    #[must_use]
+    pub fn varies(&self) -> bool {
+        self.links().any(Link::varies)
+    }
+
+    /// Only the enforced bindings.
+    #[must_use]
+    pub fn enforced(mut self) -> Self {
+        self.indexes.retain(|&index| self.snapshot.links[index].enforced());
+        self
+    }
+
+    /// Only the bindings that can limit the TTL.
+    #[must_use]
+    pub fn limiting_ttl(mut self) -> Self {
+        self.indexes.retain(|&index| self.snapshot.links[index].nature.limits_ttl);
+        self
     }
 
     /// Whether a binding is in shadow mode.
@@ -158,7 +183,8 @@ impl Chain {
     fn run(&self, mut question: Question, up_to: Tier, mut now: Instant) -> Result<Terms, Refusal> {
         self.readable()?;
         let (recording, occasion) = (&self.snapshot.recording, question.occasion);
-        let records = recording.is_on() && occasion != Occasion::Waiting;
+        let records = recording.is_on() && !occasion.is_later();
+        let passes_failures = self.renewal || question.is_within_earlier_cap();
         let mut steps = Vec::with_capacity(if records { self.indexes.len() } else { 0 });
         let of_service = (question.input.load.client_held, question.input.load.client_queued);
         let mut of_groups = std::mem::take(&mut question.counts).into_iter();
@@ -178,7 +204,9 @@ impl Chain {
                         Ok(outcome) => link.answered(outcome).inspect(|ruling| {
                             admitted.tighten(outcome, request.wait_ms, ruling);
                         }),
-                        Err(no) => link.unanswered(no, self.renewal),
+                        Err(no) => link.unanswered(no, passes_failures).inspect(|ruling| {
+                            admitted.cap(question.earlier_cap_ms, ruling);
+                        }),
                     };
                     request.priority = admitted.priority.unwrap_or(priority);
                     match passed {

@@ -4,6 +4,7 @@ use super::denial_log::DenialLog;
 use super::load_parts::LoadParts;
 use super::metrics::{Cause, Metrics, Series};
 use super::module::Module;
+use super::nature::Nature;
 use super::quarantine::{Quarantine, Stop};
 use super::question::{Occasion, Question, TTL_ABOVE_CAP, settle};
 use super::recording::{REDACTED, Redaction, hide_words};
@@ -59,6 +60,7 @@ pub(super) struct Link {
     pub bound: Arc<Bound>,
     pub module: Arc<Module>,
     pub reads: LoadParts,
+    pub nature: Nature,
     pub quarantine: Quarantine,
     pub tally: Arc<Tally>,
     /// The version of the catalog with which it came to this node.
@@ -89,6 +91,7 @@ impl Link {
         Self {
             name: bound.binding.name.as_str().into(),
             reads: LoadParts::read_by(&module.sha256, &rule.settings),
+            nature: Nature::of(&module.sha256, &rule.settings),
             quarantine: Quarantine::default(),
             tally: Arc::new(Tally::new()),
             since,
@@ -111,6 +114,11 @@ impl Link {
         self.rule().mode == BindingMode::Enforce
     }
 
+    /// Whether its verdict holds only for the moment.
+    pub(super) fn varies(&self) -> bool {
+        self.enforced() && self.nature.varies && self.rule().on_turn
+    }
+
     /// Asks the policy and counts the result. One above the tier `up_to` counts as busy.
     ///
     /// `clock` moves to the end of the call, which is where the next one of the chain begins.
@@ -122,7 +130,13 @@ impl Link {
         clock: &mut Instant,
     ) -> Result<PolicyOutcome, NoAnswer> {
         let now = *clock;
-        let answer = self.call(question, up_to, redaction, clock).inspect_err(|no| {
+        let mut answer = self.call(question, up_to, redaction, clock);
+        let sheds = answer.as_ref().is_ok_and(|it| it.outcome.verdict == Verdict::Shed);
+        if sheds && matches!(question.occasion, Occasion::Turn | Occasion::Raise) {
+            // The policy may have stopped before it came to its denial or its cap.
+            answer = self.call(&question.when_idle(), up_to, redaction, clock);
+        }
+        let answer = answer.inspect_err(|no| {
             self.series.failed(no.cause);
             self.tally.count(None);
             let is_passed = self.rule().on_failure == OnFailure::Open
@@ -146,8 +160,9 @@ impl Link {
             self.tally.name(said);
         })?;
         let mut outcome = settle(answer.outcome, &question.input.request, question.needs_ttl_ms);
-        if outcome.verdict == Verdict::Shed && question.occasion == Occasion::Waiting {
-            outcome = PolicyOutcome::default();
+        let is_waiter = matches!(question.occasion, Occasion::Waiting | Occasion::Turn);
+        if outcome.verdict == Verdict::Shed && (is_waiter || question.is_within_earlier_cap()) {
+            outcome = PolicyOutcome { ttl_ms: question.earlier_cap_ms, ..PolicyOutcome::default() };
         }
         self.series.answered(outcome.verdict, answer.fuel);
         self.tally.count(Some(outcome.verdict));
@@ -247,8 +262,9 @@ impl Link {
         if failure.kind == FailureKind::Busy {
             return NoAnswer::new(BUSY, failure.message);
         }
-        let (caller, cut) = (question.caller(), failure.kind == FailureKind::Cpu);
-        if let Some(stop) = self.quarantine.failed(&caller, &failure.message, cut, now) {
+        if failure.kind == FailureKind::Cpu
+            && let Some(stop) = self.quarantine.failed(&question.caller(), &failure.message, now)
+        {
             let what = match stop {
                 Stop::Blocked => {
                     "a caller is blocked for a while, because its requests made a policy fail"

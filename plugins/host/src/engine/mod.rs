@@ -11,6 +11,7 @@ mod link;
 mod load_parts;
 mod metrics;
 mod module;
+mod nature;
 mod offline;
 mod quarantine;
 mod question;
@@ -22,6 +23,7 @@ mod survey;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod trial;
 
 pub use chain::{Chain, Terms};
 pub use link::Ruling;
@@ -31,6 +33,7 @@ pub use question::{Occasion, Question};
 pub use recording::Redaction;
 pub use status::{Lacks, add_states};
 pub use survey::{Inquiry, Survey};
+pub use trial::Trial;
 
 use crate::catalog::Catalog;
 use crate::sandbox::{self, Policy, Rejection, Sandbox};

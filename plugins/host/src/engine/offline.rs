@@ -25,6 +25,10 @@ pub struct Judged {
     pub binding: Option<String>,
     /// The bindings that match the request and decide nothing, because they are in shadow mode.
     pub in_shadow: Vec<String>,
+    /// Those of them that would have refused the request, or have failed.
+    pub refused_in_shadow: Vec<String>,
+    /// The verdict is `adjust` only for a cap that the request is within. A node calls that `allow`.
+    pub is_only_capped: bool,
 }
 
 const ADMIN: Author = Author { name: String::new(), rank: Rank::Admin, now_ms: 0 };
@@ -63,21 +67,22 @@ impl Offline {
         let terms = chain.map_or(Ok(Terms::default()), |it| it.evaluate(question, Instant::now()));
 
         let asked = snapshot.links.iter().filter(|link| link.tally.verdicts().total() > 0);
-        let in_shadow = asked.filter(|link| !link.enforced()).map(|link| link.name.to_string());
-        let in_shadow = in_shadow.collect();
+        let shadows = asked.filter(|link| !link.enforced());
+        let in_shadow = shadows.clone().map(|link| link.name.to_string()).collect();
+        let refusing = shadows.filter(|link| link.tally.has_refused());
+        let refused_in_shadow = refusing.map(|link| link.name.to_string()).collect();
+        let is_only_capped =
+            terms.as_ref().is_ok_and(|it| it.ttl_cap_ms.is_some() && !is_adjusted(it));
         let refused = snapshot.enforced().find_map(|link| {
             let (rows, _) = link.tally.refused();
             Some((link.name.to_string(), rows.into_iter().next()?))
         });
-        match (refused, terms) {
-            (Some((binding, row)), terms) => {
-                Judged { outcome: refusal(row, terms.err()), binding: Some(binding), in_shadow }
-            }
-            (None, terms) => {
-                let outcome = terms.map(sum).map_err(|refusal| refusal.detail.into_owned());
-                Judged { outcome, binding: None, in_shadow }
-            }
-        }
+        let (binding, row) = refused.unzip();
+        let outcome = match row {
+            Some(row) => refusal(row, terms.err()),
+            None => terms.map(sum).map_err(|refusal| refusal.detail.into_owned()),
+        };
+        Judged { outcome, binding, in_shadow, refused_in_shadow, is_only_capped }
     }
 }
 
@@ -90,8 +95,13 @@ fn refusal(row: RefusedRequest, told: Option<Refusal>) -> Result<PolicyOutcome, 
     Ok(outcome)
 }
 
+fn is_adjusted(terms: &Terms) -> bool {
+    terms.verdicts.iter().any(|it| *it.verdict == *Verdict::Adjust.as_str())
+}
+
+/// A cap is an adjustment, as in the test of a single policy.
 fn sum(terms: Terms) -> PolicyOutcome {
-    let is_adjusted = terms.verdicts.iter().any(|it| *it.verdict == *Verdict::Adjust.as_str());
+    let is_adjusted = is_adjusted(&terms) || terms.ttl_cap_ms.is_some();
     PolicyOutcome {
         verdict: if is_adjusted { Verdict::Adjust } else { Verdict::Allow },
         ttl_ms: terms.ttl_cap_ms,

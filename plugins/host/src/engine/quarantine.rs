@@ -1,8 +1,9 @@
-//! Decides who pays for the failures of a policy.
+//! Protects the node from calls that use up their CPU time or fuel. Only those are failures here: any
+//! other fault of a policy costs only its own request.
 //!
 //! A caller whose requests keep failing is blocked. The binding is quarantined only if it fails for
-//! many callers and answers none, or to protect the node's CPU. Each revision of a binding has its own
-//! record, so a rollback takes effect at once.
+//! many callers and answers none, or very often. Each revision of a binding has its own record, so a
+//! rollback takes effect at once.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -15,7 +16,7 @@ const WINDOW: Duration = Duration::from_secs(10);
 const FAILURES: usize = 5;
 /// So many failing callers without an answer between them start a quarantine.
 const CALLERS: usize = 5;
-/// So do so many calls that used up their CPU time. No single caller gets that far.
+/// So do so many failures in all. No single caller gets that far.
 const CUTS: usize = 100;
 /// How many failing callers are on record.
 const RECORDS_MAX: usize = 1024;
@@ -100,13 +101,7 @@ impl Quarantine {
     }
 
     /// Notes a failure. Returns what it starts.
-    pub(super) fn failed(
-        &self,
-        caller: &Caller,
-        message: &str,
-        cut: bool,
-        now: Instant,
-    ) -> Option<Stop> {
+    pub(super) fn failed(&self, caller: &Caller, message: &str, now: Instant) -> Option<Stop> {
         let state = &mut *self.state.lock();
         self.troubled.store(true, Ordering::Relaxed);
         state.last_failure = state.last_failure.max(Some(now));
@@ -116,7 +111,7 @@ impl Quarantine {
         state.unanswered.retain(|(name, at)| recent(at) && *name != caller.name);
         state.unanswered.push((caller.name.clone(), now));
         state.cuts.retain(recent);
-        state.cuts.extend(cut.then_some(now));
+        state.cuts.push(now);
         if state.unanswered.len() >= CALLERS || state.cuts.len() >= CUTS {
             *state =
                 State { quarantine: stopped, last_failure: state.last_failure, ..State::default() };
@@ -178,7 +173,7 @@ mod tests {
             let (quarantine, start, mut held) = (Quarantine::default(), Instant::now(), false);
             for now in (0..2_000).map(|n| start + Duration::from_millis(n * every_ms)) {
                 match stop(&quarantine, 1, now) {
-                    None => drop(quarantine.failed(&caller(1), "cut", true, now)),
+                    None => drop(quarantine.failed(&caller(1), "cut", now)),
                     Some(_) => held = true,
                 }
                 assert_eq!(stop(&quarantine, 2, now), None);
@@ -189,15 +184,13 @@ mod tests {
 
     #[test]
     fn many_callers_start_a_quarantine_only_without_answers_or_for_the_cpu() {
-        for (answers, cut, stops_at) in
-            [(false, false, Some(CALLERS)), (true, true, Some(CUTS)), (true, false, None)]
-        {
+        for (answers, stops_at) in [(false, Some(CALLERS)), (true, Some(CUTS))] {
             let (quarantine, now) = (Quarantine::default(), Instant::now());
             let stops = |&n: &usize| {
                 if answers {
                     quarantine.answered(now);
                 }
-                quarantine.failed(&caller(n), "failed", cut, now) == Some(Stop::Quarantine)
+                quarantine.failed(&caller(n), "failed", now) == Some(Stop::Quarantine)
             };
             assert_eq!((1..2 * RECORDS_MAX).find(stops), stops_at);
             assert!(quarantine.state.lock().records.len() <= RECORDS_MAX);

@@ -18,9 +18,20 @@ pub enum Occasion {
     Arrival,
     /// It is in a queue already. So it is not shed, and not recorded again.
     Waiting,
+    /// As [`Self::Waiting`], while the lock is reserved for it.
+    Turn,
+    /// A holder asks for a longer TTL. That is put to the enforced bindings as an acquire with that TTL.
+    Raise,
     /// A renewal asks for a longer TTL. The acquire is put to the shadow bindings again, which finds
     /// the cap that they would have set.
     LongerTtl,
+}
+
+impl Occasion {
+    /// Whether the request has its ticket or its grant already, and the enforced bindings are asked again.
+    pub(super) fn is_later(self) -> bool {
+        !matches!(self, Self::Arrival | Self::LongerTtl)
+    }
 }
 
 /// One request for a chain.
@@ -42,6 +53,8 @@ pub struct Question {
     pub address: Option<IpAddr>,
     /// A TTL that cannot be shortened, as that of a lease. A lower cap refuses the request.
     pub needs_ttl_ms: Option<u64>,
+    /// The cap that a waiter or a holder has already. It stands in for a policy that now sheds or fails.
+    pub earlier_cap_ms: Option<u64>,
     /// The grants and waiters of its group, for each of [`super::Chain::groupings`].
     pub counts: Vec<(u32, u32)>,
 }
@@ -53,6 +66,22 @@ impl From<PolicyInput> for Question {
 }
 
 impl Question {
+    /// The same on a node without any other work.
+    pub(super) fn when_idle(&self) -> Self {
+        let mut idle = self.clone();
+        let load = &mut idle.input.load;
+        load.node_inflight = 0;
+        load.p50_us = 0;
+        load.p99_us = 0;
+        load.raft_lag = 0;
+        idle
+    }
+
+    /// Whether it is a raise that the same bindings have allowed in advance, by their cap.
+    pub(super) fn is_within_earlier_cap(&self) -> bool {
+        self.occasion == Occasion::Raise && self.earlier_cap_ms.is_some()
+    }
+
     pub(super) fn caller(&self) -> Caller {
         let request = &self.input.request;
         let name = match self.address.map(|address| address.to_canonical()) {

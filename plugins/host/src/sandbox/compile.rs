@@ -10,6 +10,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus, Stdio};
+use std::sync::OnceLock;
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -22,6 +23,14 @@ const ARGUMENTS: &[&str] = &["--ignored", "--nocapture", "sandbox::testing::comp
 
 /// The program may not start without this variable.
 const LIBRARIES: &str = "LD_LIBRARY_PATH";
+
+static OTHER_ARGUMENTS: OnceLock<&[&str]> = OnceLock::new();
+
+/// Names the arguments that lead this program to [`super::compile_main`]. It is for the tests of other
+/// crates, whose `main` is not their own.
+pub fn start_compiler_with(arguments: &'static [&'static str]) {
+    OTHER_ARGUMENTS.get_or_init(|| arguments);
+}
 
 /// The complete output of a child that succeeded.
 pub(super) enum Artifact {
@@ -61,7 +70,7 @@ pub(super) fn in_child(upload: &[u8], limits: &Limits) -> Result<Artifact, Rejec
 pub(super) fn spawn() -> io::Result<(Child, UnixStream)> {
     let (ours, theirs) = UnixStream::pair()?;
     let child = platform::own_program()?
-        .args(ARGUMENTS)
+        .args(*OTHER_ARGUMENTS.get().unwrap_or(&ARGUMENTS))
         .env_clear()
         .envs(std::env::var_os(LIBRARIES).map(|path| (LIBRARIES, path)))
         // By default mimalloc reserves 1 GiB before `main`, which the memory limit would miss.

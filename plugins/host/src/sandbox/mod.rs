@@ -37,6 +37,7 @@ mod values;
 
 pub use cache::Cache;
 pub use child::{COMPILE_COMMAND, compile_main};
+pub use compile::start_compiler_with;
 pub use errors::{Failure, FailureKind, LastWords, Problem, Rejection, Step};
 pub use limits::{Budget, Limits, Tier};
 pub use policy::{Evaluation, Policy};

@@ -128,6 +128,10 @@ pub(crate) fn deny_ttl_above(ms: u64) -> Vec<u8> {
     if_ttl_above(ms, ANSWER)
 }
 
+pub(crate) fn spin_ttl_above(ms: u64) -> Vec<u8> {
+    if_ttl_above(ms, "(loop br 0) unreachable")
+}
+
 pub(crate) fn trap_ttl_above(ms: u64) -> Vec<u8> {
     if_ttl_above(ms, "unreachable")
 }

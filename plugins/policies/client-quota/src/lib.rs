@@ -22,7 +22,7 @@ impl Policy for ClientQuota {
         }
         let (held, queued) = (u64::from(load.client_held), u64::from(load.client_queued));
         let max = settings.int(&MAX_HELD);
-        // Waiters count, because the hand-over of a lock runs no policy.
+        // Waiters count, so that none of them waits only to be denied at its turn.
         if held + queued >= max {
             let reason = format!("held: {held}, waited for: {queued}; the quota is {max}");
             return Outcome::deny("quota_exceeded", reason);

@@ -123,7 +123,7 @@ fn by_time(request: &Request, settings: &Settings) -> Outcome {
         }
     }
     if closes > now {
-        // The hand-over of a lock runs no policy, so a wait ends at closing time.
+        // A wait ends at closing time, since it would be denied at any later turn.
         let wait_ms = Some(closes.abs_diff(now)).filter(|&open| open < request.wait_ms);
         return Outcome::adjust(Changes { wait_ms, ..Changes::NONE });
     }

@@ -46,8 +46,16 @@ pub(super) async fn export(service: &Service) -> Result<(), Failure> {
             names.join(", ")
         ));
     }
-    let entries = own.into_iter().map(|one| (one.name, SetBinding::from(one.current).into()));
-    let file = File { bindings: entries.collect() };
+    let mut file = File { bindings: BTreeMap::new() };
+    let policies = service.client.policies().all().await?;
+    for Binding { name, current, .. } in own {
+        let stored = policies.iter().filter(|it| it.name == current.policy);
+        let version = stored.flat_map(|it| &it.versions).find(|it| it.version == current.version);
+        let changed =
+            || Failure::Local(format!("the binding `{name}` changed during the export: try again"));
+        let sha256 = version.ok_or_else(changed)?.sha256.clone();
+        file.bindings.insert(name, Entry::portable(current.into(), sha256));
+    }
     let text = toml::to_string(&file).map_err(|error| Failure::Local(error.to_string()))?;
     service.output.show(&file, |_| text.trim_end())
 }
@@ -173,7 +181,8 @@ async fn version(declared: &Declared, service: &Service) -> Result<PolicyVersion
     let stored = service.client.policy(name).await?.value.versions;
     stored.into_iter().find(|version| version.sha256 == *pinned).ok_or_else(|| {
         Failure::Usage(format!(
-            "no version of the policy `{name}` has the SHA-256 {pinned}: push that file first"
+            "no version of the policy `{name}` has the SHA-256 {pinned}: push that file first{}",
+            file::pin_advice(name)
         ))
     })
 }

@@ -335,6 +335,11 @@ pub(super) struct Bind {
     #[arg(long, value_name = "true|false", hide_possible_values = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(super) on_renew: Option<bool>,
+    /// Evaluate a waiter again when its turn comes. `false` saves a commit at each hand-over, and suits
+    /// a policy that reads only the request [initially: true]
+    #[arg(long, value_name = "true|false", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(super) on_turn: Option<bool>,
     #[command(flatten)]
     pub(super) target: Target,
 }

@@ -51,6 +51,7 @@ pub(super) async fn bind(
     new.on_failure = given.on_failure.unwrap_or(new.on_failure);
     new.mode = given.mode.or(new.mode);
     new.on_renew = given.on_renew.unwrap_or(new.on_renew);
+    new.on_turn = given.on_turn.or(new.on_turn);
     put(&given.target, service, &new, old.as_ref()).await
 }
 
@@ -99,7 +100,7 @@ async fn put(
     })
 }
 
-/// Sends `except` and `count_by` only if they change: a server of an earlier release knows neither.
+/// Sends newer fields only if they change: a server of an earlier release would refuse them.
 pub(super) async fn set(
     service: &Service,
     name: &str,
@@ -111,6 +112,7 @@ pub(super) async fn set(
     let (mut new, old) = (new.clone(), old.map(|old| &old.current));
     new.except.take_if(|except| **except == *old.map_or(&[][..], |old| &old.except));
     new.count_by.take_if(|by| *by == old.map(|old| old.count_by).unwrap_or_default());
+    new.on_turn.take_if(|on_turn| *on_turn == old.is_none_or(|old| old.on_turn));
     let answer = service.client.api().set_binding(name, &new, expected, reason).await;
     Ok(answer.map_err(|error| point_at_mistakes(error.into(), &new.settings))?.value)
 }

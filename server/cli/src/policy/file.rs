@@ -45,6 +45,8 @@ pub(super) struct Entry {
     #[serde(default, skip_serializing_if = "is_default")]
     on_renew: bool,
     #[serde(default, skip_serializing_if = "is_default")]
+    on_turn: Option<bool>,
+    #[serde(default, skip_serializing_if = "is_default")]
     count_by: CountBy,
     #[serde(default, skip_serializing_if = "is_default")]
     settings: Settings,
@@ -55,6 +57,11 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    /// Names the policy's code by its digest, because the number of a version belongs to one cluster.
+    pub(super) fn portable(rule: SetBinding, sha256: String) -> Self {
+        Self { policy: rule.policy.clone(), sha256: Some(sha256), ..rule.into() }
+    }
+
     /// Turns `rules` and `max_ttl` into the policy and the settings that they stand for.
     fn expand_rules(&mut self) -> Result<(), String> {
         let written =
@@ -82,6 +89,7 @@ impl Entry {
         rule.order = self.order;
         rule.on_failure = self.on_failure;
         rule.on_renew = self.on_renew;
+        rule.on_turn = self.on_turn.or(Some(true));
         rule.count_by = Some(self.count_by);
         rule.settings = self.settings;
         rule
@@ -105,6 +113,7 @@ impl From<SetBinding> for Entry {
             order: rule.order,
             on_failure: rule.on_failure,
             on_renew: rule.on_renew,
+            on_turn: rule.on_turn.filter(|on_turn| !on_turn),
             count_by: rule.count_by.unwrap_or_default(),
             settings: rule.settings,
             max_ttl,
@@ -180,7 +189,10 @@ impl Declared {
         if let Some(pinned) = self.sha256.as_ref().filter(|pinned| **pinned != version.sha256) {
             let Named { name, .. } = &self.policy;
             let found = &version.sha256;
-            return Err(format!("`sha256` is {pinned}, but the file of `{name}` has {found}"));
+            return Err(format!(
+                "`sha256` is {pinned}, but the file of `{name}` has {found}{}",
+                pin_advice(name)
+            ));
         }
         let mut binding = self.written.clone();
         binding.version = Some(version.version);
@@ -196,6 +208,14 @@ impl Declared {
     #[must_use]
     pub fn wrong(&self, why: &str) -> Failure {
         point_at_mistakes(wrong(&self.path, self.line, &self.name, why), &self.written.settings)
+    }
+}
+
+/// A later release may have another edition of a built-in policy than the one that a file pins.
+pub(super) fn pin_advice(policy: &str) -> &'static str {
+    match leasehold_builtin_policies::wasm(policy) {
+        Some(_) => ". To take any edition of this built-in policy, remove `sha256`",
+        None => "",
     }
 }
 

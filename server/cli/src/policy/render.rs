@@ -7,7 +7,7 @@ use crate::table::Table;
 use crate::when;
 use leasehold_wire::api::{
     Backtested, Binding, BindingMode, BindingRevision, Coverage, Policy, PolicyAbout, PolicyOnNode,
-    PolicyOutcome, PolicyUploaded, RefusedRequest, Settings, VerdictCounts,
+    PolicyOutcome, PolicyUploaded, Present, RefusedRequest, Settings, VerdictCounts,
 };
 use serde_json::json;
 
@@ -122,7 +122,9 @@ fn with_remark(binding: &Binding, remark: &str) -> String {
     } else {
         format!(", counting by {}", now.count_by)
     };
-    let mut parts = vec![escape(&format!("{name}, revision {revision}: {what}{counting}{remark}"))];
+    let turn = if now.on_turn { "" } else { ", not at a waiter's turn" };
+    let mut parts =
+        vec![escape(&format!("{name}, revision {revision}: {what}{counting}{turn}{remark}"))];
     for part in rules.labelled() {
         let lines = part.lines().map(str::trim).filter(|line| !line.is_empty());
         parts.push(join(lines.map(escape), "\n          "));
@@ -137,7 +139,6 @@ fn reach(rule: &BindingRevision) -> String {
 
 /// The answer to a change, with what the binding matches.
 pub(super) fn changed(now: &Binding) -> String {
-    let count = |n: u64, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     let matches = now.matches.map(|of| {
         format!(
             "\nIt matches {}, {} and {}.",
@@ -146,7 +147,47 @@ pub(super) fn changed(now: &Binding) -> String {
             count(of.waiters, "waiter")
         )
     });
-    binding(now) + &matches.unwrap_or_default()
+    let affected = now.present.as_ref().filter(|it| !it.affected.is_empty() || !it.gaps.is_empty());
+    join(
+        [binding(now) + &matches.unwrap_or_default()].into_iter().chain(affected.map(present)),
+        "\n\n",
+    )
+}
+
+fn count(number: u64, what: &str) -> String {
+    format!("{number} {what}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Which holders and waiters break a rule.
+pub(super) fn present(found: &Present) -> String {
+    let mut lines = vec![format!(
+        "Affected now: {} of {}, and {} of {}.",
+        found.holders_affected,
+        count(found.holders, "holder"),
+        found.waiters_affected,
+        count(found.waiters, "waiter")
+    )];
+    lines.extend(found.gaps.iter().map(|gap| format!("Incomplete: {}", escape(&gap.message))));
+    if found.holders_affected > 0 {
+        lines.push("A holder keeps its TTL, and also its lock unless the binding denies renewals (--on-renew).".into());
+    }
+    let table = Table::of(&found.affected)
+        .column("LOCK", |one| &one.resource)
+        .column("STATE", |one| if one.token.is_some() { "holds" } else { "waits" })
+        .optional("TOKEN", |one| one.token)
+        .column("CLIENT", |one| &one.client_id)
+        .column("PRINCIPAL", |one| &one.principal)
+        .column("TTL", |one| human(one.ttl_ms))
+        .column("VERDICT", |one| said(one.outcome.as_ref(), one.failure.as_deref()))
+        .table();
+    if !table.is_empty() {
+        lines.push(format!("\n{table}"));
+    }
+    let affected = found.holders_affected + found.waiters_affected;
+    if let more @ 1.. = affected.saturating_sub(found.affected.len() as u64) {
+        lines.push(format!("and {more} more"));
+    }
+    lines.join("\n")
 }
 
 /// What a revision has said, and to whom it has said no.

@@ -35,6 +35,7 @@ pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Fa
     if !pushed.created {
         let newest = find(service, &Named { name: name.to_owned(), version: None }).await?.version;
         let same = pushed.version;
+        // A leader of release 0.5.0 does not make it the newest.
         if newest != same {
             notice::warning(&format!(
                 "this file was already uploaded as {name}@{same}, so the newest version is still \
@@ -146,7 +147,10 @@ pub(super) async fn backtest(
         used =
             format!("Tested on {pattern} with {set}. Pass --binding to use those of a binding.\n");
     }
-    service.output.show(&tested.value, |tested| format!("{used}{}", render::backtested(tested)))
+    service.output.show(&tested.value, |tested| {
+        let present = tested.present.as_ref().map(|it| format!("\n\n{}", render::present(it)));
+        format!("{used}{}{}", render::backtested(tested), present.unwrap_or_default())
+    })
 }
 
 /// The named version, or else the newest.

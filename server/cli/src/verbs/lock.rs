@@ -94,7 +94,11 @@ pub(crate) fn waiters(waiters: &[Waiter<'_>]) -> Table {
         .column("WAITED", |one| human(one.waiting_ms))
         .optional("FROM", |one| one.address.as_deref())
         .column("NOTE", |one| {
-            holder::note((!one.attached).then_some("connection lost, place kept"), &[&one.metadata])
+            let away = (!one.attached).then_some("connection lost, place kept");
+            holder::note(
+                away.or(one.called.then_some("its turn, being evaluated")),
+                &[&one.metadata],
+            )
         })
         .table()
 }

@@ -81,6 +81,7 @@ pub fn acquire(
         ttl_cap_ms: None,
         permits,
         policies: None,
+        approval: leasehold_core::Approval::default(),
     };
     Ok((command, wait_ms))
 }
@@ -153,9 +154,8 @@ pub fn batch(shape: api::Batch<'_>, rules: &Rules<'_>) -> Result<Vec<Operation>,
 fn operation(shape: api::Operation<'_>, rules: &Rules<'_>) -> Result<Operation, Invalid> {
     match shape {
         api::Operation::Acquire(shape) => Ok(Operation::Acquire(acquire(shape, None, rules)?.0)),
-        api::Operation::Renew(shape) => {
-            renew(&shape, rules).map(|(grant, ttl_ms)| Operation::Renew(grant, ttl_ms))
-        }
+        api::Operation::Renew(shape) => renew(&shape, rules)
+            .map(|(grant, ttl_ms)| Operation::Renew(grant, ttl_ms.map(Into::into))),
         api::Operation::Release(shape) => release(&shape, rules.sender).map(Operation::Release),
         _ => Err(Invalid::field("op", "is not known", "acquire, renew or release")),
     }

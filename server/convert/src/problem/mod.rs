@@ -60,6 +60,8 @@ fn unspread(failure: Failure) -> Problem<'static> {
             held(&holders, holders_total, queue_length)
         }
         Failure::WaitTimeout(timeout) => wait_timeout(&timeout),
+Failure::Denied => Problem::new(403, Code::PolicyDenied, "a policy denied another attempt of this request, which ends the wait"),
+Failure::NotEvaluated => soon(Code::PolicyUnavailable, "the policies gave no verdict in time; nothing was granted: send the request again"),
         Failure::WaitRefused(refused) => overload::wait_refused(&refused),
         Failure::Gate(refusal) => overload::at_gate(&refusal),
         Failure::Gone(gone) => self::gone(gone),
@@ -188,6 +190,10 @@ fn refused(refusal: Refusal) -> Problem<'static> {
             Problem::new(503, Code::NotReady, detail).with_retry_after_ms(pause_ms.max(50))
         }
         // The term changed before the command was applied, so it had no effect.
+        Refusal::Outdated(_) => soon(
+            Code::NotReady,
+            "the state kept changing while the policies were evaluated; nothing was done: send the request again",
+        ),
         Refusal::Void => no_leader("the leader changed; nothing was done"),
     }
 }

@@ -170,6 +170,7 @@ pub fn waiter(waiter: &WaiterStatus) -> api::Waiter<'_> {
     shape.priority = waiter.priority;
     shape.waiting_ms = waiter.waiting_ms;
     shape.attached = waiter.attached;
+    shape.called = waiter.called;
     shape.address = address(waiter.address);
     shape.metadata = waiter.metadata.as_ref().map(metadata);
     shape.principal = principal(&waiter.principal);

@@ -1,6 +1,7 @@
 //! The commands of clients, and their parts.
 
 use super::verdict::PolicyVerdict;
+use crate::approval::Approval;
 use crate::ids::{LeaseId, Token};
 use crate::name::{ClientId, Owner, Principal, RequestId, ResourceName};
 use serde::{Deserialize, Serialize};
@@ -84,6 +85,9 @@ pub struct Acquire {
     /// Makes a shared lock a semaphore: the request is granted only while fewer than this many hold it.
     #[serde(skip)]
     pub permits: Option<u16>,
+    /// What its policies have seen. That of a repeat is ignored.
+    #[serde(skip)]
+    pub approval: Approval,
 }
 
 impl Acquire {

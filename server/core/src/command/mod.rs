@@ -17,7 +17,7 @@ pub use ending::{EndedHow, LeftHow};
 pub use operator::{
     Action, Administer, CatalogAudit, ClusterChange, Expected, ForceWhen, Stage, WriteCatalog,
 };
-pub use verdict::PolicyVerdict;
+pub use verdict::{Approve, PolicyVerdict};
 
 use crate::ids::{ClusterId, LeaseId, TicketId, Token};
 use crate::limits::Limits;
@@ -51,6 +51,9 @@ pub enum Command {
         grant: GrantRef,
         /// The new TTL, in milliseconds.
         ttl_ms: u64,
+        /// The version of the catalog whose bindings allow this TTL. It replaces the grant's own cap.
+        #[serde(skip)]
+        approved_in: Option<u64>,
     },
     /// Ends a lease with its grants and tickets.
     EndLease {
@@ -104,7 +107,8 @@ pub enum Command {
     Leave {
         /// The ticket.
         ticket: TicketId,
-        /// The attachment that ends. A newer one voids the command.
+        /// The attachment that ends. A newer one voids the command. From command version 7 on,
+        /// a denial ends any attachment.
         attachment: u32,
         /// The reason.
         how: LeftHow,
@@ -162,4 +166,7 @@ pub enum Command {
     /// Changes the catalog.
     #[serde(skip)]
     WriteCatalog(Box<WriteCatalog>),
+    /// Grants to a called ticket.
+    #[serde(skip)]
+    Approve(Box<Approve>),
 }

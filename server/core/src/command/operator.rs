@@ -97,6 +97,9 @@ pub struct WriteCatalog {
     pub writes: BTreeMap<Arc<str>, Option<Value>>,
     /// Without it, the write has no event and no revision.
     pub audit: Option<CatalogAudit>,
+    /// The prefixes of the locks whose enforced bindings it changes. `None` may change those of any lock.
+    #[serde(skip)]
+    pub rebinds: Option<Vec<Arc<str>>>,
 }
 
 /// What the audit and the watchers learn of a [`WriteCatalog`].

@@ -1,7 +1,41 @@
 //! What the policies have said about a request, as its grant keeps it.
 
+use super::client::{Acquire, Basis};
+use crate::approval::Approval;
+use crate::ids::TicketId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+
+/// Grants to a called ticket, on the terms that its policies have set at its turn.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Approve {
+    /// The ticket.
+    pub ticket: TicketId,
+    /// The term of the decision.
+    pub term: u64,
+    /// What the policies have seen.
+    pub approval: Approval,
+    /// The TTL of its lease, if that is a single one.
+    pub ttl_ms: Option<u64>,
+    /// The longest TTL that the policies allow.
+    pub ttl_cap_ms: Option<u64>,
+    /// Their verdicts.
+    pub policies: Option<Arc<[PolicyVerdict]>>,
+}
+
+impl Approve {
+    /// Takes the terms from the ticket's request, which has been evaluated again.
+    #[must_use]
+    pub fn new(ticket: TicketId, term: u64, request: &Acquire) -> Self {
+        let Acquire { basis, approval, ttl_cap_ms, .. } = *request;
+        let ttl_ms = match basis {
+            Basis::Single { ttl_ms, .. } => Some(ttl_ms.min(ttl_cap_ms.unwrap_or(ttl_ms))),
+            Basis::Explicit { .. } => None,
+        };
+        Self { ticket, term, approval, ttl_ms, ttl_cap_ms, policies: request.policies.clone() }
+    }
+}
 
 /// One policy's verdict on a request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 use super::Command;
 use super::ending::LeftHow;
 use super::operator::{Action, Stage};
+use crate::approval::Approval;
 
 impl Command {
     /// The version that every cluster begins with.
@@ -19,15 +20,22 @@ impl Command {
     /// Adds no command. A detached ticket keeps later requests out of a lock that is held, and counts
     /// in deadlock detection.
     pub const SIXTH: u16 = 6;
-    /// Adds no command. A detached ticket keeps later requests out only while the holders would not
-    /// admit it. Stamps go on advancing after the wall clock was set back.
+    /// Adds [approvals](crate::approval). A detached ticket keeps later requests out only while the
+    /// holders would not admit it. Stamps go on advancing after the wall clock was set back.
     pub const SEVENTH: u16 = 7;
     /// The highest version that this build applies.
     pub const NEWEST: u16 = Self::SEVENTH;
 
-    /// Drops display-only fields that are too new for `command_version`, so that a cluster keeps granting
-    /// during an upgrade.
+    /// Drops approvals and display-only fields that are too new for `command_version`, so that a cluster
+    /// keeps granting during an upgrade.
     pub fn fit_to_version(&mut self, command_version: u16) {
+        match self {
+            _ if command_version >= Self::SEVENTH => {}
+            Self::Acquire(request) => request.approval = Approval::default(),
+            Self::Renew { approved_in, .. } => *approved_in = None,
+            Self::WriteCatalog(write) => write.rebinds = None,
+            _ => {}
+        }
         match self {
             Self::Acquire(request) if command_version < Self::SECOND => request.address = None,
             Self::OpenLease(request) if command_version < Self::SECOND => request.address = None,
@@ -46,6 +54,9 @@ impl Command {
     pub fn version(&self) -> u16 {
         match self {
             Self::RaiseCommandVersion { to } => *to,
+            Self::Approve(_) | Self::Renew { approved_in: Some(_), .. } => Self::SEVENTH,
+            Self::Acquire(request) if !request.approval.is_default() => Self::SEVENTH,
+            Self::WriteCatalog(write) if write.rebinds.is_some() => Self::SEVENTH,
             Self::WriteCatalog(_) => Self::THIRD,
             Self::Leave { how: LeftHow::Denied, .. } => Self::FOURTH,
             Self::Administer(order) => match order.action {

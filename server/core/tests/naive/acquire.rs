@@ -5,7 +5,7 @@ use leasehold_core::command::{Acquire, Basis, LeftHow};
 use leasehold_core::name::{Owner, RequestId, ResourceName};
 use leasehold_core::outcome::{Bound, CycleStep, EventKind, Grant, Outcome, Permit, Refusal};
 use leasehold_core::row::Ticket;
-use leasehold_core::{LeaseId, TicketId, Token};
+use leasehold_core::{Covers, LeaseId, TicketId, Token};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -20,7 +20,15 @@ impl Naive {
         if self.admitted(&asked.resource, asked.mode, asked.permits)
             && first.is_none_or(|first| first < asked.priority)
         {
-            return Ok(self.grant_new(asked));
+            if self.holds(asked.approval, &asked.resource, asked.mode) {
+                return Ok(self.grant_new(asked));
+            }
+            if !asked.wait || self.check_line(asked).is_err() {
+                return Err(Refusal::Outdated(Some(asked.clone().into())));
+            }
+            let queued = self.queue(asked);
+            self.pump(&asked.resource);
+            return Ok(queued);
         }
         if !asked.wait {
             return Err(self.blockers(&asked.resource));
@@ -86,8 +94,11 @@ impl Naive {
         let before_it = self.line(&resource).into_iter().take_while(|other| other.id != ticket.id);
         let next = before_it.filter(|other| self.holds_back(other)).count() == 0
             && self.admitted(&resource, ticket.mode, ticket.permits);
-        if !asked.wait && !next {
+        if !asked.wait && !next && !ticket.called {
             return Err(self.blockers(&resource));
+        }
+        if !asked.wait && self.needs_call(ticket) {
+            return Err(Refusal::Outdated(Some(asked.clone().into())));
         }
         if !ticket.attached {
             let own = std::iter::once(ticket.lease)
@@ -230,6 +241,8 @@ impl Naive {
             metadata: asked.metadata.clone(),
             address: asked.address,
             permits: asked.permits,
+            approval: asked.approval,
+            called: false,
             ttl_cap_ms: asked.ttl_cap_ms,
             policies: asked.policies.clone(),
         }
@@ -256,6 +269,7 @@ impl Naive {
     pub(super) fn grant_new(&mut self, asked: &Acquire) -> Outcome {
         self.open_single(asked);
         let ticket = self.ticket_of(asked, TicketId(u64::MAX));
+        self.age(&ticket);
         let grant = self.grant(&ticket, None);
         self.pump(&asked.resource);
         Outcome::Granted { ttl_ms: self.leases[&grant.lease].ttl_ms, grant, repeat: false }
@@ -282,18 +296,21 @@ impl Naive {
         }
     }
 
-    /// Grants the lock and ages the waiters that it overtakes.
-    pub(super) fn grant(&mut self, asked: &Ticket, ticket: Option<TicketId>) -> Arc<Grant> {
-        self.last_token += 1;
-        self.tickets.retain(|one| one.id != asked.id);
+    /// Ages the waiters that it overtakes.
+    fn age(&mut self, asked: &Ticket) {
         for other in self.tickets.iter_mut().filter(|one| one.resource == asked.resource) {
-            if other.attached && other.id < asked.id {
+            if other.attached && !other.called && other.id < asked.id {
                 other.overtaken += 1;
                 if other.overtaken >= self.limits.overtaken_max {
                     (other.overtaken, other.priority) = (0, other.priority + 1);
                 }
             }
         }
+    }
+
+    pub(super) fn grant(&mut self, asked: &Ticket, ticket: Option<TicketId>) -> Arc<Grant> {
+        self.last_token += 1;
+        self.tickets.retain(|one| one.id != asked.id);
         let lease = &self.leases[&asked.lease];
         let grant = Arc::new(Grant {
             token: Token(self.last_token),
@@ -317,6 +334,9 @@ impl Naive {
         });
         let ttl_ms = lease.ttl_ms;
         self.grants.push(grant.clone());
+        if matches!(asked.approval.covers, Covers::GrantAfter(_)) {
+            self.spaced.push(grant.clone());
+        }
         self.emit(EventKind::Granted { grant: grant.clone(), ttl_ms });
         grant
     }
@@ -334,7 +354,12 @@ impl Naive {
             if self.living(first.lease).is_err() {
                 self.ticket_left(&first, LeftHow::LeaseEnded);
             } else if first.attached && self.admitted(resource, first.mode, first.permits) {
-                self.grant(&first, Some(first.id));
+                self.age(&first);
+                if self.needs_call(&first) {
+                    self.call(first.id);
+                } else {
+                    self.grant(&first, Some(first.id));
+                }
             } else {
                 return;
             }

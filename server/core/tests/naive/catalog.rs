@@ -11,6 +11,9 @@ impl Naive {
             return Err(Refusal::VersionDiffers { current: Some(Revision(version)) });
         }
         self.catalog.push(write.clone());
+        for prefix in write.rebinds.clone().unwrap_or_else(|| vec!["".into()]) {
+            self.rebind(&prefix);
+        }
         if let Some(CatalogAudit { by, source, reason, action, target }) = write.audit.clone() {
             self.emit(EventKind::CatalogChanged { action: action.clone(), target: target.clone() });
             let action = Action::ChangeCatalog { action, target };

@@ -5,7 +5,6 @@ use leasehold_core::command::Mode;
 use leasehold_core::outcome::CycleStep;
 use leasehold_core::row::Ticket;
 use leasehold_core::{LeaseId, TicketId};
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 impl Naive {
@@ -55,7 +54,7 @@ pub(super) fn waits_for(ticket: &Ticket, lease: LeaseId) -> bool {
 }
 
 pub(super) fn stands_before(one: &Ticket, other: &Ticket) -> bool {
-    let earlier = (Reverse(one.priority), one.id) < (Reverse(other.priority), other.id);
+    let earlier = place(one) < place(other);
     one.resource == other.resource && earlier && clash(one.mode, other.mode)
 }
 

@@ -111,17 +111,28 @@ impl Naive {
         Ok(Outcome::Released)
     }
 
-    pub(super) fn renew(&mut self, asked: &GrantRef, ttl_ms: u64) -> Result<Outcome, Refusal> {
+    pub(super) fn renew(
+        &mut self,
+        asked: &GrantRef,
+        ttl_ms: u64,
+        approved_in: Option<u64>,
+    ) -> Result<Outcome, Refusal> {
         let grant = self.callers_grant(asked)?;
         let (min_ms, max_ms) = (self.limits.ttl_min_ms, self.limits.ttl_max_ms);
         let cap_ms = grant.ttl_cap_ms.unwrap_or(u64::MAX);
+        let (version, token) = self.last_rebinding(&grant.resource);
+        let is_outdated = approved_in.map_or(grant.token.0 <= token, |saw| saw < version);
         match () {
             () if !grant.single => return Err(Refusal::LeaseIsExplicit),
             () if grant.draining => return Err(Refusal::Draining),
             () if ttl_ms < min_ms || ttl_ms > max_ms => {
                 return Err(Refusal::TtlOutOfRange { min_ms, max_ms });
             }
-            () if ttl_ms > cap_ms => return Err(Refusal::TtlAboveCap { cap_ms }),
+            () if ttl_ms <= self.leases[&grant.lease].ttl_ms => {}
+            () if is_outdated => return Err(Refusal::Outdated(None)),
+            () if ttl_ms > cap_ms && approved_in.is_none() => {
+                return Err(Refusal::TtlAboveCap { cap_ms });
+            }
             () => {}
         }
         self.leases.get_mut(&grant.lease).expect("a grant stands on a lease").ttl_ms = ttl_ms;
@@ -335,6 +346,7 @@ impl Naive {
         let ticket = self.attached_as(id, attachment)?;
         for one in self.tickets.iter_mut().filter(|one| one.id == id) {
             one.attached = false;
+            one.called = false;
         }
         self.pump(&ticket.resource);
         DONE
@@ -346,7 +358,12 @@ impl Naive {
         attachment: u32,
         how: LeftHow,
     ) -> Result<Outcome, Refusal> {
-        let ticket = self.attached_as(id, attachment)?;
+        let ticket = match how {
+            LeftHow::Denied if self.command_version >= 7 => {
+                self.ticket(id).ok_or(Refusal::NotWaiting)?
+            }
+            _ => self.attached_as(id, attachment)?,
+        };
         self.ticket_left(&ticket, how);
         self.pump(&ticket.resource);
         DONE

@@ -159,8 +159,10 @@ impl PolicyStore {
         let version = AtRevision { value: catalog.version(), revision };
         let author = self.author(by);
         // The lock stays with the work, also if the client leaves.
-        let (ruled, lock) = on_own_thread(move || (rule(&catalog, &author), lock)).await?;
+        let read = Arc::clone(&catalog);
+        let (ruled, lock) = on_own_thread(move || (rule(&read, &author), lock)).await?;
         let (change, target) = ruled?;
+        let lock = lock.rebinding(catalog.rebound_by(&change.commit));
         let audit =
             CatalogAudit { operator: by.0.clone(), action: action.into(), target: target.into() };
         Ok(Decided { lock, version, change, audit })
@@ -196,14 +198,9 @@ impl Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Alone, ready_for_policies};
+    use crate::testing::{Alone, admin, ready_for_policies};
 
     const CHUNKS: usize = 20;
-
-    fn admin() -> (Operator, Rank) {
-        let by = leasehold_core::Principal::anonymous();
-        (Operator { by, source: "unknown".into(), reason: "a test".into() }, Rank::Admin)
-    }
 
     /// Writes chunks and then the key `name`. Returns how many keys there are after the change.
     async fn store(alone: &Alone, name: &'static str) -> usize {

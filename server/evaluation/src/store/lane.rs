@@ -28,8 +28,13 @@ impl Lane {
         let Ok(_waiting) = self.waiting.try_acquire() else {
             return Err(problem::busy("policies", self.what, self.waiting_max).into());
         };
+        Ok(self.enter_even_if_full().await)
+    }
+
+    /// For work whose caller bounds the wait itself.
+    pub(super) async fn enter_even_if_full(&self) -> Pass {
         let running = Arc::clone(&self.running).acquire_owned().await;
-        Ok(Pass { _running: running.expect("the semaphore is never closed") })
+        Pass { _running: running.expect("the semaphore is never closed") }
     }
 }
 

@@ -14,9 +14,9 @@ use leasehold_convert::ApiError;
 use leasehold_node::{AtRevision, CATALOG_WAITERS_MAX, Failure, Node, Team, TeamQuota, Topic};
 use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox, Tier};
 use leasehold_policy_host::{
-    Catalog, Chain, Inquiry, Options, Policies, Question, Refusal, Survey, Terms,
+    Catalog, Chain, Inquiry, Occasion, Options, Policies, Question, Refusal, Survey, Terms,
 };
-use leasehold_wire::api::{Binding, BindingMatches, Concern, Time};
+use leasehold_wire::api::{Binding, Concern, Time};
 use members::Members;
 use prometheus::Registry;
 use std::sync::Arc;
@@ -176,12 +176,15 @@ impl PolicyStore {
         let lane =
             if chain.enforces_large() { &self.large_calls } else { &self.large_shadow_calls };
         let portion = team.map(|team| self.large_calls_of_teams.try_take(team, 1));
-        if matches!(portion, Some(None)) {
-            return chain.busy(question, Instant::now());
-        }
-        let Ok(pass) = lane.enter().await else {
-            return chain.busy(question, Instant::now());
+        let pass = match portion {
+            // The head of a queue is not shed, and a release can call many readers at once.
+            _ if question.occasion == Occasion::Turn && chain.enforces_large() => {
+                Some(lane.enter_even_if_full().await)
+            }
+            Some(None) => None,
+            _ => lane.enter().await.ok(),
         };
+        let Some(pass) = pass else { return chain.busy(question, Instant::now()) };
         let evaluated = spawn_blocking(move || {
             let _pass = pass;
             chain.evaluate(question, Instant::now())
@@ -234,14 +237,15 @@ impl PolicyStore {
         pass.run(move || host.engine.load(&bytes)).await
     }
 
-    /// What a binding covers, unless the tests before it take long.
-    pub async fn matches(self: &Arc<Self>, name: String) -> Option<BindingMatches> {
+    /// Runs work for the answer to a change on its own thread, unless the tests before it take long.
+    pub(crate) async fn run_if_idle<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
         /// The change is made already, and its author waits for the answer.
         const PATIENCE: Duration = Duration::from_millis(500);
         let pass = tokio::time::timeout(PATIENCE, self.tests.enter()).await.ok()?.ok()?;
-        let host = Arc::clone(self);
-        let count = move || host.engine.matches(&name, |it| host.node.count_matching(it));
-        pass.run(count).await.ok()?
+        pass.run(work).await.ok()
     }
 
     /// Runs a test or back-test on its own thread, with every acknowledged change.

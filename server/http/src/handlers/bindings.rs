@@ -124,12 +124,12 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let done = app.teams.audited(&request.caller, change).await?;
     app.statistics.binding_changed(&done.value.name);
     // The change is made, also if the node is too busy to count.
-    let matches = match app.teams.take(&app.teams.tests, &request.caller) {
-        Ok(_portion) => app.policy_store.matches(done.value.name.clone()).await,
-        Err(_) => None,
+    let binding = match app.teams.take(&app.teams.tests, &request.caller) {
+        Ok(_portion) => {
+            app.evaluator.with_reach(done.value, request.caller.read_scope.clone()).await
+        }
+        Err(_) => done.value,
     };
-    let mut binding = done.value;
-    binding.matches = matches;
     with_warnings(Ok(tagged(binding, &request.caller, done.revision)), warnings)
 }
 

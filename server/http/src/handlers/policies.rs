@@ -12,7 +12,7 @@ use leasehold_core::Scope;
 use leasehold_node::Operator;
 use leasehold_node::Topic;
 use leasehold_policy_host::sandbox::{Policy, Rejection, Step};
-use leasehold_policy_host::{Catalog, Change, Inquiry, Rank, add_states};
+use leasehold_policy_host::{Catalog, Change, Rank, add_states};
 use leasehold_wire::api::parse::without_bom;
 use leasehold_wire::api::policy::HOLDERS_MAX;
 use leasehold_wire::api::policy_version::{NAME_ALLOWED, is_name};
@@ -109,7 +109,13 @@ async fn store(app: &App, request: &Request<'_>, given: Option<String>) -> Answe
             let Change { value, prepare, commit } =
                 catalog.upload(&name, &file, policy.about(), author)?;
             let api::PolicyVersion { version, sha256, bytes, tier, about, .. } = value;
-            let (target, created) = (format!("{name}@{version}"), !commit.is_empty());
+            let created = catalog.policy_version(&name, Some(version)).is_err();
+            let mut target = format!("{name}@{version}");
+            if created {
+                for pruned in catalog.pruned_for(&name, tier) {
+                    target += &format!(", which prunes {name}@{pruned}");
+                }
+            }
             let checks = Step::ALL.map(|step| passed(step, &policy, bytes)).into();
             let value =
                 api::PolicyUploaded { name, version, created, sha256, bytes, tier, about, checks };
@@ -210,11 +216,7 @@ pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
     }
     let scope = request.caller.read_scope.clone();
     let _portion = app.teams.take(&app.teams.tests, &request.caller)?;
-    let survey = app.policy_store.survey(Inquiry::Recording).await;
-    let tested = app
-        .policy_store
-        .run_test(move |all| all.backtest(&name, version, asked, &survey, |it| scope.covers(it)))
-        .await?;
+    let tested = app.evaluator.backtest(name, version, asked, scope).await?;
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())
 }
 

@@ -27,6 +27,15 @@ pub(super) fn load(flags: &Test) -> Result<Offline, Failure> {
     let offline = offline.map_err(|error| Failure::Local(error.to_string()))?;
     for declared in &all {
         let name = &declared.policy.name;
+        if let Some(number) = declared.policy.version
+            && declared.sha256.is_none()
+        {
+            leasehold_cli::notice::warning(&format!(
+                "binding `{}`: `{name}@{number}` may be other code than this test runs, because each cluster \
+                 numbers its own versions: write `{name}`, and pin the code with `sha256`",
+                declared.name
+            ));
+        }
         let file = file_of(declared, &modules)?;
         let version = offline.upload(name, &file);
         let version = version.map_err(|no| declared.wrong(&local::with_own_flag(&no.detail)))?;

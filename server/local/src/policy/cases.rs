@@ -94,7 +94,15 @@ fn report(tried: Vec<Tried>, given: &ArgMatches) -> Result<ExitCode, Failure> {
 
 /// Refuses a file that could not fail.
 fn parse(text: &str, fields: &[&str]) -> Result<Vec<(Case, PolicyInput)>, String> {
-    let cases: Vec<Case> = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let cases: Vec<Case> = serde_json::from_str(text).map_err(|error| {
+        let is_list = text.trim_start().starts_with('[');
+        if error.is_data() && is_list {
+            return error.to_string();
+        }
+        let example =
+            r#"[{"name": "a", "request": {"resource": "a/1"}, "expect": {"verdict": "allow"}}]"#;
+        format!("test cases must be a JSON list without comments, like {example}: {error}")
+    })?;
     for Case { name, expect, .. } in &cases {
         let unknown = expect.keys().find(|key| !fields.contains(&key.as_str()));
         if expect.is_empty() || unknown.is_some() {
@@ -141,9 +149,15 @@ fn try_one(policy: &Policy, case: Case, asked: &PolicyInput) -> Tried {
     tried
 }
 
-fn try_all(offline: &Offline, case: Case, asked: PolicyInput) -> Tried {
+fn try_all(offline: &Offline, mut case: Case, asked: PolicyInput) -> Tried {
     let judged = bindings::judge(offline, asked, case.facts);
     let binding = judged.binding.as_deref();
+    if judged.is_only_capped
+        && let Some(verdict) = case.expect.get_mut("verdict")
+        && verdict == "allow"
+    {
+        *verdict = "adjust".into();
+    }
     let failure = match &judged.outcome {
         Ok(outcome) => difference(&case.expect, outcome, binding),
         Err(why) => Some(format!("binding {}: {why}", binding.unwrap_or_default())),
@@ -152,7 +166,15 @@ fn try_all(offline: &Offline, case: Case, asked: PolicyInput) -> Tried {
         Some(hint) => format!("{why} ({hint})"),
         None => why,
     });
-    let notes = judged.outcome.map(|outcome| outcome.notes).unwrap_or_default();
+    let mut notes = judged.outcome.map(|outcome| outcome.notes).unwrap_or_default();
+    if failure.is_none() && binding.is_none() {
+        let hint = |name| {
+            format!(
+                "the binding {name} would refuse this, but is in shadow mode. Test it with --enforce"
+            )
+        };
+        notes.extend(judged.refused_in_shadow.iter().map(hint));
+    }
     Tried { name: case.name, failure, fuel: None, notes }
 }
 
@@ -168,5 +190,15 @@ fn difference(
     let equal = |(key, value): (&String, &Value)| {
         got[key] == *value || (key == "notes" && json!(outcome.notes) == *value)
     };
-    (!expect.iter().all(equal)).then(|| format!("expected {}, got {got}", json!(expect)))
+    if !expect.iter().all(equal) {
+        return Some(format!("expected {}, got {got}", json!(expect)));
+    }
+    let code = outcome.code.as_deref().filter(|code| is_error_of_rule(code))?;
+    (!expect.contains_key("code")).then(|| format!("it is denied only because a rule could not be evaluated; if that is intended, expect \"code\": \"{code}\". Got {got}"))
+}
+
+/// `cel` denies a request on which a rule fails, as it does on a misspelt key.
+fn is_error_of_rule(code: &str) -> bool {
+    let number = code.strip_prefix("rule_").and_then(|rest| rest.strip_suffix("_error"));
+    code == "max_ttl_error" || number.is_some_and(|number| number.parse::<u32>().is_ok())
 }

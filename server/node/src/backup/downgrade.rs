@@ -1,7 +1,8 @@
 //! Backups that earlier releases can read.
 //!
 //! Version 7 of the commands stores the calendar, which a backup needs only while stamps are ahead of
-//! their dates. Version 6 stores nothing, and version 5 nothing until a semaphore is used.
+//! their dates, and approvals, which a restore ends with their tickets.
+//! Version 6 stores nothing, and version 5 nothing until a semaphore is used.
 //! Version 4 stores audit records, which version 3 can hold by their names. So a
 //! backup is of version 3 at most, unless a domain has a share, or a binding an exception or a way
 //! to count. What version 2 stores is only for display, so a backup for release 0.1.0 restores the
@@ -14,7 +15,7 @@ use crate::storage::history::Parcel;
 use leasehold_core::catalog::Catalog;
 use leasehold_core::command::{Action, LeftHow, PolicyVerdict, Stage};
 use leasehold_core::row::Row;
-use leasehold_core::{Calendar, Command, Frozen};
+use leasehold_core::{Approval, Calendar, Command, Frozen};
 use std::sync::Arc;
 
 /// The command version of a backup of `state`, if possible one that the `first_release` can read.
@@ -52,7 +53,17 @@ fn drop_notes(verdicts: &mut Option<Arc<[PolicyVerdict]>>) {
     }
 }
 
-pub(super) fn row(mut row: Row, command_version: u16) -> Row {
+pub(super) fn row(mut row: Row, command_version: u16) -> Option<Row> {
+    match &mut row {
+        _ if command_version >= Command::SEVENTH => {}
+        Row::Outdating(_) => return None,
+        Row::Ticket(ticket) => {
+            let ticket = Arc::make_mut(ticket);
+            ticket.approval = Approval::default();
+            ticket.called = false;
+        }
+        _ => {}
+    }
     match &mut row {
         _ if command_version >= Command::FOURTH => {}
         Row::Grant(grant) => drop_notes(&mut Arc::make_mut(grant).policies),
@@ -70,7 +81,7 @@ pub(super) fn row(mut row: Row, command_version: u16) -> Row {
         Row::Ticket(ticket) => Arc::make_mut(ticket).address = None,
         _ => {}
     }
-    row
+    Some(row)
 }
 
 pub(super) fn history(parcel: &mut Parcel, command_version: u16) -> Result<(), DecodeError> {

@@ -118,7 +118,7 @@ fn write(
     send(start)?;
     send(whole(framer.frame(HEAD, |out| codec::encode_backup_head(head, out)))?)?;
     let mut end = BackupEnd::default();
-    let state = || frozen.rows().map(|row| downgrade::row(row, head.command_version));
+    let state = || frozen.rows().filter_map(|row| downgrade::row(row, head.command_version));
     let mut cutter = Cutter::new(state());
     for chunk in &mut cutter {
         end.state.chunks += 1;

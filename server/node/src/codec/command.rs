@@ -5,7 +5,7 @@
 
 use super::{DecodeError, Grow, Reader};
 use leasehold_core::Command;
-use leasehold_core::command::{Acquire, Action, Administer, OpenLease};
+use leasehold_core::command::{Acquire, Action, Administer, OpenLease, WriteCatalog};
 use postcard::ser_flavors::{Flavor, Size};
 use postcard::serialize_with_flavor as write;
 
@@ -16,6 +16,10 @@ const NOTE_RENEWALS: u32 = 22;
 const WRITE_CATALOG: u32 = 23;
 const SET_DOMAIN_SHARE: u32 = 24;
 const ACQUIRE_PERMIT: u32 = 25;
+const ACQUIRE_APPROVED: u32 = 26;
+const APPROVE: u32 = 27;
+const RENEW_APPROVED: u32 = 28;
+const WRITE_CATALOG_REBINDING: u32 = 29;
 
 pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
     encode(command, Grow(out));
@@ -28,6 +32,17 @@ pub(crate) fn command_bytes(command: &Command) -> usize {
 
 fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
     let written = match command {
+        Command::Acquire(acquire) if !acquire.approval.is_default() => write(
+            &(ACQUIRE_APPROVED, acquire, acquire.address, acquire.permits, acquire.approval),
+            out,
+        ),
+        Command::Approve(order) => write(&(APPROVE, order), out),
+        Command::Renew { grant, ttl_ms, approved_in: Some(version) } => {
+            write(&(RENEW_APPROVED, grant, ttl_ms, version), out)
+        }
+        Command::WriteCatalog(change) if let Some(prefixes) = &change.rebinds => {
+            write(&(WRITE_CATALOG_REBINDING, change, prefixes), out)
+        }
         Command::Acquire(acquire) if let Some(permits) = acquire.permits => {
             write(&(ACQUIRE_PERMIT, acquire, acquire.address, permits), out)
         }
@@ -80,6 +95,19 @@ pub(super) fn read_command(reader: &mut Reader<'_>) -> Result<Command, DecodeErr
         ACQUIRE_PERMIT => {
             let (acquire, address, permits) = reader.read()?;
             Command::Acquire(Box::new(Acquire { address, permits: Some(permits), ..acquire }))
+        }
+        ACQUIRE_APPROVED => {
+            let (acquire, address, permits, approval) = reader.read()?;
+            Command::Acquire(Box::new(Acquire { address, permits, approval, ..acquire }))
+        }
+        APPROVE => Command::Approve(reader.read()?),
+        RENEW_APPROVED => {
+            let (grant, ttl_ms, version) = reader.read()?;
+            Command::Renew { grant, ttl_ms, approved_in: Some(version) }
+        }
+        WRITE_CATALOG_REBINDING => {
+            let (change, prefixes) = reader.read()?;
+            Command::WriteCatalog(Box::new(WriteCatalog { rebinds: Some(prefixes), ..change }))
         }
         OPEN_LEASE_FROM => {
             let (open, address) = reader.read()?;

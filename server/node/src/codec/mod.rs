@@ -215,8 +215,12 @@ impl<'a> Reader<'a> {
     fn tails<A: Deserialize<'a> + Default, B: Deserialize<'a>>(
         mut self,
     ) -> Result<(A, Option<B>), DecodeError> {
-        let first = if self.rest.is_empty() { A::default() } else { self.read()? };
-        Ok((first, self.tail()?))
+        Ok((self.read_or_default()?, self.tail()?))
+    }
+
+    /// Reads a tail that others may follow.
+    fn read_or_default<T: Deserialize<'a> + Default>(&mut self) -> Result<T, DecodeError> {
+        if self.rest.is_empty() { Ok(T::default()) } else { self.read() }
     }
 
     fn end(self) -> Result<(), DecodeError> {

@@ -15,6 +15,9 @@ pub(crate) fn encode_row(row: &Row, out: &mut Vec<u8>) {
             write_tails(&head.has_used_permits, calendar, out);
         }
         Row::Grant(grant) => write_tails(&grant.address, grant.permit, out),
+        Row::Ticket(ticket) if ticket.called || !ticket.approval.is_default() => {
+            write_bare(&(ticket.address, ticket.permits, ticket.approval, ticket.called), out);
+        }
         Row::Ticket(ticket) => write_tails(&ticket.address, ticket.permits, out),
         _ => write_tail(&row.address(), out),
     }
@@ -37,7 +40,9 @@ pub(crate) fn decode_row(bytes: &[u8]) -> Result<Row, DecodeError> {
         }
         Row::Ticket(ticket) => {
             let ticket = Arc::make_mut(ticket);
-            (ticket.address, ticket.permits) = reader.tails()?;
+            ticket.address = reader.read_or_default()?;
+            ticket.permits = reader.read_or_default()?;
+            (ticket.approval, ticket.called) = reader.tail()?;
         }
         _ => reader.end()?,
     }

@@ -13,7 +13,7 @@ use foldhash::HashMap;
 use leasehold_core::ahead::Place;
 use leasehold_core::command::{Acquire, Basis, Mode, OpenLease};
 use leasehold_core::outcome::{Bound, Refusal};
-use leasehold_core::{LockTable, Owner, Used};
+use leasehold_core::{Covers, LockTable, Owner, Used};
 use leasehold_util::group::Grouping;
 use parking_lot::Mutex;
 use std::collections::hash_map::Entry;
@@ -54,8 +54,9 @@ pub(crate) enum QuotaCheck {
 struct Unapplied {
     count: u64,
     /// The grants and tickets that they are expected to add. For a resource, the exclusive grants.
+    /// The approval of a waiter takes a ticket away.
     grants: u32,
-    tickets: u32,
+    tickets: i32,
     /// Dropped when one of them is settled, which wakes its receivers.
     settled: Option<watch::Sender<()>>,
 }
@@ -66,13 +67,26 @@ pub(crate) struct Counted {
     client: u64,
     groups: Vec<u64>,
     grants: u32,
-    tickets: u32,
+    tickets: i32,
     /// The resource that it contends for, and 1 if it does so as a writer.
     resource: Option<(u64, u32)>,
     /// The contenders that were in flight before it.
     pub(crate) ahead: usize,
     _booking: Option<Booking>,
     in_flight: Counts,
+}
+
+impl Counted {
+    /// Adds it to the counts of its client and its groups.
+    fn enter(self, in_flight: &mut HashMap<u64, Unapplied>) -> Self {
+        for key in [&self.client].into_iter().chain(&self.groups) {
+            let own = in_flight.entry(*key).or_default();
+            own.count += 1;
+            own.grants += self.grants;
+            own.tickets += self.tickets;
+        }
+        self
+    }
 }
 
 impl Drop for Counted {
@@ -118,12 +132,17 @@ impl<'a> Demand<'a> {
     }
 
     /// The grants and tickets that it is expected to add.
-    fn adds(self, table: &LockTable) -> (u32, u32) {
+    fn adds(self, table: &LockTable) -> (u32, i32) {
         match self {
             Self::Lease(_)
             | Self::Grant(Acquire { ttl_cap_ms: Some(Acquire::REPEAT_ONLY), .. }) => (0, 0),
-            Self::Grant(request) if request.wait && table.is_held(&request.resource) => (0, 1),
-            Self::Grant(_) => (1, 0),
+            Self::Grant(request) if !request.wait => (1, 0),
+            Self::Grant(request) => match request.approval.covers {
+                Covers::PlaceOnly => (0, 1),
+                Covers::AnyGrant if table.is_held(&request.resource) => (0, 1),
+                // A policy that reads the counts must not miss a grant.
+                _ => (1, 0),
+            },
         }
     }
 }
@@ -162,7 +181,7 @@ impl Quota {
         let contender = contender.map(|it| (it, self.hasher.hash_one(&it.resource)));
         let mut in_flight = self.in_flight.lock();
         let own = in_flight.get_mut(&client);
-        let own_tickets = own.as_ref().map_or(0, |own| own.tickets);
+        let own_tickets = own.as_ref().map_or(0, |own| own.tickets.max(0).unsigned_abs());
         if let Some(own) = own.filter(|own| own.count >= room) {
             return QuotaCheck::Wait(own.settled());
         }
@@ -199,14 +218,7 @@ impl Quota {
                 resource = Some((key, u32::from(writes)));
             }
         }
-        for key in [&client].into_iter().chain(&groups) {
-            let own = in_flight.entry(*key).or_default();
-            own.count += 1;
-            own.grants += grants;
-            own.tickets += tickets;
-        }
-        let in_flight = self.in_flight.clone();
-        QuotaCheck::Room(Counted {
+        let counted = Counted {
             client,
             groups,
             grants,
@@ -214,8 +226,24 @@ impl Quota {
             resource,
             ahead,
             _booking,
-            in_flight,
-        })
+            in_flight: self.in_flight.clone(),
+        };
+        QuotaCheck::Room(counted.enter(&mut in_flight))
+    }
+
+    /// Counts a waiter as a holder while its approval is in flight. Its ticket has the room already.
+    pub(crate) fn count_approval(&self, request: &Acquire) -> Counted {
+        let counted = Counted {
+            client: self.hasher.hash_one(&request.owner),
+            groups: self.groups.of(&request.resource, &request.owner),
+            grants: 1,
+            tickets: -1,
+            resource: None,
+            ahead: 0,
+            _booking: None,
+            in_flight: self.in_flight.clone(),
+        };
+        counted.enter(&mut self.in_flight.lock())
     }
 
     /// Counts a request within its team's quota. A repeat always passes.
@@ -261,7 +289,9 @@ impl Quota {
 
     fn with_unapplied(&self, key: u64, (held, queued): (u32, u32)) -> (u32, u32) {
         match self.in_flight.lock().get(&key) {
-            Some(unapplied) => (held + unapplied.grants, queued + unapplied.tickets),
+            Some(unapplied) => {
+                (held + unapplied.grants, queued.saturating_add_signed(unapplied.tickets))
+            }
             None => (held, queued),
         }
     }

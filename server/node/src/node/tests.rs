@@ -37,6 +37,7 @@ pub(crate) fn acquire(node: &Node, resource: &str) -> command::Acquire {
         ttl_cap_ms: None,
         permits: None,
         policies: None,
+        approval: Default::default(),
     }
 }
 
@@ -84,7 +85,7 @@ async fn the_latest_end_of_a_lease_counts_its_longest_ttl() {
     let resource = request.resource.clone();
     let granted = node.acquire(Call::now(), request, 0).await.expect("a grant");
     let grant = GrantRef { resource, token: granted.grant.token, caller };
-    node.renew(Call::now(), grant, Some(2_000)).await.expect("it is ours");
+    node.renew(Call::now(), grant, Some(2_000.into())).await.expect("it is ours");
     let seen = loop {
         let seen = node.lease(lease).await.expect("it lives").value;
         if seen.earliest_end_in_ms < ttl_ms {

@@ -96,6 +96,7 @@ impl Marks {
                 },
                 Command::OpenLease(open) => (0, open.ttl_ms),
                 Command::Renew { ttl_ms, .. } => (0, *ttl_ms),
+                Command::Approve(order) => (0, order.ttl_ms.unwrap_or(0)),
                 Command::RaiseTokenFloor { floor } => (*floor, 0),
                 Command::Administer(order)
                     if let Action::PauseGrants { floor, .. } = order.action =>

@@ -6,26 +6,20 @@
 //! somebody else's log entry, such as a release, and the request cannot stop that entry. So a request
 //! that has a ticket does not just leave: it proposes a command, and the order of the log decides.
 //!
-//! A denial comes from a *review*: when a binding changes, the policies are evaluated again for
-//! each waiting request. A review that cannot read the changed catalog lets the wait go on.
+//! A denial comes from a [`WaitReviewer`], when a binding has changed or the ticket is called.
 //!
 //! 1. The acquire is applied and gets a ticket. The request sleeps in [`Node::sleep_in_queue`].
-//! 2. When it wakes, it first runs a review that is due, then looks for a resolution from the log,
-//!    and then at the clock. So a denial beats a grant that has arrived, and that grant beats a
-//!    time-out. If the request takes a resolution here, the wait is over. That is a grant, or a
-//!    refusal because the wait was cancelled, its lease has ended or the leader's term is over.
-//! 3. Otherwise the request has a [`WaitEnd`], which does not change from now on: a request that
-//!    has timed out is not reviewed again. It proposes `Leave`, or `Detach` if the ticket keeps its
-//!    place. If the acquire itself is not applied yet, [`find_ticket`] first waits for that, or
-//!    withdraws an acquire that has not been proposed.
+//! 2. When it wakes, it first answers a call or runs a review, then looks for a resolution from the
+//!    log, and then at the clock. If the request takes a resolution here, the wait is over. That is a
+//!    grant, or a refusal because the ticket has left or the leader's term is over.
+//! 3. Otherwise the request has a [`WaitEnd`]. If the acquire itself is not applied yet,
+//!    [`find_ticket`] waits for that, or withdraws an acquire that has not been proposed. A call
+//!    still beats a time-out. Then the request proposes `Leave`, or `Detach` if it keeps its place.
 //! 4. If that command is applied **before** a grant, the ticket has left or is detached, and gets
 //!    no grant. Only now does the client hear of the time-out (409) or the denial (403).
 //! 5. If the command is applied **after** a grant or another end of the ticket, it is refused with
-//!    `NotWaiting`. The client is told of that other end. A grant has been sent to the request by
-//!    the hub, and the [`WaitEnd`] decides:
-//!    - After a time-out or at a shutdown, the grant wins. The client gets the lock a moment late.
-//!    - After a denial, or if the policies could not be evaluated, the client is refused. The grant
-//!      passes on to the next waiter, except as the last paragraph says, and its token is spent.
+//!    `NotWaiting`, and the client is told of what came first. The log makes a grant only on a verdict
+//!    that holds, so it also beats a denial. Before command version 7, that grant passes on instead.
 //! 6. If the command cannot be committed, nobody knows which came first. The client gets a 503, and
 //!    the request ends like one whose client has hung up.
 //!
@@ -39,15 +33,14 @@
 //!
 //! A repeat may attach to the ticket while the first attempt is still ending. Each attachment has a
 //! number, which `Leave`, `Detach` and `PassOn` carry. So a late command of an earlier attempt is
-//! void. That attempt is told of its time-out, and ends nothing that the newer one has. If the ticket
-//! has been granted in the meantime, step 5 holds for both attempts. If the newer attempt ends first,
-//! the earlier one gets a 503, so that its client repeats it.
+//! void. That attempt is told of its time-out, and ends nothing that the newer one has. Only a denial
+//! ends both. If the ticket has been granted in the meantime, step 5 holds for both attempts. If the
+//! newer attempt ends first, the earlier one gets a 503, so that its client repeats it.
 //!
 //! Two rules protect a client that may have the grant after all. A grant that has reached a request
 //! with `claim_ms` does not pass on before that time is over, and a repeat can take it until then.
 //! And a grant for a ticket with several waiting attempts counts as handed out at once, because
-//! none of them knows what the others have answered. If all of them are denied, that grant stays
-//! until its lease ends.
+//! none of them knows what the others have answered.
 
 use crate::answer::{ANSWER_WITHIN, Call, Failure, Granted, Validity, Wait, WaitTimeout};
 use crate::leader::hub::cell::Resolution;
@@ -58,47 +51,14 @@ use crate::node::predict::fits_after;
 use crate::runtime;
 use crate::verbs::admit::Sent;
 use crate::verbs::pending::{Applied, PendingAcquire};
+use crate::verbs::review::{WaitEnd, WaitReviewer, Woken};
 use leasehold_core::ahead::Place;
 use leasehold_core::command::{Acquire, LeftHow};
 use leasehold_core::outcome::{Blockers, Outcome, Refusal};
 use leasehold_core::row::Ticket;
 use leasehold_core::{Command, TicketId};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// Evaluates the policies again while a request waits. `()` lets every request wait.
-pub trait WaitReviewer: Send {
-    /// Ends when there is something to review. It may be dropped at any time.
-    fn review_due(&mut self) -> impl Future<Output = ()> + Send;
-
-    /// Ends the wait, or with `None` lets it go on. The request takes no grant while this runs.
-    fn review(&mut self) -> impl Future<Output = Option<WaitEnd>> + Send;
-}
-
-impl WaitReviewer for () {
-    async fn review_due(&mut self) {
-        std::future::pending().await
-    }
-
-    async fn review(&mut self) -> Option<WaitEnd> {
-        None
-    }
-}
-
-/// Why a request stops waiting before the log has resolved it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum WaitEnd {
-    /// Its time is over, also if a policy has shortened it.
-    TimedOut,
-    /// Its time is over, but it has `keep_place`: the client will send the next part of its wait.
-    PartOver,
-    /// The node is shutting down, so the client must repeat it at the next leader.
-    ShuttingDown,
-    /// A policy no longer lets it wait.
-    Denied,
-    /// A changed policy could not be evaluated. A repeat may be allowed.
-    NotEvaluated,
-}
 
 /// What becomes of a ticket when its request stops waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,21 +80,6 @@ impl WaitEnd {
             },
         }
     }
-
-    /// Whether the client gets a grant that the log has made before the end of the wait.
-    fn lets_grant_win(self) -> bool {
-        match self {
-            Self::TimedOut | Self::PartOver | Self::ShuttingDown => true,
-            Self::Denied | Self::NotEvaluated => false,
-        }
-    }
-}
-
-/// What has woken a waiting request.
-enum Woken {
-    /// The log has granted or refused it.
-    Resolved(Resolution),
-    Ended(WaitEnd),
 }
 
 /// The terms of one wait.
@@ -154,9 +99,10 @@ impl Node {
     pub async fn acquire(
         &self,
         call: Call,
-        request: Acquire,
+        mut request: Acquire,
         wait_ms: u64,
     ) -> Result<Granted, Failure> {
+        request.approval.catalog_version = self.catalog_version();
         let wait = Wait { ms: wait_ms, shed_early: false };
         self.acquire_reviewed(call, Box::new(request), wait, (), &mut ()).await
     }
@@ -219,14 +165,7 @@ impl Node {
         let resolution = match self.sleep_in_queue(&mut pending, terms, reviewer).await? {
             Woken::Resolved(resolution) => resolution,
             Woken::Ended(end) => {
-                let resolution = Box::pin(self.commit_end(&mut pending, terms, end)).await?;
-                let grant_came_first = matches!(resolution, Resolution::Granted(_));
-                if grant_came_first && !end.lets_grant_win() {
-                    pending.pass_on_without_window();
-                    // The reviewer puts its own refusal in the place of this one.
-                    return Err(Failure::Refused(Refusal::NotWaiting));
-                }
-                resolution
+                Box::pin(self.end_wait(&mut pending, terms, end, reviewer)).await?
             }
         };
         pending.mark_answered();
@@ -241,18 +180,23 @@ impl Node {
         reviewer: &mut impl WaitReviewer,
     ) -> Result<Woken, Failure> {
         let shutdown = &self.inner.replica.refusing;
+        let cell = Arc::clone(&pending.cell);
         loop {
-            tokio::select! {
+            let woken = tokio::select! {
                 biased;
-                () = reviewer.review_due() => {}
+                () = cell.call.notified() => Box::pin(self.answer_call(pending, reviewer)).await?,
+                () = reviewer.review_due() => {
+                    let ticket = self.ticket_of_pending(pending);
+                    Box::pin(reviewer.review(ticket.as_deref())).await.map(Woken::Ended)
+                }
                 in_time = runtime::timeout_at(terms.until, pending.resolved()) => match in_time {
                     Some(resolution) => return resolution.map(Woken::Resolved),
                     None => break,
                 },
                 () = shutdown.wait() => break,
-            }
-            if let Some(end) = Box::pin(reviewer.review()).await {
-                return Ok(Woken::Ended(end));
+            };
+            if let Some(woken) = woken {
+                return Ok(woken);
             }
         }
         let end = if shutdown.is_set() {
@@ -266,42 +210,71 @@ impl Node {
     }
 
     /// Steps 3 to 6. Returns the failure that tells of `end`, or what the log has decided before it.
-    ///
-    /// The node does not know a policy's words. So after a denial this returns `WaitTimeout`, and the
-    /// reviewer puts its own refusal in the place of that.
-    async fn commit_end(
+    async fn end_wait(
         &self,
         pending: &mut PendingAcquire<'_>,
         terms: WaitTerms,
-        end: WaitEnd,
+        mut end: WaitEnd,
+        reviewer: &mut impl WaitReviewer,
     ) -> Result<Resolution, Failure> {
         let (ticket, attachment) = match find_ticket(pending, terms).await? {
             Applied::Queued { ticket, attachment } => (ticket, attachment),
-            Applied::Resolved(resolution) => return Ok(resolution),
+            Applied::Resolved(resolution) => return self.came_first(pending, resolution, end),
         };
+        if matches!(end, WaitEnd::TimedOut | WaitEnd::PartOver) {
+            match self.answer_call(pending, reviewer).await? {
+                Some(Woken::Resolved(resolution)) => return Ok(resolution),
+                Some(Woken::Ended(at_turn)) => end = at_turn,
+                None => {}
+            }
+        }
         let fate = end.ticket_fate(pending.has_request_id);
-        // The answer names the ticket's position, which is gone once it has left.
-        let timeout = self.describe_timeout(terms, ticket, fate);
         let answer = match end {
             WaitEnd::ShuttingDown => Failure::ShuttingDown,
-            _ => Failure::WaitTimeout(Box::new(timeout)),
+            WaitEnd::Denied => Failure::Denied,
+            WaitEnd::NotEvaluated => Failure::NotEvaluated,
+            // It names the ticket's position, which is gone once that has left.
+            WaitEnd::TimedOut | WaitEnd::PartOver => {
+                Failure::WaitTimeout(Box::new(self.describe_timeout(terms, ticket, fate)))
+            }
         };
-        match self.end_attachment(ticket, attachment, fate).await {
+        match self.end_attachment(ticket, attachment, fate).await? {
             // An earlier entry has granted or removed the ticket, and has sent its resolution.
-            Ok(Outcome::Refused(Refusal::NotWaiting)) => pending.resolved().await,
+            Outcome::Refused(Refusal::NotWaiting) => {
+                let resolution = pending.resolved().await?;
+                self.came_first(pending, resolution, end)
+            }
+            // The ticket may yet be granted, so the denial is not final.
+            Outcome::Refused(_) if end == WaitEnd::Denied => Err(Failure::UNKNOWN),
             // It is done, or void because a newer attempt has the ticket.
-            Ok(_) => Ok(Resolution::Failed(answer)),
-            // These two would tell the client that nothing was done, but its ticket is still queued.
-            Err(Failure::NoLeader) => Err(self.hub().failure_at_end()),
-            Err(Failure::Gate(_)) => Err(Failure::UNKNOWN),
-            Err(failure) => Err(failure),
+            _ => Ok(Resolution::Failed(answer)),
         }
     }
 
-    /// Removes a waiter whose repeat a policy has denied, unless a newer request waits for its ticket.
-    pub async fn dismiss(&self, ticket: &Ticket) -> Result<(), Failure> {
+    /// Step 5.
+    fn came_first(
+        &self,
+        pending: &mut PendingAcquire<'_>,
+        resolution: Resolution,
+        end: WaitEnd,
+    ) -> Result<Resolution, Failure> {
+        let is_unchecked_grant = matches!(resolution, Resolution::Granted(_))
+            && self.command_version() < Command::SEVENTH;
+        let refusal = match end {
+            WaitEnd::Denied if is_unchecked_grant => Failure::Denied,
+            WaitEnd::NotEvaluated if is_unchecked_grant => Failure::NotEvaluated,
+            _ => return Ok(resolution),
+        };
+        // So the grant is not kept for a repeat.
+        pending.has_request_id = false;
+        Err(refusal)
+    }
+
+    /// Removes a waiter whose repeat a policy has denied. Returns false if something else came first.
+    pub async fn dismiss(&self, ticket: &Ticket) -> Result<bool, Failure> {
         let fate = TicketFate::Leaves(LeftHow::Denied);
-        self.end_attachment(ticket.id, ticket.attachment, fate).await.map(drop)
+        let outcome = self.end_attachment(ticket.id, ticket.attachment, fate).await?;
+        Ok(matches!(outcome, Outcome::Done { .. }))
     }
 
     async fn end_attachment(
@@ -310,12 +283,13 @@ impl Node {
         attachment: u32,
         fate: TicketFate,
     ) -> Result<Outcome, Failure> {
-        let term = self.hub().term().ok_or(Failure::NoLeader)?;
+        let term = self.hub().term().ok_or_else(|| self.hub().failure_at_end())?;
         let command = match fate {
             TicketFate::Leaves(how) => Command::Leave { ticket, attachment, how, term },
             TicketFate::KeepsPlace => Command::Detach { ticket, attachment, term },
         };
-        let outcome = self.batcher().commit(Class::Release, command, None).await?.outcome;
+        let committed = self.batcher().commit(Class::Release, command, None).await;
+        let outcome = committed.map_err(|failure| self.while_queued(failure))?.outcome;
         let is_detached = fate == TicketFate::KeepsPlace && matches!(outcome, Outcome::Done { .. });
         if is_detached {
             let window = Duration::from_millis(self.limits().claim_window_ms);

@@ -9,6 +9,7 @@ use crate::node::Node;
 use crate::runtime;
 use crate::verbs::admit::{Sent, gate_request};
 use crate::verbs::pending::PendingAcquire;
+use crate::verbs::renew::NewTtl;
 use futures_util::future::join_all;
 use leasehold_core::Command;
 use leasehold_core::command::{Acquire, GrantRef};
@@ -21,8 +22,8 @@ use tokio::sync::oneshot;
 pub enum Operation {
     /// Acquire without waiting.
     Acquire(Acquire),
-    /// Renew, or with a number change the TTL.
-    Renew(GrantRef, Option<u64>),
+    /// Renew, or also change the TTL.
+    Renew(GrantRef, Option<NewTtl>),
     /// Release.
     Release(GrantRef),
 }
@@ -40,7 +41,7 @@ pub enum Operated {
 
 impl Operated {
     /// A result waits for the slowest operation of its batch.
-    fn bring_up_to_date(&mut self, call: Call) {
+    pub fn bring_up_to_date(&mut self, call: Call) {
         match self {
             Self::Granted(granted) => granted.validity.bring_up_to_date(call),
             Self::Renewed(renewed) => {
@@ -53,7 +54,7 @@ impl Operated {
 }
 
 /// Grants and their new TTLs, by position in the batch.
-type Renewals = BTreeMap<usize, (GrantRef, Option<u64>)>;
+type Renewals = BTreeMap<usize, (GrantRef, Option<NewTtl>)>;
 
 /// An operation that is in the queue of proposals, or done.
 enum Pending<'a> {
@@ -124,8 +125,8 @@ impl Node {
                 }
                 Operation::Release(grant) => self.begin_release(call, &grant, None),
                 Operation::Acquire(request) => self.begin_acquire(call, request, &domain).await,
-                Operation::Renew(grant, ttl_ms) => {
-                    self.renew(call, grant, ttl_ms).await.map(Pending::Renewed)
+                Operation::Renew(grant, ttl) => {
+                    self.renew(call, grant, ttl).await.map(Pending::Renewed)
                 }
             };
             pending.push(begun.unwrap_or_else(Pending::Failed));
@@ -163,11 +164,11 @@ impl Node {
         let mut acquired = BTreeSet::new();
         let mut released = BTreeSet::new();
         // The order of a lease's renewals matters only if they differ in their TTL.
-        let mut ttls_by_lease: BTreeMap<_, BTreeSet<Option<u64>>> = BTreeMap::new();
+        let mut ttls_by_lease: BTreeMap<_, BTreeSet<Option<NewTtl>>> = BTreeMap::new();
         let mut renewals = Renewals::new();
         for (index, operation) in operations {
-            let (grant, ttl_ms) = match operation {
-                Operation::Renew(grant, ttl_ms) => (grant, *ttl_ms),
+            let (grant, ttl) = match operation {
+                Operation::Renew(grant, ttl) => (grant, *ttl),
                 Operation::Acquire(request) => {
                     acquired.insert(&request.resource);
                     continue;
@@ -181,11 +182,11 @@ impl Node {
                 acquired.contains(&grant.resource) || released.contains(&grant.token);
             if let Some(live) = self.live_grant(grant.token) {
                 let ttls = ttls_by_lease.entry(live.lease).or_default();
-                ttls.insert(ttl_ms);
+                ttls.insert(ttl);
                 is_dependent |= ttls.len() > 1;
             }
             if !is_dependent {
-                renewals.insert(index, (grant.clone(), ttl_ms));
+                renewals.insert(index, (grant.clone(), ttl));
             }
         }
         renewals
@@ -196,8 +197,8 @@ impl Node {
         call: Call,
         renewals: Renewals,
     ) -> BTreeMap<usize, Result<Renewed, Failure>> {
-        let running = renewals.into_iter().map(|(index, (grant, ttl_ms))| async move {
-            (index, self.renew(call, grant, ttl_ms).await)
+        let running = renewals.into_iter().map(|(index, (grant, ttl))| async move {
+            (index, self.renew(call, grant, ttl).await)
         });
         join_all(running).await.into_iter().collect()
     }

@@ -99,6 +99,18 @@ impl Node {
         writes: Vec<(impl Into<Arc<str>>, Option<Arc<[u8]>>)>,
         audit: Option<CatalogAudit>,
     ) -> Result<AtRevision<u64>, Failure> {
+        self.write_and_rebind(call, expected, writes, audit, Vec::new()).await
+    }
+
+    /// The same, for a write that changes the enforced bindings of the locks with these prefixes.
+    pub(super) async fn write_and_rebind(
+        &self,
+        call: Call,
+        expected: u64,
+        writes: Vec<(impl Into<Arc<str>>, Option<Arc<[u8]>>)>,
+        audit: Option<CatalogAudit>,
+        prefixes: Vec<Arc<str>>,
+    ) -> Result<AtRevision<u64>, Failure> {
         self.inner.replica.check_open()?;
         let writes =
             writes.into_iter().map(|(key, new)| (key.into(), new.map(Value::new))).collect();
@@ -106,7 +118,7 @@ impl Node {
             let Operator { by, source, reason } = operator;
             command::CatalogAudit { by, source, reason, action, target }
         });
-        let write = Box::new(WriteCatalog { expected, writes, audit });
+        let write = Box::new(WriteCatalog { expected, writes, audit, rebinds: Some(prefixes) });
         // Before the log too: no frame could carry an oversized entry to a follower.
         let catalog = self.catalog();
         if catalog.check(&write).map_err(|refusal| self.explain(refusal))? > catalog.bytes() {

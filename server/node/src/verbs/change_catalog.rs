@@ -15,6 +15,7 @@ pub type CatalogWrites = Vec<(Arc<str>, Option<Arc<[u8]>>)>;
 #[derive(Debug)]
 pub struct CatalogLock {
     node: Node,
+    rebinds: Vec<Arc<str>>,
     _guard: OwnedMutexGuard<()>,
 }
 
@@ -31,11 +32,17 @@ impl Node {
         let leader = &self.inner.leader;
         let _waiting = leader.catalog_waiters.try_acquire().map_err(|_| Failure::CatalogBusy)?;
         let guard = Arc::clone(&leader.catalog_lock).lock_owned().await;
-        Ok(CatalogLock { node: self.clone(), _guard: guard })
+        Ok(CatalogLock { node: self.clone(), rebinds: Vec::new(), _guard: guard })
     }
 }
 
 impl CatalogLock {
+    /// Says that the change is one of the enforced bindings of the locks with these prefixes.
+    #[must_use]
+    pub fn rebinding(self, prefixes: Vec<Arc<str>>) -> Self {
+        Self { rebinds: prefixes, ..self }
+    }
+
     /// Writes each of `prepare` and then `commit`, if the catalog is still at `version`. Returns the
     /// revision. The change is completed also if the future is dropped.
     pub async fn write(
@@ -100,6 +107,8 @@ impl CatalogLock {
                 return Ok(None);
             }
         }
-        Ok(Some(self.node.write_catalog(Call::now(), version, commit, audit).await?.revision))
+        let written =
+            self.node.write_and_rebind(Call::now(), version, commit, audit, self.rebinds.clone());
+        Ok(Some(written.await?.revision))
     }
 }

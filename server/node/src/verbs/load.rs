@@ -5,7 +5,7 @@ use crate::node::Node;
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::{Grant, GrantRecord};
 use leasehold_core::row::{Got, Ticket};
-use leasehold_core::{LeaseId, Owner, ResourceName, Token};
+use leasehold_core::{LeaseId, LockTable, Owner, ResourceName, Token};
 use leasehold_util::group::Grouping;
 use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
@@ -27,7 +27,40 @@ pub struct Load {
     pub raft_lag: u64,
 }
 
+/// Whether a lock has room for a request, at one moment.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Room {
+    /// Its holders and its called tickets admit the request.
+    pub is_free: bool,
+    /// The newest token of the service. The history has each grant up to it that has ended.
+    pub last_token: Token,
+}
+
 impl Node {
+    /// Whether the lock has room for this request.
+    #[must_use]
+    pub fn room_for(&self, request: &Acquire) -> Room {
+        let table = self.table();
+        let is_free = table.admits(&request.resource, request.mode, request.permits);
+        Room { is_free, last_token: table.last_token() }
+    }
+
+    /// How many waiters this one has to let go first.
+    #[must_use]
+    pub fn waiters_before(&self, ticket: &Ticket) -> usize {
+        if ticket.called {
+            return 0;
+        }
+        self.table().position(ticket).unwrap_or(0).saturating_sub(1)
+    }
+
+    /// Whether the bindings that are enforced on a grant's lock may have changed since it was made.
+    #[must_use]
+    pub fn is_rebound_since(&self, grant: &Grant) -> bool {
+        self.table().is_rebound_since(grant)
+    }
+
     /// The load that a request for `resource` meets.
     #[must_use]
     pub fn load(&self, resource: &ResourceName) -> Load {
@@ -59,11 +92,10 @@ impl Node {
         self.inner.leader.quota.of_group(&self.table(), by, group)
     }
 
-    /// Counts the live grants and the waiters whose resource `matches`. It reads them all, without the table lock.
-    pub fn count_matching(&self, matches: impl Fn(&str) -> bool) -> [usize; 2] {
-        let table = self.table().clone();
-        let grants = table.grants().filter(|grant| matches(grant.resource.as_str())).count();
-        [grants, table.tickets().filter(|ticket| matches(ticket.resource.as_str())).count()]
+    /// A copy of the table, for a long read that must not hold its lock.
+    #[must_use]
+    pub fn copy_of_table(&self) -> LockTable {
+        self.table().clone()
     }
 
     /// The gate at this moment; `None` unless this node leads.
@@ -111,16 +143,12 @@ impl Node {
         self.table().lease(lease).ok().map(|(owner, ttl_ms)| (owner.clone(), ttl_ms))
     }
 
-    /// The newest grant of a resource that has ended. Unlike the rest, it may read the disk.
+    /// The grant of a resource that ended last. Unlike the rest, it may read the disk.
     pub async fn previous_grant(
         &self,
         resource: ResourceName,
     ) -> Result<Option<Arc<GrantRecord>>, Failure> {
-        self.read_history(move |history| match history.last_token_of(&resource, false)? {
-            Some(token) => history.by_token(token),
-            None => Ok(None),
-        })
-        .await
+        self.read_history(move |history| history.last_ended_of(&resource)).await
     }
 
     /// The live grant with this token.

@@ -19,6 +19,7 @@ pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod retention;
+pub(crate) mod review;
 mod scopes;
 pub(crate) mod search;
 pub(crate) mod stats;

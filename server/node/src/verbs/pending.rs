@@ -63,13 +63,6 @@ impl PendingAcquire<'_> {
         self.cell.advance(Phase::Over);
         self.admission.leave();
     }
-
-    /// Gives up a grant that was not handed out, and does not keep it for a repeat.
-    pub(super) fn pass_on_without_window(mut self) {
-        // `drop` treats it like the hang-up of a request that cannot be repeated.
-        self.has_request_id = false;
-        drop(self);
-    }
 }
 
 impl Drop for PendingAcquire<'_> {

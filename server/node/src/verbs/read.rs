@@ -102,6 +102,7 @@ pub(crate) fn waiter(position: usize, ticket: &Arc<Ticket>, now_ms: u64) -> Wait
         priority: ticket.priority,
         waiting_ms: now_ms.saturating_sub(date_of(ticket.asked_at_ms)),
         attached: ticket.attached,
+        called: ticket.called,
         address: ticket.address,
         metadata: ticket.metadata.clone(),
     }

@@ -16,18 +16,34 @@ use leasehold_core::outcome::{Grant, Outcome, Refusal};
 use leasehold_core::{Command, LeaseId};
 use std::sync::Arc;
 
+/// The TTL that a renewal asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct NewTtl {
+    /// Its length.
+    pub ms: u64,
+    /// The version of the catalog whose bindings allow it. Without one, the grant's own cap decides.
+    pub approved_in: Option<u64>,
+}
+
+impl From<u64> for NewTtl {
+    fn from(ms: u64) -> Self {
+        Self { ms, approved_in: None }
+    }
+}
+
 impl Node {
-    /// Renews a grant's lease; with `ttl_ms` it also changes the TTL. [`Failure::Gone`] always
+    /// Renews a grant's lease; with `ttl` it also changes the TTL. [`Failure::Gone`] always
     /// rests on applied state.
     pub async fn renew(
         &self,
         call: Call,
         request: GrantRef,
-        ttl_ms: Option<u64>,
+        ttl: Option<NewTtl>,
     ) -> Result<Renewed, Failure> {
         self.inner.replica.check_leading()?;
-        let renewed = match ttl_ms {
-            Some(ttl_ms) => self.change_ttl(call, request, ttl_ms).await,
+        let renewed = match ttl {
+            Some(ttl) => self.change_ttl(call, request, ttl).await,
             None => self.renew_grant(call, request).await,
         };
         renewed.inspect_err(|failure| self.note_lost_grant(StaleUse::Renewal, failure))
@@ -39,10 +55,11 @@ impl Node {
         &self,
         call: Call,
         request: GrantRef,
-        ttl_ms: u64,
+        ttl: NewTtl,
     ) -> Result<Renewed, Failure> {
         let _renewing = self.postpone_expiry(call, &request).await?;
-        let command = Command::Renew { grant: request.clone(), ttl_ms };
+        let command =
+            Command::Renew { grant: request.clone(), ttl_ms: ttl.ms, approved_in: ttl.approved_in };
         let entry = self.batcher().commit(Class::Release, command, call.deadline).await?;
         match entry.outcome {
             Outcome::Renewed { lease, ttl_ms } => {

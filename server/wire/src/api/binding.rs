@@ -3,7 +3,7 @@
 use crate::api::parse::{Field, Kind, Shape, given};
 use crate::api::policy::Settings;
 use crate::api::policy_version::PolicyState;
-use crate::api::rehearsal::{Coverage, RefusedRequest, VerdictCounts};
+use crate::api::rehearsal::{Coverage, Present, RefusedRequest, VerdictCounts};
 use crate::api::schema;
 use crate::api::time::Time;
 use schemars::JsonSchema;
@@ -117,6 +117,11 @@ pub struct SetBinding {
     /// Default: as the binding has it, or else `service`.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub count_by: Option<CountBy>,
+    /// Whether a waiter is evaluated again at its turn, if the verdict can have changed. Default: as the
+    /// binding has it, or else true.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "bool")]
+    pub on_turn: Option<bool>,
 }
 
 impl SetBinding {
@@ -141,6 +146,7 @@ impl Shape<'_> for SetBinding {
         Field::optional("on_renew", Kind::Flag),
         Field::optional("except", Kind::Texts),
         Field::optional("count_by", Kind::Choice(CountBy::WORDS)),
+        Field::optional("on_turn", Kind::Flag),
     ];
 }
 
@@ -172,6 +178,9 @@ pub struct Binding {
     /// list, and in the answer to a change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_activity: Option<EarlierActivity>,
+    /// What it says about those who hold or wait now; only in the answer to a change in the mode `enforce`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub present: Option<Present>,
 }
 
 /// What an earlier revision of a binding has done, on the members that have not restarted since.
@@ -214,6 +223,7 @@ impl Binding {
             read_only: false,
             coverage: None,
             earlier_activity: None,
+            present: None,
         }
     }
 
@@ -258,6 +268,7 @@ pub struct BindingActivity {
 
 /// A binding as one change left it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct BindingRevision {
     /// Rises with every change, and is the `ETag`: send it back in `If-Match`.
     pub revision: u64,
@@ -285,10 +296,45 @@ pub struct BindingRevision {
     /// Which locks the policy is told of; absent: `service`.
     #[serde(default, skip_serializing_if = "CountBy::is_service")]
     pub count_by: CountBy,
+    /// Whether a waiter is evaluated again at its turn, if the verdict can have changed; absent: true.
+    #[serde(default = "yes", skip_serializing_if = "is_true")]
+    pub on_turn: bool,
     /// When the change was made.
     pub changed_at: Time,
     /// By whom.
     pub changed_by: String,
+}
+
+fn yes() -> bool {
+    true
+}
+
+fn is_true(flag: &bool) -> bool {
+    *flag
+}
+
+impl BindingRevision {
+    /// What `rule` leaves out is as in a new binding of the policy's first version.
+    #[must_use]
+    pub fn new(revision: u64, rule: SetBinding, changed_at: Time, changed_by: String) -> Self {
+        Self {
+            revision,
+            pattern: rule.pattern,
+            except: rule.except.unwrap_or_default(),
+            policy: rule.policy,
+            version: rule.version.unwrap_or(1),
+            settings: rule.settings,
+            order: rule.order,
+            role: rule.role,
+            on_failure: rule.on_failure,
+            mode: rule.mode.unwrap_or_default(),
+            on_renew: rule.on_renew,
+            count_by: rule.count_by.unwrap_or_default(),
+            on_turn: rule.on_turn.unwrap_or(true),
+            changed_at,
+            changed_by,
+        }
+    }
 }
 
 impl From<BindingRevision> for SetBinding {
@@ -305,6 +351,7 @@ impl From<BindingRevision> for SetBinding {
             mode: Some(revision.mode),
             on_renew: revision.on_renew,
             count_by: Some(revision.count_by),
+            on_turn: Some(revision.on_turn),
         }
     }
 }

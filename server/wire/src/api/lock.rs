@@ -206,6 +206,9 @@ pub struct Waiter<'a> {
     pub waiting_ms: u64,
     /// Whether a live request waits; if not, the place is kept for a while.
     pub attached: bool,
+    /// Its turn has come, and the lock is reserved for it while its policies evaluate it again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub called: bool,
     /// The IP address that the request came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Cow<'a, str>>,
@@ -232,6 +235,7 @@ impl<'a> Waiter<'a> {
             priority: 0,
             waiting_ms: 0,
             attached: true,
+            called: false,
             address: None,
             metadata: None,
             principal: None,

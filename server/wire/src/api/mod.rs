@@ -125,8 +125,8 @@ pub use policy_version::{
 pub use problem::{CycleStep, Problem};
 pub use refusals::{DomainRefusals, Refusal, RefusalKind, RefusalReason, Refusals};
 pub use rehearsal::{
-    Backtest, BacktestChange, Backtested, Coverage, CoverageGap, PolicyTested, RefusedRequest,
-    TestPolicy, VerdictCounts,
+    Affected, Backtest, BacktestChange, Backtested, Coverage, CoverageGap, PolicyTested, Present,
+    RefusedRequest, TestPolicy, VerdictCounts,
 };
 pub use release::{NotReleased, Release, Released};
 pub use renew::{DrainingGrant, EndedGrant, Renew, Renewed};

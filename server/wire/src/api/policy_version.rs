@@ -25,7 +25,7 @@ pub fn is_name(name: &str) -> bool {
 pub struct Policy {
     /// The name that it was uploaded under.
     pub name: String,
-    /// The versions that are kept, oldest first.
+    /// The versions that are kept, in the order of their last uploads. The last one is the newest.
     pub versions: Vec<PolicyVersion>,
     /// It is a built-in policy that is not stored yet. Its first binding stores it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

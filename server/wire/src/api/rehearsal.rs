@@ -119,6 +119,60 @@ pub struct Backtested {
     /// What the counts cover. Absent from a leader of release 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,
+    /// What it says about those who hold or wait now. Absent from a leader of release 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub present: Option<Present>,
+}
+
+/// What a policy says about the present holders and waiters of its locks, as if each asked now.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Present {
+    /// How many holders it was asked about.
+    pub holders: u64,
+    /// How many of them it denies, caps or fails on.
+    pub holders_affected: u64,
+    /// How many waiters it was asked about.
+    pub waiters: u64,
+    /// How many of them it denies, caps or fails on.
+    pub waiters_affected: u64,
+    /// Up to 50 of those holders, and then as many of those waiters.
+    pub affected: Vec<Affected>,
+    /// Why the counts may be incomplete. Empty if they are complete.
+    pub gaps: Vec<CoverageGap>,
+}
+
+/// A holder or a waiter that a policy denies, caps or fails on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Affected {
+    /// Its lock.
+    pub resource: String,
+    /// Its client.
+    pub client_id: String,
+    /// Who had authenticated; absent for an anonymous caller.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub principal: String,
+    /// The token of a holder; absent for a waiter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<u64>,
+    /// The TTL of its lease.
+    pub ttl_ms: u64,
+    /// What the policy says; absent if it fails.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<PolicyOutcome>,
+    /// Why it fails, for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+}
+
+impl Affected {
+    /// A waiter with this request and this TTL.
+    #[must_use]
+    pub fn new(request: RefusedRequest, ttl_ms: u64) -> Self {
+        let RefusedRequest { resource, client_id, principal, outcome, failure, .. } = request;
+        Self { resource, client_id, principal, token: None, ttl_ms, outcome, failure }
+    }
 }
 
 /// The period that shadow mode or a back-test covers, and what it has missed.

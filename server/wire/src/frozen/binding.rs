@@ -1,13 +1,13 @@
 //! The released forms of [`crate::api::binding`].
 
 use crate::api::parse::{Field, Kind, Shape, given};
-use crate::api::{Settings, schema};
+use crate::api::{Settings, Time, schema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use crate::api::binding::{
-    BindingActivity, BindingDeleted, BindingMatches, BindingMode, BindingRevision, BindingRole,
-    CountBy, OnFailure, Rollback,
+    BindingActivity, BindingDeleted, BindingMatches, BindingMode, BindingRole, CountBy, OnFailure,
+    Rollback,
 };
 
 /// Programs of released clients build a [`SetBinding`] field by field, so it can gain none.
@@ -117,6 +117,41 @@ impl Binding {
     pub fn new(name: String, current: BindingRevision, earlier: Vec<BindingRevision>) -> Self {
         Self { name, current, earlier, activity: None, matches: None, read_only: false }
     }
+}
+
+/// A binding as one change left it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BindingRevision {
+    /// Rises with every change, and is the `ETag`: send it back in `If-Match`.
+    pub revision: u64,
+    /// Which resources.
+    pub pattern: String,
+    /// Which of them it excludes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub except: Vec<String>,
+    /// The name of the policy.
+    pub policy: String,
+    /// Its version.
+    pub version: u64,
+    /// Its settings.
+    pub settings: Settings,
+    /// Bindings of one role run from the lowest order to the highest.
+    pub order: u32,
+    /// What the policy is bound for.
+    pub role: BindingRole,
+    /// What an acquire gets when the policy gives no answer.
+    pub on_failure: OnFailure,
+    /// Whether its verdicts count.
+    pub mode: BindingMode,
+    /// Whether renewals are evaluated too.
+    pub on_renew: bool,
+    /// Which locks the policy is told of; absent: `service`.
+    #[serde(default, skip_serializing_if = "CountBy::is_service")]
+    pub count_by: CountBy,
+    /// When the change was made.
+    pub changed_at: Time,
+    /// By whom.
+    pub changed_by: String,
 }
 
 impl From<BindingRevision> for SetBinding {

@@ -131,7 +131,7 @@ fn roll_back_under_load(cluster: &Cluster) {
         operator.enforce("gate", "gate", "busy/**", json!({"does": "trap"}));
         run_phase(2);
         let refused = operator.acquire(&ask("busy/late", "a", TTL_MS));
-        assert_eq!(refused.problem(503, "policy_unavailable")["reason"], "held_back");
+        assert_eq!(refused.problem(503, "policy_unavailable")["reason"], "trap");
         operator.renew("busy/held", held).ok();
         let back = operator.roll_back("gate").ok();
         assert_eq!((&back["version"], &back["settings"]), (&good["version"], &good["settings"]));

@@ -148,13 +148,12 @@ fn shadow_mode_counts_and_names_what_enforcing_refuses() {
 }
 
 #[test]
-fn a_cap_names_the_policy_that_set_it_also_after_its_binding_is_gone() {
+fn a_cap_names_the_policy_that_set_it() {
     let server = crate::server();
     let mut client = server.client();
     client.enforce("a", "required-metadata", "pay/**", json!({}));
     client.enforce("b", "ttl-limits", "pay/**", json!({"max_ttl_ms": super::TTL_MS}));
     let token = client.acquire(&with_ticket("pay/x")).token();
-    client.call("DELETE", "/v1/bindings/b", &[("If-Match", "*")], b"").ok();
     let longer = json!({"resource": "pay/x", "token": token, "ttl_ms": super::TTL_MS + 1});
     assert_eq!(
         client.post("/v1/renew-lock", &longer).problem(403, "policy_denied")["policy"],

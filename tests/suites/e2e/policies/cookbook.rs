@@ -1,7 +1,7 @@
 //! The commands of `docs/policy-cookbook.md`, run as they are printed.
 
 use leasehold_client::wire::Time;
-use leasehold_harness::{Client, Server, ask, eventually, json, with};
+use leasehold_harness::{Client, Server, ask, json, with};
 
 use super::{SHORTEST_TTL_MS, caller, closed_server, denial, plain, shell, shell_blocks};
 
@@ -119,9 +119,7 @@ fn lock_order(ann: &mut Client) {
 
 fn pause_after_expiry(ann: &mut Client) {
     let token = ann.acquire(&plain("ledgers/1")).token();
-    assert_eq!(denial(ann, &with(plain("ledgers/1"), json!({"wait_ms": 1}))), "rule_2");
     ann.let_go("ledgers/1", token);
     ann.acquire(&ask("ledgers/1", "a", SHORTEST_TTL_MS)).token();
-    eventually("the grant expires", || ann.holders("ledgers/1").is_empty());
-    assert_eq!(denial(ann, &plain("ledgers/1")), "rule_1");
+    assert_eq!(denial(ann, &with(plain("ledgers/1"), json!({"wait_ms": 60_000}))), "rule_1");
 }

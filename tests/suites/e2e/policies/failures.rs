@@ -39,7 +39,7 @@ fn a_failure_is_treated_as_the_binding_says_then_its_caller_is_blocked() {
     }
 
     // A policy that fails open does not open the one behind it.
-    client.bind("evil", &hostile("**", "trap", json!({"on_failure": "open"}))).ok();
+    client.bind("evil", &hostile("**", "loop", json!({"on_failure": "open"}))).ok();
     for _ in 0..5 {
         client.acquire(&plain("pay/x")).problem(403, "policy_denied");
     }
@@ -57,7 +57,7 @@ fn the_log_does_not_name_a_blocked_client_that_is_redacted() {
     let server = configured().flag("--policy-redact", "client").start();
     let mut client = server.client();
     client.push("hostile");
-    client.enforce("evil", "hostile", "pay/**", json!({"does": "trap"}));
+    client.enforce("evil", "hostile", "pay/**", json!({"does": "loop"}));
     let request = with(plain("pay/x"), json!({"client_id": "secret-name"}));
     for _ in 0..5 {
         client.acquire(&request).problem(503, "policy_unavailable");
@@ -141,4 +141,16 @@ fn operators_see_the_text_of_a_panic_and_the_notes_and_the_client_does_not() {
         recorded["policies"],
         json!([{"name": "hostile", "version": "1", "verdict": "allow", "notes": ["OPS-"]}])
     );
+}
+
+#[test]
+#[ignore = "needs example policies"]
+fn a_trap_costs_only_its_own_request_and_is_reported() {
+    let (_server, mut client) = guarded("hostile", json!({"does": "slice"}));
+    let odd = with(plain("pay/x"), json!({"metadata": {"ticket": "7"}}));
+    for _ in 0..20 {
+        assert_eq!(client.acquire(&odd).problem(503, "policy_unavailable")["reason"], "trap");
+    }
+    client.acquire(&with_ticket("pay/x")).token();
+    assert!(client.concern("policy_failing").is_some());
 }

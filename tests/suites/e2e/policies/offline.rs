@@ -99,3 +99,37 @@ fn cases_get_the_verdicts_of_a_node_and_a_pin_holds_in_both() {
         assert!(refused.contains(said), "{refused}");
     }
 }
+
+#[test]
+fn no_case_passes_for_a_wrong_reason() {
+    let server = crate::server();
+    let dir = TempDir::new().expect("a directory");
+    let [file, cases] =
+        ["policies.toml", "cases.json"].map(|name| dir.path().join(name).display().to_string());
+    let bindings = r#"
+[bindings]
+typo = { pattern = "typo/**", mode = "enforce", rules = [{ rule = "metadata.tiket != ''" }] }
+cap = { pattern = "cap/**", mode = "enforce", max_ttl = "duration('1h')" }
+trial = { pattern = "trial/**", rules = [{ rule = "false" }] }
+"#;
+    fs::write(&file, bindings).expect("it is written");
+    let all = [
+        ("typo/1", json!({"verdict": "deny"})),
+        ("typo/2", json!({"verdict": "deny", "code": "rule_1_error"})),
+        ("cap/1", json!({"verdict": "adjust"})),
+        ("cap/2", json!({"verdict": "allow"})),
+        ("trial/1", json!({"verdict": "allow"})),
+    ];
+    let all = json!(all.map(|(resource, expect)| case(resource, json!({}), expect)));
+    fs::write(&cases, all.to_string()).expect("it is written");
+    let said =
+        super::shell(&server, &format!("! leasehold policy test '{file}' --cases '{cases}'"));
+    for part in ["FAILED  typo/1", "4 passed, 1 failed", "the binding trial would refuse this"] {
+        assert!(said.contains(part), "{said}");
+    }
+    for wrong in ["// Cases\n[]", "- name: a", "{}"] {
+        fs::write(&cases, wrong).expect("it is written");
+        let refused = expect_exit(&server, &["policy", "test", &file, "--cases", &cases], 64);
+        assert!(refused.contains("must be a JSON list"), "{refused}");
+    }
+}

@@ -64,7 +64,7 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
             "on_failure": cx.required("on_failure")?,
             "on_renew": fields::read(cx, "on_renew", "flag")?,
         });
-        // Only if they change: a leader of an earlier release knows neither.
+        // Only if they change: a leader of an earlier release would refuse them.
         let except =
             fields::read(cx, "except", "texts")?.unwrap_or(api::SettingValue::Texts(Vec::new()));
         if fields::show_list(&subject.rule().except.unwrap_or_default()) != cx.value("except") {
@@ -74,6 +74,11 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
             && by != subject.rule().count_by.unwrap_or_default().as_str()
         {
             rule["count_by"] = by.into();
+        }
+        if let Ok(typed) = cx.required("on_turn")
+            && typed != subject.rule().on_turn.unwrap_or(true).to_string()
+        {
+            rule["on_turn"] = json!(fields::read(cx, "on_turn", "flag")?);
         }
         change(cx, cx.put(binding_path(name.clone()?)).json(rule)).await
     };
@@ -118,9 +123,10 @@ pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     let said = binding.activity.as_ref().map(|did| did.verdicts).unwrap_or_default();
     let mut rule = api::SetBinding::from(binding.current.clone());
     rule.mode = Some(mode);
-    // They stay as they are, and a leader of an earlier release knows neither.
+    // They stay as they are, and a leader of an earlier release would refuse them.
     rule.except = None;
     rule.count_by = None;
+    rule.on_turn = None;
     match cx.attempt(change(cx, cx.put(binding_path(name)).json(rule))).await {
         Some(_) => cx.done(link("binding").with("name", name), Notice::Bound),
         None => cx.page(Mode { cx, binding, mode, verb, said }),

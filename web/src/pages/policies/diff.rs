@@ -26,6 +26,7 @@ pub(super) fn between(old: &BindingRevision, new: &BindingRevision) -> Vec<Diffe
         compare("Counts by", &|of| Some(of.count_by.to_string())),
         compare("On failure", &|of| Some(of.on_failure.to_string())),
         compare("Applies to renewals", &|of| Some(of.on_renew.to_string())),
+        compare("Applies at a waiter's turn", &|of| Some(of.on_turn.to_string())),
         compare("Role", &|of| Some(of.role.to_string())),
         compare("Order", &|of| Some(of.order.to_string())),
     ];

@@ -5,7 +5,7 @@ use leasehold_wire::api::{Backtested, Coverage, TestPolicy, Time};
 
 fn backtest(node: &Node, version: u64, body: Value) -> Result<Backtested, Refusal> {
     let asked = serde_json::from_value(body).expect("a back-test");
-    node.policies.backtest("p", version, asked, &Survey::default(), |_| true)
+    node.policies.trial("p", version, asked)?.backtest(&Survey::default(), |_| true)
 }
 
 fn gaps(coverage: Option<&Coverage>) -> Vec<&str> {
@@ -51,7 +51,8 @@ fn a_request_without_the_load_that_a_policy_may_read_is_left_out_and_named() -> 
     for (policy, left_out) in [("p", 3), ("client-quota", 3), ("required-metadata", 0)] {
         let settings = if left_out == 0 { json!({"keys": ["k"]}) } else { json!({}) };
         let asked = serde_json::from_value(json!({"settings": settings})).expect("a back-test");
-        let report = node.policies.backtest(policy, 1, asked, &Survey::default(), |_| true)?;
+        let report =
+            node.policies.trial(policy, 1, asked)?.backtest(&Survey::default(), |_| true)?;
         assert!(report.evaluated <= 1_005 - left_out, "{policy}: {report:?}");
         let gaps = report.coverage.expect("a coverage").gaps;
         let is_named =

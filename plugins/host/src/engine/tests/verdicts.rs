@@ -82,7 +82,7 @@ fn shadow_is_counted_and_changes_no_answer() -> Test {
 #[test]
 fn a_quarantine_in_shadow_does_not_stop_the_enforced_version() -> Test {
     let mut node = Node::new();
-    node.add("p", &guest::trap_ttl_above(1000), json!({}));
+    node.add("p", &guest::spin_ttl_above(1000), json!({}));
     node.bind("s", json!({"policy": "p", "pattern": "**", "mode": "shadow"}));
     for n in 0..5 {
         node.ask(json!({"resource": "x", "ttl_ms": 2000, "principal": n.to_string()}))?;
@@ -118,8 +118,8 @@ fn reason(node: &Node, principal: &str, ttl_ms: u64) -> String {
 #[test]
 fn the_refusal_list_does_not_name_a_blocked_principal_that_is_redacted() {
     let mut node = Node::recording(100, "principal");
-    node.add("p", &guest::trap_ttl_above(1000), json!({}));
-    assert_eq!([2000; 5].map(|ttl| reason(&node, "secret-name", ttl)), ["trap"; 5]);
+    node.add("p", &guest::spin_ttl_above(1000), json!({}));
+    assert_eq!([2000; 5].map(|ttl| reason(&node, "secret-name", ttl)), ["cpu"; 5]);
     // Another client gets a row of its own.
     refused(node.ask(json!({"client_id": "c", "principal": "secret-name"})), 503, "is blocked");
     assert_eq!(reason(&node, "another", 1), "", "callers are still told apart");
@@ -129,10 +129,10 @@ fn the_refusal_list_does_not_name_a_blocked_principal_that_is_redacted() {
 }
 
 #[test]
-fn a_failure_costs_its_caller_also_under_open() {
-    for (on_failure, at_first) in [("closed", "trap"), ("open", "")] {
+fn an_endless_loop_costs_its_caller_also_under_open() {
+    for (on_failure, at_first) in [("closed", "cpu"), ("open", "")] {
         let mut node = Node::new();
-        node.add("p", &guest::trap_ttl_above(1000), json!({"on_failure": on_failure}));
+        node.add("p", &guest::spin_ttl_above(1000), json!({"on_failure": on_failure}));
         assert_eq!([2000; 5].map(|ttl| reason(&node, "bad", ttl)), [at_first; 5]);
         assert_eq!([2000, 1].map(|ttl| reason(&node, "bad", ttl)), ["held_back"; 2]);
         let good = node.ask(json!({"principal": "good"})).expect("it is judged");
@@ -143,6 +143,17 @@ fn a_failure_costs_its_caller_also_under_open() {
         assert_eq!(reason(&node, "bad", 1), "");
         assert_eq!(node.concerns(), [(Severity::Warning, "policy_failing".into())]);
     }
+}
+
+#[test]
+fn traps_neither_block_a_caller_nor_start_a_quarantine() {
+    let mut node = Node::new();
+    node.add("p", &guest::trap_ttl_above(1000), json!({}));
+    for number in 0..200 {
+        assert_eq!(reason(&node, &(number % 10).to_string(), 2000), "trap");
+    }
+    assert_eq!(reason(&node, "0", 1), "");
+    assert_eq!(node.concerns(), [(Severity::Warning, "policy_failing".into())]);
 }
 
 #[test]
@@ -166,10 +177,10 @@ fn rare_failures_are_a_concern_beside_many_verdicts() {
 }
 
 #[test]
-fn a_policy_that_fails_for_many_is_quarantined_for_a_pause() -> Test {
+fn a_policy_that_loops_for_many_is_quarantined_for_a_pause() -> Test {
     let (mut node, many) = (Node::new(), ["a", "b", "c", "d", "e"]);
-    node.add("p", &guest::trap_ttl_above(1000), json!({}));
-    assert_eq!(many.map(|caller| reason(&node, caller, 2000)), ["trap"; 5]);
+    node.add("p", &guest::spin_ttl_above(1000), json!({}));
+    assert_eq!(many.map(|caller| reason(&node, caller, 2000)), ["cpu"; 5]);
     node.bind("unrelated", json!({"policy": "p", "pattern": "x"}));
     assert_eq!(reason(&node, "f", 1), "quarantined");
     assert_eq!(node.state("p"), PolicyState::Quarantined);
@@ -177,12 +188,12 @@ fn a_policy_that_fails_for_many_is_quarantined_for_a_pause() -> Test {
     node.now += PAUSE / 2;
     assert_eq!(refused(node.ask(json!({})), 503, "quarantined").retry_after_ms, Some(15_000));
     node.now += PAUSE / 2;
-    assert_eq!([2000, 1].map(|ttl| reason(&node, "a", ttl)), ["trap", ""]);
+    assert_eq!([2000, 1].map(|ttl| reason(&node, "a", ttl)), ["cpu", ""]);
     assert_eq!(node.state("p"), PolicyState::Ready);
     assert_eq!(node.concerns(), [(Severity::Warning, "policy_failing".into())]);
 
-    node.add("p", &guest::trap(), json!({}));
-    assert_eq!(many.map(|caller| reason(&node, caller, 1)), ["trap"; 5]);
+    node.add("p", &guest::spin(), json!({}));
+    assert_eq!(many.map(|caller| reason(&node, caller, 1)), ["cpu"; 5]);
     node.has_metric(r#"state{policy="p",state="quarantined",version="2"} 1"#);
     node.store.apply(|c| c.rollback("p", None, &author()))?;
     node.sync();

@@ -218,14 +218,58 @@ fn what_the_fifth_version_adds_keeps_its_bytes() {
 
 #[test]
 fn what_the_seventh_version_adds_keeps_its_bytes() {
+    use leasehold_core::command::{Acquire, Approve, Basis, Mode, WriteCatalog};
     use leasehold_core::row::{Head, Row};
+    use leasehold_core::{Approval, Covers, Header, LeaseId, LockTable, TicketId, Token};
 
     let at_ms = 1_900_000_000_000;
     let calendar = leasehold_core::Calendar::default().at(at_ms, at_ms - 3_600_000);
     let row = Row::Head(Head { at_ms, calendar, ..Head::default() });
     let bytes = encode_with(|out| encode_row(&row, out));
     assert_eq!(decode_row(&bytes).expect("it was just written"), row);
-    check("seventh.hex", &[("Head".to_owned(), bytes)]);
+    let mut encodings = vec![("Head".to_owned(), bytes)];
+
+    let acquire = |lease, covers| Acquire {
+        basis: Basis::Single { lease: LeaseId(lease), ttl_ms: 10_000 },
+        mode: Mode::Shared,
+        permits: Some(9),
+        request_id: None,
+        approval: Approval::new(1, covers),
+        ..samples::acquire("pool")
+    };
+    let rebinds = Some(vec!["po".into()]);
+    let commands = vec![
+        Command::RaiseCommandVersion { to: Command::SEVENTH },
+        Command::WriteCatalog(Box::new(WriteCatalog {
+            expected: 0,
+            writes: [].into(),
+            audit: None,
+            rebinds,
+        })),
+        Command::Acquire(acquire(1, Covers::GrantAfter(Token(300))).into()),
+        Command::Acquire(acquire(2, Covers::PlaceOnly).into()),
+        Command::Approve(Approve::new(TicketId(7), 9, &acquire(3, Covers::GrantNow)).into()),
+        Command::Renew { grant: samples::grant_ref(), ttl_ms: 45_000, approved_in: Some(1) },
+    ];
+    assert!(commands.iter().all(|command| command.version() == Command::SEVENTH));
+    let mut table = LockTable::default();
+    table.apply(Header { term: 9, at_ms }, &commands);
+    let payload = crate::types::Payload::Normal(samples::batch(commands));
+    let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
+    let bytes = encode_with(|out| encode_entry(&entry, out));
+    assert_eq!(decode_entry(&bytes).expect("it was just written"), entry);
+    encodings.push(("Entry".to_owned(), bytes));
+    for row in table.freeze().rows() {
+        let name = match row {
+            Row::Ticket(_) => "Ticket",
+            Row::Outdating(_) => "Outdating",
+            _ => continue,
+        };
+        let bytes = encode_with(|out| encode_row(&row, out));
+        assert_eq!(decode_row(&bytes).expect("it was just written"), row);
+        encodings.push((name.to_owned(), bytes));
+    }
+    check("seventh.hex", &encodings);
 }
 
 #[test]
@@ -302,7 +346,12 @@ fn what_the_third_version_adds_keeps_its_bytes() {
         Some(CatalogAudit { by, source, reason, action: action.clone(), target: target.clone() });
     let value = Value::new(b"\0asm\xff".as_slice().into());
     let writes = [("new".into(), Some(value.clone())), ("old".into(), None)].into();
-    let write = Command::WriteCatalog(Box::new(WriteCatalog { expected: 300, writes, audit }));
+    let write = Command::WriteCatalog(Box::new(WriteCatalog {
+        expected: 300,
+        writes,
+        audit,
+        rebinds: None,
+    }));
     let payload = crate::types::Payload::Normal(samples::batch(vec![write]));
     let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
     let bytes = encode_with(|out| encode_entry(&entry, out));

@@ -59,7 +59,7 @@ fn caller() -> Caller {
     Caller { principal: principal(), client: Some(owner("worker-1").client) }
 }
 
-fn grant_ref() -> GrantRef {
+pub(crate) fn grant_ref() -> GrantRef {
     GrantRef { resource: resource("payments/invoice/42"), token: Token(41), caller: caller() }
 }
 
@@ -73,6 +73,7 @@ pub(crate) fn vote() -> Vote {
 
 pub(crate) fn acquire(name: &str) -> Acquire {
     Acquire {
+        approval: Default::default(),
         resource: resource(name),
         owner: owner("worker-1"),
         basis: Basis::Single { lease: LEASE, ttl_ms: 30_000 },
@@ -127,7 +128,7 @@ pub(crate) fn commands() -> Vec<Command> {
             metadata: Some(metadata()),
             address: None,
         }),
-        Command::Renew { grant: grant_ref(), ttl_ms: 45_000 },
+        Command::Renew { grant: grant_ref(), ttl_ms: 45_000, approved_in: None },
         Command::EndLease { lease: LEASE, caller: caller() },
         Command::CancelWait { owner: owner("worker-1"), request_id: request() },
         order(Action::ForceRelease {
@@ -225,6 +226,8 @@ pub(crate) fn record(token: u64, name: &str, client: &str, ended_at_ms: u64) -> 
 /// Every kind of row.
 pub(crate) fn rows() -> Vec<Row> {
     let ticket = Ticket {
+        approval: Default::default(),
+        called: false,
         id: TicketId(12),
         resource: resource("b"),
         owner: Arc::new(owner("worker-2")),

@@ -46,7 +46,7 @@ impl Sink for Hub {
             None => (runtime::now(), Vec::new()),
         };
         memory.count_stall(handed);
-        let Applied { outcomes, events } = applied;
+        let Applied { outcomes, events, called } = applied;
         let mut step = Step {
             memory: &mut memory,
             handed,
@@ -55,6 +55,7 @@ impl Sink for Hub {
             unclaimed: BTreeMap::new(),
         };
         step.run(batch, outcomes, replies);
+        called.into_iter().for_each(|ticket| memory.wake_for_call(ticket));
         memory.ages.record(table, &events, handed, &self.events);
         let sooner = memory.due.next() != before;
         drop(memory);
@@ -108,6 +109,11 @@ impl Step<'_> {
             // Drop earlier requests for this ticket whose clients are gone.
             waiters.retain(|earlier| !earlier.answer.is_closed());
             waiters.push(waiter);
+            let takes_over_a_call =
+                attachment > 1 && self.table.ticket(ticket).is_some_and(|it| it.called);
+            if takes_over_a_call {
+                self.memory.wake_for_call(ticket);
+            }
         } else {
             let window_ms = self.table.limits().claim_window_ms;
             self.memory.disconnect(ticket, attachment, waiter.has_request_id, window_ms);
@@ -228,7 +234,11 @@ impl Step<'_> {
             let refusal = match how {
                 LeftHow::LeaseEnded => Refusal::LeaseEnded { how: None, ended_at_ms: None },
                 LeftHow::Deadlock => Refusal::WouldDeadlock { cycle: Vec::new() },
-                LeftHow::Cancelled | LeftHow::Denied => Refusal::NotWaiting,
+                LeftHow::Cancelled => Refusal::NotWaiting,
+                LeftHow::Denied => {
+                    ReplyTo::Acquire(waiter).fail(Failure::Denied);
+                    continue;
+                }
                 // The attempt that has given up builds its own response. Another attempt of the same
                 // request, which that one has overtaken, still wants the lock and should repeat.
                 LeftHow::TimedOut | LeftHow::Disconnected => {
@@ -337,6 +347,13 @@ fn phase_of(grant: &Grant) -> Phase {
 }
 
 impl Memory {
+    /// The newest attempt answers a call. If that is gone, its ticket is about to be detached.
+    fn wake_for_call(&self, ticket: TicketId) {
+        if let Some(newest) = self.waiting.get(&ticket).and_then(|waiters| waiters.last()) {
+            newest.cell.call.notify_one();
+        }
+    }
+
     /// A waiter disconnected. Its ticket leaves, or with a request id stays for the claim window.
     pub(crate) fn disconnect(
         &mut self,

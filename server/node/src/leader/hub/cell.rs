@@ -34,11 +34,17 @@ pub(crate) struct Cell {
     /// The request counts against its client's quota until its command has an outcome.
     progress: Mutex<(Phase, Option<Counted>)>,
     changed: Notify,
+    /// Its ticket was called.
+    pub(crate) call: Notify,
 }
 
 impl Cell {
     pub(crate) fn new(counted: Option<Counted>) -> Arc<Self> {
-        Arc::new(Self { progress: Mutex::new((Phase::Proposed, counted)), changed: Notify::new() })
+        Arc::new(Self {
+            progress: Mutex::new((Phase::Proposed, counted)),
+            changed: Notify::new(),
+            call: Notify::new(),
+        })
     }
 
     pub(crate) fn phase(&self) -> Phase {
@@ -110,6 +116,8 @@ pub(crate) struct GrantedAt {
 pub(crate) enum ReplyTo {
     /// A request that ends with its command's outcome.
     Once(oneshot::Sender<Resolution>),
+    /// The same, for a command that counts against a quota until then.
+    Counted(oneshot::Sender<Resolution>, Box<Counted>),
     /// An acquire, which may wait in a queue first.
     Acquire(Acquirer),
 }
@@ -132,6 +140,10 @@ impl ReplyTo {
     pub(crate) fn finish(self, resolution: Resolution) {
         let answer = match self {
             Self::Once(answer) => answer,
+            Self::Counted(answer, counted) => {
+                drop(counted);
+                answer
+            }
             Self::Acquire(acquirer) => {
                 acquirer.cell.advance(Phase::Over);
                 acquirer.answer

@@ -11,6 +11,9 @@ use leasehold_core::{ResourceName, Token};
 use redb::ReadableTableMetadata;
 use std::sync::Arc;
 
+/// How many shared grants in a row are compared to find the one that ended last. It takes a few milliseconds.
+const OVERLAPPING_MAX: usize = 4_096;
+
 impl History {
     /// The record of an ended grant, if it is retained.
     pub(crate) fn by_token(&self, token: Token) -> Result<Option<Arc<GrantRecord>>, StorageFault> {
@@ -55,6 +58,25 @@ impl History {
         Ok(record.filter(|record| record.ended_at_ms > lost_until_ms).map(|_| token))
     }
 
+    /// The retained record of a resource that ended last. Among shared grants, it need not be the newest.
+    pub(crate) fn last_ended_of(
+        &self,
+        resource: &ResourceName,
+    ) -> Result<Option<Arc<GrantRecord>>, StorageFault> {
+        let hash = resource_key(resource);
+        let (newer, older) = self.core.pending.read(|generation| {
+            generation.by_resource(hash).find(|record| record.grant.resource == *resource).cloned()
+        });
+        let mut record = newer.or(older.flatten());
+        for partition in &self.view().partitions {
+            if record.is_some() {
+                break;
+            }
+            record = last_ended_in(partition, resource).map_err(unreadable)?.map(Arc::new);
+        }
+        Ok(record.filter(|record| record.ended_at_ms >= self.core.pending.before_ms()))
+    }
+
     /// How many records the file holds.
     pub(crate) fn len(&self) -> Result<u64, StorageFault> {
         let view = self.view();
@@ -92,6 +114,31 @@ impl History {
         }
         Ok(None)
     }
+}
+
+fn last_ended_in(
+    partition: &Partition,
+    resource: &ResourceName,
+) -> Result<Option<GrantRecord>, AnyError> {
+    let hash = resource_key(resource);
+    let mut last: Option<GrantRecord> = None;
+    for row in
+        partition.by_resource.range((hash, 0)..=(hash, u64::MAX))?.rev().take(OVERLAPPING_MAX)
+    {
+        let (_, token) = row?.0.value();
+        let Some(record) = record_in(partition, token)?.filter(|it| it.grant.resource == *resource)
+        else {
+            continue;
+        };
+        let follows_all_earlier = record.grant.mode == Mode::Exclusive;
+        if last.as_ref().is_none_or(|last| last.ended_at_ms < record.ended_at_ms) {
+            last = Some(record);
+        }
+        if follows_all_earlier {
+            break;
+        }
+    }
+    Ok(last)
 }
 
 pub(super) fn record_in(

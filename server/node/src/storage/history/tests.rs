@@ -405,3 +405,19 @@ fn a_first_record_that_comes_during_a_wait_is_due_one_delay_later() {
     // An overdue write is put off, and is looked at again after a whole delay.
     assert_eq!([None, Some(4), Some(9)].map(left), [5, 1, 5].map(Duration::from_secs));
 }
+
+#[test]
+fn the_grant_that_ended_last_may_be_an_older_reader() {
+    let history = start(&Disk::default(), NEVER, 1_000);
+    let readers = [(2, 9_000), (3, 9_001), (1, 9_002)].map(|(token, ended_at_ms)| {
+        let mut record = samples::record(token, "r", "c", ended_at_ms);
+        Arc::make_mut(&mut record.grant).mode = Mode::Shared;
+        Arc::new(record)
+    });
+    let last =
+        || history.last_ended_of(&resource("r")).expect("readable").map(|it| it.grant.token.0);
+    history.push(ended(&readers), 1);
+    assert_eq!(last(), Some(1));
+    history.flush(1).expect("it is written");
+    assert_eq!(last(), Some(1));
+}

@@ -34,7 +34,7 @@ pub(super) fn judge(events: &[Value], priority_of: impl Fn(&str) -> u8) -> Vec<S
                 let passed = lock.passed_by(lock.waiters.get(client).unwrap_or(&request));
                 found.extend(passed.map(|waiter| format!("{waiter} was passed by {event}")));
                 lock.leave(client);
-                lock.grant(request.priority);
+                lock.grant(request);
             }
             end if ENDS.contains(&end) => lock.holders = lock.holders.saturating_sub(1),
             _ => {}
@@ -46,6 +46,8 @@ pub(super) fn judge(events: &[Value], priority_of: impl Fn(&str) -> u8) -> Vec<S
 #[derive(Default)]
 struct Lock<'a> {
     holders: usize,
+    /// The grant that last found the lock free.
+    opener: Option<Tickets>,
     waiters: BTreeMap<&'a str, Tickets>,
 }
 
@@ -78,9 +80,12 @@ impl<'a> Lock<'a> {
         }
     }
 
-    fn grant(&mut self, priority: u8) {
+    fn grant(&mut self, request: Tickets) {
+        if self.holders == 0 {
+            self.opener = Some(request);
+        }
         self.holders += 1;
-        for lower in self.waiters.values_mut().filter(|it| it.priority < priority) {
+        for lower in self.waiters.values_mut().filter(|it| it.priority < request.priority) {
             lower.overtaken += 1;
         }
     }
@@ -88,7 +93,11 @@ impl<'a> Lock<'a> {
     /// A writer that is surely ahead of `granted`. A free lock may skip one that is absent.
     fn passed_by(&self, granted: &Tickets) -> Option<&'a str> {
         let may_have_risen = granted.overtaken >= OVERTAKEN_MAX;
-        if self.holders == 0 || may_have_risen {
+        // It may have been called while the lock was free, and then a higher priority got in first.
+        let may_be_called = self
+            .opener
+            .is_some_and(|it| granted.first < it.first && granted.priority < it.priority);
+        if self.holders == 0 || may_have_risen || may_be_called {
             return None;
         }
         let is_ahead = |it: &Tickets| it.last < granted.first && it.priority >= granted.priority;

@@ -22,6 +22,8 @@ pub(super) struct Party {
     pub(super) priority: u64,
     /// The service knows of no connection for this waiter.
     pub(super) is_absent: bool,
+    /// The lock is reserved for this waiter, so it counts as a holder.
+    pub(super) is_called: bool,
 }
 
 impl Party {
@@ -34,6 +36,7 @@ impl Party {
             permits: json["permits"].as_u64(),
             priority: json["priority"].as_u64().or(noted_priority).unwrap_or_default(),
             is_absent: json["attached"] == false,
+            is_called: json["called"] == true,
         }
     }
 
@@ -58,8 +61,8 @@ impl View {
         let parties = |list: &str| lock[list].as_array().into_iter().flatten().map(Party::of);
         Self {
             resource: lock["resource"].as_str().unwrap_or_default().to_owned(),
-            holders: parties("holders").collect(),
-            queue: parties("queue").collect(),
+            holders: parties("holders").chain(parties("queue").filter(|it| it.is_called)).collect(),
+            queue: parties("queue").filter(|it| !it.is_called).collect(),
             sent: answer.sent,
             received: answer.received,
         }
@@ -89,7 +92,11 @@ impl View {
 
     fn has_room_for(&self, party: &Party) -> bool {
         let is_compatible = self.holders.iter().all(|holder| holder.is_shared && party.is_shared);
-        let has_permit = party.permits.is_none_or(|permits| (self.holders.len() as u64) < permits);
+        let called = self.holders.iter().filter(|holder| holder.is_called);
+        let has_permit = called
+            .chain([party])
+            .filter_map(|it| it.permits)
+            .all(|permits| (self.holders.len() as u64) < permits);
         is_compatible && has_permit
     }
 }
@@ -104,6 +111,9 @@ impl fmt::Display for Party {
             (Some(permits), _) => write!(f, " for 1 of {permits} permits")?,
             (None, true) => write!(f, " shared")?,
             (None, false) => write!(f, " exclusive")?,
+        }
+        if self.is_called {
+            write!(f, " (called)")?;
         }
         if self.is_absent {
             write!(f, " (absent)")?;

@@ -27,6 +27,8 @@ pub(super) struct Waits {
     /// That of each lock, since the last time in which there could have been an election.
     last_views: BTreeMap<String, View>,
     open: BTreeMap<u64, Attempt>,
+    /// By lock, since when each view of this calm has shown a request as called.
+    calls: BTreeMap<String, BTreeMap<RequestKey, Instant>>,
     last_attempt: u64,
     attempts_by_request: BTreeMap<RequestKey, u64>,
 }
@@ -79,6 +81,7 @@ impl Drop for OpenAttempt<'_> {
 impl Waits {
     pub(super) fn end_calm(&mut self) {
         self.calm = None;
+        self.calls.clear();
         self.last_views.clear();
         self.open.values_mut().for_each(|attempt| attempt.turn = None);
     }
@@ -116,6 +119,7 @@ impl Waits {
             }
             found.extend(self.passed(&view, calm));
             found.extend(self.unanswered(&view, calm));
+            found.extend(self.jammed(&view, calm));
             self.last_views.insert(view.resource.clone(), view);
         }
         found
@@ -144,6 +148,17 @@ impl Waits {
             }
         }
         None
+    }
+
+    /// Finds a call that does not end, whether its caller is still there or not.
+    fn jammed(&mut self, view: &View, calm: Calm) -> Option<String> {
+        let calls = self.calls.entry(view.resource.clone()).or_default();
+        let called = view.holders.iter().filter(|it| it.is_called).filter_map(|it| it.key.as_ref());
+        *calls = called
+            .map(|key| (key.clone(), calls.get(key).copied().unwrap_or(view.received)))
+            .collect();
+        let is_overdue = calls.values().any(|since| view.sent > *since + calm.answer_within);
+        is_overdue.then(|| format!("{}: a call does not end: {view}", view.resource))
     }
 
     /// Reports each overdue attempt once.
@@ -194,16 +209,17 @@ mod tests {
     const BOUND: Duration = Duration::from_secs(5);
 
     /// A name that begins with `w` is a writer, and any other wants one of two permits. With `?` it
-    /// is absent.
+    /// is absent, and with `!` it is called.
     fn party(word: &str) -> Value {
         let is_writer = word.starts_with('w');
         json!({
             "resource": "r",
-            "client_id": word.trim_end_matches('?'),
+            "client_id": word.trim_end_matches(['?', '!']),
             "metadata": {"request": "1"},
             "mode": if is_writer { "exclusive" } else { "shared" },
             "permits": (!is_writer).then_some(2),
             "attached": !word.ends_with('?'),
+            "called": word.ends_with('!'),
         })
     }
 
@@ -257,6 +273,13 @@ mod tests {
         history.begin_calm(Instant::now(), BOUND);
         drop(history.attempting(&party("b")));
         assert_eq!(breaches(&history, &[(0, "a b |"), (6_000, "a b |")]), 0);
+    }
+
+    #[test]
+    fn a_call_reserves_one_permit_for_a_short_time() {
+        assert_eq!(breaches_in_a_calm("c", &[(0, "a | b! c"), (4_000, "a | b! c")]), 0);
+        assert_eq!(breaches_in_a_calm("c", &[(0, "a | b! c"), (6_000, "a | b! c")]), 1);
+        assert_eq!(breaches_in_a_calm("c", &[(0, "| b! c")]), 1);
     }
 
     #[test]

@@ -1,0 +1,102 @@
+//! A version with settings and a pattern, to which requests are put without any effect.
+
+use super::Policies;
+use super::load_parts::LoadParts;
+use super::question::{Question, settle};
+use super::snapshot::Snapshot;
+use crate::catalog::Bound;
+use crate::refusal::{Refusal, wrong};
+use crate::sandbox::{Failure, FailureKind, Needs, Policy, Prepared};
+use leasehold_util::group::Grouping;
+use leasehold_wire::api::pattern::Pattern;
+use leasehold_wire::api::{Affected, Backtest, PolicyOutcome, Verdict};
+use std::sync::Arc;
+
+/// What a back-test tries.
+#[derive(Debug)]
+pub struct Trial {
+    /// The facts that it reads.
+    pub needs: Needs,
+    /// The parts of the load that it reads.
+    pub reads: LoadParts,
+    pub(super) name: String,
+    pub(super) policy: Arc<Policy>,
+    pub(super) settings: Prepared,
+    /// The binding whose place it would take.
+    pub(super) bound: Option<Arc<Bound>>,
+    pub(super) snapshot: Arc<Snapshot>,
+    pattern: Pattern,
+}
+
+impl Policies {
+    /// Takes from the named binding what `asked` leaves out. It blocks.
+    pub fn trial(&self, name: &str, version: u64, asked: Backtest) -> Result<Trial, Refusal> {
+        let snapshot = self.snapshot();
+        let binding = asked.binding.as_deref();
+        let rule =
+            binding.map(|name| snapshot.catalog.binding(name)).transpose()?.map(|b| &b.current);
+        let pattern = asked.pattern.as_ref().or(rule.map(|rule| &rule.pattern));
+        let pattern = Pattern::parse(pattern.map_or("**", String::as_str)).map_err(wrong)?;
+        let settings = asked.settings.or_else(|| rule.map(|rule| rule.settings.clone()));
+        let given = settings.unwrap_or_default();
+        let (policy, settings, needs) = self.checked(name, version, &given, Self::COMPILE_WAIT)?;
+        let sha256 = match snapshot.catalog.offered(name, Some(version)) {
+            Some((offered, _)) => offered.sha256,
+            None => snapshot.module(name, version)?.sha256.clone(),
+        };
+        let reads = LoadParts::read_by(&sha256, &given);
+        let bound = snapshot.catalog.bound().find(|it| Some(&*it.binding.name) == binding).cloned();
+        Ok(Trial {
+            needs,
+            reads,
+            name: name.to_owned(),
+            policy,
+            settings,
+            bound,
+            snapshot,
+            pattern,
+        })
+    }
+}
+
+impl Trial {
+    /// Whether it would apply to this lock.
+    #[must_use]
+    pub fn matches(&self, resource: &str) -> bool {
+        let is_excepted = self.bound.as_ref().is_some_and(|bound| bound.excepts(resource));
+        !is_excepted && self.pattern.matches(resource)
+    }
+
+    /// How its binding counts locks, unless that is by client in the whole service.
+    #[must_use]
+    pub fn grouping(&self) -> Option<Arc<dyn Grouping>> {
+        let bound = self.bound.clone().filter(|it| !it.binding.current.count_by.is_service())?;
+        Some(bound)
+    }
+
+    /// Whether it would evaluate renewals.
+    #[must_use]
+    pub fn evaluates_renewals(&self) -> bool {
+        self.needs.held || self.bound.as_ref().is_some_and(|it| it.binding.current.on_renew)
+    }
+
+    /// Describes a holder or a waiter that it denies, caps or fails on. Neither of them can be shed.
+    /// The error means that the node was too busy for the call.
+    pub fn affects(&self, question: &Question) -> Result<Option<Affected>, Failure> {
+        let Question { input, facts, needs_ttl_ms, .. } = question;
+        let said = match self.policy.evaluate(input, facts, &self.settings) {
+            Err(failure) if failure.kind == FailureKind::Busy => return Err(failure),
+            said => said.map(|said| settle(said.outcome, &input.request, *needs_ttl_ms)),
+        };
+        let ttl_ms = input.request.ttl_ms;
+        let passes = |said: &PolicyOutcome| {
+            said.verdict != Verdict::Deny && said.ttl_ms.is_none_or(|cap_ms| ttl_ms <= cap_ms)
+        };
+        if said.as_ref().is_ok_and(passes) {
+            return Ok(None);
+        }
+        let cause = said.as_ref().err().and_then(Failure::cause);
+        let said = said.as_ref().map_err(|failure| (&*failure.message, cause.as_deref()));
+        Ok(Some(Affected::new(self.snapshot.recording.redaction.refused(input, said), ttl_ms)))
+    }
+}

@@ -1,0 +1,290 @@
+//! Evaluates and runs the operations of a batch.
+
+use super::acquire::{is_denial, is_repeat, wait_until_compiled};
+use super::quota_mutexes::{QuotaKey, QuotaMutexGuard};
+use super::renew::from_random_start;
+use super::{Evaluator, Verdict, input, merge, retain_allowed, terms};
+use futures_util::future::join_all;
+use leasehold_convert::{ApiError, problem};
+use leasehold_core::command::{Acquire, GrantRef};
+use leasehold_core::outcome::Refusal;
+use leasehold_node::{AtRevision, Call, Failure, Operated, Operation, Wait};
+use leasehold_policy_host::{Chain, Terms};
+use leasehold_wire::api::PolicyOperation;
+use std::collections::HashMap;
+use std::time::Instant;
+
+/// An acquire that the policies have yet to evaluate.
+struct Candidate<'a> {
+    acquire: &'a mut Acquire,
+    chain: Option<Chain>,
+    verdict: &'a mut Verdict<Terms>,
+}
+
+/// An operation whose first result may not be its last.
+enum Unsettled {
+    Denied(Box<Acquire>),
+    OutdatedAcquire(Box<Acquire>),
+    OutdatedRaise(GrantRef, u64),
+}
+
+impl Evaluator {
+    /// Runs the operations that the policies allow. A refusal is the result of its operation. One whose
+    /// verdict is outdated in the log runs again after the others.
+    pub async fn batch(
+        &self,
+        call: Call,
+        mut operations: Vec<Operation>,
+    ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
+        let catalog_version = self.node.catalog_version();
+        let has_policies = self.may_have_policies()?;
+        let (mut verdicts, quota_mutexes) = match has_policies {
+            true => self.evaluate(call, &mut operations, 0).await?,
+            false => (vec![Ok(Terms::default()); operations.len()], Vec::new()),
+        };
+        let mut unsettled = Vec::new();
+        let mut raises = HashMap::new();
+        for (index, (operation, verdict)) in operations.iter_mut().zip(&mut verdicts).enumerate() {
+            match (operation, verdict) {
+                (Operation::Acquire(acquire), Ok(_)) => {
+                    acquire.approval.catalog_version = catalog_version
+                }
+                (Operation::Acquire(acquire), Err(problem)) if is_denial(problem) => {
+                    unsettled.push((index, Unsettled::Denied(acquire.clone().into())));
+                }
+                (Operation::Renew(grant, Some(ttl)), Ok(terms)) => {
+                    *terms = self.terms_of(grant.token);
+                    raises.insert(index, Unsettled::OutdatedRaise(grant.clone(), ttl.ms));
+                }
+                _ => {}
+            }
+        }
+
+        let timed = has_policies && !renews(&operations);
+        retain_allowed(&mut operations, &verdicts);
+        let proposed = Instant::now();
+        let AtRevision { mut value, revision } =
+            self.node.batch(call, operations, quota_mutexes).await?;
+        if timed && value.iter().any(|it| matches!(it, Ok(Operated::Granted(_)))) {
+            self.latency.record(proposed.elapsed(), Instant::now());
+        }
+
+        let allowed = (0..verdicts.len()).filter(|index| verdicts[*index].is_ok());
+        for (index, result) in allowed.zip(&mut value) {
+            if let Err(Failure::Refused(Refusal::Outdated(acquire))) = result {
+                let again = acquire
+                    .take()
+                    .map(Unsettled::OutdatedAcquire)
+                    .or_else(|| raises.remove(&index));
+                unsettled.extend(again.map(|again| (index, again)));
+            }
+        }
+        let mut results = AtRevision { value: merge(verdicts, value, terms::name_cause), revision };
+        if !unsettled.is_empty() {
+            Box::pin(self.settle_all(call, unsettled, &mut results)).await;
+        }
+        Ok(results)
+    }
+
+    /// They run side by side, so that they share their log entries.
+    async fn settle_all(
+        &self,
+        call: Call,
+        unsettled: Vec<(usize, Unsettled)>,
+        results: &mut AtRevision<Vec<Verdict<Operated>>>,
+    ) {
+        let running = unsettled
+            .into_iter()
+            .map(|(index, one)| async move { (index, self.settle(call, one).await) });
+        for (index, settled) in join_all(running).await {
+            match settled {
+                Ok(None) => {}
+                Ok(Some(AtRevision { value, revision })) => {
+                    results.value[index] = Ok(value);
+                    results.revision = results.revision.max(revision);
+                }
+                Err(error) => results.value[index] = Err(error.problem),
+            }
+        }
+        results.value.iter_mut().flatten().for_each(|result| result.bring_up_to_date(call));
+    }
+
+    /// Returns `None` if the first result stands.
+    async fn settle(
+        &self,
+        call: Call,
+        unsettled: Unsettled,
+    ) -> Result<Option<AtRevision<Operated>>, ApiError> {
+        Ok(Some(match unsettled {
+            Unsettled::Denied(acquire) if self.make_denial_final(&acquire).await? => {
+                return Ok(None);
+            }
+            Unsettled::Denied(acquire) | Unsettled::OutdatedAcquire(acquire) => {
+                let asked = Box::new(terms::as_asked(*acquire));
+                let granted = self.evaluate_and_acquire(call, asked, Wait::default()).await?;
+                AtRevision { revision: granted.revision, value: Operated::Granted(granted) }
+            }
+            Unsettled::OutdatedRaise(grant, ttl_ms) => {
+                let renewed = self.change_ttl(call, grant, ttl_ms).await?;
+                AtRevision { revision: renewed.revision, value: Operated::Renewed(renewed) }
+            }
+        }))
+    }
+
+    /// Writes the policies' terms into the acquires. Returns a verdict for each operation, and the
+    /// locks on the counts that they have read.
+    ///
+    /// | operation | the policies evaluate it as |
+    /// | --- | --- |
+    /// | a new acquire | an acquire |
+    /// | the repeat of a queued acquire | a waiter |
+    /// | a renewal, or the repeat of a granted acquire | a renewal |
+    /// | any other repeat, an acquire on a dead lease, a release | nothing: it gains no lock |
+    ///
+    /// All are evaluated before the first runs. So an allowed acquire counts as held for the later
+    /// ones of its client, and a release makes no room under a quota.
+    pub(crate) async fn evaluate(
+        &self,
+        call: Call,
+        operations: &mut [Operation],
+        wait_ms: u64,
+    ) -> Result<(Vec<Verdict<Terms>>, Vec<QuotaMutexGuard>), ApiError> {
+        self.policies.sync().await?;
+        let is_batch = operations.len() > 1;
+        let mut verdicts = self.evaluate_renewals(call, operations).await?;
+        let candidates = self.select_candidates(call, operations, &mut verdicts).await;
+        let mut counted = Vec::new();
+        for Candidate { acquire, chain, .. } in &candidates {
+            if let Some(chain) = chain
+                && !is_repeat(acquire)
+            {
+                counted.extend(input::enforced_counts(chain, acquire));
+            }
+        }
+        let quota_mutexes = self.lock_counts(counted).await?;
+        self.evaluate_candidates(call, candidates, wait_ms, is_batch).await;
+        Ok((verdicts, quota_mutexes))
+    }
+
+    /// Returns a verdict for each operation. One that extends no lease is allowed so far.
+    async fn evaluate_renewals(
+        &self,
+        call: Call,
+        operations: &mut [Operation],
+    ) -> Result<Vec<Verdict<Terms>>, ApiError> {
+        let mut renewals = self.renewals(call).await?;
+        let mut verdicts = vec![Ok(Terms::default()); operations.len()];
+        let began = Instant::now();
+        for index in from_random_start(operations.len()) {
+            let mut verdict = match (&operations[index], &mut renewals) {
+                (Operation::Acquire(acquire), Some(renewals)) => renewals.repeat(acquire).await,
+                (Operation::Renew(grant, ttl), Some(renewals)) => {
+                    renewals.grant(grant, ttl.map(|ttl| ttl.ms)).await
+                }
+                _ => Ok(()),
+            };
+            if verdict.is_ok()
+                && let Operation::Renew(grant, Some(ttl)) = &mut operations[index]
+            {
+                self.count_longer_ttl_in_shadow(grant, ttl.ms);
+                verdict = Box::pin(self.approve_raise(call, grant, ttl, began)).await;
+            }
+            verdicts[index] = verdict.map(|()| Terms::default());
+        }
+        Ok(verdicts)
+    }
+
+    /// Selects the new acquires and the repeats of waiters, and waits for their policies to compile.
+    async fn select_candidates<'a>(
+        &self,
+        call: Call,
+        operations: &'a mut [Operation],
+        verdicts: &'a mut [Verdict<Terms>],
+    ) -> Vec<Candidate<'a>> {
+        // A lease could expire while its renewal waits for the compiler.
+        let may_wait = !renews(operations);
+        let mut candidates = Vec::new();
+        for (operation, verdict) in operations.iter_mut().zip(verdicts) {
+            let Operation::Acquire(acquire) = operation else { continue };
+            if verdict.is_err() {
+                continue;
+            }
+            let resource = acquire.resource.as_str();
+            let chain = self.policies.engine.chain(resource, PolicyOperation::Acquire);
+            let mut candidate = Candidate { acquire, chain, verdict };
+            if !self.screen(&mut candidate) {
+                continue;
+            }
+            if may_wait && let Some(chain) = &candidate.chain {
+                wait_until_compiled(call, chain).await;
+            }
+            candidates.push(candidate);
+        }
+        candidates
+    }
+
+    /// Returns whether the policies must evaluate the acquire. Caps one that is not new, so that it
+    /// cannot gain a lock if the state changes before it is applied.
+    fn screen(&self, candidate: &mut Candidate<'_>) -> bool {
+        let acquire = &mut *candidate.acquire;
+        let Some(cap_ms) = self.cap_unless_new(acquire) else { return true };
+        acquire.ttl_cap_ms = candidate.chain.is_some().then_some(cap_ms);
+        let is_queued = self.node.ticket_of(acquire).is_some();
+        if !is_queued || candidate.chain.as_ref().is_none_or(Chain::is_empty) {
+            return false;
+        }
+        if self.repeated_ticket(acquire).is_none() {
+            // It must not take the waiter's place with content that no policy has seen.
+            let reused = problem::of(Failure::Refused(Refusal::RequestReused));
+            *candidate.verdict = Err(reused.into());
+            return false;
+        }
+        true
+    }
+
+    /// Runs the policies of each candidate in order, and writes its verdict.
+    async fn evaluate_candidates(
+        &self,
+        call: Call,
+        candidates: Vec<Candidate<'_>>,
+        wait_ms: u64,
+        is_batch: bool,
+    ) {
+        // The acquires allowed so far, which the node's counts do not include yet.
+        let mut allowed = HashMap::<QuotaKey, u32>::new();
+        for Candidate { acquire, chain, verdict } in candidates {
+            let Some(chain) = chain else {
+                *allowed.entry(QuotaKey::Client(acquire.owner.clone())).or_default() += 1;
+                continue;
+            };
+            if is_batch && !chain.is_empty() {
+                // Other requests of this thread wait for one chain at most.
+                tokio::task::yield_now().await;
+            }
+            if is_repeat(acquire) {
+                let ticket = self.node.ticket_of(acquire);
+                *verdict =
+                    self.evaluate_waiter(call, chain, acquire, ticket.as_deref(), wait_ms).await;
+                // A waiter that a policy refuses or cuts short loses its place in the queue.
+                acquire.keep_place &= verdict.as_ref().is_ok_and(|terms| terms.wait_ms.is_none());
+                continue;
+            }
+            let mut counts_for: Vec<QuotaKey> = Vec::new();
+            if is_batch {
+                counts_for.extend(input::counted(&chain, acquire));
+            }
+            let earlier = |who| allowed.get(&who).copied().unwrap_or(0);
+            let question = self.of_acquire(&chain, acquire, wait_ms, earlier);
+            *verdict = self.terms(call, chain, question, acquire).await;
+            if verdict.is_ok() {
+                for who in counts_for {
+                    *allowed.entry(who).or_default() += 1;
+                }
+            }
+        }
+    }
+}
+
+fn renews(operations: &[Operation]) -> bool {
+    operations.iter().any(|operation| matches!(operation, Operation::Renew(..)))
+}

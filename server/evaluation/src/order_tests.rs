@@ -1,0 +1,182 @@
+//! One waiter meets a release, a time-out, a denial, a hang-up and a repeat, in every order.
+
+use crate::testing::{Alone, PATIENCE, admin, ready_for_policies};
+use futures_util::FutureExt as _;
+use futures_util::future::{LocalBoxFuture, MaybeDone, join_all, maybe_done};
+use leasehold_convert::ApiError;
+use leasehold_convert::from_wire::{self, Rules, Sender};
+use leasehold_core::command::{Acquire, Caller, GrantRef};
+use leasehold_core::{Principal, Token};
+use leasehold_node::{Call, Granted, Wait};
+use leasehold_wire::api::{self, Code};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// So many commits let an attempt do all that it can: attach, be called, and be approved or leave.
+const COMMITS_TO_REST: usize = 3;
+
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Release,
+    TimeOut,
+    Deny,
+    HangUp,
+    Repeat,
+}
+
+/// How far the attempts get between two steps.
+#[derive(Debug, Clone, Copy)]
+enum Pace {
+    /// They notice all steps at once, at the end.
+    Asleep,
+    /// What they propose races with the next step.
+    Racing,
+    AtRest,
+}
+
+type Attempt<'a> = MaybeDone<LocalBoxFuture<'a, Result<Granted, ApiError>>>;
+
+fn orders(steps: &[Step]) -> Vec<Vec<Step>> {
+    let Some((first, others)) = steps.split_first() else { return vec![Vec::new()] };
+    let insert_anywhere = |order: Vec<Step>| {
+        (0..steps.len()).map(move |at| [&order[..at], &[*first], &order[at..]].concat())
+    };
+    orders(others).into_iter().flat_map(insert_anywhere).collect()
+}
+
+impl Alone {
+    /// Each policy has one binding, which moves to the lock of the present trial.
+    async fn enforce(&self, policy: &'static str, pattern: &str, settings: Value) {
+        let rule =
+            json!({"policy": policy, "pattern": pattern, "settings": settings, "mode": "enforce"});
+        let rule: api::SetBinding = serde_json::from_value(rule).expect("a binding");
+        let bound = self.store.bind(admin(), ("bind", policy.into()), move |catalog, author| {
+            Ok((catalog.bind(policy, rule, author)?, String::new()))
+        });
+        bound.await.expect("it is bound");
+    }
+
+    fn request(&self, resource: &str, client: &str) -> Acquire {
+        let body = json!({"resource": resource, "client_id": client, "request_id": resource, "ttl_ms": 600_000, "wait_ms": 1});
+        let body = body.to_string();
+        let anonymous = Principal::anonymous();
+        let rules = Rules::new(Sender::new(&anonymous, None), &self.node);
+        from_wire::acquire(api::parse(body.as_bytes()).expect("an acquire"), None, &rules)
+            .expect("it is valid")
+            .0
+    }
+
+    fn attempt(&self, request: &Acquire) -> LocalBoxFuture<'_, Result<Granted, ApiError>> {
+        let wait = Wait { ms: 60_000, shed_early: false };
+        self.evaluator.acquire(Call::now(), request.clone().into(), wait).boxed_local()
+    }
+
+    async fn run(&self, attempts: &mut [Attempt<'_>], pace: Pace) {
+        let mut poll = || attempts.iter_mut().for_each(|attempt| _ = attempt.now_or_never());
+        match pace {
+            Pace::Asleep => {}
+            Pace::Racing => poll(),
+            Pace::AtRest => {
+                for _ in 0..COMMITS_TO_REST {
+                    poll();
+                    self.commit_something().await;
+                }
+            }
+        }
+    }
+
+    /// A repeat of a granted acquire passes through the log, and changes nothing that matters here.
+    async fn commit_something(&self) {
+        self.attempt(&self.request("marker", "marker")).await.expect("it is ours");
+    }
+
+    /// Returns the codes of the answers.
+    async fn trial(&self, resource: &str, order: &[Step], pace: Pace) -> Vec<&'static str> {
+        let node = &self.node;
+        let held = self.attempt(&self.request(resource, "holder")).await.expect("it is free").grant;
+        let request = self.request(resource, "waiter");
+        let last_token = || node.room_for(&request).last_token;
+        let mut attempts = vec![maybe_done(self.attempt(&request))];
+        while node.ticket_of(&request).is_none() {
+            self.run(&mut attempts, Pace::Racing).await;
+            self.commit_something().await;
+        }
+
+        let mut last_before_denial = Token(0);
+        for step in order {
+            match step {
+                Step::Release => {
+                    let caller = Caller { principal: Principal::anonymous(), client: None };
+                    let grant =
+                        GrantRef { resource: held.resource.clone(), token: held.token, caller };
+                    node.release(Call::now(), grant).await.expect("it is held");
+                }
+                Step::TimeOut => {
+                    self.enforce("ttl-limits", resource, json!({"max_wait_ms": 0})).await
+                }
+                Step::Deny => {
+                    self.enforce("allow-list", resource, json!({"clients": ["holder"]})).await;
+                    last_before_denial = last_token();
+                }
+                Step::HangUp => drop(attempts.remove(0)),
+                Step::Repeat => {
+                    attempts.push(maybe_done(self.attempt(&self.request(resource, "waiter"))))
+                }
+            }
+            self.run(&mut attempts, pace).await;
+        }
+        join_all(&mut attempts).await;
+        while node.ticket_of(&request).is_some_and(|ticket| ticket.attached) {
+            self.commit_something().await;
+        }
+
+        let story = format!("{resource}: {order:?}, {pace:?}");
+        assert_eq!(last_token(), last_before_denial, "a grant follows the denial: {story}");
+        let grants = last_token().0 - held.token.0;
+        assert!(grants <= 1, "it was granted twice: {story}");
+        assert!(grants == 1 || node.room_for(&request).is_free, "it stays reserved: {story}");
+        let code = |attempt| match attempt {
+            MaybeDone::Done(Ok(Granted { grant, .. })) => {
+                assert!(node.live_grant(grant.token).is_some(), "it was taken back: {story}");
+                "granted"
+            }
+            MaybeDone::Done(Err(ApiError { problem, .. })) => {
+                let has_nothing = grants == 0 && node.ticket_of(&request).is_none();
+                assert!(
+                    has_nothing || problem.code != Code::PolicyDenied,
+                    "403 is not final: {story}"
+                );
+                problem.code.as_str()
+            }
+            _ => unreachable!("it was awaited"),
+        };
+        attempts.into_iter().map(code).collect()
+    }
+}
+
+#[tokio::test]
+async fn in_no_order_is_a_denied_waiter_granted_or_a_grant_taken_back() {
+    let alone = ready_for_policies().await;
+    alone.commit_something().await;
+    alone.enforce("client-quota", "called/**", json!({"max_held": 10_000})).await;
+    let mut all = orders(&[Step::Release, Step::TimeOut, Step::Deny, Step::HangUp, Step::Repeat]);
+    // In these, both attempts get an answer.
+    all.extend(orders(&[Step::Release, Step::TimeOut, Step::Deny, Step::Repeat]));
+    let mut paces = [Pace::Asleep, Pace::Racing, Pace::AtRest].into_iter().cycle();
+    // Each order at each pace takes a minute.
+    let paces_each =
+        if std::env::var_os("LEASEHOLD_FULL").is_some_and(|it| it == "1") { 3 } else { 1 };
+    let mut codes = BTreeSet::new();
+    for (number, order) in all.iter().enumerate() {
+        for domain in ["handed", "called"] {
+            for pace in paces.by_ref().take(paces_each) {
+                let resource = format!("{domain}/{number}/{pace:?}");
+                let trial =
+                    tokio::time::timeout(PATIENCE, alone.trial(&resource, order, pace)).await;
+                codes.extend(trial.unwrap_or_else(|_| panic!("{resource} hangs: {order:?}")));
+            }
+        }
+    }
+    assert!(codes.is_superset(&["granted", "policy_denied", "wait_timeout"].into()), "{codes:?}");
+    alone.node.shutdown().await;
+}

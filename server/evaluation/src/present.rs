@@ -1,0 +1,212 @@
+//! Puts the present holders and waiters to a policy, as if each asked now. That has no effect.
+
+use super::{Evaluator, input};
+use leasehold_convert::ApiError;
+use leasehold_core::outcome::Grant;
+use leasehold_core::row::Ticket;
+use leasehold_core::{LeaseId, LockTable, Owner, ResourceName, Scope};
+use leasehold_node::{AtRevision, date_of, group_of};
+use leasehold_policy_host::{Inquiry, Question, Trial};
+use leasehold_wire::api::{
+    Affected, Backtest, Backtested, Binding, BindingMode, CoverageGap, PolicyOperation, Present,
+};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+
+/// How long the holders are evaluated, and then the waiters. An operator waits for the answer.
+const TIME_MAX: Duration = Duration::from_millis(500);
+/// How many holders are named, and how many waiters. It is as many as a back-test names of anything.
+const NAMED_MAX: u64 = 50;
+
+impl Evaluator {
+    /// Puts the recorded requests, the holders and the waiters within `scope` to a version.
+    pub async fn backtest(
+        self: &Arc<Self>,
+        name: String,
+        version: u64,
+        asked: Backtest,
+        scope: Scope,
+    ) -> Result<AtRevision<Backtested>, ApiError> {
+        let survey = self.policies.survey(Inquiry::Recording).await;
+        let census = self.census(scope);
+        let test = self.policies.run_test(move |engine| {
+            let trial = engine.trial(&name, version, asked)?;
+            let present = census.of(&trial);
+            let mut report = trial.backtest(&survey, |resource| census.scope.covers(resource))?;
+            report.present = Some(present);
+            Ok(report)
+        });
+        test.await
+    }
+
+    /// Adds to a changed binding what it matches and whom it affects, unless the node is too busy.
+    pub async fn with_reach(self: &Arc<Self>, binding: Binding, scope: Scope) -> Binding {
+        let census = self.census(scope);
+        let mut described = binding.clone();
+        let describe = move || {
+            let engine = &census.evaluator.policies.engine;
+            let name = &described.name;
+            let current = &described.current;
+            described.matches = engine.matches(name, |matches| census.count(matches));
+            let is_in_use = described.matches.is_some_and(|it| it.locks + it.waiters > 0);
+            if current.mode == BindingMode::Enforce && is_in_use {
+                let asked = Backtest { binding: Some(name.clone()), ..Backtest::default() };
+                let trial = engine.trial(&current.policy, current.version, asked);
+                described.present = trial.ok().map(|trial| census.of(&trial));
+            }
+            described
+        };
+        self.policies.run_if_idle(describe).await.unwrap_or(binding)
+    }
+
+    fn census(self: &Arc<Self>, scope: Scope) -> Census {
+        Census {
+            evaluator: Arc::clone(self),
+            table: self.node.copy_of_table(),
+            scope,
+            runtime: Handle::current(),
+        }
+    }
+}
+
+/// The holders and waiters of one moment. Its functions block.
+struct Census {
+    evaluator: Arc<Evaluator>,
+    table: LockTable,
+    scope: Scope,
+    runtime: Handle,
+}
+
+/// The node had no time or no thread for an evaluation.
+struct Skipped;
+
+/// What a policy has said about the holders, or about the waiters.
+#[derive(Default)]
+struct Tally {
+    evaluated: u64,
+    affected: u64,
+    skipped: u64,
+    named: Vec<Affected>,
+}
+
+impl Tally {
+    fn of<T>(
+        all: impl Iterator<Item = T>,
+        evaluate: impl Fn(T) -> Result<Option<Affected>, Skipped>,
+    ) -> Self {
+        let mut tally = Self::default();
+        let began = Instant::now();
+        for one in all {
+            let said = if began.elapsed() < TIME_MAX { evaluate(one) } else { Err(Skipped) };
+            let Ok(affected) = said else {
+                tally.skipped += 1;
+                continue;
+            };
+            tally.evaluated += 1;
+            tally.affected += u64::from(affected.is_some());
+            if tally.affected <= NAMED_MAX {
+                tally.named.extend(affected);
+            }
+        }
+        tally
+    }
+}
+
+impl Census {
+    /// The holders and the waiters whose lock `matches`.
+    fn count(&self, matches: impl Fn(&str) -> bool) -> [usize; 2] {
+        let holders = self.table.grants().filter(|it| matches(it.resource.as_str()));
+        let waiters = self.table.tickets().filter(|it| matches(it.resource.as_str()));
+        [holders.count(), waiters.count()]
+    }
+
+    fn of(&self, trial: &Trial) -> Present {
+        let is_tested =
+            |lock: &ResourceName| trial.matches(lock.as_str()) && self.scope.covers(lock.as_str());
+        let grants = self.table.grants().filter(|grant| is_tested(&grant.resource));
+        let holders = Tally::of(grants, |grant| self.holder(trial, grant));
+        let tickets = self.table.tickets().filter(|ticket| is_tested(&ticket.resource));
+        let waiters = Tally::of(tickets, |ticket| self.waiter(trial, ticket));
+
+        let mut present = Present::default();
+        present.holders = holders.evaluated;
+        present.holders_affected = holders.affected;
+        present.waiters = waiters.evaluated;
+        present.waiters_affected = waiters.affected;
+        present.affected = [holders.named, waiters.named].concat();
+        if let skipped @ 1.. = holders.skipped + waiters.skipped {
+            let message = format!(
+                "There was no time for {skipped} of the holders and waiters. Back-test a narrower pattern."
+            );
+            present.gaps.push(CoverageGap::new("out_of_time", message));
+        }
+        if trial.needs.holding && present.holders + present.waiters > 0 {
+            let message = "Holders and waiters were evaluated with an empty `holding`, which the service does not keep.";
+            present.gaps.push(CoverageGap::new("missing_facts", message));
+        }
+        present
+    }
+
+    fn holder(&self, trial: &Trial, grant: &Grant) -> Result<Option<Affected>, Skipped> {
+        let Grant { resource, owner, mode, metadata, .. } = grant;
+        let mut question =
+            self.evaluator.gather(|_| trial.reads, resource, owner, *mode, metadata.as_ref());
+        self.complete(&mut question, trial, resource, owner, grant.lease)?;
+        question.facts.permits = grant.permit.map(|permit| permit.permits);
+        let mut affected = None;
+        if trial.evaluates_renewals() {
+            let request = &mut question.input.request;
+            request.operation = PolicyOperation::Renew;
+            question.facts.held_ms =
+                request.received_ms.saturating_sub(date_of(grant.granted_at_ms));
+            affected = trial.affects(&question).map_err(|_| Skipped)?;
+        }
+        if affected.is_none() {
+            input::as_if_not_held(&mut question);
+            affected = trial.affects(&question).map_err(|_| Skipped)?;
+        }
+        if let Some(affected) = &mut affected {
+            affected.token = Some(grant.token.0);
+        }
+        Ok(affected)
+    }
+
+    fn waiter(&self, trial: &Trial, ticket: &Ticket) -> Result<Option<Affected>, Skipped> {
+        let Ticket { resource, owner, mode, metadata, .. } = ticket;
+        let mut question =
+            self.evaluator.gather(|_| trial.reads, resource, owner, *mode, metadata.as_ref());
+        self.complete(&mut question, trial, resource, owner, ticket.lease)?;
+        self.evaluator.place_in_queue(&mut question, Some(ticket));
+        question.facts.permits = ticket.permits;
+        let request = &mut question.input.request;
+        request.priority = ticket.priority;
+        // Only its request knows for how long it waits.
+        request.wait_ms = 1;
+        let is_on_lease = self.table.lease_view(ticket.lease, 0).is_some_and(|lease| !lease.single);
+        question.needs_ttl_ms = self.evaluator.needs(is_on_lease.then_some(request.ttl_ms));
+        trial.affects(&question).map_err(|_| Skipped)
+    }
+
+    /// Adds the TTL, the counts of the group and the previous grant.
+    fn complete(
+        &self,
+        question: &mut Question,
+        trial: &Trial,
+        resource: &ResourceName,
+        owner: &Owner,
+        lease: LeaseId,
+    ) -> Result<(), Skipped> {
+        question.input.request.ttl_ms = self.table.lease(lease).map_or(0, |(_, ttl_ms)| ttl_ms);
+        if let Some(by) = trial.grouping()
+            && let Some(group) = group_of(&*by, resource, owner)
+        {
+            let load = &mut question.input.load;
+            (load.client_held, load.client_queued) = self.evaluator.node.group_load(&by, group);
+        }
+        if trial.needs.previous {
+            self.runtime.block_on(self.evaluator.add_previous(question)).map_err(|_| Skipped)?;
+        }
+        Ok(())
+    }
+}
