@@ -12,6 +12,7 @@ mod killed;
 mod load;
 mod members;
 mod partitions;
+mod rules;
 mod scene;
 mod trial;
 mod verdict;

@@ -1,5 +1,6 @@
 //! What the callers and the fault injector of a trial share.
 
+use super::rules::Denied;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock};
@@ -16,6 +17,7 @@ pub(super) struct Scene {
     pub(super) workload: Workload,
     /// Set once the cluster uses today's lock rules, by which the views of its locks are judged.
     pub(super) has_todays_rules: AtomicBool,
+    pub(super) denied: Denied,
     uses: Mutex<BTreeMap<Feature, u64>>,
     acknowledged: AtomicU64,
     over: OnceLock<Instant>,
@@ -29,6 +31,7 @@ impl Scene {
             history: History::default(),
             uses: Mutex::new(workload.features.iter().map(|feature| (*feature, 0)).collect()),
             workload,
+            denied: Denied::default(),
             has_todays_rules: AtomicBool::new(false),
             acknowledged: AtomicU64::new(0),
             over: OnceLock::new(),

@@ -12,8 +12,8 @@ use leasehold_harness::{Cluster, History, Nodes, Random, enforced, json, rounds,
 
 use super::load::{self, readers};
 use super::scene::Scene;
-use super::verdict;
 use super::workload::{Feature, Kind, PREFIX, URGENT, Workload, priority_of};
+use super::{rules, verdict};
 use crate::PATIENCE;
 
 /// The grants that prove progress: more than can be in flight when a fault begins.
@@ -207,12 +207,18 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
     if scene.workload.has(Feature::Priorities) {
         bind_priorities(cluster);
     }
-    let events = std::thread::scope(|scope| {
+    if scene.workload.has(Feature::Rules) {
+        rules::bind_all(scene);
+    }
+    let mut events = std::thread::scope(|scope| {
         let _ending = Ending(scene);
         let mut random = Random::new(seed);
         let watching = scope.spawn(|| readers::watch(scene));
         scope.spawn(|| readers::view_locks(scene));
-        let working = load::start(scope, scene, &mut random);
+        let mut working = load::start(scope, scene, &mut random);
+        if scene.workload.has(Feature::Rules) {
+            working.extend(rules::start(scope, scene, &mut random));
+        }
         let mut trial = Trial { cluster: &mut *cluster, random, scene, ends_at: OnceLock::new() };
         trial.progress("before anything goes wrong");
         harm(&mut trial);
@@ -224,6 +230,10 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
         verdict::mark_the_end(&scene.book);
         watching.join().expect("the watcher ends")
     });
+    if scene.workload.has(Feature::Rules) {
+        rules::judge(scene, &events);
+        events.retain(|event| event["resource"].as_str().is_some_and(|it| it.starts_with(PREFIX)));
+    }
     scene.history.judge_fairness(&events, priority_of);
     verdict::judge(cluster, &scene.history, &events);
 }

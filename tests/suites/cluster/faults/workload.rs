@@ -81,10 +81,13 @@ pub(super) enum Feature {
     DeadHolders,
     /// The waiter's connection stays open, but nobody reads from it.
     DeadWaiters,
+    /// More callers, on locks whose policies keep changing.
+    Rules,
 }
 
 impl Feature {
-    const ALL: [Self; 16] = [
+    /// Without [`Self::Rules`], which makes each start of a node take seconds.
+    const USUAL: [Self; 16] = [
         Self::Leases,
         Self::Batches,
         Self::WaitsInParts,
@@ -122,12 +125,12 @@ impl Workload {
     }
 
     pub(super) fn everything() -> Self {
-        Self { kinds: Kind::ALL.into(), features: Feature::ALL.into(), ttl_min: LAN_TTL_MIN }
+        Self { kinds: Kind::ALL.into(), features: Feature::USUAL.into(), ttl_min: LAN_TTL_MIN }
     }
 
     pub(super) fn draw(random: &mut Random, ttl_min: Duration) -> Self {
         let kinds = random.some_of(&Kind::ALL, 50);
-        let mut features: BTreeSet<_> = random.some_of(&Feature::ALL, 50).into_iter().collect();
+        let mut features: BTreeSet<_> = random.some_of(&Feature::USUAL, 50).into_iter().collect();
         // Only these show a waiter that is forgotten.
         features.insert(Feature::LongWaits);
         // A quiet log hides more than a busy one, so these have a second chance.

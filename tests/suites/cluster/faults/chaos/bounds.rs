@@ -5,6 +5,7 @@ use std::time::Duration;
 use leasehold_harness::by_tier;
 
 use super::mix::Mix;
+use crate::faults::workload::Feature;
 
 /// Followers notice a silent leader within this time.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -13,6 +14,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest chain is a failover: two connections with their handshakes, the pre-vote, the vote, the
 /// leader's first entry, the token jump, and a forwarded request with its own entry.
 const COMMITS: u32 = 10;
+/// The processor time that a starting node needs for the policies of [`Feature::Rules`].
+const COMPILING: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
@@ -38,10 +41,12 @@ impl Bounds {
 
         // The first election can end in a split vote.
         let elections = SILENCE + 2 * mix.profile.election_max;
-        let failover = elections + work;
+        let compiling_nodes = if mix.workload.has(Feature::Rules) { mix.size as u32 } else { 0 };
+        let compiling = compiling_nodes * COMPILING;
+        let failover = elections + work + compiling;
         Self {
             answer: work,
-            reelection: SILENCE + work,
+            reelection: SILENCE + work + compiling,
             failover,
             recovery: PEER_TIMEOUT + failover,
         }

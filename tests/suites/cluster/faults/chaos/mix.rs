@@ -12,7 +12,7 @@ use leasehold_harness::Random;
 
 use super::operations::Operation;
 use super::storm::Fault;
-use crate::faults::workload::{LAN_TTL_MIN, Workload};
+use crate::faults::workload::{Feature, LAN_TTL_MIN, Workload};
 
 /// A value of `--raft-profile`, with what the manual says of it.
 #[derive(Debug, Clone, Copy)]
@@ -76,6 +76,11 @@ impl Mix {
             operations: Vec::new(),
             faults: Vec::new(),
         }
+    }
+
+    pub(super) fn with_rules(mut self) -> Self {
+        self.workload.features.insert(Feature::Rules);
+        self
     }
 
     pub(super) fn draw(seed: u64) -> Self {

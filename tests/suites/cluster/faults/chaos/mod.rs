@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 use leasehold_harness::{Files, Server, leasehold_bin};
 
 use super::trial::{self, Trial, for_each_seed, is_long};
+use super::workload::Workload;
 use crate::PATIENCE;
 use bounds::Bounds;
 use mix::Mix;
@@ -33,7 +34,19 @@ use storm::{Fault, Storm};
 #[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
 fn each_seed_draws_its_own_mix() {
     // The first two seeds of CI have one node and five. The other tests here have three.
-    for_each_seed(2, |seed| run(&Mix::draw(seed), seed, leasehold_bin(), |chaos| chaos.deal()));
+    for_each_seed(2, |seed| {
+        let has_rules = is_long() && !seed.is_multiple_of(3);
+        let mix = if has_rules { Mix::draw(seed).with_rules() } else { Mix::draw(seed) };
+        run(&mix, seed, leasehold_bin(), |chaos| chaos.deal());
+    });
+}
+
+#[test]
+#[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
+fn each_grant_obeys_the_rules_of_its_moment() {
+    let faults = vec![Fault::Transfer, Fault::Freeze];
+    let mix = Mix { workload: Workload::plain(), faults, ..Mix::of_all_work() }.with_rules();
+    for_each_seed(1, |seed| run(&mix, seed, leasehold_bin(), |chaos| chaos.deal()));
 }
 
 #[test]
@@ -56,6 +69,7 @@ fn all_work_goes_on_through_every_operation() {
 #[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
 fn everything_goes_wrong() {
     let mix = Mix { faults: Fault::ALL.into(), ..Mix::of_all_work() };
+    let mix = if is_long() { mix.with_rules() } else { mix };
     let released = std::env::var("LEASEHOLD_RELEASED_BIN").ok();
     let story = |chaos: &mut Chaos<'_, '_>| {
         if released.is_some() {

@@ -7,7 +7,7 @@ use leasehold_harness::{Roaming, Value, WatchItem, Watcher, encode};
 
 use super::worker::SLACK;
 use crate::faults::scene::Scene;
-use crate::faults::workload::{END, PREFIX};
+use crate::faults::workload::{END, Feature, PREFIX};
 
 /// After this silence the watcher suspects a partition and switches nodes.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -16,7 +16,11 @@ const VIEW_EVERY: Duration = Duration::from_millis(25);
 
 /// Shows the contended locks to the checker in turn, and first any that owes a waiter its answer.
 pub(in crate::faults) fn view_locks(scene: &Scene) {
-    let contended: Vec<_> = scene.workload.kinds.iter().flat_map(|kind| kind.resources()).collect();
+    let mut contended: Vec<_> =
+        scene.workload.kinds.iter().flat_map(|kind| kind.resources()).collect();
+    if scene.workload.has(Feature::Rules) {
+        contended.extend(crate::faults::rules::POOLS.map(String::from));
+    }
     let mut roaming = Roaming::by(scene.book.clone());
     roaming.try_for(SLACK);
     for next in contended.iter().cycle().take_while(|_| scene.goes_on()) {
@@ -35,7 +39,10 @@ pub(in crate::faults) fn view_locks(scene: &Scene) {
 /// Collects all events of the trial, switching nodes when one is silent.
 pub(in crate::faults) fn watch(scene: &Scene) -> Vec<Value> {
     let first = scene.book.nth(0).expect("all nodes run in the beginning");
-    let mut watcher = Watcher::new(first, &format!("prefix={PREFIX}"), Some(0));
+    // The changes of bindings and of TTLs are about no lock.
+    let query =
+        if scene.workload.has(Feature::Rules) { String::new() } else { format!("prefix={PREFIX}") };
+    let mut watcher = Watcher::new(first, &query, Some(0));
     let mut events = Vec::new();
     let mut at = 0;
     loop {
