@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::ValueEnum;
-use leasehold_harness::{Client, Server, Stop, ask, json, padded_guest};
+use leasehold_harness::{
+    Client, Nodes, Relays, Server, Stop, ask, enforced, json, padded_guest, with,
+};
 
 use crate::drive::{self, Service};
 use crate::figures::{Figures, Spread, alternate, median};
@@ -29,6 +31,10 @@ enum Bound {
     Rules,
     /// The Rust code of `ttl-limits`, as an upload.
     Uploaded,
+    /// `client-quota`, with one count for all callers.
+    Quota,
+    /// A CEL rule that reads the time and the previous grant.
+    Spacing,
 }
 
 impl Bound {
@@ -36,7 +42,7 @@ impl Bound {
     fn calls(self) -> u64 {
         match self {
             Self::Nothing | Self::Elsewhere => 0,
-            Self::BuiltIn | Self::Rules | Self::Uploaded => 1,
+            Self::BuiltIn | Self::Rules | Self::Uploaded | Self::Quota | Self::Spacing => 1,
             Self::Four => 4,
         }
     }
@@ -54,6 +60,8 @@ const RULES: [&str; 5] = [
     "now.getHours('Europe/Berlin') < 24",
     "ttl <= duration('10m') && load.client_held < 100",
 ];
+/// It always holds.
+const SPACING: &str = "now - previous.ended >= duration('-1h')";
 const HISTOGRAM: &str = "leasehold_policy_evaluation_seconds_bucket{";
 /// The connections that work beside a hostile policy.
 const CONNECTIONS_BESIDE: usize = 64;
@@ -76,6 +84,12 @@ pub(crate) struct Args {
     /// What is compared with no policy [default: all, and a hostile policy].
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Bound>,
+    /// All connections wait for one lock, so a cycle is a hand-over. `rules` denies that lock.
+    #[arg(long, requires = "only")]
+    hot: bool,
+    /// Measure at the leader of three nodes with this round trip, instead of at one node.
+    #[arg(long)]
+    round_trip_ms: Option<u64>,
     /// Runs per contender, in alternating order.
     #[arg(long, default_value = "5")]
     rounds: NonZeroUsize,
@@ -155,8 +169,8 @@ async fn hostile(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn start(args: &Args, binary: &Path, bound: Bound) -> Server {
-    let server = Server::builder(binary).inside(&args.dir).start();
+fn bind(args: &Args, server: &Server, bound: Bound) {
+    let pattern = if args.hot { "hot/**" } else { "bench/**" };
     let mut client = server.client();
     let limits = json!({"max_ttl_ms": 600_000});
     match bound {
@@ -164,21 +178,30 @@ fn start(args: &Args, binary: &Path, bound: Bound) -> Server {
         Bound::Elsewhere => drop(client.enforce("limits", "ttl-limits", "other/**", limits)),
         Bound::BuiltIn | Bound::Four => {
             for nth in 0..bound.calls() {
-                client.enforce(&format!("limits-{nth}"), "ttl-limits", "bench/**", limits.clone());
+                client.enforce(&format!("limits-{nth}"), "ttl-limits", pattern, limits.clone());
             }
         }
-        Bound::Rules => drop(client.enforce("rules", "cel", "bench/**", json!({"rules": RULES}))),
+        Bound::Rules => drop(client.enforce("rules", "cel", pattern, json!({"rules": RULES}))),
+        Bound::Quota => {
+            let quota = enforced("client-quota", pattern, json!({"max_held": 100_000}));
+            client.bind("quota", &with(quota, json!({"count_by": "pattern"}))).ok();
+        }
+        Bound::Spacing => {
+            drop(client.enforce("rules", "cel", pattern, json!({"rules": [SPACING]})))
+        }
         Bound::Uploaded => {
             client.upload("own", &padded_guest("ttl-limits", 1)).ok();
-            client.enforce("limits", "own", "bench/**", limits);
+            client.enforce("limits", "own", pattern, limits);
         }
     }
-    server
 }
 
 async fn cycles(args: &Args, server: &Server, connections: usize) -> anyhow::Result<Figures> {
     let time = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
-    Service::of(server).cycles(connections, time).await
+    match args.hot {
+        true => Service::of(server).hot(connections, time).await,
+        false => Service::of(server).cycles(connections, time).await,
+    }
 }
 
 struct Run {
@@ -189,14 +212,40 @@ struct Run {
 }
 
 async fn cost(args: &Args, binary: &Path, bound: Bound, connections: usize) -> anyhow::Result<Run> {
-    let server = start(args, binary, bound);
-    let which = || format!("{} with {} on {connections}", binary.display(), bound.name());
-    let figures = cycles(args, &server, connections).await.with_context(which)?;
+    let Some(ms) = args.round_trip_ms else {
+        return cost_at(
+            args,
+            &Server::builder(binary).inside(&args.dir).start(),
+            bound,
+            connections,
+        )
+        .await;
+    };
+    let relays = Relays::start(3, Duration::from_millis(ms));
+    let cluster = Nodes::of(binary).all_inside(&args.dir).behind(&relays).start(3);
+    cost_at(args, cluster.node(cluster.leader()), bound, connections).await
+}
+
+async fn cost_at(
+    args: &Args,
+    server: &Server,
+    bound: Bound,
+    connections: usize,
+) -> anyhow::Result<Run> {
+    bind(args, server, bound);
+    let which = || format!("with {} on {connections}", bound.name());
+    let figures = cycles(args, server, connections).await.with_context(which)?;
     let mut client = server.client();
     let grants = client.get("/v1/stats").ok()["last_token"].as_u64().context("no token")?;
     let metrics = client.get("/metrics");
     let verdicts = metrics.total("leasehold_policy_evaluations_total", &[]);
-    ensure!(verdicts == grants * bound.calls(), "{verdicts} verdicts for {grants} grants");
+    // A waiter may be evaluated once more at its turn.
+    let at_arrival = grants * bound.calls();
+    let at_turn = if args.hot { at_arrival } else { 0 };
+    ensure!(
+        (at_arrival..=at_arrival + at_turn).contains(&verdicts),
+        "{verdicts} verdicts for {grants} grants"
+    );
     let batches = |series| metrics.metric(&format!("leasehold_batch_commands_{series}")) as f64;
     let p99 = if verdicts > 0 { p99_seconds(&String::from_utf8_lossy(&metrics.body)) } else { 0.0 };
     Ok(Run {
@@ -220,7 +269,8 @@ fn p99_seconds(metrics: &str) -> f64 {
 }
 
 async fn beside(args: &Args, loops: bool) -> anyhow::Result<Figures> {
-    let server = start(args, &args.leasehold_bin, Bound::BuiltIn);
+    let server = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
+    bind(args, &server, Bound::BuiltIn);
     let (policy, settings, status) = match loops {
         true => ("hostile", json!({"does": "loop"}), 503),
         false => ("required-metadata", json!({"keys": ["ticket"]}), 403),
