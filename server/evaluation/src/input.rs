@@ -123,6 +123,8 @@ impl Evaluator {
             )
         });
         question.knows_previous = true;
+        // That grant may have ended during the read, and must not lie in the future.
+        question.input.request.received_ms = self.node.wall_clock_ms();
         Ok(())
     }
 

@@ -92,6 +92,12 @@ impl Evaluator {
         let acquired =
             self.node.acquire_reviewed(call, acquire, wait, quota_mutexes, &mut reviewer).await;
         // The node does not know a policy's words.
+        let is_denied_through_another_attempt =
+            matches!(acquired, Err(Failure::Denied)) && reviewer.refusal.is_none();
+        if is_denied_through_another_attempt {
+            reviewer.catalog_version = 0;
+            reviewer.refusal = Box::pin(in_time(reviewer.evaluate_if_changed(None))).await.err();
+        }
         match (&acquired, reviewer.refusal) {
             (Err(Failure::Denied), Some(refusal)) if refusal.code == Code::PolicyDenied => {
                 return Err(refusal.into());

@@ -85,7 +85,7 @@ fn the_bad_requests_of_one_principal_cost_no_other() {
         };
         for n in 0..20 {
             let granted = bad.acquire(&request("bad", n, "7")).status == 200;
-            assert_eq!(granted, on_failure == "open" && n < 5, "{on_failure} {n}");
+            assert_eq!(granted, on_failure == "open", "{on_failure} {n}");
             assert_eq!(
                 good.acquire(&request("good", n, "OPS-7")).ok()["policies"][0]["verdict"],
                 "allow"

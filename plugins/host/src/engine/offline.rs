@@ -29,6 +29,8 @@ pub struct Judged {
     pub refused_in_shadow: Vec<String>,
     /// The verdict is `adjust` only for a cap that the request is within. A node calls that `allow`.
     pub is_only_capped: bool,
+    /// No binding matches the request.
+    pub is_unbound: bool,
 }
 
 const ADMIN: Author = Author { name: String::new(), rank: Rank::Admin, now_ms: 0 };
@@ -67,6 +69,7 @@ impl Offline {
         let terms = chain.map_or(Ok(Terms::default()), |it| it.evaluate(question, Instant::now()));
 
         let asked = snapshot.links.iter().filter(|link| link.tally.verdicts().total() > 0);
+        let is_unbound = asked.clone().count() == 0;
         let shadows = asked.filter(|link| !link.enforced());
         let in_shadow = shadows.clone().map(|link| link.name.to_string()).collect();
         let refusing = shadows.filter(|link| link.tally.has_refused());
@@ -82,7 +85,7 @@ impl Offline {
             Some(row) => refusal(row, terms.err()),
             None => terms.map(sum).map_err(|refusal| refusal.detail.into_owned()),
         };
-        Judged { outcome, binding, in_shadow, refused_in_shadow, is_only_capped }
+        Judged { outcome, binding, in_shadow, refused_in_shadow, is_only_capped, is_unbound }
     }
 }
 

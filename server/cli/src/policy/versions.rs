@@ -32,6 +32,7 @@ pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Fa
         }
     };
     let pushed = service.client.upload_policy(name, wasm, given.reason.text()).await?;
+    let mut remark = "";
     if !pushed.created {
         let newest = find(service, &Named { name: name.to_owned(), version: None }).await?.version;
         let same = pushed.version;
@@ -42,9 +43,11 @@ pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Fa
                  {name}@{newest}; to use this file, run `leasehold policy bind BINDING --policy \
                  {name}@{same}`"
             ));
+        } else {
+            remark = "\nIt is now the newest version.";
         }
     }
-    service.output.show(&pushed.value, render::uploaded)
+    service.output.show(&pushed.value, |pushed| render::uploaded(pushed) + remark)
 }
 
 pub(super) async fn pull(given: &args::Pull, service: &Service) -> Result<(), Failure> {

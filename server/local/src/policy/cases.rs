@@ -167,6 +167,9 @@ fn try_all(offline: &Offline, mut case: Case, asked: PolicyInput) -> Tried {
         None => why,
     });
     let mut notes = judged.outcome.map(|outcome| outcome.notes).unwrap_or_default();
+    if judged.is_unbound {
+        notes.push("no binding matches this request".to_owned());
+    }
     if failure.is_none() && binding.is_none() {
         let hint = |name| {
             format!(

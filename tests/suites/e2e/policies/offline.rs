@@ -119,12 +119,18 @@ trial = { pattern = "trial/**", rules = [{ rule = "false" }] }
         ("cap/1", json!({"verdict": "adjust"})),
         ("cap/2", json!({"verdict": "allow"})),
         ("trial/1", json!({"verdict": "allow"})),
+        ("tiral/1", json!({"verdict": "allow"})),
     ];
     let all = json!(all.map(|(resource, expect)| case(resource, json!({}), expect)));
     fs::write(&cases, all.to_string()).expect("it is written");
     let said =
         super::shell(&server, &format!("! leasehold policy test '{file}' --cases '{cases}'"));
-    for part in ["FAILED  typo/1", "4 passed, 1 failed", "the binding trial would refuse this"] {
+    for part in [
+        "FAILED  typo/1",
+        "5 passed, 1 failed",
+        "no binding matches",
+        "the binding trial would refuse this",
+    ] {
         assert!(said.contains(part), "{said}");
     }
     for wrong in ["// Cases\n[]", "- name: a", "{}"] {

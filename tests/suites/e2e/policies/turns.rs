@@ -8,7 +8,7 @@ use super::{TTL_MS, plain};
 use crate::cli::expect_ok;
 
 const ONCE_A_DAY: &str = "now - previous.ended >= duration('20h')";
-const AFTER_A_RELEASE: &str = "previous.how in ['', 'released']";
+const AFTER_A_RELEASE: &str = "previous.how in ['', 'released'] && now >= previous.ended";
 
 fn rule(client: &mut Client, domain: &str, rule: &str) {
     client.enforce(domain, "cel", &format!("{domain}/**"), json!({"rules": [rule]}));
@@ -39,7 +39,10 @@ fn rules_see_the_state_at_the_grant() {
 fn once_a_day(server: &Server, client: &mut Client) {
     rule(client, "daily", ONCE_A_DAY);
     let token = client.acquire(&plain("daily/job")).token();
-    let waiting = [1, 2].map(|n| server.enqueue(&waiter("daily/job", &format!("w{n}")), n));
+    let asked = |n| with(waiter("daily/job", &format!("w{n}")), json!({"request_id": "r"}));
+    let mut waiting = Vec::from([1, 2].map(|n| server.enqueue(&asked(n), n)));
+    // The first one has two attempts open.
+    waiting.push(server.enqueue(&asked(1), 2));
     client.let_go("daily/job", token);
     for mut one in waiting {
         assert_eq!(one.finish().problem(403, "policy_denied")["binding"], "daily");

@@ -75,7 +75,10 @@ impl Chaos<'_, '_> {
             let refusal = |id: &u64| Some((*id, self.probe(*id).err()?.to_string()));
             let refusals: BTreeMap<u64, String> = awaited.iter().filter_map(refusal).collect();
             // The bounds leave out the compiler, whose time no setting decides.
-            let overdue = refusals.iter().find(|(_, why)| !why.contains(") to compile"));
+            // While it compiles, each change of a binding makes a node name the reading of that instead.
+            let compiles =
+                |why: &str| why.contains(") to compile") || why.contains("policies to be read");
+            let overdue = refusals.iter().find(|(_, why)| !compiles(why));
             if is_last_chance && let Some((id, why)) = overdue {
                 self.tell_leaders();
                 // An emptied member whose settings name only former members has nobody to refuse it.
