@@ -91,7 +91,6 @@ for (const js of [true, false]) {
     await page.goto(node.ui("backtest", { binding: name }));
     await submit(page, "Run back-test", { "Minimum TTL": "" });
     await shows(page, "2 of 2 requests would get");
-    await shows(page, /Affected now\s*\d of 1 holder/);
     if (js) await assertAccessible(page);
     await submit(page, "Bind with these settings");
     await submit(page, "Save binding", { Reason: "too strict" });
@@ -255,4 +254,13 @@ test("rules go from a mistake to enforcement on a phone", async (t) => {
   assert.equal(await acquire("pay/2"), 403);
   await shows(page, "Roll back to 1");
   await assertNothingCut();
+});
+
+test("a back-test names the holder that is above a cap", async (t) => {
+  await node.command("acquire", `present/${ODD}`, "--ttl=1h", "--client-id=standby-7");
+  const page = await open(t, node.ui("backtest", { policy: "ttl-limits" }));
+  await submit(page, "Run back-test", { Pattern: "present/**" });
+  await shows(page, /Affected now\s*1 of 1 holder, and 0 of 0 waiters/);
+  await shows(page, /standby-7\s*Holds/);
+  await assertAccessible(page);
 });
