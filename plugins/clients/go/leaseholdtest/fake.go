@@ -17,6 +17,11 @@ import (
 //
 // The zero value is ready for use. Any goroutine may use it.
 type Fake struct {
+	// ClockTokens takes each token from the clock, in microseconds since 1970, instead of counting
+	// from 1. Such tokens rise from one Fake to the next, so they pass a real fence in test after
+	// test. Set it before the first use.
+	ClockTokens bool
+
 	mu        sync.Mutex
 	clients   int
 	lastToken int64

@@ -69,3 +69,20 @@ func TestReadersShareAndDoNotOvertakeAWriter(t *testing.T) {
 	expect.Equal(t, expect.Receive(t, writer).State(), leasehold.Lost)
 	expect.Equal(t, fake.Lose("a"), false)
 }
+
+func TestClockTokensStartAtTheTimeAndRiseAcrossFakes(t *testing.T) {
+	nextToken := func(fake *leaseholdtest.Fake) int64 {
+		guard, err := fake.Client().Acquire(ctx, "a", leasehold.Options{})
+		expect.NoError(t, err)
+		expect.NoError(t, guard.Release())
+		return guard.Token()
+	}
+	fakes := []*leaseholdtest.Fake{{ClockTokens: true}, {ClockTokens: true}}
+	highest := time.Now().UnixMicro() - 1
+	for turn := range 100 {
+		token := nextToken(fakes[turn%2])
+		expect.Equal(t, token > highest, true)
+		highest = token
+	}
+	expect.Equal(t, nextToken(&leaseholdtest.Fake{}), 1)
+}

@@ -4,10 +4,18 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
+	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/testhook"
 )
+
+// All fakes with clock tokens share it, since several grants fit into one step of the clock.
+var clockTokens struct {
+	mu   sync.Mutex
+	last int64
+}
 
 // claim is a request that holds a lock or waits for it.
 type claim struct {
@@ -88,10 +96,20 @@ func (f *Fake) grantLocked() {
 		if c.Permits > 0 {
 			c.slot = lowestFreeSlot(holders)
 		}
-		f.lastToken++
-		c.token = f.lastToken
+		c.token = f.nextTokenLocked()
 		close(c.granted)
 	}
+}
+
+func (f *Fake) nextTokenLocked() int64 {
+	if !f.ClockTokens {
+		f.lastToken++
+		return f.lastToken
+	}
+	clockTokens.mu.Lock()
+	defer clockTokens.mu.Unlock()
+	clockTokens.last = max(clockTokens.last+1, time.Now().UnixMicro())
+	return clockTokens.last
 }
 
 func (f *Fake) holdersLocked(resource string) []*claim {

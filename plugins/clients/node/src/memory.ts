@@ -1,6 +1,6 @@
 // The lock service of the fake. Its grants never expire.
 
-import { type Instant, steadyNow } from "./clock.js";
+import { type Instant, now, steadyNow } from "./clock.js";
 import { NotAcquired } from "./errors.js";
 import { callTimeoutMs } from "./options.js";
 import type {
@@ -26,13 +26,21 @@ interface Lock {
   readonly queue: Set<Waiter>;
 }
 
+/** All fakes with clock tokens share it, since several grants fit into one step of the clock. */
+let lastClockToken = 0;
+
 export class MemoryService implements Service {
   readonly clientId = "fake";
   readonly timeoutMs = callTimeoutMs({});
   readonly refusals = new Map<string, Error | "held">();
   /** Only locks with a holder are here. */
   readonly #locks = new Map<string, Lock>();
+  readonly #hasClockTokens: boolean;
   #lastToken = 0;
+
+  constructor(hasClockTokens = false) {
+    this.#hasClockTokens = hasClockTokens;
+  }
 
   get held(): string[] {
     return [...this.#locks.keys()].toSorted();
@@ -84,7 +92,7 @@ export class MemoryService implements Service {
   }
 
   #grant(lock: Lock, { resource, mode, permits, ttlMs, metadata }: LockRequest): Grant {
-    this.#lastToken += 1;
+    this.#lastToken = this.#hasClockTokens ? nextClockToken() : this.#lastToken + 1;
     const { clientId } = this;
     const token = this.#lastToken;
     const slot = permits === undefined ? undefined : lowestFreeSlot(lock);
@@ -120,6 +128,12 @@ export class MemoryService implements Service {
       lock.queue.add(waiter);
     });
   }
+}
+
+function nextClockToken(): number {
+  const microseconds = now().wall * 1000;
+  lastClockToken = Math.max(lastClockToken + 1, microseconds);
+  return lastClockToken;
 }
 
 function admits(lock: Lock, { mode, permits = Infinity }: LockRequest): boolean {

@@ -7,6 +7,14 @@ import { createLog, quote } from "./log.js";
 import { MemoryService } from "./memory.js";
 import { Scheduler } from "./scheduler.js";
 
+export interface FakeOptions {
+  /**
+   * Takes each token from the clock, in microseconds since 1970, instead of counting from 1. Such
+   * tokens rise from one fake to the next, so they pass a real fence in test after test.
+   */
+  readonly clockTokens?: boolean;
+}
+
 /**
  * A Client with its locks in memory. They exclude, queue and have rising tokens, but never expire.
  * `waitMs`, `maxHoldMs` and `atLeastMs` run in real time, also under fake timers.
@@ -15,8 +23,8 @@ export class FakeClient extends Client {
   readonly #service: MemoryService;
   readonly #scheduler: Scheduler;
 
-  constructor() {
-    const service = new MemoryService();
+  constructor(options: FakeOptions = {}) {
+    const service = new MemoryService(options.clockTokens);
     const scheduler = new Scheduler(service, createLog());
     super(scheduler);
     this.#service = service;

@@ -23,6 +23,17 @@ test("waiters get the lock one at a time, in order, with rising tokens", async (
   assert.deepEqual(locks.held, []);
 });
 
+test("clock tokens start at the time, and rise across fakes", async () => {
+  const fakes = [new FakeClient({ clockTokens: true }), new FakeClient({ clockTokens: true })];
+  let highest = Date.now() * 1000 - 1;
+  for (let turn = 0; turn < 100; turn += 1) {
+    const token = await fakes[turn % 2]!.request("r", {}, (guard) => guard.token);
+    assert.ok(Number.isSafeInteger(token) && token > highest, `${token} after ${highest}`);
+    highest = token;
+  }
+  assert.equal(await new FakeClient().request("r", {}, (guard) => guard.token), 1);
+});
+
 test("readers share a lock, and queue behind a writer until it gives up", async () => {
   const locks = new FakeClient();
   const first = await locks.acquire("r", { shared: true });
