@@ -1,25 +1,46 @@
 package leasehold;
 
 import java.time.Duration;
+import java.time.Instant;
+import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.LongSupplier;
 
 /**
  * A lock service in memory, for the tests of an application. Its clients are real ones without
- * sockets: they exclude each other, wait in line and get rising tokens. No lock expires, and the
- * wall clock is never read. It has no policies, and does not find a deadlock between two callers.
+ * sockets: they exclude each other, wait in line and get rising tokens. No lock expires, whatever
+ * the wall clock says. It has no policies, and does not find a deadlock between two callers.
  */
 public final class FakeService {
+  /** All fakes share it, so that tokens also rise while the clock stands still or goes back. */
+  private static final AtomicLong LAST_CLOCK_TOKEN = new AtomicLong();
+
   private final EventLoop loop = new EventLoop();
-  private final MemoryService service = new MemoryService(loop);
+  private final MemoryService service;
   private final List<Keeper> keepers = new CopyOnWriteArrayList<>();
 
-  /** A service in which every lock is free. */
-  public FakeService() {}
+  /** A service in which every lock is free. Its tokens count from 1. */
+  public FakeService() {
+    this(new AtomicLong()::incrementAndGet);
+  }
+
+  private FakeService(LongSupplier tokens) {
+    service = new MemoryService(loop, tokens);
+  }
+
+  /**
+   * A service whose tokens pass a real fence in test after test. Each is at least the microseconds
+   * since 1970, and higher than all that such fakes have issued in this process.
+   */
+  public static FakeService withClockTokens() {
+    return new FakeService(() -> nextClockToken(Instant.now()));
+  }
 
   /** A new client with the id {@code fake}. */
   public Client client() {
@@ -66,6 +87,11 @@ public final class FakeService {
   /** The names of the locks that are held now. */
   public Set<String> held() {
     return Futures.join(CompletableFuture.supplyAsync(service::held, loop));
+  }
+
+  static long nextClockToken(Instant now) {
+    long micros = ChronoUnit.MICROS.between(Instant.EPOCH, now);
+    return LAST_CLOCK_TOKEN.updateAndGet(last -> Math.max(last + 1, micros));
   }
 
   private void endGrants(String resource) {

@@ -10,6 +10,7 @@ import java.util.Optional;
 import java.util.OptionalInt;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.LongSupplier;
 import java.util.stream.Collectors;
 
 /** The grants and queues behind a {@link FakeService}. Only its event loop uses them. */
@@ -17,14 +18,15 @@ final class MemoryService implements Service {
   private record Waiter(Request.Acquire request, CompletableFuture<Object> answer) {}
 
   private final EventLoop loop;
+  private final LongSupplier tokens;
   private final Map<String, Grant> grantsByRequestId = new HashMap<>();
   private final Map<Grant, Map<String, String>> metadata = new HashMap<>();
   private final Map<String, RuntimeException> refusals = new HashMap<>();
   private final List<Waiter> waiters = new ArrayList<>();
-  private long lastToken;
 
-  MemoryService(EventLoop loop) {
+  MemoryService(EventLoop loop, LongSupplier tokens) {
     this.loop = loop;
+    this.tokens = tokens;
   }
 
   @Override
@@ -165,13 +167,12 @@ final class MemoryService implements Service {
     for (var next = nextToGrant(resource); next.isPresent(); next = nextToGrant(resource)) {
       Waiter waiter = next.get();
       Request.Terms terms = waiter.request().terms();
-      lastToken++;
       Grant grant =
           new Grant(
               resource,
               terms.clientId(),
               terms.mode(),
-              lastToken,
+              tokens.getAsLong(),
               terms.ttlMs(),
               Millis.FOR_EVER,
               lowestFreeSlot(terms));

@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Set;
 import org.junit.jupiter.api.Test;
@@ -32,6 +33,22 @@ class FakeServiceTest {
     assertEquals(3, lateReader.get().token());
     lateReader.get().close();
     assertEquals(Set.of(), fake.held());
+  }
+
+  @Test
+  void clockTokensRiseFromFakeToFakeAndLeaveOtherFakesAlone() throws Exception {
+    long micros = System.currentTimeMillis() * 1_000;
+    long first = FakeService.withClockTokens().client().lock("a").acquire().token();
+    long second = FakeService.withClockTokens().client().lock("a").acquire().token();
+    assertTrue(first >= micros);
+    assertTrue(second > first);
+    assertEquals(1, client.lock("a").acquire().token());
+  }
+
+  @Test
+  void clockTokensRiseWhenTheClockGoesBack() {
+    long token = FakeService.nextClockToken(Instant.now());
+    assertEquals(token + 1, FakeService.nextClockToken(Instant.EPOCH));
   }
 
   @Test
