@@ -92,10 +92,11 @@ async def main(options: argparse.Namespace, home: Path) -> list[bool]:
     on_clusters = [it for it in side_by_side if it[0] in WITH_A_CLUSTER]
     try:
         await node.ready()
-        # Compiles the policy while the machine is idle.
+        # Compiles the policies while the machine is idle.
         await node.command(
             "policy", "bind", "first", "--pattern", "first", "--policy", "ttl-limits"
         )
+        await node.command("policy", "bind", "second", "--pattern", "second", "--rule", "true")
         results = await asyncio.gather(*(seated(*it) for it in on_the_node))
         results += await asyncio.gather(*(seated(*it) for it in on_clusters))
         return results + [await seated(*it) for it in plays if it[0] in ALONE]

@@ -167,11 +167,20 @@ class Scene:
 
         await until(f"{resource} is released", is_released, within=20)
 
+    async def is_cleaned_up(self, resource: str = "") -> bool:
+        """Whether its only grant is withdrawn, or released as on a node that cannot withdraw."""
+        return await self.ends(resource) in (["passed_on"], ["released"])
+
+    async def until_cleaned_up(self, resource: str) -> None:
+        await until(f"{resource} is cleaned up", lambda: self.is_cleaned_up(resource), within=20)
+
     async def bind(self, policy: str, setting: str) -> None:
+        await self.enforce("--policy", policy, "--set", setting)
+
+    async def enforce(self, *flags: str) -> None:
+        """Takes the flags of `policy bind`."""
         name = self.resource.split("/")[0]
-        await self.node.command(
-            "policy", "bind", name, "--pattern", f"{name}/**", "--policy", policy, "--set", setting
-        )
+        await self.node.command("policy", "bind", name, "--pattern", f"{name}/**", *flags)
         await self.node.command("policy", "enforce", name)
 
 

@@ -18,14 +18,16 @@ from stage import Driver, Json, free_port, until
 
 @scenario
 async def a_cancel_in_line_leaves_nothing(s: Scene) -> None:
+    def has_left() -> bool:
+        is_withdrawn = any("was" in call.answer for call in proxy.seen("withdraw"))
+        return is_withdrawn or bool(proxy.answered("cancel-wait"))
+
     (proxy, client), _ = await s.begin(), await s.rival()
     client.tell("acquire", **s.ask(wait_ms=HOUR_MS))
     await s.until_in_line(1)
     client.tell("cancel")
     await client.hear(kind="cancelled")
-    await until(
-        "it has left the line itself", lambda: [it for it in proxy.seen("cancel-wait") if it.answer]
-    )
+    await until("it has left the line itself", has_left)
     await s.until_in_line(0, within=1)
 
 
@@ -58,15 +60,12 @@ async def give_up_on_a_grant(
         await client.hear(kind=kind)
         return bool(proxy.seen("acquire"))
 
-    async def is_released() -> bool:
-        return await s.ends() == ["released"]
-
     proxy.next("acquire", withhold_answer)
     proxy.otherwise = hold_back
     # A cold runtime on a busy machine can use up the time before it has sent anything.
     await until("it has sent a request", has_sent_a_request)
     has_returned.set()
-    await until("it has freed the grant in the background", is_released, within=15)
+    await s.until_cleaned_up(s.resource)
 
 
 @scenario

@@ -44,6 +44,7 @@ async def every_kind_of_grant_is_freed_after_an_outage(s: Scene) -> None:
     await asyncio.sleep(OUTAGE)
     assert len(proxy.calls) < MOST_TRIES_IN_THE_OUTAGE
     proxy.otherwise = pass_on
+    await s.until_cleaned_up(names.pop("unanswered"))
     for name in names.values():
         await s.until_released(name)
     client.tell("release", "hung")

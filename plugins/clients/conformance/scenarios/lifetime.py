@@ -136,4 +136,4 @@ async def a_shutdown_waits_for_the_clean_up_of_a_cancelled_call(s: Scene) -> Non
     await client.hear(kind="cancelled")
     assert (await client.ask("close", "close", timeout_ms=60_000))["freed"]
     await client.stop()
-    assert await s.ends() == ["released"]
+    assert await s.is_cleaned_up()
