@@ -3,10 +3,10 @@
 import asyncio
 import contextlib
 
-from proxy import Call, pass_on, swallow, with_connection_close
+from proxy import Call, pass_on, problem, swallow, with_connection_close
 from relay import relay_to
 from scene import Scene, scenario
-from stage import Driver, Json, until
+from stage import Driver, Json, header, until
 
 DEFAULT_TTL_MS = 10_000
 DEFAULT_TTL = DEFAULT_TTL_MS / 1000
@@ -36,6 +36,23 @@ async def a_lock_outlives_slow_answers(s: Scene) -> None:
     proxy, client = await s.begin()
     await client.ask("acquire", **s.ask(ttl_ms=DEFAULT_TTL_MS))
     proxy.otherwise = answer_slowly
+    await check_that_it_is_kept(s, client)
+
+
+@scenario
+async def a_lock_outlives_a_slow_node(s: Scene) -> None:
+    async def answer_as_a_slow_node(call: Call) -> Json | None:
+        """Unlike a gateway, a node gives up when the request's `Leasehold-Timeout-Ms` is over."""
+        allowed = int(header(call.head, "leasehold-timeout-ms")) / 1000
+        if allowed >= SLOW_ANSWER:
+            return await answer_slowly(call)
+        s.note = f"Leasehold-Timeout-Ms has ended a renewal after {allowed} s"
+        await asyncio.sleep(allowed)
+        return await problem(503, "outcome_unknown")(call)
+
+    proxy, client = await s.begin()
+    await client.ask("acquire", **s.ask(ttl_ms=DEFAULT_TTL_MS))
+    proxy.otherwise = answer_as_a_slow_node
     await check_that_it_is_kept(s, client)
 
 
