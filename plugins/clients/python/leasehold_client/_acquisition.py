@@ -10,9 +10,9 @@ from ._keeper import Hold, Keeper
 from ._leftovers import Leftover, says_no_grant
 from ._log import log
 from ._renewal import Renewal, time_left
-from ._requests import Acquire, CancelWait, Grant, GrantId, Release
+from ._requests import Acquire, CancelWait, Grant, GrantId, Release, Withdraw
 from ._steps import Flag, Steps, Wait
-from ._transport import Service
+from ._transport import NoSuchRoute, Service
 
 # Long enough to pass over a frozen server.
 CLEAN_UP = 2.5
@@ -143,14 +143,28 @@ class Acquisition:
         )
 
     def _withdraw(self, call: Call) -> Steps[None]:
-        """Leaves the queue. If the request is not there, a repeat finds its grant."""
-        if self._unwanted_grant is None:
-            cancel = CancelWait(self._request.client_id, self._request.request_id)
-            if (yield from self._service.call(cancel, call)):
-                return
-            repeat = dataclasses.replace(self._request, wait_ends=None, holding=())
-            grant = yield from self._service.call(repeat, call)
-            self._unwanted_grant = grant.id
-            # The repeat has renewed the grant, so its release gets a time of its own.
-            call.deadline = boot() + CLEAN_UP
-        yield from self._service.call(Release(self._unwanted_grant), call)
+        """Each turn asks anew, since the cluster may have been upgraded meanwhile."""
+        if self._unwanted_grant:
+            yield from self._service.call(Release(self._unwanted_grant), call)
+            return
+        request = self._request
+        withdraw = Withdraw(request.client_id, request.request_id, request.options.resource)
+        began = boot()
+        try:
+            yield from self._service.call(withdraw, call)
+        except NoSuchRoute:
+            # On a slow way to an older cluster, the other steps need all of the time.
+            call.deadline += boot() - began
+            yield from self._cancel_or_release(call)
+
+    def _cancel_or_release(self, call: Call) -> Steps[None]:
+        """Leaves the queue. If the request is not there, a repeat finds its grant, or makes one."""
+        cancel = CancelWait(self._request.client_id, self._request.request_id)
+        if (yield from self._service.call(cancel, call)):
+            return
+        repeat = dataclasses.replace(self._request, wait_ends=None, holding=())
+        grant = yield from self._service.call(repeat, call)
+        self._unwanted_grant = grant.id
+        # The repeat has renewed the grant, so its release gets a time of its own.
+        call.deadline = boot() + CLEAN_UP
+        yield from self._service.call(Release(grant.id), call)

@@ -3,7 +3,7 @@
 import math
 
 from ._clock import boot
-from ._connection import Connection
+from ._connection import Connection, KeepsWaiting
 from ._errors import Unavailable
 from ._headers import Headers
 from ._steps import Flag, Steps, Wait
@@ -28,6 +28,10 @@ class Call:
         self.is_renewal = is_renewal
         #: Whether an attempt may have taken effect.
         self.is_in_doubt = False
+        #: Lets its connections wait beyond their time-outs.
+        self.keeps_waiting: KeepsWaiting | None = None
+        #: Whether such a time-out has passed. The server has been left for it then.
+        self.is_overdue = False
         self._aborted = Flag()
         self._connection: Connection | None = None
 
@@ -50,9 +54,12 @@ class Call:
 
     def attach(self, connection: Connection) -> None:
         self._connection = connection
+        connection.keeps_waiting = self.keeps_waiting
         self.check()
 
     def detach(self) -> None:
+        if self._connection:
+            self._connection.keeps_waiting = None
         self._connection = None
 
     def hang_up(self) -> None:

@@ -22,6 +22,8 @@ ANSWER_MAX = 4 << 20
 READ_SIZE = 64 << 10
 # A send that took longer has waited for the GIL, so its answer may be there without a poll.
 SLOW_SEND = 0.004
+# An overdue connection is closed this soon after its answer has stopped being of use.
+OVERDUE_TURN = 0.5
 STATUS_LINE = re.compile(r"HTTP/1\.([01]) ([0-9]{3})(?: |$)")
 REFUSING_ALERT = re.compile(r"ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")
 # How the versions of OpenSSL word an answer to their greeting that is not TLS.
@@ -52,6 +54,13 @@ class NotTls(NetworkError):
 
 class TimedOut(NetworkError):
     """The server was silent until the deadline."""
+
+    def __str__(self) -> str:
+        return "the connection timed out"
+
+
+#: It is asked at a time-out, and after each further turn, whether to wait on.
+KeepsWaiting = Callable[["Connection", TimedOut], bool]
 
 
 def network_error(error: OSError) -> NetworkError:
@@ -99,6 +108,7 @@ class Connection:
         self.is_reusable = True
         #: Whether its answers come without a correlation id, as from a node of 0.3.0.
         self.lacks_echo = False
+        self.keeps_waiting: KeepsWaiting | None = None
         # Once it is closed, the descriptor's number may be that of any socket of the application.
         self._descriptor_mutex = threading.RLock()
         self._is_hung_up = False
@@ -306,7 +316,13 @@ class Connection:
                 pass
             except OSError as error:
                 raise network_error(error) from error
-            if is_last_try:
+            if is_last_try and not self._extend_deadline():
                 break
             yield Wait(self._deadline, sock=self._sock, for_writing=for_writing)
-        raise TimedOut("the connection timed out")
+        raise TimedOut
+
+    def _extend_deadline(self) -> bool:
+        if self.keeps_waiting is None or not self.keeps_waiting(self, TimedOut()):
+            return False
+        self._deadline = boot() + OVERDUE_TURN
+        return True

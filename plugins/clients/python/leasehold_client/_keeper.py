@@ -27,8 +27,13 @@ BATCH_MAX = 256
 BATCHES_MAX = 4
 # A renewal that is due within this share of its TTL joins a batch that is sent anyway.
 EARLY = 1 / 10
-# This share of the TTL is the time-out of a renewal, so that three fit into the validity.
+# After this share of the TTL a renewal is overdue, and the next attempt starts beside it. So three
+# fit into the validity.
 ATTEMPT = 1 / 5
+# Proxies cut a request that is silent for longer.
+PATIENCE_MAX = 30.0
+# Each overdue batch takes a connection, and a thousand locks have up to 24. Further ones are cut.
+OVERDUE_MAX = 32
 # A check under a late renewal pauses for a turn of the sender, but for a tenth of the time at most.
 YIELD = 0.002
 YIELD_INTERVAL = 0.02
@@ -62,7 +67,9 @@ class Keeper:
         self._mutex = threading.RLock()
         self._holds: set[Hold] = set()
         self._held_at_shutdown: list[Hold] | None = None
+        # Overdue batches do not count among these.
         self._batches = 0
+        self._overdue: set[Call] = set()
         self._yielded_at = -math.inf
         # The sleep of the scheduler, which runs only while there are grants.
         self._sleep: Wait | None = None
@@ -308,14 +315,44 @@ class Keeper:
     def _send(self, batch: Batch, holds: Sequence[Hold]) -> Steps[None]:
         timeout = min(ATTEMPT_MAX, *(ATTEMPT * hold.grant.ttl for hold in holds))
         headers = yield from self.headers.for_nobody(self.process, boot() + timeout)
-        call = Call(headers=headers, is_renewal=True)
+        began = self._service.now()
+        patience = max(timeout, self._patience(holds, began))
+        call = Call(began.boot + patience, headers, is_renewal=True)
+
+        def on_silence(failure: Unavailable) -> bool:
+            if call not in self._overdue:
+                if len(self._overdue) >= OVERDUE_MAX:
+                    return False
+                self._overdue.add(call)
+                # The silence has been pause enough.
+                self._end_turn(batch, holds, [_without_verdict(failure)] * len(holds), jitter=0)
+            return self._patience(holds, began) > 0
+
         try:
-            outcomes = yield from self._service.attempt(batch, call, timeout)
+            outcomes = yield from self._service.attempt(batch, call, timeout, on_silence)
         except Exception as error:
             log.debug("a batch of %d operations has failed: %r", len(holds), str(error))
             outcomes = [_without_verdict(error)] * len(holds)
+        if call in self._overdue:
+            self._overdue.remove(call)
+            self._apply_late(holds, outcomes)
+        else:
+            # With one jitter for all, they stay in one batch.
+            self._end_turn(batch, holds, outcomes, self.process.random.uniform(0.5, 1))
+
+    def _patience(self, holds: Sequence[Hold], began: Instant) -> float:
+        """How much longer the answer to a batch is worth waiting for."""
+        with self._mutex:
+            at = self._service.now()
+            longest = max(hold.renewal.patience(began, at) for hold in holds)
+        return min(longest, began.boot + PATIENCE_MAX - at.boot)
+
+    def _end_turn(
+        self, batch: Batch, holds: Sequence[Hold], outcomes: Sequence[Outcome], jitter: float
+    ) -> None:
+        """Makes way for the next batch, when this one has ended or has become overdue."""
         were_well = [hold for hold in holds if not hold.renewal.failure]
-        self._apply(holds, outcomes)
+        self._apply(holds, outcomes, jitter)
         unreleased = [
             hold
             for hold, (operation, _) in zip(holds, batch.operations, strict=True)
@@ -328,9 +365,7 @@ class Keeper:
             message = "a renewal failed, so the state of %s is uncertain: %r"
             _warn(message, failing, failing[0].renewal.failure)
 
-    def _apply(self, holds: Sequence[Hold], outcomes: Sequence[Outcome]) -> None:
-        # With one jitter for all, they stay in one batch.
-        jitter = self.process.random.uniform(0.5, 1)
+    def _apply(self, holds: Sequence[Hold], outcomes: Sequence[Outcome], jitter: float) -> None:
         with self._mutex:
             at = self._service.now()
             self._batches -= 1
@@ -342,6 +377,13 @@ class Keeper:
                 else:
                     hold.renewal.failed(outcome, at, jitter)
             self._wake_scheduler()
+        self._report(holds)
+
+    def _apply_late(self, holds: Sequence[Hold], outcomes: Sequence[Outcome]) -> None:
+        with self._mutex:
+            at = self._service.now()
+            for hold, outcome in zip(holds, outcomes, strict=True):
+                hold.renewal.answered_late(outcome, at)
         self._report(holds)
 
 

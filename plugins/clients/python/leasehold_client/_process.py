@@ -12,7 +12,7 @@ from ._clock import boot
 from ._steps import Flag, Steps, Wait, run_blocking
 from ._worker import Worker, start_thread
 
-# No clean-up or release tries for longer in one go. An exit does not wait for its repeats.
+# A clean-up or release tries for about so long in one go. An exit does not wait for its repeats.
 CLEAN_UP_WAIT = 5.0
 
 

@@ -5,7 +5,7 @@ import math
 
 from ._clock import Instant
 from ._errors import ENDED, LeaseholdError, LockLost
-from ._requests import Grant, Operation, Validity
+from ._requests import Grant, Operation, Outcome, Validity
 
 # The validity ends this much early, so that a timer that is a little late still reports in time.
 LEAD = 0.05
@@ -54,6 +54,8 @@ class Renewal:
         self._began = at
         self._max_hold = max_hold
         self._is_sending = False
+        # Whether the answer to an earlier attempt has come while the present one is under way.
+        self._is_renewed_meanwhile = False
         # These three are times on the boot clock.
         self._keep_until = at.boot + at_least
         self._release_at = self._keep_until
@@ -115,15 +117,35 @@ class Renewal:
 
     def begin_operation(self, at: Instant) -> Operation:
         self._is_sending = True
-        is_over = self.state is State.LINGERING and at.boot >= self._release_at
-        return "release" if is_over else "renew"
+        self._is_renewed_meanwhile = False
+        return "release" if self._is_release_due(at) else "renew"
+
+    def patience(self, began: Instant, at: Instant) -> float:
+        """How much longer the answer to an attempt that has begun at that time can help."""
+        is_overtaken = self._validity.sent.boot > began.boot
+        if is_overtaken or not self.is_scheduled:
+            return 0
+        return max(self._validity_left(at), 0)
 
     def renewed(self, validity: Validity, at: Instant) -> None:
-        self.advance(at)
         self._is_sending = False
         self._send_from = validity.sent.boot + INTERVAL_MIN * self._grant.ttl
+        self._extend(validity, at)
+
+    def answered_late(self, outcome: Outcome, at: Instant) -> None:
+        """Takes the outcome of an attempt whose silence has counted as a failure already."""
+        if isinstance(outcome, Validity):
+            self._extend(outcome, at)
+        elif outcome is None:
+            self.released()
+        elif outcome.code in ENDED:
+            self.failed(outcome, at, jitter=0)
+
+    def _extend(self, validity: Validity, at: Instant) -> None:
+        self.advance(at)
         if self.is_scheduled and time_left(validity, at) > self._validity_left(at):
             self._validity = validity
+            self._is_renewed_meanwhile = self._is_sending
             self.failure = None
 
     def failed(self, error: LeaseholdError, at: Instant, jitter: float) -> None:
@@ -131,11 +153,15 @@ class Renewal:
         self._is_sending = False
         if not self.is_scheduled:
             return
-        self.failure = error
+        is_draining = error.problem.get("reason") == "draining"
+        is_release_due = self._is_release_due(at)
+        is_moot = self._is_renewed_meanwhile and not is_draining and not is_release_due
+        if not is_moot:
+            self.failure = error
         if error.code in ENDED:
             self._lose(str(error), refusal=error)
             self.state = State.ENDED
-        elif error.problem.get("reason") == "draining":
+        elif is_draining:
             # A forced release lets the validity run out, and refuses all further renewals.
             self._send_from = at.boot + self._validity_left(at)
         else:
@@ -199,6 +225,9 @@ class Renewal:
             problem = refusal.problem if refusal else None
             self.loss = LockLost(f"the lock {self._grant.id.resource} is lost: {why}", problem)
             self.loss.__cause__ = cause
+
+    def _is_release_due(self, at: Instant) -> bool:
+        return self.state is State.LINGERING and at.boot >= self._release_at
 
     def _validity_left(self, at: Instant) -> float:
         return time_left(self._validity, at)

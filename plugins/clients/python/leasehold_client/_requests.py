@@ -4,7 +4,7 @@ import math
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from typing import ClassVar, Generic, Literal, NamedTuple, TypeVar
 from urllib.parse import quote
@@ -81,6 +81,8 @@ class LockOptions:
 class Request(ABC, Generic[T]):
     method: ClassVar[str] = "POST"
     path: ClassVar[str]
+    #: Whether the caller can do without the route, so that its absence is no server's failure.
+    has_fallback: ClassVar[bool] = False
 
     @property
     def target(self) -> str:
@@ -215,6 +217,25 @@ class ReadGap(Request[float]):
         if not newest_first or _number(newest_first[0], "token") != self.grant.token:
             return 0
         return times[0] - times[1] if len(times) > 1 else math.inf
+
+
+@dataclass
+class Withdraw(Request[None]):
+    path = "/v1/withdraw"
+    has_fallback = True
+
+    client_id: str
+    request_id: str
+    resource: str
+
+    def body(self) -> Json:
+        return asdict(self)
+
+    def read(self, answer: object, sent: Instant) -> None:
+        if _field(answer, "request_id", str) != self.request_id:
+            raise MisdirectedAnswer
+        # A gateway's own answer may have a request id too, or mirror the request.
+        _field(answer, "was", str)
 
 
 @dataclass

@@ -1,7 +1,9 @@
 """Calls to the service: whose answer it is, failover and retries."""
 
 import json
+import math
 import re
+from collections.abc import Callable
 from typing import NamedTuple, Protocol, TypeVar
 
 from ._call import Call
@@ -27,6 +29,11 @@ AVOID = 30.0
 # The node needs a moment after a wait to say that it is over.
 WAIT_MARGIN_MS = 250
 OTHER_SERVER = {"no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full"}
+# How gateways refuse a route that is not on their list.
+UNLISTED_ROUTE = (403, 404, 405)
+
+#: Takes the failure that an attempt's silence amounts to. Returns whether to wait on.
+OnSilence = Callable[[Unavailable], bool]
 
 
 class Service(Protocol):
@@ -38,10 +45,16 @@ class Service(Protocol):
     def call(self, request: Request[T], call: Call) -> Steps[T]:
         """Repeats the request until it is answered or the deadline has come."""
 
-    def attempt(self, request: Request[T], call: Call, timeout: float) -> Steps[T]:
-        """Asks one server. The time-out is in addition to the request's wait."""
+    def attempt(
+        self, request: Request[T], call: Call, timeout: float, on_silence: OnSilence
+    ) -> Steps[T]:
+        """Asks one server. After the time-out it goes on for as long as `on_silence` says so."""
 
     def close_idle(self) -> None: ...
+
+
+class NoSuchRoute(Unavailable):
+    """The cluster is too old for a request that has a fallback, or a gateway refuses its route."""
 
 
 class Retryable(Unavailable):
@@ -120,8 +133,21 @@ class Transport:
             log.debug("retrying %s in %.3f s: %r", request.path, pause, str(failure))
             yield from call.sleep_until(boot() + pause)
 
-    def attempt(self, request: Request[T], call: Call, timeout: float) -> Steps[T]:
-        return self._attempt_at(self._current, request, call, timeout)
+    def attempt(
+        self, request: Request[T], call: Call, timeout: float, on_silence: OnSilence
+    ) -> Steps[T]:
+        server = self._current
+
+        def keeps_waiting(connection: Connection, silence: TimedOut) -> bool:
+            self._fail_over(server, call, silence, connection)
+            call.is_overdue = True
+            return on_silence(_network_failure(server, silence))
+
+        call.keeps_waiting = keeps_waiting
+        try:
+            return (yield from self._attempt_at(server, request, call, timeout))
+        finally:
+            call.keeps_waiting = None
 
     def _attempt_at(
         self, server: Server, request: Request[T], call: Call, timeout: float
@@ -133,7 +159,7 @@ class Transport:
                 try:
                     return (yield from self._ask(server, connection, request, call, timeout))
                 except NetworkError as error:
-                    if isinstance(error, TimedOut) or connection.has_answered:
+                    if isinstance(error, TimedOut) or connection.has_answered or call.is_overdue:
                         raise
                 log.debug("retrying %s: %s has closed the connection", request.path, server.url)
                 server.close_idle()
@@ -142,10 +168,10 @@ class Transport:
         except NetworkError as error:
             # An abort hangs up, which is not the server's fault.
             call.check()
-            self._fail_over(server, error, connection)
+            self._fail_over(server, call, error, connection)
             raise _network_failure(server, error) from error.__cause__ or error
         except ServerFailure as error:
-            self._fail_over(server, error, connection)
+            self._fail_over(server, call, error, connection)
             raise
 
     def _ask(
@@ -165,6 +191,9 @@ class Transport:
             connection.close()
             if isinstance(error, ProxyLoginRefused):
                 call.is_in_doubt = was_in_doubt
+            raise
+        except NoSuchRoute:
+            connection.close()
             raise
         except (LeaseholdError, ValueError) as error:
             # A refusal shows that this attempt has had no effect.
@@ -193,7 +222,9 @@ class Transport:
             credential = self._credential.get()
             body = request.body()
             wait_ms = body.get("wait_ms", 0)
-            timeout_ms = wait_ms + WAIT_MARGIN_MS if wait_ms else int(timeout * 1000)
+            # A slow node would give up at the time-out, although its answer is still awaited.
+            patience = call.limit(math.inf) if call.keeps_waiting else timeout
+            timeout_ms = wait_ms + WAIT_MARGIN_MS if wait_ms else int(patience * 1000)
             headers = {**call.headers, **_headers(correlation_id, credential, timeout_ms)}
             text = json.dumps(body, ensure_ascii=False) if body else ""
             data = server.encode(request.method, request.target, headers, text.encode())
@@ -226,10 +257,14 @@ class Transport:
             ) from None
         except ForeignAnswer:
             why = f"the answer (HTTP {response.status}) is not from Leasehold"
+            if request.has_fallback and response.status in UNLISTED_ROUTE:
+                raise NoSuchRoute(why) from None
             raise _foreign_failure(server, why, response) from None
         if problem["code"] in OTHER_SERVER:
             raise ServerFailure(problem["detail"], problem)
         self._note_answer(server, response)
+        if request.has_fallback and problem["code"] == "not_found":
+            raise NoSuchRoute(problem["detail"])
         if self._is_worth_repeating(problem, exchange.credential):
             raise Retryable(problem["detail"], problem)
         raise refusal(problem)
@@ -246,7 +281,12 @@ class Transport:
         if "leasehold-leader" in response.headers:
             self._move_on_from(server)
 
-    def _fail_over(self, server: Server, why: Exception, connection: Connection | None) -> None:
+    def _fail_over(
+        self, server: Server, call: Call, why: Exception, connection: Connection | None
+    ) -> None:
+        # The end of an overdue attempt is old news, and the server may be well again.
+        if call.is_overdue:
+            return
         server.note_failure(why, connection)
         self._move_on_from(server)
 

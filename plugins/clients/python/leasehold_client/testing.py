@@ -3,18 +3,19 @@
 import itertools
 import ssl
 import threading
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TypeVar
 
 from ._call import Call
 from ._client import Client
-from ._clock import Instant, boot
+from ._clock import Instant, boot, now
 from ._errors import Json, LeaseholdError, NotAcquired
 from ._process import Process
 from ._requests import Acquire, Batch, GrantId, ReadGap, ReadLeader, Release, Request, make_problem
 from ._settings import FOREVER
 from ._steps import Flag, Steps
-from ._transport import Service
+from ._transport import OnSilence, Service
 
 __all__ = ["FakeClient"]
 
@@ -25,13 +26,17 @@ _VALID_FOR_MS = int(2 * FOREVER * 1000)
 
 
 class FakeClient(Client):
-    """The real client on a service in memory. Its locks exclude and queue, but never expire."""
+    """The real client on a service in memory. Its locks exclude and queue, but never expire.
 
-    def __init__(self, *, client_id: str = "fake") -> None:
+    Its tokens count from 1. With `clock_tokens` they are microseconds since 1970, and rise from
+    one fake to the next, so that they pass a real fence in test after test.
+    """
+
+    def __init__(self, *, client_id: str = "fake", clock_tokens: bool = False) -> None:
         # With all of these given, no LEASEHOLD_* variable is read.
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         super().__init__("http://fake.invalid", client_id=client_id, credential="", tls=tls)
-        self._memory = _MemoryService()
+        self._memory = _MemoryService(_CLOCK_TOKENS if clock_tokens else itertools.count(1))
 
     def refuse(self, resource: str, error: Exception | type[Exception] | None = None) -> None:
         """Until `allow`, new acquires fail at once: as held by another, or with the error."""
@@ -63,6 +68,24 @@ class FakeClient(Client):
         return self._memory
 
 
+class _ClockTokens(Iterator[int]):
+    def __init__(self) -> None:
+        self._mutex = threading.RLock()
+        self._highest = 0
+        # The wall clock is read only once: a test that shifts it ahead would close the fence to
+        # all later runs.
+        self._start = now()
+
+    def __next__(self) -> int:
+        seconds = self._start.wall + boot() - self._start.boot
+        with self._mutex:
+            self._highest = max(self._highest + 1, int(seconds * 1_000_000))
+            return self._highest
+
+
+_CLOCK_TOKENS = _ClockTokens()
+
+
 @dataclass(eq=False)
 class _Ticket:
     request: Acquire
@@ -72,10 +95,10 @@ class _Ticket:
 
 
 class _MemoryService:
-    def __init__(self) -> None:
+    def __init__(self, tokens: Iterator[int]) -> None:
         self.refusals: dict[str, Exception] = {}
         self._mutex = threading.RLock()
-        self._tokens = itertools.count(1)
+        self._tokens = tokens
         # The holders of a resource come first in its line, and then its waiters.
         self._lines: dict[str, list[_Ticket]] = {}
 
@@ -87,7 +110,9 @@ class _MemoryService:
         answer = yield from self._answer(request, call)
         return request.read(answer, self.now())
 
-    def attempt(self, request: Request[T], call: Call, timeout: float) -> Steps[T]:
+    def attempt(
+        self, request: Request[T], call: Call, timeout: float, on_silence: OnSilence
+    ) -> Steps[T]:
         return self.call(request, call)
 
     def close_idle(self) -> None:

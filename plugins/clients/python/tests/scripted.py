@@ -130,6 +130,8 @@ class Scripted(ThreadingHTTPServer):
             self._ttls[token] = body["ttl_ms"]
             self._last_grant = body | {"token": token, "valid_for_ms": body["ttl_ms"]}
             return self._last_grant
+        if verb == "withdraw":
+            return {"request_id": body["request_id"], "was": "waiting"}
         if verb == "grants":
             # On a slow machine, any job may read the history.
             return {"items": [self._last_grant | {"granted_at": "2030-01-01T00:00:00.000Z"}]}

@@ -162,10 +162,10 @@ def test_a_refused_proxy_login_needs_no_clean_up_of_its_own(
     server: Scripted, doubts: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     server.script("acquire", *[reply(502, "")] * doubts, reply(407, ""))
-    server.script("cancel-wait", problem(403, "forbidden"))
+    server.script("withdraw", problem(403, "forbidden"))
     client = Client(server.url, proxy=server.url)
     with pytest.raises(Unavailable, match="the proxy refuses the login"):
         client.lock("a").acquire()
     client.shutdown(PATIENCE)
-    assert len(server.seen["cancel-wait"]) == doubts
+    assert len(server.seen["withdraw"]) == doubts
     assert caplog.text.count("cannot withdraw") == doubts

@@ -4,6 +4,7 @@ import asyncio
 import queue
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -14,6 +15,7 @@ import freezegun
 import pytest
 import time_machine
 from leasehold_client import Denied, Guard, LockLost, NotAcquired, Unavailable
+from leasehold_client._clock import boot
 from leasehold_client.testing import FakeClient
 from scripted import HOUR, PATIENCE
 
@@ -150,6 +152,25 @@ def test_the_clock_of_a_test_changes_nothing(fake: FakeClient, travel: Any) -> N
         with pytest.raises(NotAcquired):
             fake.lock("a", wait=0.01).acquire()
         assert guard.state == "held"
+
+
+def clock_token() -> int:
+    with FakeClient(clock_tokens=True).lock("a") as guard:
+        return guard.token
+
+
+@pytest.mark.parametrize("travel", [freezegun.freeze_time, time_machine.travel])
+def test_clock_tokens_are_microseconds_of_the_real_clock(travel: Any) -> None:
+    with travel("2100-01-01", tick=False):
+        token = clock_token()
+    assert token / 1_000_000 == pytest.approx(time.time(), abs=PATIENCE)
+
+
+def test_clock_tokens_rise_across_fakes_within_one_tick(monkeypatch: pytest.MonkeyPatch) -> None:
+    tick = boot()
+    first = clock_token()
+    monkeypatch.setattr("leasehold_client.testing.boot", lambda: tick)
+    assert [clock_token(), clock_token()] == [first + 1, first + 2]
 
 
 def test_it_opens_no_socket_and_reads_no_variable(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -69,10 +69,10 @@ def test_a_clean_up_is_the_callers_and_its_repeat_is_not(server: Scripted) -> No
             await client.lock("a").acquire_async()
 
     server.script("acquire", reply(502, ""), reply(404, ""))
-    server.script("cancel-wait", reply(404, ""))
+    server.script("withdraw", reply(400, ""))
     with pytest.raises(Unavailable):
         asyncio.run(main())
-    assert traces(server, "cancel-wait") == ["caller", "nobody"]
+    assert traces(server, "withdraw") == ["caller", "nobody"]
 
 
 def test_a_function_that_fails_stops_an_acquire_but_no_renewal_or_release(

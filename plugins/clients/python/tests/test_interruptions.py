@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import freezegun
 import pytest
 from leasehold_client import Client, LockLost, Unavailable
-from scripted import HOUR, PATIENCE, Rule, Scripted, Seen, altered, due_soon, http, silence
+from scripted import HOUR, PATIENCE, Rule, Scripted, Seen, altered, due_soon, http, problem, silence
 
 
 @pytest.fixture
@@ -35,7 +35,7 @@ def test_a_signal_handler_ends_a_wait(server: Scripted, client: Client, alarm: R
     with pytest.raises(TimeoutError, match="own"):
         client.lock("a", wait=1).acquire()
     client.close()
-    assert server.seen["cancel-wait"]
+    assert server.seen["withdraw"]
 
 
 def test_an_interrupted_release_is_finished(server: Scripted, client: Client, alarm: Rule) -> None:
@@ -60,6 +60,7 @@ def test_a_cancellation_returns_before_its_clean_up(server: Scripted, client: Cl
         await asyncio.wait([task])
 
     server.script("acquire", silence)
+    server.script("withdraw", problem(404, "not_found"))
     server.script("cancel-wait", after_the_return)
     asyncio.run(main())
     has_returned.set()
@@ -90,7 +91,7 @@ def test_nothing_is_cleaned_up_if_nothing_was_sent(
         client.lock("a").acquire()
     client.close()
     assert isinstance(raised.value.__cause__, ConnectionRefusedError)
-    assert "cancel-wait" not in caplog.text
+    assert "withdraw" not in caplog.text
 
 
 def test_a_frozen_clock_stops_no_deadline(server: Scripted) -> None:
@@ -112,7 +113,7 @@ def test_a_shutdown_ends_the_wait_of_a_thread(server: Scripted, client: Client) 
     with pytest.raises(Unavailable, match="shut down"):
         client.lock("a", wait=HOUR).acquire()
     stopper.join()
-    assert server.seen["cancel-wait"]
+    assert server.seen["withdraw"]
 
 
 def test_a_shutdown_reports_a_lock_that_is_not_freed_after_at_least(

@@ -7,6 +7,7 @@ from leasehold_client import Client, LockLost, Unavailable
 from scripted import HOUR, PATIENCE, Rule, Scripted, Seen, altered, http, problem, reply
 
 NOT_FOUND = reply(404, "<h1>Not Found</h1>")
+OLDER_NODE = problem(404, "not_found")
 
 
 def released(server: Scripted) -> list[str]:
@@ -92,6 +93,7 @@ def test_a_block_that_has_lost_its_lock_releases_it_after_at_least(
 def test_a_clean_up_goes_on_from_the_step_that_has_failed(server: Scripted, client: Client) -> None:
     not_in_line = reply(200, {"cancelled": False})
     server.script("acquire", reply(502, ""), NOT_FOUND, problem(429, "shed"))
+    server.script("withdraw", *[OLDER_NODE] * 3)
     server.script("cancel-wait", NOT_FOUND, not_in_line, not_in_line)
     server.script("release", NOT_FOUND)
     with pytest.raises(Unavailable):
@@ -103,17 +105,19 @@ def test_a_clean_up_goes_on_from_the_step_that_has_failed(server: Scripted, clie
 
 def test_a_clean_up_is_not_repeated_at_a_wrong_address(server: Scripted, client: Client) -> None:
     server.script("acquire", NOT_FOUND)
+    server.script("withdraw", NOT_FOUND)
     server.script("cancel-wait", NOT_FOUND)
     with pytest.raises(Unavailable):
         client.lock("a", ttl=HOUR).acquire()
     assert client.shutdown(PATIENCE)
-    assert len(server.seen["cancel-wait"]) == 1
+    assert len(server.seen["withdraw"]) == 1
 
 
 def test_a_request_that_breaks_a_policy_is_not_sent_for_ever(
     server: Scripted, client: Client
 ) -> None:
     server.script("acquire", *[problem(503, "policy_unavailable", reason="trap")] * 2)
+    server.script("withdraw", *[OLDER_NODE] * 2)
     server.script("cancel-wait", *[reply(200, {"cancelled": False})] * 2)
     with pytest.raises(Unavailable):
         client.lock("a", ttl=HOUR).acquire()

@@ -85,7 +85,7 @@ def test_a_cancellation_or_shutdown_frees_the_earlier_locks(
         asyncio.run(main())
     client.close()
     assert released(server) == ["a"]
-    assert server.seen["cancel-wait"]
+    assert server.seen["withdraw"]
 
 
 def test_a_failed_release_does_not_stop_the_others(server: Scripted, client: Client) -> None:

@@ -136,12 +136,12 @@ def test_ctrl_c_in_a_wait_leaves_the_line_before_the_exit(server: Scripted) -> N
         client.lock("a", wait=1).acquire()
     """
     server.script("acquire", silence)
-    server.script("cancel-wait", problem(503, "overloaded", retry_after_ms=200))
+    server.script("withdraw", problem(503, "overloaded", retry_after_ms=200))
     with running(server, code) as process:
         server.wait_for("acquire")
         process.send_signal(SIGINT)
         output(process)
-    assert len(server.seen["cancel-wait"]) == 2
+    assert len(server.seen["withdraw"]) == 2
 
 
 def test_sigterm_frees_the_locks_of_other_threads(server: Scripted) -> None:

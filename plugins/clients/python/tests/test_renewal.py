@@ -6,9 +6,10 @@ import pytest
 from leasehold_client import LeaseholdError, Unavailable
 from leasehold_client._clock import Instant
 from leasehold_client._renewal import LEAD, Renewal, State
-from leasehold_client._requests import Grant, GrantId, Validity
+from leasehold_client._requests import Grant, GrantId, Outcome, Validity
 
 EXPIRED = LeaseholdError("expired", {"code": "grant_ended", "how": "expired"})
+SILENCE = Unavailable("timed out")
 
 
 def at(seconds: float) -> Instant:
@@ -44,6 +45,47 @@ def test_a_late_answer_revives_nothing() -> None:
     renewal = granted()
     renewal.renewed(sent_at(8), at(9.5))
     assert renewal.state is State.EXPIRING
+
+
+def in_its_second_attempt() -> Renewal:
+    """The first has begun at 3 and is overdue, and the second has begun at 5."""
+    renewal = granted()
+    renewal.begin_operation(at(3))
+    renewal.failed(SILENCE, at(5), jitter=0)
+    renewal.begin_operation(at(5))
+    return renewal
+
+
+def test_an_overdue_answer_counts_and_makes_the_next_failure_moot() -> None:
+    renewal = in_its_second_attempt()
+    renewal.answered_late(sent_at(3), at(6))
+    assert renewal.remaining(at(6)) == 6
+    assert renewal.until_due(at(6)) == math.inf
+    renewal.failed(SILENCE, at(7), jitter=0)
+    assert renewal.failure is None
+    renewal.begin_operation(at(7))
+    renewal.failed(SILENCE, at(9), jitter=0)
+    assert renewal.failure is SILENCE
+
+
+@pytest.mark.parametrize("outcome", [sent_at(3), SILENCE])
+def test_an_attempt_that_was_overtaken_changes_nothing(outcome: Outcome) -> None:
+    renewal = in_its_second_attempt()
+    assert renewal.patience(at(3), at(6)) == 3
+    renewal.renewed(sent_at(5), at(6))
+    assert renewal.patience(at(3), at(6)) == 0
+    renewal.answered_late(outcome, at(7))
+    assert renewal.remaining(at(7)) == 7
+    assert renewal.failure is None
+
+
+@pytest.mark.parametrize(("outcome", "answered_at"), [(EXPIRED, 6), (sent_at(3), 9.5)])
+def test_an_overdue_answer_can_end_a_lock_but_not_revive_it(
+    outcome: Outcome, answered_at: float
+) -> None:
+    renewal = in_its_second_attempt()
+    renewal.answered_late(outcome, at(answered_at))
+    assert renewal.loss
 
 
 def test_advice_leaves_time_for_a_retry_and_the_loss_has_its_cause() -> None:
