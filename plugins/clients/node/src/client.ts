@@ -43,18 +43,29 @@ export class Client implements AsyncDisposable {
     this.#service = this.#scheduler.service;
   }
 
-  // Thanks to the type parameter P, here and below, an override that knows only Guard still fits.
+  // The overloads of `request`, `runIfFree` and `acquire` also admit code that knows only Guard:
+  // - An override fits, because the compiler ignores type parameters when it compares overloads.
+  // - A stub's parameters are inferred only if all overloads have the same type parameters.
+  // - A stub's task has the union of their types, which takes a Guard only if one of them is `any`.
+  // - A variable that has held a permit takes the result of a plain `acquire`, which infers G.
+
   /** Runs the task under a permit of the semaphore. */
   request<T, P extends Permit = Permit>(
     resource: string,
     options: PermitOptions,
     task: Task<T, P>,
   ): Promise<T>;
+  /** Not for calls. It lets a stub pass any guard to its task. */
+  request<T, _P extends Permit = Permit>(resource: never, options: never, task: any): Promise<T>;
   /**
    * Runs the task under the lock. Throws NotAcquired, Denied or Unavailable without running it, and
    * LockLost after it unless the task has thrown.
    */
-  request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T>;
+  request<T, _P extends Permit = Permit>(
+    resource: string,
+    options: LockOptions,
+    task: Task<T>,
+  ): Promise<T>;
   async request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T> {
     if (typeof task !== "function") {
       throw new TypeError("task is not a function: call request(resource, options, task)");
@@ -68,6 +79,12 @@ export class Client implements AsyncDisposable {
     options: PermitOptions & { atLeastMs: number },
     task: Task<unknown, P>,
   ): Promise<boolean>;
+  /** Not for calls. It lets a stub pass any guard to its task. */
+  runIfFree<_P extends Permit = Permit>(
+    resource: never,
+    options: never,
+    task: any,
+  ): Promise<boolean>;
   /**
    * Runs the task unless the lock is held, and returns whether it did. Nobody gets the lock until
    * `atLeastMs` after its start, even if the task fails or this process dies: the TTL is raised to
@@ -76,7 +93,7 @@ export class Client implements AsyncDisposable {
    * An exclusive try that took a second or more reads the lock's history, and returns false if
    * another run's `atLeastMs` reached into that time. If that read fails, it throws the error.
    */
-  runIfFree(
+  runIfFree<_P extends Permit = Permit>(
     resource: string,
     options: LockOptions & { atLeastMs: number },
     task: Task<unknown>,
@@ -108,9 +125,20 @@ export class Client implements AsyncDisposable {
   }
 
   /** Takes a permit of the semaphore. */
-  acquire<P extends Permit = Permit>(resource: string, options: PermitOptions): Promise<P>;
+  acquire<P extends Permit = Permit, _G extends Guard = Guard>(
+    resource: string,
+    options: PermitOptions,
+  ): Promise<P>;
   /** Takes the lock for `await using`. Without that, the caller must release it. */
-  acquire(resource: string, options?: LockOptions): Promise<Guard>;
+  acquire<_P extends Permit = Permit, G extends Guard = Guard>(
+    resource: string,
+    options?: LockOptions,
+  ): Promise<G>;
+  /** Not for calls. The last overload gives a stub its result type. */
+  acquire<_P extends Permit = Permit, _G extends Guard = Guard>(
+    resource: string,
+    options?: LockOptions,
+  ): Promise<Guard>;
   async acquire(resource: string, options: LockOptions = {}): Promise<Guard> {
     const hold = await this.#take(lockRequest(resource, options), options.signal);
     return new LockGuard(hold, this.#scheduler);

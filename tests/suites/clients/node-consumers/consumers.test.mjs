@@ -48,6 +48,12 @@ function tool(name, ...args) {
   return run(join(HERE, "node_modules/.bin", name), ...args);
 }
 
+function compile(...args) {
+  const language = ["--strict", "--target", "es2022", "--lib", "es2022", "--skipDefaultLibCheck"];
+  const types = ["--types", "node", "--typeRoots", join(HERE, "node_modules/@types")];
+  tool("tsc", ...language, ...types, ...args);
+}
+
 /** The log goes to a file, because nobody would read a pipe during `run`. */
 async function startNode() {
   const log = join(project, "log");
@@ -103,21 +109,20 @@ const TYPESCRIPT = [
 for (const { module, resolution, source } of TYPESCRIPT) {
   test(`TypeScript with module ${module}`, () => {
     cpSync(join(project, "typed.ts"), join(project, source));
-    const language = ["--strict", "--target", "es2022", "--lib", "es2022", "--skipDefaultLibCheck"];
-    const types = ["--types", "node", "--typeRoots", join(HERE, "node_modules/@types")];
-    tool(
-      "tsc",
-      ...language,
-      ...types,
-      "--module",
-      module,
-      "--moduleResolution",
-      resolution,
-      source,
-    );
+    compile("--module", module, "--moduleResolution", resolution, source);
     assert.equal(run("node", source.replace(/ts$/, "js")), "done\n");
   });
 }
+
+test("the forms of earlier releases compile with the package and with this TypeScript", () => {
+  const tests = join(HERE, "../../../../plugins/clients/node/test");
+  const sources = readdirSync(tests).filter((name) => name.startsWith("forms-"));
+  for (const source of sources) {
+    const text = readFileSync(join(tests, source), "utf8");
+    writeFileSync(join(project, source), text.replace("../src/index.js", "leasehold-client"));
+  }
+  compile("--module", "nodenext", "--noEmit", ...sources);
+});
 
 for (const [format, bundle] of Object.entries({ cjs: "bundle.cjs", esm: "bundle.mjs" })) {
   test(`a minified ${format} bundle has one copy of each class, with its name`, () => {
