@@ -98,7 +98,8 @@ export class Renewal {
     if (this.isOver) return;
     switch (outcome.kind) {
       case "renewed":
-        this.#confirm(outcome.validity, at);
+        this.#extend(outcome.validity, at);
+        this.#confirm(at);
         break;
       case "released":
         this.#state = "ended";
@@ -109,11 +110,35 @@ export class Renewal {
     }
   }
 
-  #confirm(validity: Validity, at: Instant): void {
-    if (validityLeftMs(validity, at) > this.remainingMs(at)) {
-      this.#validity = validity;
-      this.#failure = undefined;
+  /** Whether the answer to a renewal that was sent then can still lengthen the validity. */
+  canGainFrom(sent: Instant): boolean {
+    return this.#isRenewable && sent.steady > this.#validity.from.steady;
+  }
+
+  /** For an attempt whose time-out was applied as its failure. Another may be on its way. */
+  applyLate(outcome: Outcome, at: Instant): void {
+    this.advance(at);
+    if (outcome.kind === "failed" && saysGrantHasEnded(outcome.problem)) {
+      this.apply(outcome, at, 0);
+    } else if (outcome.kind === "renewed" && this.#isRenewable) {
+      const hasGained = this.#extend(outcome.validity, at);
+      if (hasGained && this.#state !== "sending") this.#confirm(at);
     }
+  }
+
+  get #isRenewable(): boolean {
+    return !this.isOver && this.#state !== "draining";
+  }
+
+  /** Takes the validity if it is the longer one, and returns whether it is. */
+  #extend(validity: Validity, at: Instant): boolean {
+    if (validityLeftMs(validity, at) <= this.remainingMs(at)) return false;
+    this.#validity = validity;
+    this.#failure = undefined;
+    return true;
+  }
+
+  #confirm(at: Instant): void {
     const leftAfterGapMs = this.remainingMs(at) - this.#ttlMs * GAP_SHARE;
     this.#dueAtLeftMs = Math.min(this.#ttlMs * RENEW_AT_SHARE, leftAfterGapMs);
     this.#state = "confirmed";

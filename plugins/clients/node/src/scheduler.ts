@@ -26,9 +26,18 @@ const BATCHES_AT_ONCE = 4;
 const EARLY_SHARE = 1 / 10;
 /** With this share of the TTL for each, three attempts fit into what is left of a validity. */
 const TIMEOUT_SHARE = 1 / 5;
+/** Each takes a connection. With so many, a batch runs on for three more time-outs at least. */
+const OVERDUE_MAX = 3 * BATCHES_AT_ONCE;
 
 /** What becomes of a release that has failed. */
 type Fate = "repeated" | "left";
+
+/** A batch that has had its time-out, and whose answer still counts. */
+interface OverdueBatch {
+  readonly holds: readonly Hold[];
+  readonly sent: Instant;
+  readonly hangUp: AbortController;
+}
 
 interface Shutdown {
   areAllFreed: boolean;
@@ -43,6 +52,8 @@ export class Scheduler {
   readonly #keepingAlive = new Set<Hold>();
   readonly #unloggedLosses: string[] = [];
   #alarm: { timer: NodeJS.Timeout; at: number } | undefined;
+  /** The oldest comes first. They do not count as under way. */
+  readonly #overdue = new Set<OverdueBatch>();
   #batchesUnderWay = 0;
   #releasesUnderWay = 0;
   #shutdown: Shutdown | undefined;
@@ -159,6 +170,7 @@ export class Scheduler {
   #wake(): void {
     this.#stopAlarm();
     this.#advanceAll(this.service.now());
+    this.#pruneOverdue();
     // The application's abort listeners have run, and may have taken long.
     const at = this.service.now();
     while (this.#batchesUnderWay < BATCHES_AT_ONCE) {
@@ -204,13 +216,49 @@ export class Scheduler {
       const { resource, token } = hold.grant;
       return { op: hold.nextStep(at).op, resource, token };
     });
-    const timeoutMs = Math.min(...holds.map((hold) => hold.grant.ttlMs)) * TIMEOUT_SHARE;
+    const ttlsMs = holds.map((hold) => hold.grant.ttlMs);
+    const hangUp = new AbortController();
+    const batch = { holds, sent: at, hangUp };
+    const settle = (outcomes: Outcome[]) => {
+      this.#batchesUnderWay -= 1;
+      this.#applyOutcomes(holds, operations, outcomes);
+      this.#wake();
+    };
     for (const hold of holds) hold.renewal.markSending();
     this.#batchesUnderWay += 1;
-    const outcomes = await this.service.batch(operations, timeoutMs);
-    this.#batchesUnderWay -= 1;
-    this.#applyOutcomes(holds, operations, outcomes);
+    const outcomes = await this.service.batch(operations, {
+      timeoutMs: Math.min(...ttlsMs) * TIMEOUT_SHARE,
+      usefulMs: Math.max(...ttlsMs),
+      signal: hangUp.signal,
+      onOverdue: (failures) => {
+        this.#overdue.add(batch);
+        settle(failures);
+      },
+    });
+    if (hangUp.signal.aborted) return;
+    const wasOverdue = this.#overdue.delete(batch);
+    if (wasOverdue) this.#applyLateOutcomes(holds, outcomes);
+    else settle(outcomes);
+  }
+
+  #applyLateOutcomes(holds: Hold[], outcomes: Outcome[]): void {
+    const at = this.service.now();
+    for (const [index, hold] of holds.entries()) {
+      if (this.#holds.has(hold)) hold.renewal.applyLate(outcomes[index]!, at);
+    }
     this.#wake();
+  }
+
+  /** Hangs up on the batches that can help no lock, and on the oldest of too many. */
+  #pruneOverdue(): void {
+    const canHelp = ({ holds, sent }: OverdueBatch) =>
+      holds.some((hold) => this.#holds.has(hold) && hold.renewal.canGainFrom(sent));
+    const kept = [...this.#overdue].filter(canHelp).slice(-OVERDUE_MAX);
+    for (const batch of this.#overdue) {
+      if (kept.includes(batch)) continue;
+      this.#overdue.delete(batch);
+      batch.hangUp.abort();
+    }
   }
 
   #applyOutcomes(holds: Hold[], operations: Operation[], outcomes: Outcome[]): void {
@@ -279,6 +327,7 @@ export class Scheduler {
   #restIfIdle(): void {
     if (this.#holds.size > 0) return;
     this.#stopAlarm();
+    this.#pruneOverdue();
     if (this.#releasesUnderWay === 0) this.#shutdown?.onIdle?.();
   }
 

@@ -54,6 +54,17 @@ export type Outcome =
   | { readonly kind: "released" }
   | { readonly kind: "failed"; readonly problem: Problem; readonly cause?: unknown };
 
+/** The terms of an attempt that runs on after its time-out. */
+export interface Patience<Failure> {
+  readonly timeoutMs: number;
+  /** How long its answer can be of use at most. The service is told so. */
+  readonly usefulMs: number;
+  /** Only this ends an attempt that gets no answer. */
+  readonly signal: AbortSignal;
+  /** Called at the time-out, at most once. */
+  onOverdue(failure: Failure): void;
+}
+
 export interface Service {
   readonly clientId: string;
   /** The limit of a call with its retries. */
@@ -69,7 +80,7 @@ export interface Service {
    */
   gapMs(grant: GrantId, signal: AbortSignal): Promise<number>;
   /** Makes one attempt, and returns an outcome for each operation. */
-  batch(operations: readonly Operation[], timeoutMs: number): Promise<Outcome[]>;
+  batch(operations: readonly Operation[], patience: Patience<Outcome[]>): Promise<Outcome[]>;
   /** Goes on with a failed release in the background. Returns false if it cannot take one more. */
   repeatRelease?(grant: GrantId): boolean;
   /**

@@ -85,13 +85,13 @@ for (const doubts of [0, 1]) {
   test(`a refused proxy login after ${doubts} doubtful attempts has as many clean-ups`, async (t) => {
     const node = await MockNode.start(t);
     node.next("acquire-lock", answer(doubts ? 502 : 407, ""), answer(407, ""));
-    node.next("cancel-wait", answer(403, problem("forbidden")));
+    node.next("withdraw", answer(403, problem("forbidden")));
     const warnings: string[] = [];
     const logger = { debug() {}, info() {}, warn: (line: string) => warnings.push(line) };
     const client = new Client({ servers: node.url, proxy: node.url, logger });
     await assert.rejects(client.acquire("r"), /the proxy refuses the login/);
     await client.close();
-    assert.equal(node.seen("cancel-wait").length, doubts);
+    assert.equal(node.seen("withdraw").length, doubts);
     assert.equal(warnings.filter((line) => line.includes('"r"')).length, doubts);
   });
 }

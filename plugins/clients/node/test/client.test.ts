@@ -21,7 +21,6 @@ function recorder(lines: string[]): Logger {
 test("an abort returns before the clean-up, and close waits for that", async (t) => {
   const node = await MockNode.start(t);
   node.next("acquire-lock", silence);
-  node.next("cancel-wait", answer(200, { cancelled: false }));
   const client = new Client({ servers: node.url });
   const cancel = new AbortController();
   const waiting = client.acquire("r", { ...LONG, signal: cancel.signal });
@@ -31,7 +30,7 @@ test("an abort returns before the clean-up, and close waits for that", async (t)
   assert.equal(node.calls.length, 1);
   assert.equal(getEventListeners(cancel.signal, "abort").length, 0);
   assert.ok(await client.close(PATIENT));
-  assert.equal(node.seen("release-lock").length, 1);
+  assert.equal(node.seen("withdraw").length, 1);
 });
 
 test("a request that was never sent needs no clean-up", async (t) => {

@@ -51,6 +51,37 @@ test("neither a late answer nor a clock that steps back revives a lock", () => {
   assert.equal(renewal.remainingMs(at(0)), 0);
 });
 
+test("an overdue answer counts from its own sending, and leaves the next attempt alone", () => {
+  const renewal = newRenewal();
+  renewal.apply(failed({}), at(4800), 0);
+  renewal.markSending();
+  renewal.applyLate(renewed(3000), at(6000));
+  assert.equal(renewal.remainingMs(at(6000)), 6000);
+  assert.equal(renewal.failure, undefined);
+  assert.equal(renewal.state, "sending");
+});
+
+test("an overdue answer undoes nothing newer, unless the grant has ended", () => {
+  const renewal = newRenewal();
+  renewal.apply(renewed(5000), at(5000), 0);
+  renewal.applyLate(renewed(3000), at(6000));
+  renewal.applyLate(failed({ code: "no_leader" }), at(6000));
+  assert.equal(renewal.remainingMs(at(6000)), 8000);
+  assert.equal(renewal.state, "confirmed");
+  renewal.applyLate(failed({ code: "grant_ended" }), at(6000));
+  assert.equal(renewal.state, "ended");
+});
+
+test("an overdue answer ends neither a drain nor a loss", () => {
+  const draining = newRenewal();
+  draining.apply(failed({ reason: "draining" }), at(5000), 0);
+  draining.applyLate(renewed(3000), at(6000));
+  assert.equal(draining.state, "draining");
+  const lost = newRenewal();
+  lost.applyLate(renewed(3000), at(TTL));
+  assert.equal(lost.state, "expired");
+});
+
 test("a failure is retried within the validity, whatever it advises", () => {
   const renewal = newRenewal();
   renewal.apply(failed({ retry_after_ms: 1000 }), at(3000), 1);

@@ -4,7 +4,12 @@ import assert from "node:assert/strict";
 import dns, { type LookupAddress } from "node:dns";
 import { once } from "node:events";
 import { describe, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { Client, type Guard } from "../src/index.js";
+import { createLog } from "../src/log.js";
+import { MemoryService } from "../src/memory.js";
+import { Scheduler } from "../src/scheduler.js";
+import type { Outcome, Service } from "../src/service.js";
 import { answer, HOUR, MockNode, silence } from "./mock-node.js";
 
 /** With two thirds of the TTL, a renewal is due at once, and a slow machine has 30 s for it. */
@@ -26,6 +31,28 @@ describe("a lock", { concurrency: true }, () => {
     const guard = await acquireDue(client, node);
     node.silenceConnections();
     await assertOutlives(guard, node.until("batch"));
+  });
+
+  test("is renewed by an answer that comes after the next attempt has begun", async (t) => {
+    const node = await MockNode.start(t);
+    node.next("batch", ...Array.from({ length: 100 }, () => silence));
+    await using guard = await acquireDue(new Client({ servers: node.url }), node);
+    const first = await node.until("batch");
+    await node.until("batch", 2);
+    first.reply(200, { results: [{ renewed: { valid_for_ms: HOUR } }] });
+    while (guard.state === "uncertain") await setTimeout(1);
+    assert.ok(guard.remainingMs > HOUR / 2);
+    // With less, a slow node would give up on the request.
+    assert.equal(first.request.headers["leasehold-timeout-ms"], "45000");
+  });
+
+  test("hangs up on a renewal that a later one has overtaken", async (t) => {
+    const node = await MockNode.start(t);
+    node.next("batch", silence);
+    const guard = await acquireDue(new Client({ servers: node.url }), node);
+    const { request } = await node.until("batch");
+    await assertOutlives(guard, once(request.socket, "close"));
+    assert.ok(node.seen("batch").length > 1);
   });
 
   test("is released past a dead connection", async (t) => {
@@ -72,4 +99,31 @@ describe("a lock", { concurrency: true }, () => {
     await node.until("batch", 2);
     assert.equal(guard.state, "held");
   });
+});
+
+test("unanswered renewals of a thousand locks are bounded, and end with the locks", async () => {
+  const service: Service = new MemoryService();
+  const signals: AbortSignal[] = [];
+  const countOpen = () => signals.filter((signal) => !signal.aborted).length;
+  const manySent = new Promise<void>((resolve) => {
+    service.batch = (operations, { signal, onOverdue }) => {
+      const failures = operations.map((): Outcome => ({ kind: "failed", problem: {} }));
+      signals.push(signal);
+      setImmediate(onOverdue, failures);
+      if (signals.length === 24) resolve();
+      return once(signal, "abort").then(() => failures);
+    };
+  });
+  const scheduler = new Scheduler(service, createLog());
+  const validity = { from: service.now(), ms: HOUR / 2 };
+  for (let token = 1; token <= 1000; token += 1) {
+    const grant = { resource: "r", token, mode: "shared", ttlMs: HOUR, validity } as const;
+    scheduler.keep(grant, { maxHoldMs: Infinity, atLeastMs: 0 });
+  }
+  await manySent;
+  const open = countOpen();
+  scheduler.stop();
+  assert.ok(open > 4 && open <= 16, `${open} are open`);
+  await new Promise(setImmediate);
+  assert.equal(countOpen(), 0);
 });

@@ -10,6 +10,7 @@ import { answer, type Call, HOUR, MockNode, problem, silence } from "./mock-node
 
 const PATIENT = { timeoutMs: 60_000 };
 const NOT_FOUND = answer(404, "<h1>Not Found</h1>");
+const OLDER_NODE = Array.from({ length: 100 }, () => answer(404, problem("not_found")));
 
 function warningsIn(lines: string[]): Logger {
   return { debug: () => {}, info: () => {}, warn: (line) => lines.push(line) };
@@ -88,6 +89,7 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
     const node = await MockNode.start(t);
     const notInLine = answer(200, { cancelled: false });
     node.next("acquire-lock", answer(502, ""), NOT_FOUND, answer(429, problem("shed")));
+    node.next("withdraw", ...OLDER_NODE);
     node.next("cancel-wait", NOT_FOUND, ...Array.from({ length: 100 }, () => notInLine));
     node.next("release-lock", NOT_FOUND);
     const client = new Client({ servers: node.url });
@@ -100,17 +102,19 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
   test("spare a wrong address", async (t) => {
     const node = await MockNode.start(t);
     node.next("acquire-lock", NOT_FOUND);
+    node.next("withdraw", NOT_FOUND);
     node.next("cancel-wait", NOT_FOUND);
     const client = new Client({ servers: node.url });
     await assert.rejects(client.acquire("r"), Unavailable);
     await client.close(PATIENT);
-    assert.equal(node.seen("cancel-wait").length, 1);
+    assert.equal(node.seen("withdraw").length, 1);
   });
 
   test("spare a request that breaks a policy", async (t) => {
     const node = await MockNode.start(t);
     const trap = answer(503, problem("policy_unavailable", { reason: "trap" }));
     node.next("acquire-lock", trap, trap, trap);
+    node.next("withdraw", ...OLDER_NODE);
     node.next("cancel-wait", ...Array.from({ length: 3 }, () => answer(200, { cancelled: false })));
     const client = new Client({ servers: node.url });
     await assert.rejects(client.acquire("r"), Unavailable);

@@ -9,7 +9,14 @@ import type { TestContext } from "node:test";
 export const HOUR = 3_600_000;
 
 type Route =
-  "acquire-lock" | "release-lock" | "cancel-wait" | "batch" | "lock" | "grants" | "livez";
+  | "acquire-lock"
+  | "release-lock"
+  | "withdraw"
+  | "cancel-wait"
+  | "batch"
+  | "lock"
+  | "grants"
+  | "livez";
 type Rule = (call: Call) => void;
 
 export interface Call {
@@ -105,6 +112,8 @@ export class MockNode {
         return { ...body, token: this.calls.length + 1, valid_for_ms: this.#ttlMs };
       case "release-lock":
         return { released: true };
+      case "withdraw":
+        return { request_id: body.request_id, was: "unknown" };
       case "cancel-wait":
         return { cancelled: true };
       case "lock":

@@ -49,11 +49,11 @@ test("a clean-up has its caller's context, and its repeat has none", async (t) =
   instrument(t);
   const node = await MockNode.start(t);
   node.next("acquire-lock", answer(502, ""), answer(404, ""));
-  node.next("cancel-wait", answer(404, ""));
+  node.next("withdraw", answer(400, ""));
   const client = new Client({ servers: node.url });
   await assert.rejects(trace.run("first", () => client.acquire("r")));
   await trace.run("second", () => client.close({ timeoutMs: 60_000 }));
-  const cleanUps = node.seen("cancel-wait");
+  const cleanUps = node.seen("withdraw");
   assert.equal(traceOf(cleanUps[0]!), "first");
   assert.equal(traceOf(cleanUps.at(-1)!), "nobody");
 });

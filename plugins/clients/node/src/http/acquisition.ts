@@ -7,12 +7,14 @@ import { type Logger, quote } from "../log.js";
 import { validityLeftMs } from "../renewal.js";
 import type { Grant, LockRequest } from "../service.js";
 import { sleep } from "../timers.js";
+import { UnknownRoute } from "./failure.js";
 import {
   type AcquireBody,
   acquireRequest,
   type ApiRequest,
   cancelWaitRequest,
   releaseRequest,
+  withdrawRequest,
 } from "./protocol.js";
 import { type CallLimits, type Transport, withRoomForRetry } from "./transport.js";
 
@@ -82,15 +84,32 @@ export class Acquisition {
     return isRefusal && !signal.aborted ? this.#sendsOfPart > 1 : this.#sends > 0;
   }
 
-  /** Leaves the queue. If the request is not there, a repeat finds its grant. */
+  /** Ends the request, whether it waits, holds or has not arrived yet. */
   async cleanUp(limits: CallLimits = withRoomForRetry(CLEAN_UP_MS)): Promise<void> {
-    const call = <T>(it: ApiRequest<T>) => this.#transport.call({ request: () => it, ...limits });
-    if (!this.#unwantedGrant) {
-      const body = this.#bodyWithoutWait();
-      if (await call(cancelWaitRequest(body))) return;
-      this.#unwantedGrant = await call(acquireRequest(body));
+    if (this.#unwantedGrant) {
+      await this.#call(releaseRequest(this.#unwantedGrant), limits);
+      return;
     }
-    await call(releaseRequest(this.#unwantedGrant));
+    const budgetMs = limits.deadline - steadyNow();
+    try {
+      await this.#call(withdrawRequest(this.#bodyWithoutWait()), limits);
+    } catch (error) {
+      if (!(error instanceof UnknownRoute)) throw error;
+      // On a slow network, what is left of the time might never suffice.
+      await this.#cleanUpInSteps({ ...limits, deadline: steadyNow() + budgetMs });
+    }
+  }
+
+  /** Leaves the queue. If the request is not there, a repeat finds its grant, or makes one. */
+  async #cleanUpInSteps(limits: CallLimits): Promise<void> {
+    const body = this.#bodyWithoutWait();
+    if (await this.#call(cancelWaitRequest(body), limits)) return;
+    this.#unwantedGrant = await this.#call(acquireRequest(body), limits);
+    await this.#call(releaseRequest(this.#unwantedGrant), limits);
+  }
+
+  #call<T>(request: ApiRequest<T>, limits: CallLimits): Promise<T> {
+    return this.#transport.call({ request: () => request, ...limits });
   }
 
   /** Throws the refusal if it is final. */

@@ -50,6 +50,8 @@ export class Exchange {
   #state: "connecting" | "sent" | "done" = "connecting";
   #address: string | undefined;
   #tunnel: http.ClientRequest | undefined;
+  #onOverdue: ((timeout: AttemptFailure) => void) | undefined;
+  #isOverdue = false;
   #stopTimeout: () => void;
   #resolve!: (response: HttpResponse) => void;
   #reject!: (error: unknown) => void;
@@ -74,6 +76,19 @@ export class Exchange {
     request.signal?.addEventListener("abort", this.#onAbort);
   }
 
+  get isConnecting(): boolean {
+    return this.#state === "connecting";
+  }
+
+  get isOverdue(): boolean {
+    return this.#isOverdue;
+  }
+
+  /** Has the time-out reported, while the exchange runs on in the background. */
+  outlastTimeout(onOverdue: (timeout: AttemptFailure) => void): void {
+    this.#onOverdue = onOverdue;
+  }
+
   fail(error: unknown): void {
     if (this.#state === "done") return;
     this.#finish();
@@ -82,9 +97,8 @@ export class Exchange {
     this.#reject(error);
   }
 
-  /** Closes the connection, and lets the next one go to another address of the name. */
-  discardConnection(): void {
-    this.closeConnection();
+  /** Lets the next connection go to another address of the name. */
+  avoidAddress(): void {
     this.#addresses.tryLast(this.#address ?? this.#addresses.first);
   }
 
@@ -122,9 +136,19 @@ export class Exchange {
     const expire = () => {
       const missing = this.#state === "sent" ? "answer from the server" : "connection";
       const elapsedMs = Math.round(steadyNow() - this.#began);
-      this.fail(new AttemptFailure("timeout", `no ${missing} within ${elapsedMs} ms`));
+      this.#timeOut(new AttemptFailure("timeout", `no ${missing} within ${elapsedMs} ms`));
     };
     return startIoTimeout(delayMs, this.#request.timeoutMs, expire, this.#request);
+  }
+
+  #timeOut(timeout: AttemptFailure): void {
+    if (!this.#onOverdue) {
+      this.fail(timeout);
+      return;
+    }
+    this.#isOverdue = true;
+    this.#outgoing.socket?.unref();
+    this.#onOverdue(timeout);
   }
 
   #read(incoming: http.IncomingMessage): void {

@@ -31,6 +31,11 @@ export class ProxyLoginRefused extends AttemptFailure {
   }
 }
 
+/** The node or its gateway is older than the route. That is no failure of the server. */
+export class UnknownRoute extends Error {
+  override readonly name = "UnknownRoute";
+}
+
 /** Judges the status of an answer that is not from Leasehold. */
 export function kindOfStatus(status: number): FailureKind {
   return status === 408 || status === 429 || status >= 500 ? "transient" : "lasting";

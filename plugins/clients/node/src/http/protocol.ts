@@ -12,9 +12,11 @@ import {
   type Outcome,
 } from "../service.js";
 import type { HttpResponse } from "./exchange.js";
-import { AttemptFailure, kindOfStatus, ProxyLoginRefused } from "./failure.js";
+import { AttemptFailure, kindOfStatus, ProxyLoginRefused, UnknownRoute } from "./failure.js";
 
 const PROBLEM_TYPE = "urn:leasehold:problem:";
+/** What a gateway answers for a route that is not on its list. */
+const UNLISTED_STATUSES = [403, 404, 405];
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -45,6 +47,8 @@ export interface ApiRequest<T> {
   /** A request without one is a GET. */
   readonly body?: object;
   readonly waitMs?: number;
+  /** Older nodes and gateways lack the route, and the call then throws an UnknownRoute. */
+  readonly mayBeUnknown?: boolean;
   /** Reads a 200. Returns undefined if that lacks the fields of the route. */
   read(json: Json, sent: Instant): T | undefined;
   /** The refusals inside a 200. */
@@ -63,6 +67,25 @@ export function acquireRequest(body: AcquireBody): ApiRequest<Grant> {
 export function releaseRequest({ resource, token }: GrantId): ApiRequest<boolean> {
   const read = (json: Json) => asBoolean(json.released);
   return { path: "/v1/release-lock", body: { resource, token }, read };
+}
+
+export function withdrawRequest({
+  client_id,
+  request_id,
+  resource,
+}: AcquireBody): ApiRequest<true> {
+  return {
+    path: "/v1/withdraw",
+    body: { client_id, request_id, resource },
+    mayBeUnknown: true,
+    read(json) {
+      if (!isText(json.request_id)) return undefined;
+      if (json.request_id !== request_id) {
+        throw new AttemptFailure("transient", "the answer is for another request_id");
+      }
+      return true;
+    },
+  };
 }
 
 export function cancelWaitRequest({ client_id, request_id }: RequestKey): ApiRequest<boolean> {
@@ -133,6 +156,7 @@ export function readAnswer<T>(
   }
   if (status === 407) throw new ProxyLoginRefused();
   const json = parse(text);
+  if (request.mayBeUnknown && saysRouteIsUnknown(status, json)) throw new UnknownRoute();
   if (status === 200) {
     const value = request.read(json, sent);
     if (value !== undefined) return { isOk: true, value };
@@ -154,6 +178,10 @@ export function refusalError(status: number, problem: Problem): Error {
   }
   if ([400, 413, 422].includes(status)) return new RangeError(detail);
   return new Unavailable(detail, problem);
+}
+
+function saysRouteIsUnknown(status: number, json: Json): boolean {
+  return isProblem(json) ? json.code === "not_found" : UNLISTED_STATUSES.includes(status);
 }
 
 function readGrant(json: Json, asked: AcquireBody, sent: Instant): Grant | undefined {

@@ -14,6 +14,7 @@ import {
   type LockRequest,
   type Operation,
   type Outcome,
+  type Patience,
   type Service,
   showsNoGrant,
 } from "../service.js";
@@ -77,15 +78,12 @@ export class HttpService implements Service {
     return await this.#transport.call({ request, deadline, signal });
   }
 
-  async batch(operations: readonly Operation[], timeoutMs: number): Promise<Outcome[]> {
+  async batch(operations: readonly Operation[], patience: Patience<Outcome[]>): Promise<Outcome[]> {
+    const onOverdue = (cause: Error) => patience.onOverdue(this.#failAll(operations, cause));
     try {
-      return await this.#transport.callOnce(batchRequest(operations), timeoutMs);
+      return await this.#transport.callOnce(batchRequest(operations), { ...patience, onOverdue });
     } catch (cause) {
-      // A refusal of the whole request says nothing about a grant, so its code is left out.
-      const advisedMs = cause instanceof LeaseholdError ? cause.retryAfterMs : 0;
-      const problem = { detail: messageOf(cause), retry_after_ms: advisedMs };
-      this.#log.debug(`a batch of ${operations.length} has failed: ${problem.detail}`);
-      return operations.map(() => ({ kind: "failed", problem, cause }));
+      return this.#failAll(operations, cause);
     }
   }
 
@@ -106,6 +104,14 @@ export class HttpService implements Service {
   close(): void {
     this.#leftovers.stop();
     this.#transport.closeIdleConnections();
+  }
+
+  /** A refusal of the whole request says nothing about a grant, so its code is left out. */
+  #failAll(operations: readonly Operation[], cause: unknown): Outcome[] {
+    const advisedMs = cause instanceof LeaseholdError ? cause.retryAfterMs : 0;
+    const problem = { detail: messageOf(cause), retry_after_ms: advisedMs };
+    this.#log.debug(`a batch of ${operations.length} has failed: ${problem.detail}`);
+    return operations.map(() => ({ kind: "failed", problem, cause }));
   }
 
   /** Its first try keeps the process alive, so a short program leaves nothing behind. */

@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { now, steadyNow } from "../clock.js";
 import { type Problem, Unavailable } from "../errors.js";
 import type { Logger } from "../log.js";
-import { detailOf, lastingErrors, saysPolicyHasFailed } from "../service.js";
+import { detailOf, lastingErrors, type Patience, saysPolicyHasFailed } from "../service.js";
 import { sleep } from "../timers.js";
 import type { Credential } from "./credential.js";
 import type { Exchange, HttpRequest } from "./exchange.js";
@@ -24,6 +24,8 @@ const BACKOFF_MS = 30;
 const DOUBLINGS_MAX = 4;
 /** The node has this long after a wait to say that it is over. */
 const AFTER_WAIT_MS = 250;
+/** The service refuses a longer Leasehold-Timeout-Ms. */
+const ANNOUNCED_MAX_MS = 86_400_000;
 /** This node cannot serve now, but another may. */
 const NODE_FAILED = new Set<unknown>([
   "no_leader",
@@ -44,6 +46,7 @@ export interface Call<T> extends CallLimits, Partial<Pick<HttpRequest, "onSend" 
   readonly request: () => ApiRequest<T>;
   /** Takes back the last `onSend`: that request has not got past the proxy. */
   readonly onNotForwarded?: () => void;
+  readonly patience?: Patience<Error>;
 }
 
 /** The limits of a short call, in which a dead idle connection must not use up all the time. */
@@ -103,9 +106,10 @@ export class Transport {
   }
 
   /** For renewals, whose retries the scheduler times. */
-  async callOnce<T>(request: ApiRequest<T>, timeoutMs: number): Promise<T> {
+  async callOnce<T>(request: ApiRequest<T>, patience: Patience<Error>): Promise<T> {
+    const { timeoutMs, signal } = patience;
     const server = this.#failover.current;
-    const call = { request: () => request, deadline: Infinity, isUrgent: true };
+    const call = { request: () => request, deadline: Infinity, isUrgent: true, signal, patience };
     try {
       return await this.#attempt(server, call, timeoutMs);
     } catch (failure) {
@@ -138,6 +142,7 @@ export class Transport {
     const sent = now();
     const exchange = server.send(toHttp(request, call, attempt, correlationId));
     if (request.waitMs && this.#failover.servers.length > 1) server.failIfFrozen(exchange);
+    if (call.patience) this.#outlastTimeout(server, exchange, call.patience);
     try {
       const response = await exchange.response;
       if (response.status === 407) call.onNotForwarded?.();
@@ -146,12 +151,12 @@ export class Transport {
       const nodeFailure = nodeFailureIn(request, answer);
       const isForwarded = "leasehold-leader" in response.headers;
       if (nodeFailure) this.#avoid(server, exchange, detailOf(nodeFailure));
-      else this.#failover.noteAnswer(server, !isForwarded);
+      else if (!exchange.isOverdue) this.#failover.noteAnswer(server, !isForwarded);
       return answer;
     } catch (failure) {
       if (!(failure instanceof AttemptFailure)) throw failure;
       if (failure.kind !== "lasting") this.#isAddressPlausible = true;
-      if (failure.kind === "stale" && attempt.mayRedial) {
+      if (failure.kind === "stale" && attempt.mayRedial && !exchange.isOverdue) {
         this.#log.debug(`retry on a new connection: ${server.url}: ${failure.message}`);
         server.closeIdleConnections();
         return await this.#ask(call, { ...attempt, mayRedial: false });
@@ -161,9 +166,22 @@ export class Transport {
     }
   }
 
+  /** The server is judged at the time-out. How the exchange ends after that is old news. */
+  #outlastTimeout(server: Server, exchange: Exchange, patience: Patience<Error>): void {
+    exchange.outlastTimeout((timeout) => {
+      exchange.avoidAddress();
+      // Where handshakes are slow, those that have succeeded spare later attempts theirs.
+      if (!exchange.isConnecting) server.dropConnections();
+      this.#failover.noteFailure(server, timeout.message);
+      patience.onOverdue(unavailable(server.url, timeout));
+    });
+  }
+
   /** The other connections may lead to the same dead node, while a new one reaches another. */
   #avoid(server: Server, exchange: Exchange, why: string): void {
-    exchange.discardConnection();
+    exchange.closeConnection();
+    if (exchange.isOverdue) return;
+    exchange.avoidAddress();
     server.dropConnections();
     this.#failover.noteFailure(server, why);
   }
@@ -179,11 +197,12 @@ function toHttp<T>(
   const { signal, onSend, isBackground, isUrgent = false, attemptMaxMs = ATTEMPT_MAX_MS } = call;
   const leftAfterWaitMs = Math.max(call.deadline - steadyNow() - waitMs, ATTEMPT_MIN_MS);
   const timeoutMs = Math.min(attempt.timeoutMs, leftAfterWaitMs, attemptMaxMs);
+  const usefulMs = Math.min(call.patience?.usefulMs ?? timeoutMs, ANNOUNCED_MAX_MS);
   const headers: HttpRequest["headers"] = {
     "Content-Type": "application/json",
     "User-Agent": "leasehold-node",
     "Leasehold-Correlation-Id": correlationId,
-    "Leasehold-Timeout-Ms": waitMs > 0 ? waitMs + AFTER_WAIT_MS : Math.ceil(timeoutMs),
+    "Leasehold-Timeout-Ms": waitMs > 0 ? waitMs + AFTER_WAIT_MS : Math.ceil(usefulMs),
   };
   if (attempt.credential) headers.Authorization = `Bearer ${attempt.credential}`;
   const method = request.body ? "POST" : "GET";

@@ -1,0 +1,65 @@
+// The clean-up of an acquire whose outcome is unknown.
+
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { Client } from "../src/index.js";
+import { answer, MockNode, problem, silence } from "./mock-node.js";
+
+/** Returns the warnings, and the routes of the clean-up in the order of their first use. */
+async function abandonAcquire(node: MockNode): Promise<{ routes: string[]; warnings: string[] }> {
+  const warnings: string[] = [];
+  const logger = { debug() {}, info() {}, warn: (line: string) => warnings.push(line) };
+  const client = new Client({ servers: node.url, logger });
+  node.next("acquire-lock", silence);
+  const refused = assert.rejects(client.acquire("r", { waitMs: 60_000 }));
+  await node.until("acquire-lock");
+  assert.ok(await client.close({ timeoutMs: 60_000 }));
+  await refused;
+  const routes = new Set(node.calls.slice(1).map((call) => call.route));
+  return { routes: [...routes], warnings };
+}
+
+describe("a clean-up", () => {
+  test("withdraws its request, and asks for no lock", async (t) => {
+    const node = await MockNode.start(t);
+    assert.deepEqual((await abandonAcquire(node)).routes, ["withdraw"]);
+    const { client_id, request_id } = node.calls[0]!.body;
+    assert.deepEqual(node.calls[1]!.body, { client_id, request_id, resource: "r" });
+  });
+
+  for (const [name, unknown] of Object.entries({
+    "an older node's not_found": answer(404, problem("not_found")),
+    "a gateway's 403": answer(403, ""),
+    "a gateway's 404": answer(404, ""),
+    "a gateway's 405": answer(405, ""),
+  })) {
+    test(`takes three steps after ${name}, without a warning`, async (t) => {
+      const node = await MockNode.start(t);
+      node.next("withdraw", unknown);
+      node.next("cancel-wait", answer(200, { cancelled: false }));
+      const routes = ["withdraw", "cancel-wait", "acquire-lock", "release-lock"];
+      assert.deepEqual(await abandonAcquire(node), { routes, warnings: [] });
+    });
+  }
+
+  for (const [name, failure] of Object.entries({
+    "a gateway's 502": answer(502, ""),
+    "an answer without the id": answer(200, { was: "holding" }),
+    "an answer with another id": answer(200, { request_id: "other", was: "holding" }),
+  })) {
+    test(`withdraws again after ${name}`, async (t) => {
+      const node = await MockNode.start(t);
+      node.next("withdraw", failure);
+      assert.deepEqual((await abandonAcquire(node)).routes, ["withdraw"]);
+      assert.ok(node.seen("withdraw").length > 1);
+    });
+  }
+
+  test("withdraws again after a gateway has known no route at all", async (t) => {
+    const node = await MockNode.start(t);
+    node.next("withdraw", answer(404, ""));
+    node.next("cancel-wait", answer(404, ""));
+    assert.deepEqual((await abandonAcquire(node)).routes, ["withdraw", "cancel-wait"]);
+    assert.equal(node.calls.at(-1)!.route, "withdraw");
+  });
+});
