@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
@@ -11,23 +12,66 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/transport"
 )
 
-// An attempt may take a fifth of the TTL, so three fit between a renewal's start and the loss.
+// An attempt is overdue after a fifth of the TTL, so three start between the first and the loss.
 const attemptsPerTTL = 5
 
-// sendBatch sends the jobs in one request, and applies the answer to their leases.
-func sendBatch(service api.Service, jobs []job) *batchOutcome {
-	batch := api.Batch{Operations: make([]api.Operation, len(jobs))}
-	timeout := transport.MaxAttempt
-	for i, job := range jobs {
-		batch.Operations[i] = api.Operation{Verb: job.step.Verb, GrantID: job.guard.grant.GrantID}
-		timeout = min(timeout, job.guard.grant.TTL.Duration()/attemptsPerTTL)
-	}
-	results, delivery, err := service.Batch(context.Background(), batch, timeout)
+// batch is one attempt at some jobs, in one request.
+type batch struct {
+	jobs   []job
+	began  clock.Instant
+	hangUp context.CancelFunc
+}
 
+func (b *batch) send(
+	ctx context.Context, service api.Service, onOverdue func(error),
+) ([]api.Result, api.Delivery, error) {
+	request := api.Batch{Operations: make([]api.Operation, len(b.jobs))}
+	patience := api.Patience{Timeout: transport.MaxAttempt, OnOverdue: onOverdue}
+	for i, job := range b.jobs {
+		request.Operations[i] = api.Operation{Verb: job.step.Verb, GrantID: job.guard.grant.GrantID}
+		ttl := job.guard.grant.TTL.Duration()
+		patience.Timeout = min(patience.Timeout, ttl/attemptsPerTTL)
+		patience.Limit = max(patience.Limit, ttl)
+	}
+	return service.Batch(ctx, request, patience)
+}
+
+// canHelp reports whether an answer can still lengthen a validity.
+func (b *batch) canHelp() bool {
+	return slices.ContainsFunc(b.jobs, func(j job) bool {
+		state := j.guard.snapshot()
+		return state.lease.CanGainFrom(state.now, b.began)
+	})
+}
+
+// applyLate applies an answer after the time-out, which has handed the releases to the leftovers.
+func (b *batch) applyLate(results []api.Result, delivery api.Delivery) *batchOutcome {
+	var outcome batchOutcome
+	for i, job := range b.jobs {
+		if job.step.Verb == api.Release {
+			continue
+		}
+		result := results[i]
+		job.guard.update(func(lease *renewal.Lease, now clock.Instant) {
+			wasFailing := lease.Failure() != nil
+			switch {
+			case result.Problem == nil:
+				lease.RenewedLate(now, delivery.SentAt, result.ValidFor.Duration())
+			case result.Problem.EndsGrant():
+				lease.Refused(now, result.Problem, 0)
+			}
+			outcome.addRenewal(job.guard, lease, wasFailing)
+		})
+	}
+	return &outcome
+}
+
+// apply applies the answer or the failure to the leases.
+func (b *batch) apply(results []api.Result, delivery api.Delivery, err error) *batchOutcome {
 	// With the same jitter, the retries stay in one batch.
 	jitter := rand.Float64()
 	var outcome batchOutcome
-	for i, job := range jobs {
+	for i, job := range b.jobs {
 		var result api.Result
 		if err == nil {
 			result = results[i]

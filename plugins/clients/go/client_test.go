@@ -19,9 +19,9 @@ func TestACancelledAcquireReturnsBeforeItsCleanUp(t *testing.T) {
 	caller, cancel := context.WithCancel(ctx)
 	hasReturned := make(chan struct{})
 	node.next(acquirePath, interrupt(cancel))
-	node.next(cancelPath, func(w http.ResponseWriter, r *http.Request) {
+	node.next(withdrawPath, func(w http.ResponseWriter, r *http.Request) {
 		<-hasReturned
-		answer(200, `{"cancelled":false}`)(w, r)
+		olderNode(w, r)
 	})
 	_, err := client.Acquire(caller, "a", patient)
 	close(hasReturned)

@@ -65,7 +65,7 @@ func (r releaser) Release(context.Context, api.GrantID, time.Time) error {
 }
 
 func (r releaser) Batch(
-	_ context.Context, batch api.Batch, _ time.Duration,
+	_ context.Context, batch api.Batch, _ api.Patience,
 ) ([]api.Result, api.Delivery, error) {
 	r.verbs <- batch.Operations[0].Verb
 	return make([]api.Result, 1), api.Delivery{}, nil

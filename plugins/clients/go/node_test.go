@@ -19,11 +19,12 @@ import (
 )
 
 const (
-	acquirePath = "/v1/acquire-lock"
-	releasePath = "/v1/release-lock"
-	cancelPath  = "/v1/cancel-wait"
-	batchPath   = "/v1/batch"
-	grantsPath  = "/v1/grants"
+	acquirePath  = "/v1/acquire-lock"
+	releasePath  = "/v1/release-lock"
+	withdrawPath = "/v1/withdraw"
+	cancelPath   = "/v1/cancel-wait"
+	batchPath    = "/v1/batch"
+	grantsPath   = "/v1/grants"
 )
 
 var (
@@ -104,6 +105,8 @@ func (n *node) record(path string, got request) http.HandlerFunc {
 		acquires := n.requests[acquirePath]
 		format := `{"items":[{"resource":%q,"token":%d,"granted_at":"2026-01-02T00:00:00Z"}]}`
 		return answer(200, fmt.Sprintf(format, acquires[len(acquires)-1].Resource, len(acquires)))
+	case withdrawPath:
+		return answer(200, fmt.Sprintf(`{"request_id":%q,"was":"unknown"}`, got.RequestID))
 	case cancelPath:
 		return answer(200, `{"cancelled":false}`)
 	}

@@ -42,16 +42,18 @@ func TestCloseTellsWhetherARepeatHasFreedTheLock(t *testing.T) {
 func TestACleanUpIsNotRepeatedAtAWrongAddress(t *testing.T) {
 	node, client := start(t)
 	node.next(acquirePath, notFound)
+	node.next(withdrawPath, notFound)
 	node.next(cancelPath, notFound)
 	expect.Is(t, client.Do(ctx, "a", once, nothing), leasehold.ErrUnavailable)
 	expect.NoError(t, client.Close(ctx))
-	expect.Equal(t, len(node.seen(cancelPath)), 1)
+	expect.Equal(t, len(node.seen(withdrawPath)), 1)
 }
 
 func TestARepeatedCleanUpDoesNotRenewTheGrantThatItHasFound(t *testing.T) {
 	node, client := start(t)
 	caller, cancel := context.WithCancel(ctx)
 	node.next(acquirePath, interrupt(cancel))
+	node.next(withdrawPath, olderNode)
 	node.next(releasePath, notFound)
 	expect.Is(t, client.Do(caller, "a", once, nothing), context.Canceled)
 	expect.NoError(t, client.Close(ctx))

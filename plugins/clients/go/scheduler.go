@@ -2,6 +2,7 @@ package leasehold
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"slices"
 	"sync"
@@ -17,6 +18,8 @@ const (
 	minSleep = 5 * time.Millisecond
 	// So many batches renew a thousand locks in one round trip.
 	maxBatches = 4
+	// Each takes a connection. With so many, a batch runs on for three more time-outs at least.
+	maxOverdue = 3 * maxBatches
 )
 
 // scheduler sends the requests that the leases of a client need, and wakes when one would end.
@@ -31,6 +34,9 @@ type scheduler struct {
 	guards  map[*Guard]struct{}
 	batches int
 	alarm   clock.Alarm
+	// overdue has the batches that run on after their time-out, the oldest first. They do not count
+	// among batches.
+	overdue []*batch
 	// closing has the guards that were there at the shutdown.
 	closing    []*Guard
 	isShutDown bool
@@ -84,6 +90,7 @@ func (s *scheduler) planLocked(g *Guard) snapshot {
 		delete(s.guards, g)
 		if len(s.guards) == 0 {
 			s.alarm.Stop()
+			s.pruneOverdueLocked()
 		}
 		s.activity.end()
 		return state
@@ -103,6 +110,7 @@ func (s *scheduler) planLocked(g *Guard) snapshot {
 func (s *scheduler) pass() {
 	var lost tally
 	s.mu.Lock()
+	s.pruneOverdueLocked()
 	s.startLocked(s.dueLocked())
 	for g := range s.guards {
 		state := s.planLocked(g)
@@ -130,23 +138,66 @@ func (s *scheduler) dueLocked() []job {
 
 func (s *scheduler) startLocked(jobs []job) {
 	for len(jobs) > 0 && s.batches < maxBatches {
-		batch := jobs[:min(len(jobs), api.MaxOperations)]
-		jobs = jobs[len(batch):]
-		for _, job := range batch {
+		taken := jobs[:min(len(jobs), api.MaxOperations)]
+		jobs = jobs[len(taken):]
+		for _, job := range taken {
 			job.guard.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Sending() })
 		}
 		s.batches++
-		go s.send(batch)
+		go s.send(taken)
 	}
 }
 
 func (s *scheduler) send(jobs []job) {
-	outcome := sendBatch(s.service, jobs)
+	ctx, hangUp := context.WithCancel(context.Background())
+	defer hangUp()
+	b := &batch{jobs: jobs, began: clock.Now(), hangUp: hangUp}
+	wasOverdue := false
+	results, delivery, err := b.send(ctx, s.service, func(failure error) {
+		wasOverdue = true
+		s.mu.Lock()
+		s.overdue = append(s.overdue, b)
+		s.mu.Unlock()
+		s.settle(b.apply(nil, api.Delivery{}, failure))
+	})
+	if !wasOverdue {
+		s.settle(b.apply(results, delivery, err))
+		return
+	}
+	s.mu.Lock()
+	s.overdue = slices.DeleteFunc(s.overdue, func(other *batch) bool { return other == b })
+	s.mu.Unlock()
+	if err == nil {
+		outcome := b.applyLate(results, delivery)
+		s.pass()
+		outcome.log(s.log())
+	}
+}
+
+// settle makes room for the next batch.
+func (s *scheduler) settle(outcome *batchOutcome) {
 	s.mu.Lock()
 	s.batches--
 	s.mu.Unlock()
 	s.pass()
 	outcome.log(s.log())
+}
+
+// pruneOverdueLocked hangs up on the batches that can help no lock, and on the oldest of too many.
+func (s *scheduler) pruneOverdueLocked() {
+	var kept []*batch
+	for _, b := range s.overdue {
+		if b.canHelp() {
+			kept = append(kept, b)
+		} else {
+			b.hangUp()
+		}
+	}
+	surplus := max(len(kept)-maxOverdue, 0)
+	for _, b := range kept[:surplus] {
+		b.hangUp()
+	}
+	s.overdue = kept[surplus:]
 }
 
 // shutDown tells every guard that it is lost, and refuses new ones.

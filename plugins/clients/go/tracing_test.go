@@ -65,7 +65,7 @@ func TestOnlyTheFirstTryOfACleanUpIsTraced(t *testing.T) {
 	node, client, traces := startTraced(t)
 	caller, cancel := context.WithCancel(withTrace("caller"))
 	node.next(acquirePath, interrupt(cancel))
-	node.next(cancelPath, notFound, answer(200, `{"cancelled":true}`))
+	node.next(withdrawPath, answer(400, ""))
 	expect.Is(t, client.Do(caller, "a", patient, nothing), context.Canceled)
 	expect.NoError(t, client.Close(ctx))
 	expect.Equal(t, traces(), "caller caller <nil>")

@@ -1,6 +1,7 @@
 package leasehold_test
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -73,6 +74,39 @@ func TestAForeignAnswerToARenewalEndsNoLock(t *testing.T) {
 	expect.Eventually(t, func() bool { return guard.Remaining() > time.Hour })
 }
 
+func TestAnAnswerCountsAfterTheNextAttemptHasBegun(t *testing.T) {
+	t.Parallel()
+	node, client := start(t)
+	nextBegun, begin := context.WithCancel(ctx)
+	defer begin()
+	announced := make(chan string, 1)
+	node.next(batchPath, func(w http.ResponseWriter, r *http.Request) {
+		announced <- r.Header.Get("Leasehold-Timeout-Ms")
+		<-nextBegun.Done()
+		answer(200, `{"results":[{"renewed":{"valid_for_ms":36000000}}]}`)(w, r)
+	})
+	for range 100 {
+		node.next(batchPath, interrupt(begin))
+	}
+	guard := acquire(t, client, "a", renewing)
+	expect.Eventually(t, func() bool { return guard.Remaining() > time.Hour })
+	// With less, a slow node would give up on the request.
+	expect.Equal(t, <-announced, "36000000")
+}
+
+func TestARenewalThatALaterOneHasOvertakenHangsUp(t *testing.T) {
+	t.Parallel()
+	node, client := start(t)
+	hungUp := make(chan struct{})
+	node.next(batchPath, func(_ http.ResponseWriter, r *http.Request) {
+		<-r.Context().Done()
+		close(hungUp)
+	})
+	guard := acquire(t, client, "a", renewing)
+	expect.Receive(t, hungUp)
+	expect.Equal(t, guard.Remaining() > time.Hour, true)
+}
+
 func TestABadCertificateEndsALongWaitWithItsCause(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
 	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
@@ -109,5 +143,5 @@ func TestARefusedProxyLoginNeedsNoCleanUp(t *testing.T) {
 	expect.Is(t, err, leasehold.ErrUnavailable)
 	expect.Contains(t, err.Error(), "the proxy refuses the login")
 	expect.NoError(t, client.Close(ctx))
-	expect.Equal(t, len(node.seen("/v1/cancel-wait")), 0)
+	expect.Equal(t, len(node.seen(withdrawPath)), 0)
 }

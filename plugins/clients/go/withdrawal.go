@@ -51,16 +51,26 @@ func (w *withdrawal) noteFailure(err error) {
 }
 
 func (w *withdrawal) free(ctx context.Context, deadline time.Time) error {
-	if w.grant == nil {
-		if err := w.leaveOrFindGrant(ctx, deadline); err != nil || w.grant == nil {
-			return err
-		}
+	service := w.client.service
+	if w.grant != nil {
+		return service.Release(ctx, *w.grant, deadline)
 	}
-	return w.client.service.Release(ctx, *w.grant, deadline)
+	budget := time.Until(deadline)
+	request := api.Withdraw{
+		ClientID:  w.request.ClientID,
+		RequestID: w.request.RequestID,
+		Resource:  w.request.Resource,
+	}
+	if err := service.Withdraw(ctx, request, deadline); !errors.Is(err, api.ErrUnknownRoute) {
+		return err
+	}
+	// On a slow network, what is left of the time might never suffice.
+	return w.freeInSteps(ctx, time.Now().Add(budget))
 }
 
-// leaveOrFindGrant leaves the queue. If the request is not there, a repeat of it finds its grant.
-func (w *withdrawal) leaveOrFindGrant(ctx context.Context, deadline time.Time) error {
+// freeInSteps leaves the queue. If the request is not there, a repeat of it finds its grant, or
+// makes one.
+func (w *withdrawal) freeInSteps(ctx context.Context, deadline time.Time) error {
 	service := w.client.service
 	wait := api.CancelWait{ClientID: w.request.ClientID, RequestID: w.request.RequestID}
 	wasQueued, err := service.CancelWait(ctx, wait, deadline)
@@ -75,5 +85,5 @@ func (w *withdrawal) leaveOrFindGrant(ctx context.Context, deadline time.Time) e
 		return err
 	}
 	w.grant = &grant.GrantID
-	return nil
+	return service.Release(ctx, *w.grant, deadline)
 }

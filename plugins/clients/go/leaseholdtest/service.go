@@ -54,7 +54,9 @@ func (c *claim) await(ctx context.Context, nextPart func() api.Acquire) {
 	}
 }
 
-// CancelWait has nothing to do, because a wait leaves the queue as it returns.
+// Withdraw has nothing to do, because a wait leaves the queue as it returns.
+func (service) Withdraw(context.Context, api.Withdraw, time.Time) error { return nil }
+
 func (service) CancelWait(context.Context, api.CancelWait, time.Time) (bool, error) {
 	return true, nil
 }
@@ -83,7 +85,7 @@ func (service) GapBefore(context.Context, api.GrantID, time.Time) (time.Duration
 }
 
 func (s service) Batch(
-	_ context.Context, batch api.Batch, _ time.Duration,
+	_ context.Context, batch api.Batch, _ api.Patience,
 ) ([]api.Result, api.Delivery, error) {
 	results := make([]api.Result, len(batch.Operations))
 	for i, operation := range batch.Operations {

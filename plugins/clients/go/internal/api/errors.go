@@ -16,6 +16,9 @@ const (
 	CodeGrantEnded    = "grant_ended"
 )
 
+// ErrUnknownRoute means that the node or its gateway is older than the route.
+var ErrUnknownRoute = errors.New("the server does not know the route")
+
 // Holder is a client that holds a lock.
 type Holder = struct {
 	ClientID string `json:"client_id"`

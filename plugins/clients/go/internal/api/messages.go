@@ -58,6 +58,13 @@ type LockHolder struct {
 	Metadata map[string]string `json:"metadata"`
 }
 
+// Withdraw ends an [Acquire], whether it waits, holds or has not arrived yet.
+type Withdraw struct {
+	ClientID  string `json:"client_id"`
+	RequestID string `json:"request_id"`
+	Resource  string `json:"resource"`
+}
+
 // CancelWait takes an [Acquire] out of its queue.
 type CancelWait struct {
 	ClientID  string `json:"client_id"`

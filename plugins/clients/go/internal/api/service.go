@@ -19,6 +19,8 @@ import (
 type Service interface {
 	// Acquire calls request for each attempt, because the time left to wait shrinks.
 	Acquire(ctx context.Context, request func() Acquire, deadline time.Time) (Grant, Delivery, error)
+	// Withdraw can also fail with [ErrUnknownRoute].
+	Withdraw(ctx context.Context, request Withdraw, deadline time.Time) error
 	// CancelWait reports whether the request was in the queue.
 	CancelWait(ctx context.Context, request CancelWait, deadline time.Time) (bool, error)
 	Release(ctx context.Context, grant GrantID, deadline time.Time) error
@@ -27,11 +29,20 @@ type Service interface {
 	// That is [NoEarlierGrant] if there is none, and zero if the grant is not the newest.
 	GapBefore(ctx context.Context, grant GrantID, deadline time.Time) (time.Duration, error)
 	// Batch makes one attempt, and returns a result for each operation.
-	Batch(ctx context.Context, batch Batch, timeout time.Duration) ([]Result, Delivery, error)
+	Batch(ctx context.Context, batch Batch, patience Patience) ([]Result, Delivery, error)
 	// IsAddressPlausible reports whether any attempt has ended otherwise than by a lasting failure.
 	// A wait is silent, so a standby may have reached Leasehold without an answer.
 	IsAddressPlausible() bool
 	CloseIdleConnections()
+}
+
+// Patience has the terms of an attempt that runs on after its time-out.
+type Patience struct {
+	Timeout time.Duration
+	// Limit ends the attempt. The service is told of it.
+	Limit time.Duration
+	// OnOverdue is called at the time-out, at most once, and returns before the attempt does.
+	OnOverdue func(failure error)
 }
 
 // Delivery says how a request was sent. It is valid after an error too.

@@ -36,6 +36,19 @@ func New() *Dialer {
 	}
 }
 
+type patienceKey struct{}
+
+type patience struct {
+	onTimeout func()
+	// Package http passes on the values of a request's context, but not its end.
+	ended <-chan struct{}
+}
+
+// WithPatience lets a dial report its time-out, and go on until the context ends.
+func WithPatience(ctx context.Context, onTimeout func()) context.Context {
+	return context.WithValue(ctx, patienceKey{}, patience{onTimeout, ctx.Done()})
+}
+
 // DialContext is like [net.Dialer.DialContext].
 func (d *Dialer) DialContext(ctx context.Context, network, target string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(target)
@@ -78,6 +91,7 @@ func (d *Dialer) race(
 	timeout := time.NewTimer(connectTimeout)
 	defer timeout.Stop()
 	var failures []error
+	var patienceEnded <-chan struct{}
 	for next := 0; len(failures) < len(addresses); next++ {
 		var isSlow <-chan time.Time
 		if next < len(addresses) {
@@ -94,6 +108,13 @@ func (d *Dialer) race(
 		case <-isSlow:
 			d.resolver.demote(addresses[next])
 		case <-timeout.C:
+			caller, isPatient := ctx.Value(patienceKey{}).(patience)
+			if !isPatient {
+				return nil, errTimeout
+			}
+			patienceEnded = caller.ended
+			caller.onTimeout()
+		case <-patienceEnded:
 			return nil, errTimeout
 		case <-ctx.Done():
 			return nil, ctx.Err()

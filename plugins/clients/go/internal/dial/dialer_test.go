@@ -76,3 +76,15 @@ func TestSilentAndRefusingAddressesArePassedOver(t *testing.T) {
 	expect.NoError(t, err)
 	expect.Equal(t, conn, alive)
 }
+
+func TestAPatientDialOutlastsItsTimeout(t *testing.T) {
+	timedOut := make(chan struct{})
+	dialer := New()
+	dialer.connect = func(context.Context, string, string) (net.Conn, error) {
+		<-timedOut
+		return &net.TCPConn{}, nil
+	}
+	patient := WithPatience(context.Background(), func() { close(timedOut) })
+	_, err := dialer.DialContext(patient, "tcp", "127.0.0.1:1")
+	expect.NoError(t, err)
+}

@@ -196,12 +196,21 @@ func (l *Lease) Renewed(now, sentAt clock.Instant, validFor time.Duration) {
 	if l.phase.IsOver() {
 		return
 	}
-	renewed := deadline{sentAt, validFor - margin}
-	if renewed.left(now) > l.validity.left(now) {
-		l.validity = renewed
-		l.failure = nil
+	l.extend(now, deadline{sentAt, validFor - margin})
+	l.planRenewal(now)
+}
+
+// RenewedLate applies a renewal whose time-out was applied as its failure. Another request may be
+// on its way.
+func (l *Lease) RenewedLate(now, sentAt clock.Instant, validFor time.Duration) {
+	if l.isRenewable() && l.extend(now, deadline{sentAt, validFor - margin}) {
+		l.planRenewal(now)
 	}
-	l.nextTry = deadline{now, max(l.untilRenewal(now), l.minInterval())}
+}
+
+// CanGainFrom reports whether the answer to a renewal can still lengthen the validity.
+func (l *Lease) CanGainFrom(now, sentAt clock.Instant) bool {
+	return l.isRenewable() && now.Since(sentAt) < now.Since(l.validity.from)
 }
 
 // Failed applies a failed renewal that says nothing about the grant. The jitter is from 0 to 1.
@@ -272,6 +281,22 @@ func (l *Lease) lose(next Phase, cause error) {
 		l.loss = cause
 	}
 	l.phase = next
+}
+
+func (l *Lease) isRenewable() bool { return l.phase.isScheduled() && l.request != draining }
+
+// extend takes the validity if it is the longer one, and reports whether it is.
+func (l *Lease) extend(now clock.Instant, validity deadline) bool {
+	if validity.left(now) <= l.validity.left(now) {
+		return false
+	}
+	l.validity = validity
+	l.failure = nil
+	return true
+}
+
+func (l *Lease) planRenewal(now clock.Instant) {
+	l.nextTry = deadline{now, max(l.untilRenewal(now), l.minInterval())}
 }
 
 // untilRenewal leaves two thirds of the TTL for retries and a failover.

@@ -75,6 +75,34 @@ func TestALossIsFinalAndKeepsItsCause(t *testing.T) {
 	expect.Is(t, lease.Loss(), io.EOF)
 }
 
+func TestALateAnswerCountsFromItsOwnSendingAndLeavesTheNextAttemptAlone(t *testing.T) {
+	lease := granted(Terms{})
+	lease.Failed(at(5*second), io.EOF, 0)
+	lease.Sending()
+	lease.RenewedLate(at(6*second), at(3*second), validFor)
+	expect.Equal(t, lease.Remaining(at(6*second)), 6*second)
+	expect.NoError(t, lease.Failure())
+	expectNoRequest(t, &lease, 6*second)
+}
+
+func TestALateAnswerUndoesNothingNewer(t *testing.T) {
+	renewed := granted(Terms{})
+	renewed.Renewed(at(5*second), at(5*second), validFor)
+	renewed.RenewedLate(at(6*second), at(3*second), validFor)
+	expect.Equal(t, renewed.Remaining(at(6*second)), 8*second)
+
+	drained := granted(Terms{})
+	drain := &api.Problem{Reason: "draining"}
+	drained.Refused(at(5*second), drain, 0)
+	drained.RenewedLate(at(6*second), at(3*second), validFor)
+	expect.Is(t, drained.Failure(), drain)
+
+	lost := granted(Terms{})
+	lost.Advance(at(ttl))
+	lost.RenewedLate(at(ttl), at(3*second), validFor)
+	expect.Equal(t, lost.Validity(at(ttl)), 0)
+}
+
 func TestRetryAfterLeavesTimeForAnotherAttempt(t *testing.T) {
 	lease := granted(Terms{})
 	lease.Failed(at(7*second), &api.Problem{RetryAfter: 60_000}, 0)

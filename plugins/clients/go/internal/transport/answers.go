@@ -92,6 +92,19 @@ func decodeGap(data []byte, own api.GrantID) (time.Duration, error) {
 	return grants[0].GrantedAt.Sub(grants[1].GrantedAt), nil
 }
 
+func decodeWithdrawn(data []byte, requestID string) error {
+	var answer struct {
+		RequestID string `json:"request_id"`
+	}
+	if err := json.Unmarshal(data, &answer); err != nil || answer.RequestID == "" {
+		return errForeignOK
+	}
+	if answer.RequestID != requestID {
+		return errMismatch
+	}
+	return nil
+}
+
 func decodeCancelled(data []byte) (bool, error) {
 	var answer struct {
 		Cancelled *bool `json:"cancelled"`

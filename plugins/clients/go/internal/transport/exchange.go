@@ -26,6 +26,8 @@ const (
 	// After a stall of the process, a time-out and its answer can be due together. The answer gets
 	// this long to be read.
 	readGrace = 20 * time.Millisecond
+	// The service refuses a longer Leasehold-Timeout-Ms.
+	maxAnnounced = 24 * time.Hour
 )
 
 // trip is what an exchange shows about the way to the service.
@@ -57,6 +59,11 @@ func (s *server) exchange(
 	}
 
 	var connection connectionTrace
+	if c.overdue != nil {
+		var stop func()
+		ctx, stop = c.overdue.start(ctx, &connection)
+		defer stop()
+	}
 	request, err := newRequest(connection.attach(ctx), s.url+c.path, body, credential)
 	if err != nil {
 		return trip{}, &api.NoAnswerError{Server: s.url, Cause: err}
@@ -82,9 +89,13 @@ func (s *server) exchange(
 }
 
 func hangUpAfter(timeout time.Duration, hangUp context.CancelCauseFunc) *time.Timer {
+	return afterTimeout(timeout, func() { hangUp(errTimeout) })
+}
+
+func afterTimeout(timeout time.Duration, expire func()) *time.Timer {
 	return time.AfterFunc(timeout, func() {
 		time.Sleep(readGrace)
-		hangUp(errTimeout)
+		expire()
 	})
 }
 
@@ -125,7 +136,7 @@ func announceTimeout(request *http.Request, wait, timeout time.Duration) {
 	if wait > 0 {
 		timeout = wait + waitMargin
 	}
-	millis := max(timeout, minAttempt).Milliseconds()
+	millis := min(max(timeout, minAttempt), maxAnnounced).Milliseconds()
 	request.Header.Set("Leasehold-Timeout-Ms", strconv.FormatInt(millis, 10))
 }
 
@@ -155,10 +166,14 @@ func (c *call) readAnswer(request *http.Request, response *http.Response, data [
 	if response.StatusCode == http.StatusProxyAuthRequired {
 		return errProxyLogin
 	}
-	if response.StatusCode != http.StatusOK {
-		return decodeFailure(data, response.StatusCode)
+	if response.StatusCode == http.StatusOK {
+		return c.decode(data)
 	}
-	return c.decode(data)
+	failure := decodeFailure(data, response.StatusCode)
+	if c.mayBeUnknown && saysRouteIsUnknown(failure, response.StatusCode) {
+		return api.ErrUnknownRoute
+	}
+	return failure
 }
 
 // connectionTrace observes which connection a request gets.

@@ -52,6 +52,16 @@ func isLasting(err error) bool {
 	return errors.As(err, &unverified) || isCertificateRefused(err)
 }
 
+// saysRouteIsUnknown knows the answers of an older node, and of a gateway with a list of routes.
+func saysRouteIsUnknown(failure error, status int) bool {
+	if problem, ok := api.AsProblem(failure); ok {
+		return problem.Code == "not_found"
+	}
+	return status == http.StatusForbidden ||
+		status == http.StatusNotFound ||
+		status == http.StatusMethodNotAllowed
+}
+
 // explain adds the remedy to a failure whose cause would not show it.
 func explain(err error) error {
 	// The error has the connection only if the very first bytes were not TLS.

@@ -17,6 +17,10 @@ type call struct {
 	// decode checks and keeps an answer with the status 200.
 	decode   func(data []byte) error
 	delivery api.Delivery
+	// mayBeUnknown is set if older nodes and gateways lack the route.
+	mayBeUnknown bool
+	// overdue is nil unless the attempt runs on after a first time-out.
+	overdue *overdueWatch
 }
 
 func fixedBody(request any) func() (any, time.Duration) {
@@ -58,6 +62,17 @@ func (t *Transport) Acquire(
 	return grant, c.delivery, err
 }
 
+// Withdraw implements [api.Service].
+func (t *Transport) Withdraw(ctx context.Context, request api.Withdraw, deadline time.Time) error {
+	c := call{
+		path:         "/v1/withdraw",
+		body:         fixedBody(request),
+		decode:       func(data []byte) error { return decodeWithdrawn(data, request.RequestID) },
+		mayBeUnknown: true,
+	}
+	return t.retry(ctx, &c, deadline)
+}
+
 // CancelWait implements [api.Service].
 func (t *Transport) CancelWait(
 	ctx context.Context, request api.CancelWait, deadline time.Time,
@@ -91,8 +106,14 @@ func (t *Transport) GapBefore(
 
 // Batch implements [api.Service].
 func (t *Transport) Batch(
-	ctx context.Context, batch api.Batch, timeout time.Duration,
+	ctx context.Context, batch api.Batch, patience api.Patience,
 ) ([]api.Result, api.Delivery, error) {
+	server := t.preferred()
+	report := func(soFar trip) {
+		failure := &api.NoAnswerError{Server: server.url, Cause: errTimeout}
+		t.avoid(server, soFar, failure)
+		patience.OnOverdue(failure)
+	}
 	var results []api.Result
 	c := call{
 		path: "/v1/batch",
@@ -101,7 +122,8 @@ func (t *Transport) Batch(
 			results, err = decodeResults(data, batch.Operations)
 			return err
 		},
+		overdue: &overdueWatch{timeout: patience.Timeout, report: report},
 	}
-	err := t.attempt(ctx, t.preferred(), &c, t.credential.current(), timeout)
+	err := t.attempt(ctx, server, &c, t.credential.current(), patience.Limit)
 	return results, c.delivery, err
 }

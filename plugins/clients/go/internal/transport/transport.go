@@ -93,7 +93,7 @@ func (t *Transport) retry(ctx context.Context, c *call, deadline time.Time) erro
 		server := t.preferred()
 		credential := t.credential.current()
 		err := t.attempt(ctx, server, c, credential, t.attemptTimeout(doublings, deadline))
-		if err == nil || ctx.Err() != nil {
+		if err == nil || ctx.Err() != nil || errors.Is(err, api.ErrUnknownRoute) {
 			return err
 		}
 		if problem, ok := api.AsProblem(err); ok && !t.isWorthRetrying(problem, credential) {
@@ -143,7 +143,7 @@ func (t *Transport) attempt(
 	ctx context.Context, s *server, c *call, credential string, timeout time.Duration,
 ) error {
 	trip, err := s.exchange(ctx, c, credential, timeout)
-	if trip.wasStale {
+	if trip.wasStale && !c.wasOverdue() {
 		t.log().DebugContext(ctx, "leasehold: retrying on a new connection", "error", err)
 		s.closeIdleConnections()
 		trip, err = s.exchange(ctx, c, credential, timeout)
@@ -152,22 +152,30 @@ func (t *Transport) attempt(
 		// The caller has given up, which says nothing about the server.
 		return err
 	}
+	if problem, ok := api.AsProblem(err); ok && problem.Status == http.StatusUnauthorized {
+		t.credential.reload()
+	}
+	// A late server was judged at the time-out, and one that lacks a route may serve all others.
+	if c.wasOverdue() || errors.Is(err, api.ErrUnknownRoute) {
+		return err
+	}
 	if !isLasting(err) {
 		t.isAddressPlausible.Store(true)
 	}
 	if isServerFailure(err) {
-		t.moveOn(s, true)
-		s.noteFailure(trip, err)
+		t.avoid(s, trip, err)
 		return err
 	}
 	s.noteSuccess()
 	if trip.wasForwarded {
 		t.moveOn(s, false)
 	}
-	if problem, ok := api.AsProblem(err); ok && problem.Status == http.StatusUnauthorized {
-		t.credential.reload()
-	}
 	return err
+}
+
+func (t *Transport) avoid(s *server, failed trip, err error) {
+	t.moveOn(s, true)
+	s.noteFailure(failed, err)
 }
 
 func (t *Transport) preferred() *server {
