@@ -223,12 +223,26 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   private synchronized boolean mayHaveLeftSomething(Throwable error) {
     boolean isUnanswered =
         error instanceof UnavailableException || error instanceof CancellationException;
+    // The heap may have run out between the grant and its guard.
+    boolean isInDoubt = isUnanswered || error instanceof Error;
     // An attempt before a refused one may have been granted.
-    return isUnanswered ? sends > 0 : sendsOfPart > 1;
+    return isInDoubt ? sends > 0 : sendsOfPart > 1;
   }
 
-  /** Leaves the queue. If the request is not there, a repeat finds its grant. */
+  /** One turn of the clean-up. Each asks anew, because a cluster may be upgraded at any time. */
   private CompletableFuture<Boolean> withdraw(Caller caller) {
+    var withdraw = new Request.Withdraw(options.terms(), requestId);
+    return call(withdraw, caller, Moment.steadyMs() + CLEAN_UP_MS)
+        .thenCompose(
+            isWithdrawn ->
+                isWithdrawn ? CompletableFuture.completedFuture(true) : cancelWait(caller));
+  }
+
+  /**
+   * Leaves the queue of an older cluster. If the request is not there, a repeat finds its grant, or
+   * makes one.
+   */
+  private CompletableFuture<Boolean> cancelWait(Caller caller) {
     long untilMs = Moment.steadyMs() + CLEAN_UP_MS;
     var cancel = new Request.CancelWait(options.terms().clientId(), requestId);
     return call(cancel, caller, untilMs)

@@ -31,6 +31,7 @@ final class Addresses {
   private List<InetAddress> known = List.of();
   private long foundAtMs = Moment.steadyMs() - FRESH_MS;
   private long failedAtMs;
+  private Workers.Errand<List<InetAddress>> errand;
   private CompletableFuture<Void> lookup = CompletableFuture.completedFuture(null);
   private CompletableFuture<Void> lookupOrLate = lookup;
 
@@ -43,8 +44,9 @@ final class Addresses {
     if (isFresh()) {
       return CompletableFuture.completedFuture(choose());
     }
-    if (lookup.isDone()) {
-      lookup = network.workers().offload(this::lookUp).thenAccept(this::onFound);
+    if (errand == null || errand.isOver()) {
+      errand = network.workers().offload(this::lookUp);
+      lookup = errand.result().thenAccept(this::onFound);
       lookupOrLate = network.loop().doneOrLate(lookup, LOOKUP_PATIENCE_MS);
     }
     return (known.isEmpty() ? lookup : lookupOrLate).thenApply(done -> choose());

@@ -4,14 +4,22 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.util.HashMap;
 import java.util.Map;
+import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 
 /** Asks one server, and accepts only Leasehold's answer to this very request. */
 final class Attempt<T> {
   /** Lets the service end a wait with {@code wait_timeout}, before the request's own time-out. */
   private static final long WAIT_MARGIN_MS = 250;
+
+  /** The service refuses a time-out of more than a day. */
+  private static final long TIMEOUT_MAX_MS = 86_400_000;
+
+  /** What gateways answer to a route that is not on their list. */
+  private static final Set<Integer> UNLISTED_ROUTE = Set.of(403, 404, 405);
 
   private final Network network;
   private final Servers.Server server;
@@ -20,12 +28,15 @@ final class Attempt<T> {
   private final long patienceMs;
   private final CompletableFuture<Void> sending = new CompletableFuture<>();
   private final CompletableFuture<Service.Answer<T>> result = new CompletableFuture<>();
+  private long limitMs;
+  private Consumer<AttemptFailure> onLate;
   private String bearer;
   private Request<T> request;
   private String correlationId;
   private Moment sent;
   private Exchange exchange;
   private boolean isResent;
+  private boolean isLate;
   private volatile boolean hasLeft;
 
   /** The patience is the time for the answer beyond the request's wait. */
@@ -40,6 +51,13 @@ final class Attempt<T> {
     this.credential = credential;
     this.source = source;
     this.patienceMs = patienceMs;
+    limitMs = patienceMs;
+  }
+
+  /** The end of the patience is then only reported, and an answer counts until this limit. */
+  void allowOvertime(long limitMs, Consumer<AttemptFailure> onLate) {
+    this.limitMs = limitMs;
+    this.onLate = onLate;
   }
 
   /** Completes on any thread when the attempt has its connection. */
@@ -65,6 +83,9 @@ final class Attempt<T> {
     boolean isWait = request.waitMs() > 0;
     var message = new Message(request.path(), headers(), body, isWait, this::beginSending);
     exchange = new Exchange(network, server.route(), source.caller(), message);
+    if (onLate != null) {
+      exchange.allowOvertime(limitMs, this::onSilence);
+    }
     var response = exchange.start(request.waitMs() + patienceMs);
     if (isWait) {
       server.probeDuring(exchange, response);
@@ -74,9 +95,9 @@ final class Attempt<T> {
   }
 
   private Map<String, String> headers() {
-    long timeoutMs = request.waitMs() > 0 ? request.waitMs() + WAIT_MARGIN_MS : patienceMs;
+    long timeoutMs = request.waitMs() > 0 ? request.waitMs() + WAIT_MARGIN_MS : limitMs;
     Map<String, String> headers = new HashMap<>();
-    headers.put("Leasehold-Timeout-Ms", Long.toString(timeoutMs));
+    headers.put("Leasehold-Timeout-Ms", Long.toString(Math.min(timeoutMs, TIMEOUT_MAX_MS)));
     headers.put("Leasehold-Correlation-Id", correlationId);
     if (!bearer.isEmpty()) {
       headers.put("Authorization", "Bearer " + bearer);
@@ -90,9 +111,20 @@ final class Attempt<T> {
     return hasLeft;
   }
 
+  private void onSilence(Throwable silence) {
+    if (!isLate) {
+      AttemptFailure failure = blameServer(silence);
+      isLate = true;
+      onLate.accept(failure);
+    }
+  }
+
   private void onNoResponse(Throwable error) {
     if (error instanceof CancellationException) {
       result.cancel(false);
+    } else if (isLate) {
+      // The server has had its blame, and may have answered a newer attempt since.
+      result.completeExceptionally(describe(error));
     } else if (exchange.wasStale(error) && !isResent) {
       network.loop().log().debug("retrying on a new connection after " + error);
       exchange.dropIdleConnections();
@@ -107,6 +139,10 @@ final class Attempt<T> {
     try {
       read(response);
     } catch (Json.Malformed malformed) {
+      if (UNLISTED_ROUTE.contains(response.status()) && request.withoutRoute().isPresent()) {
+        answerWithoutRoute();
+        return;
+      }
       String message = "the answer (HTTP " + response.status() + ") is not from Leasehold";
       throw blameServer(
           AttemptFailure.ofStatus(message, response.status(), response.retryAfterMs()));
@@ -150,6 +186,8 @@ final class Attempt<T> {
           latest -> {
             throw latest.equals(bearer) ? problem.toException(status) : retryable(problem);
           });
+    } else if (problem.code().equals(Problem.NOT_FOUND) && request.withoutRoute().isPresent()) {
+      answerWithoutRoute();
     } else if ((status == 408 || status == 503) && !problem.isPolicyFailure()) {
       result.completeExceptionally(retryable(problem));
     } else {
@@ -157,9 +195,17 @@ final class Attempt<T> {
     }
   }
 
-  private AttemptFailure blameServer(Throwable error) {
+  private void answerWithoutRoute() {
+    result.complete(new Service.Answer<>(request.withoutRoute().orElseThrow(), sent));
+  }
+
+  private AttemptFailure describe(Throwable error) {
     String viaProxy = network.proxy() == null ? "" : " through the proxy " + network.proxy();
-    AttemptFailure failure = AttemptFailure.at(server.route().server() + viaProxy, error);
+    return AttemptFailure.at(server.route().server() + viaProxy, error);
+  }
+
+  private AttemptFailure blameServer(Throwable error) {
+    AttemptFailure failure = describe(error);
     if (hasLeft && failure.wasTurnedAway()) {
       source.onNotForwarded();
     }

@@ -20,7 +20,7 @@ final class Credential {
   private final Path file;
   private String text;
   private long readAtMs = Moment.steadyMs();
-  private CompletableFuture<?> read = CompletableFuture.completedFuture(null);
+  private Workers.Errand<String> errand;
   private CompletableFuture<Void> readOrLate = CompletableFuture.completedFuture(null);
 
   /** Either may be null. The text takes precedence. */
@@ -41,8 +41,9 @@ final class Credential {
   /** A file that cannot be read now leaves the last text in use. */
   CompletableFuture<String> reload() {
     readAtMs = Moment.steadyMs();
-    if (file != null && read.isDone()) {
-      read = network.workers().offload(this::readFile).thenAccept(latest -> text = latest);
+    if (file != null && (errand == null || errand.isOver())) {
+      errand = network.workers().offload(this::readFile);
+      var read = errand.result().thenAccept(latest -> text = latest);
       readOrLate = network.loop().doneOrLate(read, READ_PATIENCE_MS);
     }
     return readOrLate.thenApply(done -> text);

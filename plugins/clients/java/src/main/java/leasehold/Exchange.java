@@ -8,6 +8,7 @@ import java.net.http.HttpRequest;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 
 /** One HTTP request to one server, with its time limits. */
 final class Exchange {
@@ -32,6 +33,7 @@ final class Exchange {
   /** It completes on any thread. */
   private final CompletableFuture<Response> transfer = new CompletableFuture<>();
 
+  private Consumer<Throwable> onSilence = response::completeExceptionally;
   private volatile boolean isConnected;
   private InetSocketAddress address;
   private HttpPool pool;
@@ -42,6 +44,12 @@ final class Exchange {
     this.route = route;
     this.caller = caller;
     this.message = message;
+  }
+
+  /** Its time-outs are then only reported, and it runs on until this limit. */
+  void allowOvertime(long limitMs, Consumer<Throwable> onSilence) {
+    this.onSilence = onSilence;
+    network.loop().unlessDone(response, limitMs, () -> response.completeExceptionally(silence()));
   }
 
   /** Sends the request. Any failure closes the connection. */
@@ -58,8 +66,7 @@ final class Exchange {
   }
 
   void timeOut() {
-    String what = address == null ? "DNS lookup timed out" : "no answer from the server in time";
-    response.completeExceptionally(new SocketTimeoutException(what));
+    onSilence.accept(silence());
   }
 
   /** Whether the error may only mean that the server had closed an idle connection. */
@@ -130,6 +137,11 @@ final class Exchange {
       transfer.cancel(false);
     }
     return isWanted;
+  }
+
+  private SocketTimeoutException silence() {
+    return new SocketTimeoutException(
+        address == null ? "DNS lookup timed out" : "no answer from the server in time");
   }
 
   private void timeOutUnlessConnected() {

@@ -15,6 +15,7 @@ import java.net.http.HttpResponse.BodyHandler;
 import java.net.http.HttpResponse.BodySubscribers;
 import java.net.http.HttpResponse.ResponseInfo;
 import java.nio.ByteBuffer;
+import java.util.Arrays;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
@@ -55,7 +56,10 @@ final class HttpPool {
   private final Network network;
   private final Endpoint server;
   private final HttpClient http;
-  private final ThreadGroup selectorGroup = Thread.currentThread().getThreadGroup();
+
+  /** The thread of the HttpClient. It is empty on a platform that hides it or has renamed it. */
+  private final Optional<Thread> selector;
+
   private final Semaphore senders;
   private Runnable cancelExpiry = () -> {};
   private int inFlight;
@@ -83,6 +87,16 @@ final class HttpPool {
             .proxy(proxy)
             .executor(server.isTls() ? workers : task -> runInPlace(task, workers))
             .build();
+    selector = findSelector(http);
+  }
+
+  /** An HttpClient serves no request once its thread has met an error, such as a full heap. */
+  boolean isDead() {
+    return selector.isPresent() && !selector.get().isAlive();
+  }
+
+  boolean mayBeDead() {
+    return selector.isEmpty() || isDead();
   }
 
   boolean mayHaveIdleConnections() {
@@ -175,7 +189,12 @@ final class HttpPool {
           task.run();
           senders.release();
         };
-    network.workers().immediate().execute(sender);
+    try {
+      network.workers().immediate().execute(sender);
+    } catch (OutOfMemoryError noThread) {
+      senders.release();
+      throw noThread;
+    }
     return task;
   }
 
@@ -213,22 +232,17 @@ final class HttpPool {
     try {
       HttpClient.class.getMethod("shutdownNow").invoke(http);
     } catch (ReflectiveOperationException beforeJava21) {
-      interruptSelector();
+      // For the scenario a_shutdown_leaves_no_connection. Otherwise the thread and the connections
+      // of each retired pool would stay until a garbage collection.
+      selector.ifPresent(Thread::interrupt);
     }
   }
 
-  /**
-   * For the scenario a_shutdown_leaves_no_connection. Otherwise the thread and the connections of
-   * each retired pool would stay until a garbage collection.
-   */
-  private void interruptSelector() {
-    String id = http.toString().replaceAll(".*\\(|\\)", "");
-    Thread[] threads = new Thread[2 * selectorGroup.activeCount()];
-    int count = selectorGroup.enumerate(threads);
-    for (int index = 0; index < count; index++) {
-      if (threads[index].getName().equals("HttpClient-" + id + "-SelectorManager")) {
-        threads[index].interrupt();
-      }
-    }
+  /** It is in the group of the thread that has built the client. */
+  private static Optional<Thread> findSelector(HttpClient http) {
+    String name = "HttpClient-" + http.toString().replaceAll(".*\\(|\\)", "") + "-SelectorManager";
+    Thread[] threads = new Thread[2 * Thread.activeCount()];
+    int count = Thread.enumerate(threads);
+    return Arrays.stream(threads, 0, count).filter(it -> it.getName().equals(name)).findAny();
   }
 }

@@ -19,8 +19,32 @@ final class Keeper {
   /** The timer does not run through a suspend, so the other clocks are read this often. */
   private static final long SLEEP_MAX_MS = 1_000;
 
-  /** Bounds the connections that renewals open to a slow service. */
+  /** Bounds the connections that renewals open to a slow service at once. */
   private static final int BATCHES_MAX = 8;
+
+  /** So many attempts of each batch become late within one validity. Beyond, the oldest ends. */
+  static final int LATE_BATCHES_MAX = 3 * BATCHES_MAX;
+
+  /** One attempt at the operations that were due together. */
+  private static final class Batch {
+    final List<Hold> holds;
+    final List<Operation> operations;
+    final Moment began;
+    CompletableFuture<Service.Answer<List<Operation.Outcome>>> answer;
+
+    /** It has counted as failed, so that the next attempt leaves. Its answer still counts. */
+    boolean isLate;
+
+    Batch(List<Hold> holds, List<Operation> operations, Moment began) {
+      this.holds = holds;
+      this.operations = operations;
+      this.began = began;
+    }
+
+    boolean canHelp() {
+      return holds.stream().anyMatch(hold -> hold.renewal.canGainFrom(began));
+    }
+  }
 
   private final EventLoop loop;
   private final Service service;
@@ -29,7 +53,7 @@ final class Keeper {
   private boolean isClosing;
 
   // Only the event loop uses these.
-  private final List<CompletableFuture<?>> batches = new ArrayList<>();
+  private final List<Batch> batches = new ArrayList<>();
   private EventLoop.Timer timer;
 
   Keeper(EventLoop loop, Service service, Leftovers leftovers) {
@@ -127,8 +151,8 @@ final class Keeper {
   private synchronized void tick() {
     Moment now = service.now();
     changeAll(renewal -> renewal.advance(now));
-    batches.removeIf(CompletableFuture::isDone);
-    while (batches.size() < BATCHES_MAX
+    pruneBatches();
+    while (hasRoomForBatch()
         && holds.stream().anyMatch(hold -> hold.renewal.untilOperationMs(now) <= 0)) {
       sendBatch(now);
     }
@@ -143,9 +167,28 @@ final class Keeper {
   private long sleepMs(Renewal renewal, Moment now) {
     long sleepMs = Math.min(SLEEP_MAX_MS, renewal.untilChangeMs(now));
     // While no batch can leave, the end of one brings the next tick.
-    return batches.size() < BATCHES_MAX
-        ? Math.min(sleepMs, renewal.untilOperationMs(now))
-        : sleepMs;
+    return hasRoomForBatch() ? Math.min(sleepMs, renewal.untilOperationMs(now)) : sleepMs;
+  }
+
+  private boolean hasRoomForBatch() {
+    return batches.stream().filter(batch -> !batch.isLate).count() < BATCHES_MAX;
+  }
+
+  /** Hangs up on the late batches that are useless or too many, and forgets all that have ended. */
+  private void pruneBatches() {
+    int kept = 0;
+    for (int index = batches.size() - 1; index >= 0; index--) {
+      Batch batch = batches.get(index);
+      if (!batch.isLate || batch.answer.isDone()) {
+        continue;
+      }
+      if (kept < LATE_BATCHES_MAX && batch.canHelp()) {
+        kept++;
+      } else {
+        batch.answer.cancel(false);
+      }
+    }
+    batches.removeIf(batch -> batch.answer.isDone());
   }
 
   private void replaceTimer(EventLoop.Timer next) {
@@ -164,47 +207,66 @@ final class Keeper {
             .toList();
     List<Operation> operations = new ArrayList<>();
     long patienceMs = Service.PATIENCE_MAX_MS;
+    long limitMs = 0;
     for (Hold hold : due) {
       operations.add(new Operation(hold.renewal.beginOperation(now), hold.grant));
       // Three attempts fit into the two thirds of the TTL that are left.
       patienceMs = Math.min(patienceMs, hold.grant.ttlMs() / 5);
+      // A later answer would confirm a validity that is over.
+      limitMs = Math.max(limitMs, hold.grant.ttlMs());
     }
-    var batch = service.attempt(new Request.Batch(operations), patienceMs);
-    // The attempt has a shorter limit of its own. This one holds even if the heap has run out.
-    loop.unlessDone(batch, 2 * Service.PATIENCE_MAX_MS, () -> batch.cancel(false));
+    send(new Batch(due, operations, now), patienceMs, limitMs);
+  }
+
+  private void send(Batch batch, long patienceMs, long limitMs) {
+    var request = new Request.Batch(batch.operations);
+    batch.answer = service.attempt(request, patienceMs, limitMs, silence -> onLate(batch, silence));
+    // The attempt reports this sooner by itself, unless the heap has run out.
+    loop.unlessDone(
+        batch.answer,
+        2 * Service.PATIENCE_MAX_MS,
+        () -> onLate(batch, new UnavailableException("no answer from the server in time")));
     batches.add(batch);
-    batch.whenComplete(
+    batch.answer.whenComplete(
         (answer, error) -> {
           if (error == null) {
-            onOutcomes(due, operations, answer.value(), answer.sent());
+            onOutcomes(batch, answer.value(), answer.sent());
           } else {
-            loop.log().debug("retrying a renewal: " + error.getMessage());
-            Operation.Outcome failed = Operation.Failed.ofBatch(error);
-            onOutcomes(due, operations, Collections.nCopies(due.size(), failed), now);
+            onFailure(batch, error);
           }
         });
   }
 
+  private void onLate(Batch batch, Throwable silence) {
+    onFailure(batch, silence);
+    batch.isLate = true;
+  }
+
+  private void onFailure(Batch batch, Throwable error) {
+    if (!batch.isLate) {
+      loop.log().debug("retrying a renewal: " + error.getMessage());
+      Operation.Outcome failed = Operation.Failed.ofBatch(error);
+      onOutcomes(batch, Collections.nCopies(batch.holds.size(), failed), batch.began);
+    }
+  }
+
   private synchronized void onOutcomes(
-      List<Hold> batch,
-      List<Operation> operations,
-      List<Operation.Outcome> outcomes,
-      Moment asked) {
+      Batch batch, List<Operation.Outcome> outcomes, Moment asked) {
     Moment now = service.now();
     // One jitter for all keeps them together in the retry.
     double jitter = ThreadLocalRandom.current().nextDouble();
     List<String> warnings = new ArrayList<>();
-    for (int index = 0; index < batch.size(); index++) {
-      Hold hold = batch.get(index);
+    for (int index = 0; index < outcomes.size(); index++) {
+      Hold hold = batch.holds.get(index);
       Operation.Outcome outcome = outcomes.get(index);
       Optional<String> warning =
-          operations.get(index).kind() == Operation.Kind.RELEASE
+          batch.operations.get(index).kind() == Operation.Kind.RELEASE
               ? onReleaseOutcome(hold, outcome)
               : onRenewalOutcome(hold, outcome, asked, now, jitter);
       warning.ifPresent(what -> warnings.add(Json.write(hold.grant.resource()) + what));
     }
     warnOnce(warnings);
-    publish(batch);
+    publish(batch.holds);
     loop.execute(this::tick);
   }
 
@@ -214,6 +276,7 @@ final class Keeper {
     boolean wasFailing = hold.renewal.isFailing();
     hold.renewal.onOutcome(outcome, asked, now, jitter);
     if (wasFailing
+        || !hold.renewal.isFailing()
         || !hold.renewal.isScheduled()
         || !(outcome instanceof Operation.Failed failed)) {
       return Optional.empty();
@@ -226,6 +289,10 @@ final class Keeper {
   }
 
   private Optional<String> onReleaseOutcome(Hold hold, Operation.Outcome outcome) {
+    if (hold.renewal.state() == Renewal.State.ENDED) {
+      // The batch was late, and the release has gone to the leftovers.
+      return Optional.empty();
+    }
     hold.renewal.onReleased();
     if (outcome instanceof Operation.Failed failed && !failed.problem().endsGrant()) {
       forget(hold, repeatRelease(hold.grant));
@@ -265,6 +332,7 @@ final class Keeper {
     boolean isGone = hold.renewal.state() == Renewal.State.ENDED;
     forget(hold, isGone || (Leftovers.needsRepeat(error) && repeatRelease(hold.grant)));
     if (holds.isEmpty()) {
+      pruneBatches();
       replaceTimer(null);
     }
     return isGone;

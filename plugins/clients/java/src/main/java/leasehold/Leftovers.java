@@ -22,15 +22,20 @@ final class Leftovers {
    */
   private static final long PAUSE_MS = 500;
 
+  /** Longer than any attempt with all its steps. Then a full heap has swallowed the outcome. */
+  private static final long SWALLOWED_MS = 4 * PATIENCE_MS;
+
   private record Entry(
       String resource, Supplier<CompletableFuture<?>> attempt, CompletableFuture<Boolean> freed) {}
 
   private final EventLoop loop;
   private final Deque<Entry> entries = new ArrayDeque<>();
+  private final Alarm nextTurn;
   private boolean isClosed;
 
   Leftovers(EventLoop loop) {
     this.loop = loop;
+    nextTurn = new Alarm(loop);
   }
 
   /** Whether a request that ended so has left the state of its grant open. */
@@ -56,10 +61,10 @@ final class Leftovers {
       loop.log().warn(message.formatted(Json.write(resource), ENTRIES_MAX));
       return false;
     }
-    entries.add(new Entry(resource, attempt, new CompletableFuture<>()));
-    if (entries.size() == 1) {
+    if (entries.isEmpty()) {
       pause();
     }
+    entries.add(new Entry(resource, attempt, new CompletableFuture<>()));
     return true;
   }
 
@@ -71,39 +76,40 @@ final class Leftovers {
   /** Leaves the rest to their TTL. */
   void close() {
     isClosed = true;
+    nextTurn.clear();
     entries.forEach(entry -> entry.freed().complete(false));
     entries.clear();
   }
 
   private void pause() {
-    loop.schedule(PAUSE_MS + Millis.random(PAUSE_MS), this::tryFirst);
+    nextTurn.set(PAUSE_MS + Millis.random(PAUSE_MS), this::tryFirst);
   }
 
   private void tryFirst() {
-    if (!isClosed) {
-      CompletableFuture<?> attempt = entries.getFirst().attempt().get();
-      attempt.whenComplete((answer, error) -> onEnded(Futures.unwrap(error)));
+    Entry entry = entries.peekFirst();
+    if (entry != null) {
+      CompletableFuture<?> attempt = entry.attempt().get();
+      nextTurn.set(SWALLOWED_MS, this::tryFirst);
+      attempt.whenComplete((answer, error) -> onEnded(entry, Futures.unwrap(error)));
     }
   }
 
-  private void onEnded(Throwable error) {
-    if (isClosed) {
+  private void onEnded(Entry entry, Throwable error) {
+    if (entry != entries.peekFirst()) {
       return;
     }
-    Entry entry = entries.removeFirst();
     String name = Json.write(entry.resource());
     boolean isFreed = showsNoGrant(error);
     if (!isFreed) {
       loop.log().debug("the lock " + name + " is still not freed: " + error.getMessage());
     }
     if (!isFreed && needsRepeat(error)) {
-      entries.addLast(entry);
+      entries.addLast(entries.removeFirst());
       pause();
       return;
     }
-    if (!entries.isEmpty()) {
-      loop.execute(this::tryFirst);
-    }
+    nextTurn.set(0, this::tryFirst);
+    entries.removeFirst();
     entry.freed().complete(isFreed);
   }
 }

@@ -10,6 +10,7 @@ import java.util.Optional;
 import java.util.OptionalInt;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 import java.util.function.LongSupplier;
 import java.util.stream.Collectors;
 
@@ -45,6 +46,12 @@ final class MemoryService implements Service {
   @Override
   public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs) {
     return call(new Fixed<>(request, Caller.NOBODY), Moment.steadyMs() + patienceMs, patienceMs);
+  }
+
+  @Override
+  public <T> CompletableFuture<Answer<T>> attempt(
+      Request<T> request, long patienceMs, long limitMs, Consumer<Throwable> onLate) {
+    return attempt(request, limitMs);
   }
 
   @Override
@@ -84,13 +91,9 @@ final class MemoryService implements Service {
       acquire(new Waiter(acquire, answer), deadlineMs);
     } else if (request instanceof Request.Release release) {
       answer.complete(release(release.grant()));
-    } else if (request instanceof Request.CancelWait cancel) {
-      var waiter =
-          waiters.stream()
-              .filter(it -> it.request().requestId().equals(cancel.requestId()))
-              .findAny();
-      waiter.ifPresent(it -> turnAway(it, Problem.HELD));
-      answer.complete(waiter.isPresent());
+    } else if (request instanceof Request.Withdraw withdraw) {
+      withdraw(withdraw.requestId());
+      answer.complete(true);
     } else if (request instanceof Request.ReadLeader read) {
       answer.complete(leader(read.resource()));
     } else if (request instanceof Request.ReadGap) {
@@ -99,6 +102,14 @@ final class MemoryService implements Service {
     } else {
       answer.complete(((Request.Batch) request).operations().stream().map(this::apply).toList());
     }
+  }
+
+  private void withdraw(String requestId) {
+    waiters.stream()
+        .filter(waiter -> waiter.request().requestId().equals(requestId))
+        .findAny()
+        .ifPresent(waiter -> turnAway(waiter, Problem.GRANT_ENDED));
+    Optional.ofNullable(grantsByRequestId.get(requestId)).ifPresent(this::release);
   }
 
   private Optional<Leader> leader(String resource) {

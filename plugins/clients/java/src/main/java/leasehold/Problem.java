@@ -22,10 +22,11 @@ record Problem(
   static final String WOULD_DEADLOCK = "would_deadlock";
   static final String GRANT_ENDED = "grant_ended";
   static final String POLICY_DENIED = "policy_denied";
+  static final String NOT_FOUND = "not_found";
   static final String SHED = "shed";
 
   private static final Set<String> ENDED =
-      Set.of(GRANT_ENDED, "lease_ended", "not_holder", "not_found");
+      Set.of(GRANT_ENDED, "lease_ended", "not_holder", NOT_FOUND);
   private static final Set<String> OTHER_SERVER =
       Set.of("no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full");
   private static final Set<String> POLICY_FAILURES =

@@ -50,6 +50,7 @@ final class Renewal {
   private Operation.Failed lastFailure;
   private Loss loss;
   private Moment overdueSince;
+  private Moment lastAttempt;
 
   // Both spans count from the sending of the last request that was confirmed.
   private Moment sent;
@@ -60,6 +61,7 @@ final class Renewal {
     this.sent = sent;
     this.maxHoldMs = maxHoldMs;
     began = now;
+    lastAttempt = now;
     ttlMs = grant.ttlMs();
     validForMs = grant.validForMs() - LEAD_MS;
     nextAttemptAfterMs = regularRenewalMs();
@@ -150,9 +152,14 @@ final class Renewal {
     return untilOperationMs(now) <= earlyMs;
   }
 
+  /** Whether the answer to a renewal that was asked for then could still extend the validity. */
+  boolean canGainFrom(Moment asked) {
+    return isScheduled() && asked.steady() > sent.steady();
+  }
+
   /**
-   * An attempt ends within a quarter of the TTL. If a full heap has swallowed its outcome, the next
-   * one is due then.
+   * An attempt ends or is late within a quarter of the TTL. If a full heap has swallowed that news,
+   * the next one is due then.
    */
   Operation.Kind beginOperation(Moment now) {
     if (!isRenewedForWork() && untilReleaseMs(now) <= 0) {
@@ -160,17 +167,25 @@ final class Renewal {
       return Operation.Kind.RELEASE;
     }
     traffic = Traffic.IN_FLIGHT;
+    lastAttempt = now;
     nextAttemptAfterMs = now.since(sent) + Math.max(1, ttlMs / 4);
     return Operation.Kind.RENEW;
   }
 
-  /** Takes the outcome of a renewal. The jitter, from 0 to 1, spreads the retries of clients. */
+  /**
+   * Takes the outcome of a renewal. Attempts overlap, so outcomes come in any order. The jitter,
+   * from 0 to 1, spreads the retries of clients.
+   */
   void onOutcome(Operation.Outcome outcome, Moment asked, Moment now, double jitter) {
     advance(now);
-    if (!isScheduled()) {
+    boolean isNewest = asked.steady() >= lastAttempt.steady();
+    boolean counts = isNewest || isStillNews(outcome, asked);
+    if (!isScheduled() || !counts) {
       return;
     }
-    traffic = Traffic.IDLE;
+    if (isNewest && traffic == Traffic.IN_FLIGHT) {
+      traffic = Traffic.IDLE;
+    }
     if (outcome instanceof Operation.Renewed renewed) {
       onRenewed(renewed.validForMs() - LEAD_MS, asked, now);
     } else if (outcome instanceof Operation.Failed failed) {
@@ -215,11 +230,20 @@ final class Renewal {
     }
   }
 
+  /** The passing failure of an older attempt is none, because its retry has left. */
+  private boolean isStillNews(Operation.Outcome outcome, Moment asked) {
+    return outcome instanceof Operation.Failed failed
+        ? failed.problem().endsGrant() || failed.problem().isDraining()
+        : canGainFrom(asked);
+  }
+
   private void onRenewed(long newValidForMs, Moment asked, Moment now) {
     if (newValidForMs - now.since(asked) > validityLeftMs(now)) {
       sent = asked;
       validForMs = newValidForMs;
-      lastFailure = null;
+      if (traffic != Traffic.REFUSED) {
+        lastFailure = null;
+      }
     }
     // An answer that adds little must not start a tight loop of renewals.
     nextAttemptAfterMs = Math.max(regularRenewalMs(), now.since(sent) + ttlMs / 10);

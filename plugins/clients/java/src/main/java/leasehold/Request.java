@@ -30,6 +30,11 @@ sealed interface Request<T> {
     return 0;
   }
 
+  /** The answer if a node or a gateway does not know the route. Without one, that is a failure. */
+  default Optional<T> withoutRoute() {
+    return Optional.empty();
+  }
+
   /** The problems of single operations within a successful answer. */
   default Stream<Problem> problemsIn(T answer) {
     return Stream.empty();
@@ -166,6 +171,33 @@ sealed interface Request<T> {
         return Long.MAX_VALUE;
       }
       return newestFirst.get(0).epochMs("granted_at") - newestFirst.get(1).epochMs("granted_at");
+    }
+  }
+
+  /** Its answer is false if the route is unknown, as it is to 0.5.0. */
+  record Withdraw(Terms terms, String requestId) implements Request<Boolean> {
+    @Override
+    public String path() {
+      return "/v1/withdraw";
+    }
+
+    @Override
+    public Map<String, Object> body() {
+      return Map.of(
+          "client_id", terms.clientId(), "request_id", requestId, "resource", terms.resource());
+    }
+
+    @Override
+    public Boolean read(Json answer) {
+      if (!answer.required("request_id", String.class).equals(requestId)) {
+        throw AttemptFailure.ofMismatch();
+      }
+      return true;
+    }
+
+    @Override
+    public Optional<Boolean> withoutRoute() {
+      return Optional.of(false);
     }
   }
 

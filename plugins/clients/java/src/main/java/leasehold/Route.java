@@ -48,7 +48,8 @@ final class Route {
         lanes.computeIfAbsent(
             use, absent -> new Lane(new ArrayList<>(), new Semaphore(use.sendersMax)));
     List<HttpPool> pools = lane.pools();
-    pools.removeIf(HttpPool::isStopped);
+    pools.stream().filter(HttpPool::isDead).forEach(HttpPool::retire);
+    pools.removeIf(pool -> pool.isStopped() || pool.isDead());
     if (suitsPlatform && pools.size() < POOLS_MAX && pools.stream().allMatch(HttpPool::isRetired)) {
       pools.add(new HttpPool(network, server, use, lane.senders()));
     }
@@ -58,7 +59,7 @@ final class Route {
   void dropIdleConnections() {
     lanes.values().stream()
         .flatMap(lane -> lane.pools().stream())
-        .filter(pool -> isClosed || pool.mayHaveIdleConnections())
+        .filter(pool -> isClosed || pool.mayHaveIdleConnections() || pool.mayBeDead())
         .forEach(HttpPool::retire);
   }
 

@@ -28,9 +28,9 @@ final class Servers {
   final class Server {
     private final Route route;
     private final Set<Exchange> waits = new LinkedHashSet<>();
+    private final Alarm nextProbe = new Alarm(network.loop());
     private long failedAtMs = Moment.steadyMs() - AVOID_MS;
     private boolean isFailing;
-    private boolean isProbed;
 
     private Server(Endpoint endpoint) {
       route = new Route(network, endpoint);
@@ -65,23 +65,25 @@ final class Servers {
     void probeDuring(Exchange wait, CompletableFuture<?> end) {
       waits.add(wait);
       Futures.always(end, () -> waits.remove(wait));
-      if (!isProbed && count() > 1) {
-        network.loop().schedule(PROBE_MS, this::probe);
-        isProbed = true;
+      if (nextProbe.isClear() && count() > 1) {
+        nextProbe.set(PROBE_MS, this::probe);
       }
     }
 
     private void probe() {
-      isProbed = !waits.isEmpty();
-      if (isProbed) {
-        new Exchange(network, route, Caller.NOBODY, PROBE)
-            .start(PROBE_MS)
-            .whenComplete((response, error) -> onProbed(error));
+      if (waits.isEmpty()) {
+        nextProbe.clear();
+        return;
       }
+      // The time-out and the pause, in case a full heap swallows the outcome.
+      nextProbe.set(2 * PROBE_MS, this::probe);
+      new Exchange(network, route, Caller.NOBODY, PROBE)
+          .start(PROBE_MS)
+          .whenComplete((response, error) -> onProbed(error));
     }
 
     private void onProbed(Throwable error) {
-      network.loop().schedule(PROBE_MS, this::probe);
+      nextProbe.set(PROBE_MS, this::probe);
       // While the common pool is full, a wait may not learn by itself that its server has died.
       if (error instanceof SocketTimeoutException || error instanceof ConnectException) {
         List.copyOf(waits).forEach(Exchange::timeOut);

@@ -1,6 +1,7 @@
 package leasehold;
 
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 
 /** The lock service, real or fake. It is called on the event loop, and answers there. */
 interface Service {
@@ -48,6 +49,13 @@ interface Service {
 
   /** Makes one attempt, which has no caller and waits for no other call. */
   <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs);
+
+  /**
+   * The same, but when the patience is over it calls {@code onLate} once, and runs on until the
+   * limit or its cancellation. Further requests avoid its server, as after a failure.
+   */
+  <T> CompletableFuture<Answer<T>> attempt(
+      Request<T> request, long patienceMs, long limitMs, Consumer<Throwable> onLate);
 
   /** Reads the clocks that this service's validities are counted on. Any thread may call it. */
   Moment now();

@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 
 /** The real service: calls over HTTP, with failover and backoff. */
 final class Transport implements Service {
@@ -24,6 +25,9 @@ final class Transport implements Service {
   private static final long FIRST_BACKOFF_MS = 30;
 
   private static final int DOUBLINGS_MAX = 4;
+
+  /** Beyond its wait no attempt takes this long, even if it is sent twice. */
+  private static final long SWALLOWED_MS = 3 * PATIENCE_MAX_MS;
 
   /** More handshakes at once, as from a burst of waiters, would delay that of a renewal. */
   static final int DIALS_MAX = 32;
@@ -53,22 +57,15 @@ final class Transport implements Service {
 
   @Override
   public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs) {
-    CompletableFuture<Answer<T>> result = new CompletableFuture<>();
-    Attempt<T> attempt =
-        new Attempt<>(
-            network,
-            servers.current(),
-            credential,
-            new Fixed<>(request, Caller.NOBODY),
-            patienceMs);
-    Futures.step(
-        result,
-        attempt.start(),
-        result::complete,
-        error ->
-            result.completeExceptionally(
-                error instanceof AttemptFailure failure ? failure.toUnavailable(false) : error));
-    return result;
+    return withPublicErrors(newAttempt(request, patienceMs).start());
+  }
+
+  @Override
+  public <T> CompletableFuture<Answer<T>> attempt(
+      Request<T> request, long patienceMs, long limitMs, Consumer<Throwable> onLate) {
+    Attempt<T> attempt = newAttempt(request, patienceMs);
+    attempt.allowOvertime(limitMs, silence -> onLate.accept(silence.toUnavailable(false)));
+    return withPublicErrors(attempt.start());
   }
 
   @Override
@@ -79,6 +76,24 @@ final class Transport implements Service {
   @Override
   public void close() {
     servers.close();
+  }
+
+  private <T> Attempt<T> newAttempt(Request<T> request, long patienceMs) {
+    Source<T> source = new Fixed<>(request, Caller.NOBODY);
+    return new Attempt<>(network, servers.current(), credential, source, patienceMs);
+  }
+
+  private static <T> CompletableFuture<T> withPublicErrors(CompletableFuture<T> attempt) {
+    CompletableFuture<T> result = new CompletableFuture<>();
+    Futures.onFailure(result, error -> attempt.cancel(false));
+    Futures.step(
+        result,
+        attempt,
+        result::complete,
+        error ->
+            result.completeExceptionally(
+                error instanceof AttemptFailure failure ? failure.toUnavailable(false) : error));
+    return result;
   }
 
   private DialQueue queueFor(Request<?> request) {
@@ -117,6 +132,8 @@ final class Transport implements Service {
     }
 
     private synchronized Optional<Retries<?>> takeNext() {
+      // A call that has ended on a full heap may not have left.
+      dialing.removeIf(call -> call.result.isDone());
       if (queued.isEmpty() || dialing.size() == DIALS_MAX) {
         return Optional.empty();
       }
@@ -132,10 +149,12 @@ final class Transport implements Service {
     private final Source<T> source;
     private final long deadlineMs;
     private final long patienceMaxMs;
+    private final long waitMaxMs;
     private final DialQueue dials;
     private final CompletableFuture<Answer<T>> result = new CompletableFuture<>();
     private final Set<Servers.Server> failedForGood = new HashSet<>();
-    private Runnable cancelStep = () -> {};
+    private final Alarm nextStep = new Alarm(loop);
+    private Runnable cancelAttempt = () -> {};
     private AttemptFailure lastFailure;
     private int failures;
 
@@ -143,7 +162,9 @@ final class Transport implements Service {
       this.source = source;
       this.deadlineMs = deadlineMs;
       this.patienceMaxMs = patienceMaxMs;
-      dials = queueFor(source.next());
+      Request<T> first = source.next();
+      waitMaxMs = first.waitMs();
+      dials = queueFor(first);
     }
 
     CompletableFuture<Answer<T>> start() {
@@ -159,9 +180,20 @@ final class Transport implements Service {
       Attempt<T> attempt = new Attempt<>(network, server, credential, source, patienceMs());
       attempt.sending().thenRun(() -> dials.onConnected(this));
       CompletableFuture<Answer<T>> answer = attempt.start();
-      cancelStep = () -> answer.cancel(false);
+      cancelAttempt = () -> answer.cancel(false);
+      nextStep.set(waitMaxMs + SWALLOWED_MS, () -> onSwallowed(server, answer));
       Futures.always(answer, () -> isCold = false);
       Futures.step(result, answer, result::complete, error -> onFailure(server, error));
+    }
+
+    /** Without this, a full heap could leave a standby idle for the rest of its wait. */
+    private void onSwallowed(Servers.Server server, CompletableFuture<?> answer) {
+      var failure =
+          new AttemptFailure(
+              AttemptFailure.Kind.TRANSIENT, "an attempt had no outcome", Problem.NONE, null);
+      if (!answer.completeExceptionally(failure)) {
+        Futures.within(result, () -> onFailure(server, failure));
+      }
     }
 
     private void onFailure(Servers.Server server, Throwable error) {
@@ -186,7 +218,7 @@ final class Transport implements Service {
         return;
       }
       loop.log().debug("retrying in " + pauseMs + " ms: " + failure.getMessage());
-      cancelStep = loop.schedule(pauseMs, () -> dials.enter(this))::cancel;
+      nextStep.set(pauseMs, () -> dials.enter(this));
     }
 
     private boolean haveAllFailedForGood() {
@@ -201,7 +233,8 @@ final class Transport implements Service {
     }
 
     private void end() {
-      cancelStep.run();
+      nextStep.clear();
+      cancelAttempt.run();
       dials.leave(this);
     }
 

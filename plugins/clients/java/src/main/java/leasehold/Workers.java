@@ -4,12 +4,13 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
+import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** The threads of a client for all that may block. They start on demand, and end when idle. */
 final class Workers {
@@ -19,8 +20,19 @@ final class Workers {
   /** A queue that has not moved for this long is behind a task that blocks. */
   private static final long STALL_MS = 250;
 
+  /** A look at the queue that is this late was swallowed by a full heap. */
+  private static final long SWALLOWED_MS = 4 * STALL_MS;
+
   /** The bound of a pool in which every task blocks. */
   private static final int THREADS_MAX = 256;
+
+  /** A blocking call on a worker. Its result completes on the event loop. */
+  record Errand<T>(CompletableFuture<T> result, Future<?> work) {
+    /** The result alone would not tell, because a full heap can swallow it. */
+    boolean isOver() {
+      return result.isDone() || work.isDone();
+    }
+  }
 
   private final EventLoop loop;
   private final GrowingPool completions = new GrowingPool("leasehold-future");
@@ -62,10 +74,9 @@ final class Workers {
     return immediate;
   }
 
-  /** Makes a blocking call on a worker. The future completes on the event loop. */
-  <T> CompletableFuture<T> offload(Callable<T> call) {
+  <T> Errand<T> offload(Callable<T> call) {
     CompletableFuture<T> result = new CompletableFuture<>();
-    immediate.execute(
+    Runnable reporting =
         () -> {
           try {
             T value = call.call();
@@ -73,8 +84,8 @@ final class Workers {
           } catch (Exception | Error error) {
             loop.execute(() -> result.completeExceptionally(error));
           }
-        });
-    return result;
+        };
+    return new Errand<>(result, immediate.submit(reporting));
   }
 
   /** Ends idle threads from now on. The pools stay usable for a guard that is closed late. */
@@ -87,7 +98,7 @@ final class Workers {
   /** One thread for any number of short tasks, and a further one whenever all are blocked. */
   private final class GrowingPool implements Executor {
     private final ThreadPoolExecutor pool;
-    private final AtomicBoolean isWatched = new AtomicBoolean();
+    private final AtomicLong watchedUntilMs = new AtomicLong(Long.MIN_VALUE);
 
     GrowingPool(String name) {
       pool =
@@ -109,7 +120,10 @@ final class Workers {
 
     private void watch() {
       Runnable first = pool.getQueue().peek();
-      if (first != null && isWatched.compareAndSet(false, true)) {
+      long nowMs = Moment.steadyMs();
+      long untilMs = watchedUntilMs.get();
+      boolean needsWatch = first != null && untilMs < nowMs;
+      if (needsWatch && watchedUntilMs.compareAndSet(untilMs, nowMs + SWALLOWED_MS)) {
         loop.execute(() -> loop.schedule(STALL_MS, () -> growIfStillFirst(first)));
       }
     }
@@ -117,7 +131,7 @@ final class Workers {
     private void growIfStillFirst(Runnable task) {
       boolean isStalled = pool.getQueue().peek() == task;
       pool.setCorePoolSize(isStalled ? Math.min(pool.getActiveCount() + 1, THREADS_MAX) : 1);
-      isWatched.set(false);
+      watchedUntilMs.set(Long.MIN_VALUE);
       watch();
     }
   }

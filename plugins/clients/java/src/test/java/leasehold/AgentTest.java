@@ -82,7 +82,7 @@ class AgentTest extends WithServer {
         200, Map.of("results", List.of(Map.of("renewed", Map.of("valid_for_ms", 3_000_000)))));
     wait.refuse(503, "no_leader");
     expect(first).refuse(403, "forbidden");
-    expect(first).answer(200, Map.of("cancelled", true));
+    expect(first).confirmWithdrawal();
 
     String third = visit("/release/b");
     expect(third).refuse(503, "no_leader");

@@ -23,19 +23,19 @@ class AsyncCallsTest extends WithServer {
     var guard = client.lock("a").waitUpTo(ofHours(1)).acquireAsync();
     var wait = server.next();
     guard.cancel(false);
-    var cancel = server.next();
-    assertEquals("/v1/cancel-wait", cancel.path());
-    assertEquals(wait.body().text("request_id"), cancel.body().text("request_id"));
+    var withdraw = server.next();
+    withdraw.confirmWithdrawal();
+    for (String field : List.of("client_id", "request_id", "resource")) {
+      assertEquals(wait.body().text(field), withdraw.body().text(field));
+    }
   }
 
   @Test
-  void aFutureThatTimesOutReleasesTheGrantThatItMissed() throws Exception {
+  void aFutureThatTimesOutWithdrawsItsRequest() throws Exception {
     var guard = client.lock("a").waitUpTo(ofHours(1)).acquireAsync();
     server.next();
     failure(TimeoutException.class, guard.orTimeout(1, TimeUnit.MILLISECONDS));
-    server.next().answer(200, Map.of("cancelled", false));
-    server.next().grant();
-    server.next().confirmRelease();
+    server.next().confirmWithdrawal();
     assertTrue(client.close(ofMinutes(1)));
   }
 
@@ -91,6 +91,7 @@ class AsyncCallsTest extends WithServer {
     try {
       server.next();
       program.getOutputStream().close();
+      server.next().refuse(404, "not_found");
       server.next().answer(200, Map.of("cancelled", false));
       server.next().grant();
       server.next().confirmRelease();

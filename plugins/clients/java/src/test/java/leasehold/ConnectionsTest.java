@@ -269,6 +269,30 @@ class ConnectionsTest extends WithServer {
     }
   }
 
+  /** An interrupt ends the thread of an HttpClient as a full heap does. */
+  @Test
+  void aWaitSucceedsAfterAnHttpClientHasDiedWithoutAnAnswer() throws Exception {
+    Set<Thread> before = Thread.getAllStackTraces().keySet();
+    LockRequest request = client.lock("a").waitUpTo(ofHours(1));
+    var first = request.acquireAsync();
+    server.next();
+    first.cancel(false);
+    server.next().refuse(403, "forbidden");
+    List<Thread> selectors =
+        clientThreadsSince(before).stream()
+            .filter(thread -> thread.getName().endsWith("SelectorManager"))
+            .toList();
+    assertFalse(selectors.isEmpty());
+    for (Thread selector : selectors) {
+      selector.interrupt();
+      selector.join();
+    }
+
+    var second = request.acquireAsync();
+    server.next().grant();
+    assertEquals(7, second.get().token());
+  }
+
   @Test
   void aClosedClientLeavesNoThread() throws Exception {
     Set<Thread> before = Thread.getAllStackTraces().keySet();

@@ -171,8 +171,8 @@ class GuardTest {
   @Test
   void aCallThatMissedItsGrantEndsOutsideTheKeepersMonitor() throws Exception {
     EventLoop loop = new EventLoop();
-    Session session =
-        new Session(loop, new Workers(loop), new MemoryService(loop, () -> 1), "me", 60_000, Map::of);
+    Service service = new MemoryService(loop, () -> 1);
+    Session session = new Session(loop, new Workers(loop), service, "me", 60_000, Map::of);
     var terms = new Request.Terms("a", "me", Mode.EXCLUSIVE, 60_000, Map.of(), OptionalInt.empty());
     var options =
         new Acquisition.Options(terms, 0, false, Millis.FOR_EVER, List.of(), Caller.NOBODY);

@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
+import java.util.function.Supplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
@@ -29,6 +31,26 @@ class LeftoversTest {
     assertEquals("stuck", tried.take());
     assertEquals("other", tried.take());
     assertEquals("stuck", tried.take());
+  }
+
+  @Test
+  void anAttemptThatRunsOutOfMemoryIsRepeated() throws Exception {
+    Semaphore faults = new Semaphore(1);
+    Supplier<CompletableFuture<?>> starved =
+        () -> {
+          if (faults.tryAcquire()) {
+            throw new OutOfMemoryError("for the test");
+          }
+          return CompletableFuture.completedFuture(true);
+        };
+    loop.execute(
+        () -> {
+          add("first", CompletableFuture.completedFuture(true));
+          leftovers.add("starved", starved);
+          add("last", CompletableFuture.completedFuture(true));
+        });
+    assertEquals("first", tried.take());
+    assertEquals("last", tried.take());
   }
 
   @Test

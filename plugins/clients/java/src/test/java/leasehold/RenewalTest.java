@@ -49,6 +49,32 @@ class RenewalTest {
   }
 
   @Test
+  void anOvertakenAttemptCanOnlyEndTheGrant() {
+    renewal.beginOperation(at(3_000));
+    answer(RENEWED, 5_000);
+    renewal.onOutcome(RENEWED, at(3_000), at(7_900), 0);
+    renewal.onOutcome(TIMED_OUT, at(3_000), at(7_900), 0);
+    assertFalse(renewal.isUncertain());
+    assertEquals(6_100, renewal.remainingMs(at(7_900)));
+    assertEquals(100, renewal.untilOperationMs(at(7_900)));
+
+    var ended = new Operation.Failed("gone", Problem.of("grant_ended"), null);
+    renewal.onOutcome(ended, at(3_000), at(7_900), 0);
+    assertEquals(Renewal.State.ENDED, renewal.state());
+  }
+
+  @Test
+  void anOlderAnswerCountsFromItsOwnSendingAndEndsNoDrain() {
+    renewal.beginOperation(at(3_000));
+    var draining = new Problem("conflict", "", "draining", "", "", "", List.of(), 0);
+    answer(new Operation.Failed("draining", draining, null), 5_000);
+    renewal.onOutcome(RENEWED, at(3_000), at(6_000), 0);
+    assertEquals(6_000, renewal.remainingMs(at(6_000)));
+    assertTrue(renewal.isUncertain());
+    assertEquals(Millis.FOR_EVER, renewal.untilOperationMs(at(6_000)));
+  }
+
+  @Test
   void aLossKeepsItsCauseAndIsFinal() {
     answer(TIMED_OUT, 3_000);
     renewal.onOutcome(RENEWED, at(8_000), at(9_000), 0);

@@ -15,7 +15,9 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -69,6 +71,11 @@ final class ScriptedServer implements AutoCloseable {
       answer(status, Map.of("type", "urn:leasehold:problem:" + code, "code", code, "detail", code));
     }
 
+    void confirmWithdrawal() throws IOException {
+      assertEquals("/v1/withdraw", path());
+      answer(200, Map.of("request_id", body.text("request_id"), "was", "something new"));
+    }
+
     void confirmRelease() throws IOException {
       assertEquals("/v1/release-lock", path());
       answer(200, Map.of("released", true));
@@ -85,6 +92,7 @@ final class ScriptedServer implements AutoCloseable {
       Executors.newCachedThreadPool(Workers.daemons("scripted-server"));
   private final Semaphore toIgnore = new Semaphore(0);
   private final Semaphore ignored = new Semaphore(0);
+  private final Map<Socket, CountDownLatch> hangUps = new ConcurrentHashMap<>();
   private volatile SSLContext tls;
   private volatile String protocol;
   private volatile boolean needsClientCertificate;
@@ -124,6 +132,10 @@ final class ScriptedServer implements AutoCloseable {
     return call;
   }
 
+  void awaitHangUp(Call call) throws InterruptedException {
+    hangUps.get(call.socket()).await();
+  }
+
   boolean hasCall() {
     return !calls.isEmpty();
   }
@@ -144,7 +156,7 @@ final class ScriptedServer implements AutoCloseable {
       if (toIgnore.tryAcquire()) {
         ignored.release();
       } else {
-        threads.submit(() -> read(tls == null ? socket : secure(socket)));
+        threads.submit(() -> serve(tls == null ? socket : secure(socket)));
       }
     }
   }
@@ -154,6 +166,15 @@ final class ScriptedServer implements AutoCloseable {
     socket.setEnabledProtocols(new String[] {protocol});
     socket.setNeedClientAuth(needsClientCertificate);
     return socket;
+  }
+
+  private Void serve(Socket socket) throws IOException {
+    hangUps.put(socket, new CountDownLatch(1));
+    try {
+      return read(socket);
+    } finally {
+      hangUps.get(socket).countDown();
+    }
   }
 
   /** Ends with an exception when either side closes the connection. */

@@ -84,7 +84,7 @@ class SeveralLocksTest extends WithServer {
     assertNotEquals(first.body().text("request_id"), second.text("request_id"));
     call.cancel(false);
     assertEquals(
-        Set.of("/v1/release-lock", "/v1/cancel-wait"),
+        Set.of("/v1/release-lock", "/v1/withdraw"),
         Set.of(server.next().path(), server.next().path()));
   }
 
