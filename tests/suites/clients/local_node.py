@@ -18,6 +18,6 @@ def local_node(binary: str, home: Path, *flags: object) -> Iterator[str]:
     announcement = re.compile(r"listening on (https?://\S+)\s")
     process = start(log, binary, "serve", *flags)
     try:
-        yield until("the node listens", lambda: announcement.search(log.read_text()))[1]
+        yield until("the node listens", lambda: announcement.findall(log.read_text()))[0]
     finally:
         stop(process)

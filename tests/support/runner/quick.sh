@@ -21,6 +21,7 @@ client_suites() {
     suite "$1conformance" "$CLIENT_NEEDS" conformance "$2"
     suite "$1client-packages" "$CLIENT_NEEDS, PostgreSQL, jq, sqlite3, CAP_SYS_ADMIN, user namespaces" \
         tests/suites/clients/run packages
+    suite "$1transactions" "$CLIENT_NEEDS, PostgreSQL" tests/suites/clients/run transactions
 }
 
 # Takes a script of tests/package.json.
@@ -50,6 +51,8 @@ python_lints() {
         mypy plugins/clients/python/leasehold_client "$release"/*.py || return
     done
     mypy tests/suites/{bite,kubernetes} tests/suites/packaging/rig.py tests/suites/clients/test_tutorial.py || return
+    MYPYPATH=plugins/clients/python:tests/suites/clients:tests/suites/packaging \
+        mypy tests/suites/clients/transactions || return
     mypy plugins/clients/spring/trial || return
     mypy plugins/examples/python/{*.py,tests} || return
     # Only the full tier installs the drivers of the stores.
@@ -59,7 +62,7 @@ python_lints() {
 shell_lints() {
     "$python_tools/bin/shellcheck" --external-sources --check-sourced \
         .ci/run tests/run tests/*/*/run tests/support/runner/{apt-install,as-root,isolated,launch} \
-        tests/suites/fencing/*/versions tests/suites/*/rustc-wrapper tests/suites/portable/zig-cc \
+        tests/suites/clients/*/run tests/suites/fencing/*/versions tests/suites/*/rustc-wrapper tests/suites/portable/zig-cc \
         plugins/build plugins/examples/*/build plugins/fences/examples/*.sh \
         server/packaging/build server/packaging/debian/p*
 }
