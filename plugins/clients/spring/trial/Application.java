@@ -29,7 +29,8 @@ import org.springframework.scheduling.annotation.EnableScheduling;
 /**
  * An application whose profile chooses the lock provider. Each line of its input is one tick of a
  * job: {@code NAME EPOCH_MS WORK_MS AT_LEAST_MS}. The ticks take the same way as those of {@code
- * Scheduled} and {@code SchedulerLock}, whose times could not be given from outside.
+ * Scheduled} and {@code SchedulerLock}, whose times could not be given from outside. The ticks
+ * {@code a@1} and {@code a@2} have the same lock, {@code a}.
  */
 @Configuration(proxyBeanMethods = false)
 @EnableAutoConfiguration
@@ -82,7 +83,8 @@ public class Application {
   }
 
   private static void tick(LockProvider provider, String name, long workMs, Duration atLeast) {
-    var configuration = new LockConfiguration(Instant.now(), name, AT_MOST, atLeast);
+    String lock = name.split("@")[0];
+    var configuration = new LockConfiguration(Instant.now(), lock, AT_MOST, atLeast);
     Runnable job = () -> work(name, workMs);
     try {
       new DefaultLockingTaskExecutor(provider).executeWithLock(job, configuration);
@@ -101,6 +103,6 @@ public class Application {
   }
 
   private static void report(String event, String name) {
-    System.out.println("trial " + event + " " + name);
+    System.out.println("trial " + event + " " + name + " " + System.currentTimeMillis());
   }
 }

@@ -4,7 +4,7 @@ import contextlib
 import math
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -56,13 +56,15 @@ SETTINGS = {
 class Side:
     """Two instances and their store."""
 
-    def __init__(self, store: Store, class_path: str, clean_up: contextlib.ExitStack) -> None:
+    def __init__(
+        self, store: Store, class_paths: list[str], clean_up: contextlib.ExitStack
+    ) -> None:
         self.store = store
         clean_up.callback(store.stop)
         store.start()
         self.links = [Link(store.port), Link(store.port)]
         self.instances: list[Instance] = []
-        for number, link in enumerate(self.links):
+        for number, (link, class_path) in enumerate(zip(self.links, class_paths, strict=True)):
             settings = SETTINGS | store.settings(link.port)
             instance = Instance(store.home / f"instance-{number}.log", class_path, settings)
             clean_up.callback(instance.kill)
@@ -101,13 +103,13 @@ class Side:
 Fault = Callable[[Side], None]
 
 
-def outage(state: State, seconds: float, first_instance: int = 0) -> Fault:
+def outage(state: State, seconds: float, instances: Sequence[int] = (0, 1)) -> Fault:
     def inject(side: Side) -> None:
-        for link in side.links[first_instance:]:
-            link.state = state
+        for number in instances:
+            side.links[number].change(state)
         time.sleep(seconds)
         for link in side.links:
-            link.state = State.UP
+            link.change(State.UP)
 
     return inject
 
@@ -130,7 +132,7 @@ def sigterm(side: Side) -> None:
 # ends an instance for good.
 FAULTS: dict[str, Fault] = {
     "outage-10s": outage(State.DOWN, 10),
-    "outage-of-one-10s": outage(State.DOWN, 10, first_instance=1),
+    "outage-of-one-10s": outage(State.DOWN, 10, instances=[1]),
     "lost-answers-20s": outage(State.LOSING_ANSWERS, 20),
     "restart-10s": restart(10),
     "restart-20s": restart(20),
@@ -203,8 +205,8 @@ def longest_excess_s(played: Round, ours: Side, jdbc: Side) -> float:
 
 def compare(home: Path, binary: Path, class_path: str) -> bool:
     with contextlib.ExitStack() as clean_up:
-        ours = Side(Leasehold(home, binary), class_path, clean_up)
-        jdbc = Side(Postgres(home), class_path, clean_up)
+        ours = Side(Leasehold(home, binary), [class_path, class_path], clean_up)
+        jdbc = Side(Postgres(home), [class_path, class_path], clean_up)
         ours.warm_up()
         jdbc.warm_up()
         rounds = [play(fault, ours, jdbc) for fault in FAULTS]

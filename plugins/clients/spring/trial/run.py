@@ -9,7 +9,8 @@ from pathlib import Path
 
 import actuator
 import faults
-from application import HERE, build
+import recurring
+from application import HERE, build, build_release
 
 TOP = HERE.parents[3]
 BUILT = [TOP / f"plugins/clients/{name}/target/classes" for name in ("spring", "java")]
@@ -25,7 +26,14 @@ def read_options() -> argparse.Namespace:
         help="the class path of the starter and the client; by default their Maven builds",
     )
     parser.add_argument("--maven-repository", type=Path, default=TOP / "target/tools/maven")
-    parser.add_argument("--only", choices=["compile", "faults", "actuator"])
+    parser.add_argument("--only", choices=["compile", "faults", "recurring", "mixed", "actuator"])
+    parser.add_argument(
+        "--stalls",
+        nargs="+",
+        choices=recurring.STALLS,
+        default=list(recurring.STALLS),
+        help="those that the recurring jobs meet; by default all",
+    )
     parser.add_argument("--keep", type=Path, help="a new directory for the logs and the data")
     return parser.parse_args()
 
@@ -43,7 +51,18 @@ def run(options: argparse.Namespace, home: Path) -> bool:
     if options.only == "actuator":
         return True
     plain = class_path(home / "faults", [])
-    return options.only == "compile" or faults.compare(home / "faults", binary, plain)
+    has_passed = True
+    if options.only in (None, "faults"):
+        has_passed &= faults.compare(home / "faults", binary, plain)
+    if options.only in (None, "recurring"):
+        print("Recurring jobs:")
+        has_passed &= recurring.check(home / "recurring", binary, [plain, plain], options.stalls)
+    if options.only in (None, "mixed"):
+        print("Recurring jobs beside an instance of 0.5.0, where only a second run is a failure:")
+        starter = build_release(home / "release", options.maven_repository)
+        released = build(home / "release/application", options.maven_repository, starter, [])
+        has_passed &= recurring.check(home / "mixed", binary, [plain, released], options.stalls)
+    return has_passed
 
 
 def main() -> int:
