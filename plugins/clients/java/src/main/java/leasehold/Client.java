@@ -74,6 +74,18 @@ public final class Client implements AutoCloseable {
         new Query<>(session, request, session.caller(), session.workers().completions()));
   }
 
+  /**
+   * The metadata of the lock's last shared grant, live or ended. It is empty if the first 100
+   * records of the lock's history have none. The Spring starter finds a job's last run with it.
+   *
+   * @throws DeniedException if the credential may not read the lock
+   * @throws UnavailableException if no server could serve, or the client is closed
+   */
+  public Map<String, String> lastSharedMetadata(String resource) throws InterruptedException {
+    var request = new Request.ReadLastShared(Names.checked(resource));
+    return Query.callBlocking(session, request, session.caller());
+  }
+
   /** Like {@link #close(Duration)} with a limit of 5 s. */
   @Override
   public void close() {

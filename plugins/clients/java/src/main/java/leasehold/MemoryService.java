@@ -3,6 +3,7 @@ package leasehold;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.BitSet;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -96,6 +97,8 @@ final class MemoryService implements Service {
       answer.complete(true);
     } else if (request instanceof Request.ReadLeader read) {
       answer.complete(leader(read.resource()));
+    } else if (request instanceof Request.ReadLastShared read) {
+      answer.complete(lastSharedMetadata(read.resource()));
     } else if (request instanceof Request.ReadGap) {
       // It keeps no history, so each grant looks like the first.
       answer.complete(Long.MAX_VALUE);
@@ -117,6 +120,15 @@ final class MemoryService implements Service {
         .filter(grant -> grant.mode() == Mode.EXCLUSIVE)
         .findAny()
         .map(grant -> Leader.ofHolder(grant.clientId(), grant.token(), metadata.get(grant)));
+  }
+
+  /** It keeps no history, so only live grants count. */
+  private Map<String, String> lastSharedMetadata(String resource) {
+    return holders(resource).stream()
+        .filter(grant -> grant.mode() == Mode.SHARED)
+        .max(Comparator.comparingLong(Grant::token))
+        .map(metadata::get)
+        .orElse(Map.of());
   }
 
   private Operation.Outcome apply(Operation operation) {

@@ -1,5 +1,6 @@
 package leasehold;
 
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -122,6 +123,35 @@ sealed interface Request<T> {
     }
   }
 
+  /** Its answer is the metadata of the last shared grant. */
+  record ReadLastShared(String resource) implements Request<Map<String, String>> {
+    @Override
+    public String path() {
+      return "/v1/grants?resource=" + Names.percentEncoded(resource) + "&limit=100";
+    }
+
+    @Override
+    public Map<String, String> read(Json answer) {
+      // Live grants come before ended ones, so the first need not be the newest.
+      return grantsOf(resource, answer).stream()
+          .filter(item -> item.required("mode", String.class).equals(Mode.SHARED.wireName()))
+          .max(Comparator.comparingLong(item -> item.count("token")))
+          .map(item -> item.pairs("metadata"))
+          .orElse(Map.of());
+    }
+  }
+
+  private static List<Json> grantsOf(String resource, Json page) {
+    page.required("items", List.class);
+    List<Json> items = page.list("items");
+    for (Json item : items) {
+      if (!item.required("resource", String.class).equals(resource)) {
+        throw AttemptFailure.ofMismatch();
+      }
+    }
+    return items;
+  }
+
   record ReadLeader(String resource) implements Request<Optional<Leader>> {
     @Override
     public String path() {
@@ -157,13 +187,7 @@ sealed interface Request<T> {
 
     @Override
     public Long read(Json answer) {
-      answer.required("items", List.class);
-      List<Json> newestFirst = answer.list("items");
-      for (Json item : newestFirst) {
-        if (!item.required("resource", String.class).equals(grant.resource())) {
-          throw AttemptFailure.ofMismatch();
-        }
-      }
+      List<Json> newestFirst = grantsOf(grant.resource(), answer);
       if (newestFirst.isEmpty() || newestFirst.get(0).count("token") != grant.token()) {
         return 0L;
       }

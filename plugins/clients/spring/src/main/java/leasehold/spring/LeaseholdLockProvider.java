@@ -22,6 +22,12 @@ import net.javacrumbs.shedlock.support.LockException;
  * checked under the job's lock.
  */
 public final class LeaseholdLockProvider implements ExtensibleLockProvider {
+  /** Twice the time within which a client repeats a release that has failed. */
+  private static final Duration RELEASE_WAIT = Duration.ofSeconds(2);
+
+  /** Each try takes up to five calls, to a service that has only just recovered. */
+  private static final Duration RETRY_PAUSE = Duration.ofMillis(400);
+
   private final Client client;
   private final String prefix;
   private final Markers markers;
@@ -47,10 +53,10 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
     String resource = prefix + configuration.getName();
-    long askedNanos = System.nanoTime();
+    Tick tick = Tick.now();
     Outcome outcome = Outcome.FAILED;
     try {
-      Optional<Run> run = begin(resource, configuration, askedNanos);
+      Optional<Run> run = begin(resource, configuration, tick);
       outcome = run.isPresent() ? Outcome.ACQUIRED : Outcome.SKIPPED;
       return run.map(begun -> new Handle(configuration, begun));
     } catch (InterruptedException interrupt) {
@@ -59,14 +65,29 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     } catch (RuntimeException error) {
       throw new LockException("cannot lock \"" + resource + "\": " + error.getMessage(), error);
     } finally {
-      jobs.reportAttempt(resource, outcome, Duration.ofNanos(System.nanoTime() - askedNanos));
+      jobs.reportAttempt(resource, outcome, tick.delay());
+      tick.onRequestEnded();
     }
   }
 
-  private Optional<Run> begin(String resource, LockConfiguration configuration, long askedNanos)
+  private Optional<Run> begin(String resource, LockConfiguration configuration, Tick tick)
       throws InterruptedException {
     refuseReservedName(resource);
-    var admission = new Admission(markers, resource, configuration.getLockAtLeastFor(), askedNanos);
+    var admission = new Admission(markers, resource, configuration.getLockAtLeastFor(), tick);
+    Optional<Run> run = tryBegin(resource, configuration, admission);
+    // A stall also holds up the releases of the last run, and this request can overtake them.
+    Duration delayMax = tick.delay().plus(RELEASE_WAIT);
+    while (run.isEmpty() && tick.delay().compareTo(delayMax) < 0 && admission.isOverdue()) {
+      Thread.sleep(RETRY_PAUSE.toMillis());
+      run = tryBegin(resource, configuration, admission);
+    }
+    run.ifPresentOrElse(begun -> admission.logRun(), admission::logSkip);
+    return run;
+  }
+
+  private Optional<Run> tryBegin(
+      String resource, LockConfiguration configuration, Admission admission)
+      throws InterruptedException {
     Duration ttl = ttlFor(configuration.getLockAtMostFor());
     Optional<Guard> guard = client.lock(resource).ttl(ttl).tryAcquire();
     Optional<Run> run = Optional.empty();
@@ -113,6 +134,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     @Override
     protected void doUnlock() {
       run.end();
+      Tick.onJobEnded();
     }
 
     @Override

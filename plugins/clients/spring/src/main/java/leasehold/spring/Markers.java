@@ -4,8 +4,15 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
+import java.time.Instant;
+import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import leasehold.Client;
+import leasehold.DeniedException;
+import leasehold.Guard;
+import leasehold.LockRequest;
+import leasehold.LockRequest.Task;
 import leasehold.NotAcquiredException;
 
 /**
@@ -22,7 +29,7 @@ final class Markers {
   /** Covers what is left of {@code lockAtLeastFor} after the job. */
   static final String AT_LEAST = "#at-least";
 
-  /** Tells an instance whose request was delayed that the job has run in the meantime. */
+  /** Tells an instance whose request was delayed for which tick the job ran last. */
   static final String JUST_RAN = "#just-ran";
 
   /** The service's default bound. */
@@ -36,6 +43,12 @@ final class Markers {
 
   /** Up to this time, the twenty-fifth that the client adds to the TTL is at most 3 s. */
   private static final Duration SINGLE_MAX = Duration.ofSeconds(75);
+
+  /** A marker that stays less than this beyond its time is not worth two more calls. */
+  private static final Duration EXCESS_MAX = Duration.ofMillis(500);
+
+  /** Other instances read this key of the metadata, also those of other releases. */
+  private static final String DATE_KEY = "tick";
 
   private static final System.Logger LOG = System.getLogger("leasehold");
 
@@ -63,6 +76,26 @@ final class Markers {
     return !client.lock(marker).runIfFree(Duration.ZERO, guard -> {});
   }
 
+  /** The date with which the marker was last set, even if it has ended. Empty if it is unknown. */
+  Optional<Instant> lastDate(String marker) throws InterruptedException {
+    try {
+      String date = client.lastSharedMetadata(marker).get(DATE_KEY);
+      return Optional.ofNullable(date).map(Instant::parse);
+    } catch (RuntimeException error) {
+      LOG.log(Level.DEBUG, "cannot read the date of \"" + marker + "\": " + error);
+      return Optional.empty();
+    }
+  }
+
+  /** Keeps the marker for this time, without the date if a policy or a quota refuses metadata. */
+  void setDated(String marker, Duration time, Instant date) throws InterruptedException {
+    try {
+      take(marker, TTL_USUAL, time, Map.of(DATE_KEY, date.toString()), guard -> {});
+    } catch (DeniedException | NotAcquiredException refusal) {
+      take(marker, TTL_USUAL, time, Map.of(), guard -> {});
+    }
+  }
+
   /**
    * Keeps the marker for this time.
    *
@@ -71,22 +104,41 @@ final class Markers {
    * a little before that, and has a successor for the rest.
    */
   void set(String marker, Duration time) throws InterruptedException {
+    long askedNanos = System.nanoTime();
     if (time.compareTo(SINGLE_MAX) <= 0) {
-      setSingle(marker, time);
+      setSingle(marker, time, guard -> replaceIfLate(guard, time, askedNanos));
       return;
     }
-    long askedNanos = System.nanoTime();
     Duration ttl = time.compareTo(TTL_MAX) > 0 ? TTL_MAX : time;
     // With a twentieth to spare, the client neither raises the TTL nor renews it.
-    take(marker, ttl, ttl.minus(ttl.dividedBy(20)));
+    take(marker, ttl, ttl.minus(ttl.dividedBy(20)), Map.of(), guard -> {});
     scheduler.schedule(ttl.dividedBy(2), () -> setSuccessor(marker, time, askedNanos));
   }
 
-  private void setSingle(String marker, Duration time) throws InterruptedException {
+  private void setSingle(String marker, Duration time, Task<InterruptedException> onGrant)
+      throws InterruptedException {
     try {
-      take(marker, TTL_MIN, time);
+      take(marker, TTL_MIN, time, Map.of(), onGrant);
     } catch (IllegalArgumentException belowTheBoundOfTheService) {
-      take(marker, TTL_USUAL, time);
+      take(marker, TTL_USUAL, time, Map.of(), onGrant);
+    }
+  }
+
+  /** The client counts from the answer, so after a stall the marker could reach the next tick. */
+  private void replaceIfLate(Guard late, Duration time, long askedNanos)
+      throws InterruptedException {
+    Duration excess = Duration.ofNanos(System.nanoTime() - askedNanos);
+    if (excess.compareTo(EXCESS_MAX) < 0) {
+      return;
+    }
+    Duration rest = time.minus(excess);
+    try {
+      if (rest.toMillis() > 0) {
+        setSingle(late.resource(), rest, guard -> {});
+      }
+      late.close();
+    } catch (RuntimeException error) {
+      LOG.log(Level.DEBUG, "cannot shorten \"" + late.resource() + "\": " + error);
     }
   }
 
@@ -105,8 +157,15 @@ final class Markers {
     }
   }
 
-  private void take(String marker, Duration ttl, Duration time) throws InterruptedException {
-    if (!client.lock(marker).shared().ttl(ttl).runIfFree(time, guard -> {})) {
+  private void take(
+      String marker,
+      Duration ttl,
+      Duration time,
+      Map<String, String> metadata,
+      Task<InterruptedException> onGrant)
+      throws InterruptedException {
+    LockRequest request = client.lock(marker).shared().ttl(ttl).metadata(metadata);
+    if (!request.runIfFree(time, onGrant)) {
       throw new NotAcquiredException("the lock \"" + marker + "\" is held");
     }
   }

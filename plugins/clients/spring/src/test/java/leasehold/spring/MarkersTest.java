@@ -9,8 +9,10 @@ import static org.assertj.core.api.Assertions.assertThatCode;
 
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayDeque;
 import java.util.List;
+import java.util.Map;
 import java.util.Queue;
 import leasehold.Client;
 import leasehold.FakeService;
@@ -58,8 +60,37 @@ class MarkersTest {
     try (Node node = Node.start(data, "off", "--ttl-max-ms=1m");
         Client client = node.client()) {
       assertThat(client.leader("a")).isEmpty();
-      var admission = new Admission(markersOf(client), "a", ofSeconds(5), System.nanoTime());
+      var admission = new Admission(markersOf(client), "a", ofSeconds(5), Tick.now());
       assertThat(admission.admit()).isTrue();
+    }
+  }
+
+  @Test
+  void aScopeOfOneNameReadsTheLastDateAlsoAfterItsMarker(@TempDir Path data) throws Exception {
+    try (Node node = Node.start(data, "required");
+        Client client = node.clientWithScope(data, "m")) {
+      Markers markers = markersOf(client);
+      Instant date = Instant.ofEpochSecond(30);
+      var older = client.lock("m").shared().acquire();
+      client.lock("m").shared().metadata(Map.of("tick", date.toString())).acquire().close();
+      assertThat(markers.lastDate("m")).contains(date);
+
+      older.close();
+      // This check leaves a grant of its own.
+      assertThat(markers.isSet("m")).isFalse();
+      assertThat(markers.lastDate("m")).contains(date);
+      assertThat(markers.lastDate("outside-the-scope")).isEmpty();
+    }
+  }
+
+  @Test
+  void aMarkerIsSetWithoutItsDateIfMetadataIsRefused(@TempDir Path data) throws Exception {
+    try (Node node = Node.start(data, "off", "--metadata-max-bytes=1");
+        Client client = node.client()) {
+      Markers markers = markersOf(client);
+      markers.setDated("m", ofMinutes(1), Instant.EPOCH);
+      assertThat(markers.isSet("m")).isTrue();
+      assertThat(markers.lastDate("m")).isEmpty();
     }
   }
 

@@ -4,6 +4,7 @@ import static java.time.Duration.ZERO;
 import static java.time.Duration.ofHours;
 import static java.time.Duration.ofMinutes;
 import static java.time.Duration.ofSeconds;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -11,10 +12,15 @@ import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.IntConsumer;
+import java.util.function.Supplier;
 import leasehold.Client;
+import leasehold.Guard;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
@@ -26,6 +32,9 @@ import org.junit.jupiter.api.io.TempDir;
 /** Two instances on a real node, one of them behind a link that fails. */
 class OutageTest {
   private static final Duration LONG = ofHours(1);
+
+  /** Just long enough to count as a delay. */
+  private static final Duration STALL = Duration.ofMillis(600);
 
   @TempDir private Path data;
   private Node node;
@@ -94,6 +103,94 @@ class OutageTest {
     awaitFree("a#at-least");
     link.set(Link.State.UP);
     assertThat(delayed.get()).isEmpty();
+  }
+
+  /** The stall has to last, since the provider goes by the time that its calls take. */
+  private static void stall() {
+    new CompletableFuture<>().completeOnTimeout(null, STALL.toMillis(), MILLISECONDS).join();
+  }
+
+  private <T> T throughAStall(Supplier<T> call) throws Exception {
+    CompletableFuture<Void> refused = link.set(Link.State.DOWN);
+    CompletableFuture<T> result = CompletableFuture.supplyAsync(call);
+    refused.get();
+    stall();
+    link.set(Link.State.UP);
+    return result.get();
+  }
+
+  @Test
+  void aStallCostsNoTickAfterARecentRunAndASkippedTry() throws Exception {
+    lock(direct, "a", ofSeconds(1)).orElseThrow().unlock();
+    awaitFree("a#at-least");
+    // This leaves the same grant as a try that is skipped.
+    awaitFree("a");
+    assertThat(throughAStall(() -> lock(linked, "a", ofSeconds(1)))).isPresent();
+  }
+
+  /** The action gets the number of each call, from 1, before that is made. */
+  private Client clientThatFirst(IntConsumer action) {
+    var calls = new AtomicInteger();
+    Supplier<Map<String, String>> headers =
+        () -> {
+          action.accept(calls.incrementAndGet());
+          return Map.of();
+        };
+    return Client.builder().servers(node.url()).callHeaders(headers).build();
+  }
+
+  @Test
+  void aDelayedTickWaitsForTheReleaseThatItHasOvertaken() throws Exception {
+    new Markers(direct).setDated("a#just-ran", ofMinutes(1), Instant.now().minusSeconds(30));
+    Guard lastRun = direct.lock("a").acquire();
+    IntConsumer stallThenRelease =
+        call -> {
+          if (call == 1) {
+            stall();
+          } else {
+            lastRun.close();
+          }
+        };
+    try (Client delayed = clientThatFirst(stallThenRelease)) {
+      lock(delayed, "a", ofSeconds(5)).orElseThrow().unlock();
+    }
+  }
+
+  /** Spring's scheduler has one thread by default. */
+  @Test
+  void aTickThatWaitedBehindADelayedOneIsNotRepeated() throws Exception {
+    direct.lock("first").acquire();
+    IntConsumer slowly =
+        call -> {
+          if (call == 1) {
+            lock(direct, "second", ofSeconds(1)).orElseThrow().unlock();
+            direct.lock("second#at-least").waitUpTo(LONG).acquireAsync().join().close();
+          } else if (call == 2) {
+            stall();
+          }
+        };
+    try (Client slow = clientThatFirst(slowly)) {
+      Optional<SimpleLock> first = lock(slow, "first", ZERO);
+      Optional<SimpleLock> second = lock(slow, "second", ofSeconds(1));
+      assertThat(first).isEmpty();
+      assertThat(second).isEmpty();
+    }
+  }
+
+  @Test
+  void aMarkerThatAStallHeldUpEndsWithLockAtLeastFor() throws Exception {
+    SimpleLock running = lock(linked, "a", ofMinutes(1)).orElseThrow();
+    throughAStall(
+        () -> {
+          running.unlock();
+          return null;
+        });
+    Duration rest = ofMinutes(1).minus(STALL);
+    // The client adds a twenty-fifth to the TTL.
+    Duration ttlMax = rest.plus(rest.dividedBy(25));
+    assertThat(node.expiries("a#at-least"))
+        .singleElement()
+        .satisfies(left -> assertThat(left).isLessThan(ttlMax));
   }
 
   @Test

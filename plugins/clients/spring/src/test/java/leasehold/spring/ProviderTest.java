@@ -126,7 +126,7 @@ class ProviderTest {
 
   @Test
   void aJobDoesNotBeginIfItsLockWasLostWhileAMarkerWasAskedFor() {
-    fake.refuse("jobs/a#just-ran", new UnavailableException("down"));
+    fake.refuse("jobs/a#just-ran", new DeniedException("no"));
     Logger log = Logger.getLogger("leasehold");
     // The warning of that failure is the last thing that happens before the job would begin.
     log.setFilter(
