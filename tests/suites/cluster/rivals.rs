@@ -283,6 +283,25 @@ fn a_successor_at_an_old_url_is_reported_and_stops_the_cluster_that_returns() {
     assert!(cluster.node(first).read_log().contains("the real data"));
 }
 
+#[test]
+fn the_emptied_first_node_of_a_grown_cluster_starts_no_second_one() {
+    let addresses = free_ports(2);
+    let node = || Server::builder(leasehold_bin());
+    let mut first = node().flag("--peers", format!("1={}", addresses[0])).start();
+    let second = node().flag("--node-id", 2).flag("--peer-listen", addresses[1]);
+    let mut second = second.flag("--join", first.url()).start();
+    assert!(run_at(&[&first], "cluster promote 2 --wait 1m").status.success());
+
+    first.kill9();
+    std::fs::remove_dir_all(first.data_dir()).expect("it is ours");
+    first.try_restart().expect_err("its cluster still runs");
+    assert!(first.read_log().contains("has lost its data"), "{}", first.read_log());
+
+    second.kill9();
+    first.restart();
+    assert_eq!(grant(&first, "r"), 1);
+}
+
 /// Two restored nodes that were given no address of each other.
 fn two_apart() -> [Server; 2] {
     let home = tempfile::tempdir().expect("a directory");

@@ -5,7 +5,7 @@
 //! only on command: emptied, they look like new ones. The membership stores each node's
 //! incarnation, so a node that loses its data is never mistaken for the one that voted.
 
-use crate::cluster::peers::{PeerClient, PeerError, member_of};
+use crate::cluster::peers::{Introduction, PeerClient, PeerError, member_of};
 use crate::cluster::replica::Replica;
 use crate::cluster::start_error::StartError;
 use crate::cluster::status::Survey;
@@ -28,6 +28,8 @@ const ASK_AGAIN: Duration = Duration::from_millis(300);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// The time-out of a handshake with an initial member.
 const GREETED_WITHIN: Duration = Duration::from_secs(3);
+/// Longer than any pause between the calls of a member that misses a peer.
+const CALLED_WITHIN: Duration = Duration::from_secs(3);
 /// How often a slow recovery updates what it waits for.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// How often an unchanged wait is logged again.
@@ -158,6 +160,9 @@ impl Bootstrapper<'_> {
     /// the cluster.
     async fn bootstrap_together(&self, peers: &PeerConfig) -> Result<(), StartError> {
         let first = peers.initial_members.keys().next() == Some(&self.replica.id);
+        if peers.initial_members.len() == 1 {
+            self.check_not_missed().await?;
+        }
         while !self.is_initialized().await? {
             let (members, absent) = self.ask_initial_members(peers).await?;
             if first && absent.is_empty() {
@@ -174,6 +179,39 @@ impl Bootstrapper<'_> {
                     )
                 }
             };
+            self.replica.membership.wait_for(&what);
+            runtime::sleep(ASK_AGAIN).await;
+        }
+        Ok(())
+    }
+
+    /// Fails if this empty node is the lost first member of a cluster that has grown since. Its
+    /// settings name nobody to ask, but the other members call it.
+    async fn check_not_missed(&self) -> Result<(), StartError> {
+        let Replica { id, identity, .. } = self.replica;
+        runtime::sleep(CALLED_WITHIN).await;
+        while let Some(caller) = identity.foreign_caller() {
+            let answers = PeerClient::occupants(
+                identity,
+                &caller,
+                Introduction::WithoutAddress,
+                GREETED_WITHIN,
+            )
+            .await;
+            for answer in answers {
+                match answer {
+                    Err(PeerError::Unwelcome {
+                        why: Unwelcome::OtherIncarnation(lost), ..
+                    }) if lost == *id => return Err(StartError::LostData { id: lost }),
+                    Err(PeerError::Unwelcome { why: Unwelcome::Full, .. }) => {}
+                    Ok(_) | Err(PeerError::Unwelcome { .. }) => return Ok(()),
+                    Err(_) => {}
+                }
+            }
+            let what = format!(
+                "the node at {caller}, which has called this empty node, to say \
+                 whether it is a member"
+            );
             self.replica.membership.wait_for(&what);
             runtime::sleep(ASK_AGAIN).await;
         }

@@ -175,7 +175,9 @@ impl Identity {
         // A URL would be called with this node's credentials.
         let is_plausible =
             (1..=ADDRESS_CHARS_MAX).contains(&address.len()) && !address.contains('/');
-        if is_plausible && !self.same_cluster(hello.cluster) {
+        let will_bootstrap_alone = self.addresses.len() == 1 && self.is_empty();
+        let is_foreign = will_bootstrap_alone || !self.same_cluster(hello.cluster);
+        if is_plausible && is_foreign {
             *self.foreign_caller.lock() = Some((runtime::now(), address.clone()));
         }
     }
