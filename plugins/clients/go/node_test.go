@@ -1,6 +1,7 @@
 package leasehold_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -82,6 +83,7 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	got := request{peer: r.RemoteAddr}
 	data, _ := io.ReadAll(r.Body)
 	_ = json.Unmarshal(data, &got)
+	r.Body = io.NopCloser(bytes.NewReader(data))
 	n.record(r.URL.Path, got)(w, r)
 }
 
@@ -141,6 +143,8 @@ func problem(status int, code string, retryAfter time.Duration) http.HandlerFunc
 	format := `{"type":"urn:leasehold:problem:%s","code":%[1]q,"retry_after_ms":%d}`
 	return answer(status, fmt.Sprintf(format, code, retryAfter.Milliseconds()))
 }
+
+func mirror(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }
 
 func hangUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 

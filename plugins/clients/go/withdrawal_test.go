@@ -57,6 +57,7 @@ func TestAFailedWithdrawalIsRepeatedAndAsksForNoLock(t *testing.T) {
 		"gateway 502":     answer(502, ""),
 		"no id":           answer(200, `{"was":"holding"}`),
 		"another id":      answer(200, `{"request_id":"other","was":"holding"}`),
+		"mirrored body":   mirror,
 		"no route at all": notFound,
 	} {
 		t.Run(name, func(t *testing.T) {

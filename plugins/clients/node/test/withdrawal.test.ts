@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Client } from "../src/index.js";
-import { answer, MockNode, problem, silence } from "./mock-node.js";
+import { answer, type Call, MockNode, problem, silence } from "./mock-node.js";
 
 /** Returns the warnings, and the routes of the clean-up in the order of their first use. */
 async function abandonAcquire(node: MockNode): Promise<{ routes: string[]; warnings: string[] }> {
@@ -44,6 +44,7 @@ describe("a clean-up", () => {
 
   for (const [name, failure] of Object.entries({
     "a gateway's 502": answer(502, ""),
+    "a mirror of the request": (call: Call) => call.reply(200, call.body),
     "an answer without the id": answer(200, { was: "holding" }),
     "an answer with another id": answer(200, { request_id: "other", was: "holding" }),
   })) {

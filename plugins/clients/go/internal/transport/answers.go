@@ -95,8 +95,11 @@ func decodeGap(data []byte, own api.GrantID) (time.Duration, error) {
 func decodeWithdrawn(data []byte, requestID string) error {
 	var answer struct {
 		RequestID string `json:"request_id"`
+		// A gateway that mirrors the request has the id, but not this.
+		Was *string `json:"was"`
 	}
-	if err := json.Unmarshal(data, &answer); err != nil || answer.RequestID == "" {
+	err := json.Unmarshal(data, &answer)
+	if err != nil || answer.RequestID == "" || answer.Was == nil {
 		return errForeignOK
 	}
 	if answer.RequestID != requestID {

@@ -79,7 +79,8 @@ export function withdrawRequest({
     body: { client_id, request_id, resource },
     mayBeUnknown: true,
     read(json) {
-      if (!isText(json.request_id)) return undefined;
+      // A gateway that mirrors the request has the id, but no `was`.
+      if (!isText(json.request_id) || !isText(json.was)) return undefined;
       if (json.request_id !== request_id) {
         throw new AttemptFailure("transient", "the answer is for another request_id");
       }
