@@ -75,14 +75,14 @@ public final class Client implements AutoCloseable {
   }
 
   /**
-   * The metadata of the lock's last shared grant, live or ended. It is empty if the first 100
-   * records of the lock's history have none. The Spring starter finds a job's last run with it.
+   * Up to {@link RecentGrant#COUNT_MAX} grants of the lock: the live ones, and then the newest that
+   * have ended. The Spring starter finds a job's last run with them.
    *
    * @throws DeniedException if the credential may not read the lock
    * @throws UnavailableException if no server could serve, or the client is closed
    */
-  public Map<String, String> lastSharedMetadata(String resource) throws InterruptedException {
-    var request = new Request.ReadLastShared(Names.checked(resource));
+  public List<RecentGrant> recentGrants(String resource) throws InterruptedException {
+    var request = new Request.ReadRecent(Names.checked(resource));
     return Query.callBlocking(session, request, session.caller());
   }
 

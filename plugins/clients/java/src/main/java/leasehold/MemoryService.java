@@ -97,8 +97,8 @@ final class MemoryService implements Service {
       answer.complete(true);
     } else if (request instanceof Request.ReadLeader read) {
       answer.complete(leader(read.resource()));
-    } else if (request instanceof Request.ReadLastShared read) {
-      answer.complete(lastSharedMetadata(read.resource()));
+    } else if (request instanceof Request.ReadRecent read) {
+      answer.complete(recentGrants(read.resource()));
     } else if (request instanceof Request.ReadGap) {
       // It keeps no history, so each grant looks like the first.
       answer.complete(Long.MAX_VALUE);
@@ -123,12 +123,12 @@ final class MemoryService implements Service {
   }
 
   /** It keeps no history, so only live grants count. */
-  private Map<String, String> lastSharedMetadata(String resource) {
+  private List<RecentGrant> recentGrants(String resource) {
     return holders(resource).stream()
-        .filter(grant -> grant.mode() == Mode.SHARED)
-        .max(Comparator.comparingLong(Grant::token))
-        .map(metadata::get)
-        .orElse(Map.of());
+        .sorted(Comparator.comparingLong(Grant::token).reversed())
+        .limit(RecentGrant.COUNT_MAX)
+        .map(held -> new RecentGrant(held.token(), held.mode() == Mode.SHARED, metadata.get(held)))
+        .toList();
   }
 
   private Operation.Outcome apply(Operation operation) {

@@ -1,6 +1,5 @@
 package leasehold;
 
-import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -123,21 +122,21 @@ sealed interface Request<T> {
     }
   }
 
-  /** Its answer is the metadata of the last shared grant. */
-  record ReadLastShared(String resource) implements Request<Map<String, String>> {
+  record ReadRecent(String resource) implements Request<List<RecentGrant>> {
     @Override
     public String path() {
-      return "/v1/grants?resource=" + Names.percentEncoded(resource) + "&limit=100";
+      String name = Names.percentEncoded(resource);
+      return "/v1/grants?resource=" + name + "&limit=" + RecentGrant.COUNT_MAX;
     }
 
     @Override
-    public Map<String, String> read(Json answer) {
-      // Live grants come before ended ones, so the first need not be the newest.
-      return grantsOf(resource, answer).stream()
-          .filter(item -> item.required("mode", String.class).equals(Mode.SHARED.wireName()))
-          .max(Comparator.comparingLong(item -> item.count("token")))
-          .map(item -> item.pairs("metadata"))
-          .orElse(Map.of());
+    public List<RecentGrant> read(Json answer) {
+      return grantsOf(resource, answer).stream().map(ReadRecent::readGrant).toList();
+    }
+
+    private static RecentGrant readGrant(Json item) {
+      boolean isShared = item.required("mode", String.class).equals(Mode.SHARED.wireName());
+      return new RecentGrant(item.count("token"), isShared, item.pairs("metadata"));
     }
   }
 
@@ -216,6 +215,8 @@ sealed interface Request<T> {
       if (!answer.required("request_id", String.class).equals(requestId)) {
         throw AttemptFailure.ofMismatch();
       }
+      // A gateway that mirrors the request has the id, but not this.
+      answer.required("was", String.class);
       return true;
     }
 

@@ -40,6 +40,16 @@ class WithdrawalTest extends WithServer {
     assertNothingIsLeft();
   }
 
+  @Test
+  void anEchoAloneConfirmsNothing() throws Exception {
+    // A client gives up on an address at which it has never found Leasehold.
+    abandonWait().confirmWithdrawal();
+    ScriptedServer.Call mirrored = abandonWait();
+    mirrored.answer(200, Map.of("request_id", mirrored.body().text("request_id")));
+    server.next().confirmWithdrawal();
+    assertNothingIsLeft();
+  }
+
   private ScriptedServer.Call abandonWait() throws InterruptedException {
     var guard = client.lock("a").waitUpTo(ofHours(1)).acquireAsync();
     expect("/v1/acquire-lock");

@@ -3,6 +3,7 @@ package leasehold.spring;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Optional;
 import leasehold.DeniedException;
 import leasehold.UnavailableException;
 
@@ -11,7 +12,7 @@ import leasehold.UnavailableException;
  *
  * <p>An outage can delay a request until another instance has run the tick and its {@code
  * lockAtLeastFor} is over. So a run with a short {@code lockAtLeastFor} also sets a longer marker
- * with the date of its tick, which only a delayed request looks at.
+ * with the date of its tick, which only a delayed or queued request looks at.
  *
  * <p>The times of the job's own grants would not do. A skipped try leaves a grant too, and the
  * service's clock can step at a failover.
@@ -21,7 +22,7 @@ final class Admission {
   private enum LastRun {
     EARLIER_TICK,
     THIS_TICK_OR_LATER,
-    /** There is no record, or it has no date, as with the starter of 0.5.0. */
+    /** There is no dated record, or an older starter may have run the job since. */
     UNKNOWN
   }
 
@@ -38,13 +39,17 @@ final class Admission {
   private final String justRan;
   private final Duration atLeast;
   private final Tick tick;
+  private final Optional<Tick> previous;
   private boolean isInDoubt;
 
-  Admission(Markers markers, String resource, Duration atLeast, Tick tick) {
+  /** The previous tick is the one for which this instance last asked for the same job. */
+  Admission(
+      Markers markers, String resource, Duration atLeast, Tick tick, Optional<Tick> previous) {
     this.markers = markers;
     this.resource = resource;
     this.atLeast = atLeast;
     this.tick = tick;
+    this.previous = previous;
     justRan = resource + Markers.JUST_RAN;
   }
 
@@ -53,11 +58,11 @@ final class Admission {
    * the job's lock.
    */
   boolean admit() throws InterruptedException {
+    if (usesJustRan()) {
+      return !markers.isSet(resource + Markers.AT_LEAST, tick.date()) && admitByLastRun();
+    }
     if (markers.isSet(resource + Markers.AT_LEAST)) {
       return false;
-    }
-    if (usesJustRan()) {
-      return admitByLastRun();
     }
     if (atLeast.compareTo(JUST_RAN_TIME) >= 0) {
       refuseIfTooLateFor(atLeast);
@@ -74,7 +79,7 @@ final class Admission {
   void logSkip() {
     if (isInDoubt) {
       log(Level.WARNING, "is skipped: cannot tell whether a recent run was for this tick");
-    } else if (tick.isDelayed()) {
+    } else if (tick.mayBeLate()) {
       log(Level.INFO, "is skipped: the job is locked, or has run too recently");
     }
   }
@@ -87,8 +92,8 @@ final class Admission {
   }
 
   private void log(Level level, String outcome) {
-    String message = "the tick of \"%s\" is %s ms late, and %s";
-    LOG.log(level, message.formatted(resource, tick.delay().toMillis(), outcome));
+    String message = "the tick of \"%s\" is up to %s ms late, and %s";
+    LOG.log(level, message.formatted(resource, tick.latenessMax().toMillis(), outcome));
   }
 
   private boolean usesJustRan() {
@@ -96,8 +101,8 @@ final class Admission {
   }
 
   private boolean admitByLastRun() throws InterruptedException {
-    boolean mayHaveMissedARun = isTooLateFor(atLeast);
-    LastRun lastRun = tick.isDelayed() ? lastRun() : LastRun.UNKNOWN;
+    boolean mayHaveMissedARun = isTooLateFor(atLeast, tick.latenessMax());
+    LastRun lastRun = tick.mayBeLate() ? lastRun() : LastRun.UNKNOWN;
     if (lastRun == LastRun.THIS_TICK_OR_LATER) {
       return false;
     }
@@ -118,7 +123,14 @@ final class Admission {
   }
 
   private LastRun lastRun() throws InterruptedException {
-    return markers.lastDate(justRan).map(this::compare).orElse(LastRun.UNKNOWN);
+    Optional<Markers.Note> note = markers.lastNote(justRan);
+    LastRun noted = note.map(Markers.Note::date).map(this::compare).orElse(LastRun.UNKNOWN);
+    if (noted != LastRun.EARLIER_TICK) {
+      return noted;
+    }
+    // An older starter can run without a note, but not without an undated check of this marker.
+    boolean isLast = markers.hasOnlyDatedChecksSince(resource + Markers.AT_LEAST, note.get());
+    return isLast ? LastRun.EARLIER_TICK : LastRun.UNKNOWN;
   }
 
   private LastRun compare(Instant lastTick) {
@@ -128,17 +140,20 @@ final class Admission {
       // The history outlives the marker, so this date would stop delayed ticks until it has come.
       return LastRun.UNKNOWN;
     }
-    boolean coversThisTick = lastTick.plus(atLeast).isAfter(tick.earliestDate());
+    // However long this tick was queued, it is not one that the instance has asked for before.
+    boolean wasAskedFor = previous.filter(asked -> asked.isSameOrLaterThan(lastTick)).isPresent();
+    Instant due = wasAskedFor ? tick.date() : tick.earliestDate();
+    boolean coversThisTick = lastTick.plus(atLeast).isAfter(due);
     return coversThisTick ? LastRun.THIS_TICK_OR_LATER : LastRun.EARLIER_TICK;
   }
 
   /** One half of a marker's time is for the delay, and one for the difference of the clocks. */
-  private boolean isTooLateFor(Duration markerTime) {
-    return tick.delay().compareTo(markerTime.dividedBy(2)) >= 0;
+  private static boolean isTooLateFor(Duration markerTime, Duration delay) {
+    return delay.compareTo(markerTime.dividedBy(2)) >= 0;
   }
 
   private void refuseIfTooLateFor(Duration markerTime) {
-    if (isTooLateFor(markerTime)) {
+    if (isTooLateFor(markerTime, tick.delay())) {
       throw new UnavailableException(
           "the lock came after "
               + tick.delay().toSeconds()

@@ -5,6 +5,8 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Comparator;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -14,6 +16,7 @@ import leasehold.Guard;
 import leasehold.LockRequest;
 import leasehold.LockRequest.Task;
 import leasehold.NotAcquiredException;
+import leasehold.RecentGrant;
 
 /**
  * Locks that nobody works under, and that only show for some time that a job has run. A marker
@@ -25,6 +28,9 @@ final class Markers {
   interface Scheduler {
     void schedule(Duration delay, Runnable task);
   }
+
+  /** The date in a marker, and the token of its grant. */
+  record Note(Instant date, long token) {}
 
   /** Covers what is left of {@code lockAtLeastFor} after the job. */
   static final String AT_LEAST = "#at-least";
@@ -76,11 +82,39 @@ final class Markers {
     return !client.lock(marker).runIfFree(Duration.ZERO, guard -> {});
   }
 
-  /** The date with which the marker was last set, even if it has ended. Empty if it is unknown. */
-  Optional<Instant> lastDate(String marker) throws InterruptedException {
+  /** Dates the grant that the check leaves, unless a policy or a quota refuses metadata. */
+  boolean isSet(String marker, Instant date) throws InterruptedException {
+    LockRequest check = client.lock(marker).metadata(Map.of(DATE_KEY, date.toString()));
     try {
-      String date = client.lastSharedMetadata(marker).get(DATE_KEY);
-      return Optional.ofNullable(date).map(Instant::parse);
+      return !check.runIfFree(Duration.ZERO, guard -> {});
+    } catch (DeniedException | NotAcquiredException refusal) {
+      return isSet(marker);
+    }
+  }
+
+  /** Whether each check that found the marker free after the note has a date. False in doubt. */
+  boolean hasOnlyDatedChecksSince(String marker, Note note) throws InterruptedException {
+    try {
+      List<RecentGrant> grants = client.recentGrants(marker);
+      List<RecentGrant> checks = grants.stream().filter(grant -> !grant.isShared()).toList();
+      List<RecentGrant> later =
+          checks.stream().filter(check -> check.token() > note.token()).toList();
+      boolean isComplete = grants.size() < RecentGrant.COUNT_MAX || later.size() < checks.size();
+      return isComplete && later.stream().allMatch(check -> check.metadata().containsKey(DATE_KEY));
+    } catch (RuntimeException error) {
+      LOG.log(Level.DEBUG, "cannot read the checks of \"" + marker + "\": " + error);
+      return false;
+    }
+  }
+
+  /** The note with which the marker was last set, even if it has ended. Empty if it is unknown. */
+  Optional<Note> lastNote(String marker) throws InterruptedException {
+    try {
+      return client.recentGrants(marker).stream()
+          .filter(RecentGrant::isShared)
+          .max(Comparator.comparingLong(RecentGrant::token))
+          .filter(last -> last.metadata().containsKey(DATE_KEY))
+          .map(last -> new Note(Instant.parse(last.metadata().get(DATE_KEY)), last.token()));
     } catch (RuntimeException error) {
       LOG.log(Level.DEBUG, "cannot read the date of \"" + marker + "\": " + error);
       return Optional.empty();

@@ -9,11 +9,11 @@ import java.util.List;
  * The moment at which an instance began to ask for a job's lock. A scheduler fires by its own wall
  * clock, so all instances give a tick the same date, however far their clocks are apart.
  *
- * @param queuedMax how long it may have waited for its thread, behind requests that were delayed
+ * @param queuedMax how long it may have waited for its thread, behind calls that were delayed
  */
 record Tick(Instant date, long nanos, Duration queuedMax) {
-  /** The time in which delayed requests and their jobs have kept a thread busy. */
-  private record Backlog(long beganNanos, long endedNanos) {}
+  /** The time in which delayed calls, and the jobs behind them, have kept a thread busy. */
+  private record Backlog(long beganNanos, long lastDelayNanos, long endedNanos) {}
 
   /** Half of the shortest {@code lockAtLeastFor} that protects a tick. */
   private static final Duration DELAYED_FROM = Duration.ofMillis(500);
@@ -29,23 +29,35 @@ record Tick(Instant date, long nanos, Duration queuedMax) {
   static Tick now() {
     long nanos = System.nanoTime();
     Backlog backlog = BACKLOG.get();
-    BACKLOG.remove();
     boolean wasIdle = backlog == null || nanos - backlog.endedNanos() > HAND_OVER_MAX.toNanos();
-    Duration queued = wasIdle ? Duration.ZERO : Duration.ofNanos(nanos - backlog.beganNanos());
+    if (wasIdle) {
+      BACKLOG.remove();
+      return new Tick(Instant.now(), nanos, Duration.ZERO);
+    }
+    boolean isStallLongPast = nanos - backlog.lastDelayNanos() > QUEUED_MAX.toNanos();
+    if (isStallLongPast) {
+      BACKLOG.remove();
+    }
+    Duration queued = Duration.ofNanos(nanos - backlog.beganNanos());
     return new Tick(Instant.now(), nanos, Collections.min(List.of(queued, QUEUED_MAX)));
   }
 
-  static void onJobEnded() {
+  /** A delayed lock or unlock begins a backlog on its thread, and any other prolongs one. */
+  static void onCallEnded(long calledNanos) {
+    long nanos = System.nanoTime();
     Backlog backlog = BACKLOG.get();
-    if (backlog != null) {
-      BACKLOG.set(new Backlog(backlog.beganNanos(), System.nanoTime()));
+    boolean wasDelayed = nanos - calledNanos >= DELAYED_FROM.toNanos();
+    if (wasDelayed) {
+      long beganNanos = backlog == null ? calledNanos : backlog.beganNanos();
+      BACKLOG.set(new Backlog(beganNanos, nanos, nanos));
+    } else if (backlog != null) {
+      BACKLOG.set(new Backlog(backlog.beganNanos(), backlog.lastDelayNanos(), nanos));
     }
   }
 
-  void onRequestEnded() {
-    if (isDelayed()) {
-      BACKLOG.set(new Backlog(nanos - queuedMax.toNanos(), System.nanoTime()));
-    }
+  /** Another instance's scheduler may have fired a little later for the same tick. */
+  boolean isSameOrLaterThan(Instant otherTick) {
+    return otherTick.equals(date) || otherTick.isBefore(earliestDate().plus(DELAYED_FROM));
   }
 
   Instant earliestDate() {
@@ -54,6 +66,14 @@ record Tick(Instant date, long nanos, Duration queuedMax) {
 
   Duration delay() {
     return Duration.ofNanos(System.nanoTime() - nanos);
+  }
+
+  Duration latenessMax() {
+    return delay().plus(queuedMax);
+  }
+
+  boolean mayBeLate() {
+    return isDelayed() || !queuedMax.isZero();
   }
 
   boolean isDelayed() {

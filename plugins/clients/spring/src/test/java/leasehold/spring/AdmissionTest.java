@@ -12,6 +12,7 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.logging.Logger;
 import leasehold.DeniedException;
 import leasehold.FakeService;
@@ -35,11 +36,11 @@ class AdmissionTest {
   }
 
   private Admission at(long second, Duration delay) {
-    return new Admission(markers, "a", AT_LEAST, tick(second, delay));
+    return new Admission(markers, "a", AT_LEAST, tick(second, delay), Optional.empty());
   }
 
   private boolean admit(Duration atLeast, Duration delay) throws InterruptedException {
-    return new Admission(markers, "a", atLeast, tick(0, delay)).admit();
+    return new Admission(markers, "a", atLeast, tick(0, delay), Optional.empty()).admit();
   }
 
   private void setJustRan(Map<String, String> metadata) throws InterruptedException {
@@ -93,6 +94,26 @@ class AdmissionTest {
         .singleElement()
         .asString()
         .contains("WARNING", "\"a\"", "ms late", "cannot tell");
+  }
+
+  /** The tick of second 30 gets its thread at 37, which has been busy since the tick of 0. */
+  private Admission queued() {
+    Tick tick = new Tick(Instant.ofEpochSecond(37), System.nanoTime(), ofSeconds(37));
+    return new Admission(markers, "a", AT_LEAST, tick, Optional.of(tick(0, ZERO)));
+  }
+
+  @Test
+  void aQueuedTickRunsAfterAnotherInstanceHasRunThePreviousOne() throws InterruptedException {
+    setJustRan(Map.of("tick", Instant.ofEpochMilli(20).toString()));
+    assertThat(queued().admit()).isTrue();
+  }
+
+  @Test
+  void aQueuedTickIsSkippedAfterARunThatMayBeItsOwn() throws InterruptedException {
+    assertThat(at(30, ON_TIME).admit()).isTrue();
+    assertThat(logOfSkip(queued())).singleElement().asString().contains("INFO");
+    setJustRan(Map.of());
+    assertThat(logOfSkip(queued())).singleElement().asString().contains("WARNING");
   }
 
   @Test

@@ -13,6 +13,7 @@ import java.time.Instant;
 import java.util.ArrayDeque;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Queue;
 import leasehold.Client;
 import leasehold.FakeService;
@@ -60,7 +61,8 @@ class MarkersTest {
     try (Node node = Node.start(data, "off", "--ttl-max-ms=1m");
         Client client = node.client()) {
       assertThat(client.leader("a")).isEmpty();
-      var admission = new Admission(markersOf(client), "a", ofSeconds(5), Tick.now());
+      var admission =
+          new Admission(markersOf(client), "a", ofSeconds(5), Tick.now(), Optional.empty());
       assertThat(admission.admit()).isTrue();
     }
   }
@@ -73,13 +75,13 @@ class MarkersTest {
       Instant date = Instant.ofEpochSecond(30);
       var older = client.lock("m").shared().acquire();
       client.lock("m").shared().metadata(Map.of("tick", date.toString())).acquire().close();
-      assertThat(markers.lastDate("m")).contains(date);
+      assertThat(markers.lastNote("m")).map(Markers.Note::date).contains(date);
 
       older.close();
       // This check leaves a grant of its own.
       assertThat(markers.isSet("m")).isFalse();
-      assertThat(markers.lastDate("m")).contains(date);
-      assertThat(markers.lastDate("outside-the-scope")).isEmpty();
+      assertThat(markers.lastNote("m")).map(Markers.Note::date).contains(date);
+      assertThat(markers.lastNote("outside-the-scope")).isEmpty();
     }
   }
 
@@ -88,9 +90,10 @@ class MarkersTest {
     try (Node node = Node.start(data, "off", "--metadata-max-bytes=1");
         Client client = node.client()) {
       Markers markers = markersOf(client);
+      assertThat(markers.isSet("m", Instant.EPOCH)).isFalse();
       markers.setDated("m", ofMinutes(1), Instant.EPOCH);
       assertThat(markers.isSet("m")).isTrue();
-      assertThat(markers.lastDate("m")).isEmpty();
+      assertThat(markers.lastNote("m")).isEmpty();
     }
   }
 

@@ -12,16 +12,19 @@ import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.IntConsumer;
 import java.util.function.Supplier;
 import leasehold.Client;
 import leasehold.Guard;
 import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
 import org.junit.jupiter.api.AfterEach;
@@ -35,6 +38,8 @@ class OutageTest {
 
   /** Just long enough to count as a delay. */
   private static final Duration STALL = Duration.ofMillis(600);
+
+  private final AtomicReference<Runnable> beforeNextCall = new AtomicReference<>(() -> {});
 
   @TempDir private Path data;
   private Node node;
@@ -60,12 +65,17 @@ class OutageTest {
   }
 
   private static Optional<SimpleLock> lock(Client client, String name, Duration atLeast) {
-    return new LeaseholdLockProvider(client, "")
-        .lock(new LockConfiguration(Instant.now(), name, LONG, atLeast));
+    return lock(new LeaseholdLockProvider(client, ""), name, atLeast);
   }
 
-  private void awaitFree(String resource) throws InterruptedException {
-    direct.lock(resource).waitUpTo(LONG).acquire().close();
+  private static Optional<SimpleLock> lock(LockProvider provider, String name, Duration atLeast) {
+    return provider.lock(new LockConfiguration(Instant.now(), name, LONG, atLeast));
+  }
+
+  /** Without the date, the grant would look like a run on an older starter. */
+  private void awaitFree(String resource) {
+    Map<String, String> dated = Map.of("tick", Instant.now().toString());
+    direct.lock(resource).metadata(dated).waitUpTo(LONG).acquireAsync().join().close();
   }
 
   /** Both faults share one outage, which lasts for as long as the client tries a release. */
@@ -121,10 +131,12 @@ class OutageTest {
 
   @Test
   void aStallCostsNoTickAfterARecentRunAndASkippedTry() throws Exception {
+    // An older starter has run the job before.
+    direct.lock("a#at-least").acquire().close();
     lock(direct, "a", ofSeconds(1)).orElseThrow().unlock();
     awaitFree("a#at-least");
     // This leaves the same grant as a try that is skipped.
-    awaitFree("a");
+    direct.lock("a").acquire().close();
     assertThat(throughAStall(() -> lock(linked, "a", ofSeconds(1)))).isPresent();
   }
 
@@ -156,25 +168,66 @@ class OutageTest {
     }
   }
 
+  /** Only the calls of this thread count, so that none in the background takes the action. */
+  private Client interceptedClient() {
+    Thread scheduler = Thread.currentThread();
+    return clientThatFirst(
+        call -> {
+          if (Thread.currentThread() == scheduler) {
+            beforeNextCall.getAndSet(() -> {}).run();
+          }
+        });
+  }
+
+  /** Returns once their {@code lockAtLeastFor} is over. */
+  private void runElsewhere(String... names) {
+    for (String name : names) {
+      CompletableFuture.runAsync(() -> lock(direct, name, ofSeconds(1)).orElseThrow().unlock())
+          .join();
+    }
+    List.of(names).forEach(name -> awaitFree(name + "#at-least"));
+  }
+
   /** Spring's scheduler has one thread by default. */
   @Test
-  void aTickThatWaitedBehindADelayedOneIsNotRepeated() throws Exception {
-    direct.lock("first").acquire();
-    IntConsumer slowly =
-        call -> {
-          if (call == 1) {
-            lock(direct, "second", ofSeconds(1)).orElseThrow().unlock();
-            direct.lock("second#at-least").waitUpTo(LONG).acquireAsync().join().close();
-          } else if (call == 2) {
-            stall();
-          }
-        };
-    try (Client slow = clientThatFirst(slowly)) {
-      Optional<SimpleLock> first = lock(slow, "first", ZERO);
-      Optional<SimpleLock> second = lock(slow, "second", ofSeconds(1));
-      assertThat(first).isEmpty();
-      assertThat(second).isEmpty();
+  void ticksThatWaitedBehindADelayedOneAreNotRepeated() {
+    try (Client slow = interceptedClient()) {
+      beforeNextCall.set(() -> runElsewhere("a", "b", "c"));
+      List<String> repeated =
+          List.of("a", "b", "c").stream()
+              .filter(name -> lock(slow, name, ofSeconds(1)).isPresent())
+              .toList();
+      assertThat(repeated).isEmpty();
     }
+  }
+
+  @Test
+  void aTickThatWaitedBehindADelayedUnlockIsNotRepeated() {
+    try (Client slow = interceptedClient()) {
+      SimpleLock first = lock(slow, "a", ofMinutes(1)).orElseThrow();
+      beforeNextCall.set(() -> runElsewhere("b"));
+      first.unlock();
+      assertThat(lock(slow, "b", ofSeconds(1))).isEmpty();
+    }
+  }
+
+  @Test
+  void aTickThatWaitedSinceJustAfterItsLastRunIsNotLost() {
+    try (Client slow = interceptedClient()) {
+      var provider = new LeaseholdLockProvider(slow, "");
+      lock(provider, "b", ofSeconds(1)).orElseThrow().unlock();
+      beforeNextCall.set(() -> awaitFree("b#at-least"));
+      lock(provider, "a", ZERO).orElseThrow().unlock();
+      lock(provider, "b", ofSeconds(1)).orElseThrow().unlock();
+    }
+  }
+
+  @Test
+  void aRunThatAnOlderStarterHasNotRecordedIsNotRepeated() throws Exception {
+    new Markers(direct).setDated("a#just-ran", ofMinutes(1), Instant.now().minusSeconds(30));
+    // These are the calls of 0.4.0, and those of 0.5.0 if its marker fails.
+    direct.lock("a").run(job -> direct.lock("a#at-least").acquire().close());
+    assertThat(throughAStall(() -> lock(linked, "a", ofSeconds(1)))).isEmpty();
   }
 
   @Test
