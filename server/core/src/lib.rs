@@ -66,6 +66,7 @@ mod trim;
 mod turn;
 mod value;
 pub mod view;
+mod withdraw;
 
 pub use approval::{Approval, Covers};
 pub use calendar::Calendar;

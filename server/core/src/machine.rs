@@ -65,6 +65,7 @@ impl<'a> Step<'a> {
             Command::Approve(order) => self.approve(order),
             Command::EndLease { lease, caller } => self.end_lease(*lease, caller),
             Command::CancelWait { owner, request_id } => self.cancel_wait(owner, request_id),
+            Command::Withdraw(order) => self.withdraw(order),
             Command::Administer(order) => self.administer(order),
             Command::Expire { leases, .. } => self.expire(leases),
             Command::EndDrained { token, .. } => self.end_drained(*token),

@@ -288,6 +288,8 @@ pub enum Outcome {
     },
     /// The grant is released.
     Released,
+    /// The request is withdrawn, and this was its state.
+    Withdrawn(RequestState),
     /// The command succeeded.
     Done {
         /// Work remains after this step. For a lease, propose [`crate::Command::Continue`].
@@ -300,6 +302,20 @@ pub enum Outcome {
     },
     /// Nothing changed.
     Refused(Refusal),
+}
+
+/// What the table knows of a request id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RequestState {
+    /// It has a ticket.
+    Waiting,
+    /// It has a grant.
+    Holding,
+    /// Its end is remembered.
+    Ended,
+    /// It has not arrived, was refused, or is forgotten.
+    Unknown,
 }
 
 /// One change of the state.

@@ -12,6 +12,9 @@ use crate::row::{EndedRow, EndedWhat, Got};
 use crate::state::{Request, RequestKey};
 use std::sync::Arc;
 
+/// The fingerprint of a request that was withdrawn before it arrived. It matches any content.
+pub(crate) const UNSEEN: u64 = 0;
+
 impl Step<'_> {
     /// Returns the outcome of a repeat, or `None` for a new request.
     ///
@@ -71,7 +74,7 @@ impl Step<'_> {
                 ended_at_ms,
                 what: EndedWhat::Request { token, fingerprint: first, .. },
                 ..
-            }) if *first == fingerprint => {
+            }) if *first == fingerprint || *first == UNSEEN => {
                 Refusal::RequestEnded { token: *token, how: *how, ended_at_ms: *ended_at_ms }
             }
             _ => Refusal::RequestReused,

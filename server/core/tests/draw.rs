@@ -4,7 +4,7 @@
 use crate::line::{changed, order, parse};
 use leasehold_core::command::{
     Acquire, Action, Basis, Caller, ClusterChange, Command, Expected, ForceWhen, GrantRef, Holding,
-    LeftHow, Metadata, Mode, OpenLease, Stage,
+    LeftHow, Metadata, Mode, OpenLease, Stage, Withdraw,
 };
 use leasehold_core::limits::{DomainLimits, Limits, Share};
 use leasehold_core::name::{ClientId, Owner, Principal, RequestId, ResourceName};
@@ -148,7 +148,8 @@ impl Drawer {
                 let again = ticket.as_deref().and_then(|ticket| self.again(seed, ticket, table));
                 Command::Acquire(Box::new(again.unwrap_or_else(|| self.acquire(seed, table))))
             }
-            44..60 => Command::Release(grant_ref(seed, grant.as_deref(), table)),
+            44..46 => withdraw(seed, grant.as_deref(), ticket.as_deref()),
+            46..60 => Command::Release(grant_ref(seed, grant.as_deref(), table)),
             60..64 => Command::OpenLease(OpenLease {
                 lease: self.new_lease(seed),
                 owner: owner(seed.who),
@@ -325,6 +326,20 @@ fn approve(seed: Seed, ticket: TicketId, term: u64, table: &LockTable) -> Comman
     let cap = if seed.who == 1 { "cap=1000" } else { "" };
     let approval = crate::print::approval(approval(seed, table));
     parse(&format!("approve {ticket} ttl=2000 {cap}{approval}"), term, table.limits())
+}
+
+fn withdraw(seed: Seed, grant: Option<&Grant>, ticket: Option<&Ticket>) -> Command {
+    let live = match seed.flags % 3 {
+        0 => grant.map(|it| (&it.owner, &it.request_id, &it.resource)),
+        1 => ticket.map(|it| (&it.owner, &it.request_id, &it.resource)),
+        _ => None,
+    };
+    Command::Withdraw(Box::new(match live {
+        Some((owner, Some(id), resource)) => {
+            Withdraw::new((**owner).clone(), id.clone(), resource.clone())
+        }
+        _ => Withdraw::new(owner(seed.who), request(seed), resource(seed.what)),
+    }))
 }
 
 fn explicit(table: &LockTable) -> Vec<LeaseId> {

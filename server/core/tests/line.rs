@@ -21,7 +21,7 @@
 use leasehold_core::catalog::Value;
 use leasehold_core::command::{
     Acquire, Action, Administer, Approve, Basis, Caller, CatalogAudit, ClusterChange, Command,
-    Expected, ForceWhen, GrantRef, Holding, LeftHow, Metadata, Mode, OpenLease, Stage,
+    Expected, ForceWhen, GrantRef, Holding, LeftHow, Metadata, Mode, OpenLease, Stage, Withdraw,
     WriteCatalog,
 };
 use leasehold_core::limits::{DomainLimits, Limits, Share};
@@ -125,6 +125,10 @@ pub(crate) fn parse(line: &str, term: u64, limits: &Limits) -> Command {
         }),
         "end" => Command::EndLease { lease: lease(words.at(1)), caller: words.caller() },
         "cancel" => Command::CancelWait { owner: words.owner(), request_id: request(words.at(1)) },
+        "withdraw" => {
+            let order = Withdraw::new(words.owner(), request(words.at(2)), resource(words.at(1)));
+            Command::Withdraw(Box::new(order))
+        }
         "force" => order(Action::ForceRelease {
             resource: resource(words.at(1)),
             token: Token(number(words.at(2))),

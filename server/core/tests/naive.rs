@@ -32,7 +32,7 @@ type Content = (ResourceName, Mode, Option<u16>, Option<LeaseId>, u64, Vec<(Arc<
 
 #[derive(Debug, Clone)]
 enum Memory {
-    Request { owner: Owner, id: RequestId, content: Content, token: Option<Token> },
+    Request { owner: Owner, id: RequestId, content: Option<Content>, token: Option<Token> },
     Lease(LeaseId),
 }
 
@@ -124,6 +124,7 @@ impl Naive {
             Command::Approve(order) => self.in_term(order.term).and_then(|()| self.approve(order)),
             Command::EndLease { lease, caller } => self.end_lease(*lease, caller),
             Command::CancelWait { owner, request_id } => self.cancel(owner, request_id),
+            Command::Withdraw(order) => self.withdraw(order).map(Outcome::Withdrawn),
             Command::Administer(order) => Ok(self.administer(order)),
             Command::Expire { leases, term } => self.in_term(*term).map(|()| self.expire(leases)),
             Command::EndDrained { token, term } => {

@@ -47,6 +47,9 @@ fn body(command: &Command) -> String {
         Command::CancelWait { owner: who, request_id } => {
             format!("cancel {request_id} {}", owner(who))
         }
+        Command::Withdraw(order) => {
+            format!("withdraw {} {} {}", order.resource, order.request_id, owner(&order.owner))
+        }
         Command::Administer(order) => action(&order.action),
         Command::Expire { leases, .. } => {
             leases.iter().fold("expire".to_owned(), |text, id| format!("{text} {:x}", id.0))

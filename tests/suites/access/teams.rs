@@ -183,6 +183,10 @@ fn a_lease_is_closed_to_its_principal_outside_of_the_present_scope() {
     }
     let request = json!({"client_id": "w", "request_id": "r"});
     new.post("/v1/cancel-wait", &request).problem(403, "forbidden");
+    let request = with(request, json!({"resource": "pay/2"}));
+    new.post("/v1/withdraw", &request).problem(403, "forbidden");
+    assert_eq!(server.client().post("/v1/withdraw", &request).ok()["was"], "unknown");
+    assert_eq!(old.post("/v1/withdraw", &request).ok()["was"], "holding");
 }
 
 #[test]

@@ -66,6 +66,12 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
         ),
         "renew-lock" | "release-lock" => ("client", Target, none, gone),
         "cancel-wait" => ("client", Own, none, json!({"client_id": "w", "request_id": "r"})),
+        "withdraw" => (
+            "client",
+            Target,
+            none,
+            json!({"resource": gone["resource"], "client_id": "w", "request_id": "late"}),
+        ),
         "open-lease" => ("client", Own, none, json!({"client_id": "w", "ttl_ms": HOUR_MS})),
         "keep-alive" => ("client", Own, none, no),
         "keep-alive-many" => ("client", Own, none, json!({"lease_ids": [lease]})),

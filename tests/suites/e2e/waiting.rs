@@ -185,6 +185,35 @@ fn a_cancelled_wait_ends_at_once_and_leaves_the_line() {
 }
 
 #[test]
+fn a_withdrawn_request_gets_nothing_even_after_a_restart() {
+    let mut server = server();
+    let mut client = server.client();
+    let request = |id: &str| patient("r", "a", json!({"request_id": id}));
+    client.acquire(&request("holding")).token();
+    let mut waiter = server.enqueue(&request("waiting"), 1);
+    let states = ["unknown", "waiting", "holding"];
+    for id in states {
+        let body = json!({"resource": "r", "client_id": "a", "request_id": id});
+        assert_eq!(client.post("/v1/withdraw", &body).ok(), json!({"request_id": id, "was": id}));
+        assert_eq!(client.post("/v1/withdraw", &body).ok()["was"], "ended");
+    }
+    waiter.finish().problem(404, "not_found");
+
+    server.crash_and_restart();
+    for id in states {
+        server.client().acquire(&request(id)).problem(410, "grant_ended");
+    }
+    assert_eq!(server.client().lock("r")["state"], "free");
+}
+
+#[test]
+fn during_an_upgrade_a_withdrawal_is_refused_as_by_an_older_node() {
+    let server = configured().flag("--command-version-max", 6).start();
+    let body = json!({"resource": "r", "client_id": "a", "request_id": "1"});
+    server.client().post("/v1/withdraw", &body).problem(404, "not_found");
+}
+
+#[test]
 fn shared_holders_go_together_and_an_exclusive_waiter_stops_later_ones() {
     let server = server();
     let mut client = server.client();

@@ -110,6 +110,16 @@ pub fn cancel_wait(
     Ok((owner, request_id("request_id", &shape.request_id)?))
 }
 
+/// The request to withdraw.
+pub fn withdraw(
+    shape: &api::Withdraw<'_>,
+    sender: Sender<'_>,
+) -> Result<command::Withdraw, Invalid> {
+    let owner = sender.owner(client_id(&shape.client_id)?);
+    let id = request_id("request_id", &shape.request_id)?;
+    Ok(command::Withdraw::new(owner, id, resource(&shape.resource)?))
+}
+
 /// The resource and the token to check.
 pub fn fence_check(shape: &api::FenceCheck<'_>) -> Result<(ResourceName, Token), Invalid> {
     Ok((resource(&shape.resource)?, token(shape.token)?))

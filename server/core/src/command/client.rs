@@ -143,3 +143,23 @@ impl Caller {
             && self.client.as_ref().is_none_or(|c| *c == owner.client)
     }
 }
+
+/// A request that its client has given up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Withdraw {
+    /// The client that sent the request.
+    pub owner: Owner,
+    /// The id that it gave the request.
+    pub request_id: RequestId,
+    /// The resource that it asked for.
+    pub resource: ResourceName,
+}
+
+impl Withdraw {
+    /// Names the request.
+    #[must_use]
+    pub fn new(owner: Owner, request_id: RequestId, resource: ResourceName) -> Self {
+        Self { owner, request_id, resource }
+    }
+}

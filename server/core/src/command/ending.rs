@@ -30,7 +30,7 @@ pub enum EndedHow {
     Forced,
     /// An operator revoked the lease.
     Revoked,
-    /// The client did not claim it in time.
+    /// The client did not claim it in time, or withdrew its request.
     PassedOn,
     /// A restore or recovery ended it.
     Restored,

@@ -12,7 +12,7 @@ mod operator;
 mod verdict;
 mod version;
 
-pub use client::{Acquire, Basis, Caller, GrantRef, Holding, Metadata, Mode, OpenLease};
+pub use client::{Acquire, Basis, Caller, GrantRef, Holding, Metadata, Mode, OpenLease, Withdraw};
 pub use ending::{EndedHow, LeftHow};
 pub use operator::{
     Action, Administer, CatalogAudit, ClusterChange, Expected, ForceWhen, Stage, WriteCatalog,
@@ -169,4 +169,7 @@ pub enum Command {
     /// Grants to a called ticket.
     #[serde(skip)]
     Approve(Box<Approve>),
+    /// Ends the ticket or grant of a request, and refuses its later copies.
+    #[serde(skip)]
+    Withdraw(Box<Withdraw>),
 }

@@ -20,7 +20,8 @@ impl Command {
     /// Adds no command. A detached ticket keeps later requests out of a lock that is held, and counts
     /// in deadlock detection.
     pub const SIXTH: u16 = 6;
-    /// Adds [approvals](crate::approval). A detached ticket keeps later requests out only while the
+    /// Adds [approvals](crate::approval) and [`Command::Withdraw`].
+    /// A detached ticket keeps later requests out only while the
     /// holders would not admit it. Stamps go on advancing after the wall clock was set back.
     pub const SEVENTH: u16 = 7;
     /// The highest version that this build applies.
@@ -54,6 +55,7 @@ impl Command {
     pub fn version(&self) -> u16 {
         match self {
             Self::RaiseCommandVersion { to } => *to,
+            Self::Withdraw(_) => Self::SEVENTH,
             Self::Approve(_) | Self::Renew { approved_in: Some(_), .. } => Self::SEVENTH,
             Self::Acquire(request) if !request.approval.is_default() => Self::SEVENTH,
             Self::WriteCatalog(write) if write.rebinds.is_some() => Self::SEVENTH,

@@ -49,7 +49,8 @@ impl Naive {
             {
                 let refusal =
                     Refusal::RequestEnded { token: *token, how: row.how, ended_at_ms: row.at_ms };
-                Some(if *content == content_of(asked) { refusal } else { Refusal::RequestReused })
+                let is_same = content.as_ref().is_none_or(|it| *it == content_of(asked));
+                Some(if is_same { refusal } else { Refusal::RequestReused })
             }
             _ => None,
         });

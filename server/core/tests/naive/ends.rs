@@ -3,11 +3,12 @@
 use super::*;
 use leasehold_core::command::{
     Action, Administer, Caller, EndedHow, Expected, ForceWhen, GrantRef, LeftHow, Metadata, Stage,
+    Withdraw,
 };
 use leasehold_core::limits::{DomainLimits, DomainSettings};
 use leasehold_core::name::{Owner, RequestId, ResourceName};
 use leasehold_core::outcome::{
-    AuditRecord, AuditResult, Bound, EventKind, Grant, GrantRecord, Outcome, Refusal,
+    AuditRecord, AuditResult, Bound, EventKind, Grant, GrantRecord, Outcome, Refusal, RequestState,
 };
 use leasehold_core::row::{LostGrant, Ticket};
 use leasehold_core::{LeaseId, Revision, TicketId, Token};
@@ -67,7 +68,8 @@ impl Naive {
     ) {
         let Some(id) = id else { return };
         let Some(content) = self.requests.remove(&(owner.clone(), id.clone())) else { return };
-        let what = Memory::Request { owner: owner.clone(), id: id.clone(), content, token };
+        let what =
+            Memory::Request { owner: owner.clone(), id: id.clone(), content: Some(content), token };
         self.remember(what, how, Some(owner));
     }
 
@@ -233,6 +235,33 @@ impl Naive {
         self.ticket_left(&ticket, LeftHow::Cancelled);
         self.pump(&ticket.resource);
         DONE
+    }
+
+    pub(super) fn withdraw(&mut self, order: &Withdraw) -> Result<RequestState, Refusal> {
+        let is_it = |owner: &Owner, id: Option<&RequestId>| {
+            *owner == order.owner && id == Some(&order.request_id)
+        };
+        let ticket = self.tickets.iter().find(|it| is_it(&it.owner, it.request_id.as_ref()));
+        let grant = self.grants.iter().find(|it| is_it(&it.owner, it.request_id.as_ref()));
+        let has_ended = self.ended.iter().any(
+            |row| matches!(&row.what, Memory::Request { owner, id, .. } if is_it(owner, Some(id))),
+        );
+        match (ticket, grant) {
+            (Some(ticket), _) if ticket.resource == order.resource => {
+                self.cancel(&order.owner, &order.request_id).map(|_| RequestState::Waiting)
+            }
+            (_, Some(grant)) if grant.resource == order.resource => {
+                self.pass_on(grant.token, grant.attachment).map(|_| RequestState::Holding)
+            }
+            (None, None) if has_ended => Ok(RequestState::Ended),
+            (None, None) => {
+                let Withdraw { owner, request_id: id, .. } = order.clone();
+                let what = Memory::Request { owner, id, content: None, token: None };
+                self.remember(what, EndedHow::Cancelled, Some(&order.owner));
+                Ok(RequestState::Unknown)
+            }
+            _ => Err(Refusal::RequestReused),
+        }
     }
 
     pub(super) fn administer(&mut self, order: &Administer) -> Outcome {

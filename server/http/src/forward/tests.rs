@@ -292,6 +292,7 @@ async fn everything_else_is_sent_once() {
         post("/v1/leases/0a/keep-alive", "{}"),
         post("/v1/leases/keep-alive", "{}"),
         post("/v1/cancel-wait", "{}"),
+        post("/v1/withdraw", "{}"),
         post("/v1/leases", "{}"),
         post("/v1/lock/force-release", "{}"),
         post("/v1/batch", "{}"),

@@ -29,6 +29,7 @@ pub(crate) mod status;
 pub(crate) mod ticks;
 pub(crate) mod watch;
 pub(crate) mod why;
+pub(crate) mod withdraw;
 
 #[cfg(test)]
 mod tests;

@@ -190,7 +190,7 @@ fn refusals() -> Vec<(Failure, &'static [&'static str])> {
         (Refusal::NotHolder, &["renew-lock", "release-lock"]),
         (Refusal::Draining, &["renew-lock"]),
         (ended, &["acquire-lock", "release-lock"]),
-        (Refusal::RequestReused, &["acquire-lock"]),
+        (Refusal::RequestReused, &["acquire-lock", "withdraw"]),
         (Refusal::GrantsPaused { pause_ms: 1 }, &["acquire-lock"]),
         (Refusal::NotWaiting, &["cancel-wait"]),
         (

@@ -5,7 +5,7 @@ use super::parameters::{
     prefix, query, resource, words,
 };
 use crate::app::Row;
-use crate::handlers::{acquire, batch, cancel_wait, fence, locks, release, renew, why};
+use crate::handlers::{acquire, batch, cancel_wait, fence, locks, release, renew, why, withdraw};
 use crate::request::ignored;
 use crate::router::{Class, Mark, Route};
 use leasehold_access::Permission;
@@ -85,6 +85,20 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<api::WaitCancelled>()
             .fails([(404, Code::NotFound), (409, Code::Conflict), (410, Code::GrantEnded)])
             .to(cancel_wait::post),
+        Route::new("POST /v1/withdraw", "withdraw", Permission::Lock, Class::Release)
+            .scoped()
+            .about(
+                "Withdraw an acquire request",
+                "Cleans up after an acquire whose outcome is unknown. A request that waits leaves \
+                 the queue, its grant ends as `passed_on`, and a copy that arrives later gets \
+                 `grant_ended`. A repeat is safe. Never send it once the application has the \
+                 grant: the lock passes on at once.\n\nA cluster that is not wholly upgraded to \
+                 0.6.0 answers `not_found`.",
+            )
+            .takes::<api::Withdraw<'_>>()
+            .gives::<api::Withdrawn>()
+            .fails([(404, Code::NotFound), (422, Code::RequestIdReused)])
+            .to(withdraw::post),
         Route::new("POST /v1/batch", "batch", Permission::Lock, Class::Acquire)
             .scoped()
             .mark(Mark::ClassByContent)

@@ -20,6 +20,7 @@ const ACQUIRE_APPROVED: u32 = 26;
 const APPROVE: u32 = 27;
 const RENEW_APPROVED: u32 = 28;
 const WRITE_CATALOG_REBINDING: u32 = 29;
+const WITHDRAW: u32 = 30;
 
 pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
     encode(command, Grow(out));
@@ -36,6 +37,7 @@ fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
             &(ACQUIRE_APPROVED, acquire, acquire.address, acquire.permits, acquire.approval),
             out,
         ),
+        Command::Withdraw(order) => write(&(WITHDRAW, order), out),
         Command::Approve(order) => write(&(APPROVE, order), out),
         Command::Renew { grant, ttl_ms, approved_in: Some(version) } => {
             write(&(RENEW_APPROVED, grant, ttl_ms, version), out)
@@ -100,6 +102,7 @@ pub(super) fn read_command(reader: &mut Reader<'_>) -> Result<Command, DecodeErr
             let (acquire, address, permits, approval) = reader.read()?;
             Command::Acquire(Box::new(Acquire { address, permits, approval, ..acquire }))
         }
+        WITHDRAW => Command::Withdraw(reader.read()?),
         APPROVE => Command::Approve(reader.read()?),
         RENEW_APPROVED => {
             let (grant, ttl_ms, version) = reader.read()?;

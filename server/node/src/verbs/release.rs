@@ -1,12 +1,12 @@
-//! Releases a lock or cancels a wait.
+//! Releases a lock, cancels a wait or withdraws a request.
 
 use crate::answer::{AtRevision, Call, Failure, Gone, Released};
 use crate::leader::hub::cell::Committed;
 use crate::leader::propose::Class;
 use crate::node::Node;
 use crate::stale::StaleUse;
-use leasehold_core::command::{EndedHow, GrantRef};
-use leasehold_core::outcome::{Outcome, Refusal};
+use leasehold_core::command::{EndedHow, GrantRef, Withdraw};
+use leasehold_core::outcome::{Outcome, Refusal, RequestState};
 use leasehold_core::{Command, Owner, RequestId};
 
 impl Node {
@@ -44,6 +44,21 @@ impl Node {
                 }
             },
             other => Err(self.explain_outcome("a release", other)),
+        }
+    }
+
+    /// Ends the ticket or grant of a request, and returns the state that the request had.
+    pub async fn withdraw(
+        &self,
+        call: Call,
+        order: Withdraw,
+    ) -> Result<AtRevision<RequestState>, Failure> {
+        self.inner.replica.check_leading()?;
+        let command = Command::Withdraw(Box::new(order));
+        let entry = self.batcher().commit(Class::Release, command, call.deadline).await?;
+        match entry.outcome {
+            Outcome::Withdrawn(value) => Ok(AtRevision { value, revision: entry.revision }),
+            other => Err(self.explain_outcome("a withdrawal", other)),
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`acquire`], [`renew`], [`release`], [`cancel_wait`], [`batch`], [`lease`], [`fence`] | one verb, its request and its answer |
+//! | [`acquire`], [`renew`], [`release`], [`cancel_wait`], [`withdraw`], [`batch`], [`lease`], [`fence`] | one verb, its request and its answer |
 //! | [`force_release`], [`domain`], [`retention`], [`cluster`] | what operators ask for |
 //! | [`access`], [`closed`] | credentials, roles, and who was denied |
 //! | [`policy`], [`facts`], [`policy_version`], [`binding`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
@@ -70,6 +70,7 @@ pub mod stale;
 pub mod stats;
 pub mod time;
 pub mod why;
+pub mod withdraw;
 
 pub use access::{
     Access, AuthMode, Caller, CreateCredential, Credential, CredentialCreated, CredentialKind,
@@ -136,3 +137,4 @@ pub use stale::{StaleHolder, StaleHolders};
 pub use stats::{About, Attention, Concern, Config, Latency, Setting, Severity, Stats};
 pub use time::Time;
 pub use why::{Usage, Why, WhyState};
+pub use withdraw::{Withdraw, Withdrawn};

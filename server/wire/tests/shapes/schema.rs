@@ -76,6 +76,7 @@ fn requests_have_the_fields_that_the_parser_knows() {
     agrees_as::<Renew<'static>>();
     agrees_as::<Release<'static>>();
     agrees_as::<CancelWait<'static>>();
+    agrees_as::<leasehold_wire::api::Withdraw<'static>>();
     agrees_as::<Batch<'static>>();
     agrees_as::<OpenLease<'static>>();
     agrees_as::<KeepAlive<'static>>();

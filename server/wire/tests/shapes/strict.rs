@@ -311,6 +311,7 @@ fn the_table_of_fields_explains_whatever_the_types_refuse() {
                 all::<Renew<'_>>(body);
                 all::<Release<'_>>(body);
                 all::<CancelWait<'_>>(body);
+                all::<leasehold_wire::api::Withdraw<'_>>(body);
                 all::<FenceCheck<'_>>(body);
                 all::<OpenLease<'_>>(body);
                 all::<KeepAlive<'_>>(body);

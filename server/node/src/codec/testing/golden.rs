@@ -218,7 +218,7 @@ fn what_the_fifth_version_adds_keeps_its_bytes() {
 
 #[test]
 fn what_the_seventh_version_adds_keeps_its_bytes() {
-    use leasehold_core::command::{Acquire, Approve, Basis, Mode, WriteCatalog};
+    use leasehold_core::command::{Acquire, Approve, Basis, Mode, Withdraw, WriteCatalog};
     use leasehold_core::row::{Head, Row};
     use leasehold_core::{Approval, Covers, Header, LeaseId, LockTable, TicketId, Token};
 
@@ -250,6 +250,10 @@ fn what_the_seventh_version_adds_keeps_its_bytes() {
         Command::Acquire(acquire(2, Covers::PlaceOnly).into()),
         Command::Approve(Approve::new(TicketId(7), 9, &acquire(3, Covers::GrantNow)).into()),
         Command::Renew { grant: samples::grant_ref(), ttl_ms: 45_000, approved_in: Some(1) },
+        Command::Withdraw(
+            Withdraw::new(samples::owner("late"), samples::request(), samples::resource("b"))
+                .into(),
+        ),
     ];
     assert!(commands.iter().all(|command| command.version() == Command::SEVENTH));
     let mut table = LockTable::default();

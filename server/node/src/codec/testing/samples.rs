@@ -38,7 +38,7 @@ pub(crate) fn owner(client: &str) -> Owner {
     Owner { principal: principal(), client: ClientId::parse(client).expect("a legal name") }
 }
 
-fn request() -> RequestId {
+pub(super) fn request() -> RequestId {
     RequestId::parse("req-7").expect("a legal name")
 }
 

@@ -32,6 +32,8 @@ impl Worker<'_> {
             self.wait_in_parts(request)
         } else if waits && self.caller.uses(Feature::Cancellations, 25) {
             self.wait_and_cancel(request)
+        } else if self.caller.uses(Feature::Cancellations, 10) {
+            self.ask_and_withdraw(request)
         } else if waits && self.caller.uses(Feature::DeadWaiters, 8) {
             self.wait_and_die(request);
             None
@@ -106,6 +108,29 @@ impl Worker<'_> {
         self.scene.count_use(Feature::Cancellations);
         let held = held.or_else(|| self.acquire(request))?;
         self.scene.history.broken(format!("{request:?} was cancelled, and got {}", held.token));
+        Some(held)
+    }
+
+    /// The withdrawal races with the request and with its grant. No repeat gets the lock after it.
+    fn ask_and_withdraw(&mut self, request: &Request) -> Option<Held> {
+        let mut unread = self.another_connection();
+        let body = request.to_wait(request.wait);
+        self.scene.history.asking(&request.client, &request.id);
+        let _ = unread.connection().and_then(|client| client.try_begin(ACQUIRE, &body));
+        self.scene.history.gave_up(&request.client, &request.id);
+        let pause_ms = self.caller.random.pick(&[0..1, 1..200]);
+        std::thread::sleep(self.caller.time(pause_ms));
+        let body = json!({"resource": request.resource, "client_id": request.client, "request_id": request.id});
+        let answer = self.post("/v1/withdraw", &body)?;
+        let is_older_cluster = answer.status == 404;
+        if is_older_cluster {
+            return self.acquire(request);
+        }
+        let was = answer.ok()["was"].clone();
+        let held = self.acquire(request)?;
+        self.scene
+            .history
+            .broken(format!("{request:?} was withdrawn as {was}, and got {}", held.token));
         Some(held)
     }
 

@@ -1,0 +1,47 @@
+//! Withdraw: ends whatever a request has got, and keeps it from getting anything later.
+
+use crate::command::{EndedHow, LeftHow, Withdraw};
+use crate::machine::Step;
+use crate::outcome::{Outcome, Refusal, RequestState};
+use crate::requests::UNSEEN;
+use crate::row::{EndedWhat, Got};
+use crate::state::{Request, RequestKey};
+
+impl Step<'_> {
+    pub(crate) fn withdraw(&mut self, order: &Withdraw) -> Outcome {
+        let owner = self.state.intern(&order.owner);
+        let key = RequestKey { owner, id: order.request_id.clone() };
+        match self.state.requests.get(&key).copied() {
+            Some(Request::Live { got, .. }) => match self.end_live(got, order) {
+                Some(was) => Outcome::Withdrawn(was),
+                None => Outcome::Refused(Refusal::RequestReused),
+            },
+            Some(Request::Ended(_)) => Outcome::Withdrawn(RequestState::Ended),
+            None => {
+                let RequestKey { owner, id } = key;
+                let what = EndedWhat::Request { owner, id, fingerprint: UNSEEN, token: None };
+                self.remember_ended(EndedHow::Cancelled, what);
+                Outcome::Withdrawn(RequestState::Unknown)
+            }
+        }
+    }
+
+    /// Does nothing to a request for another resource, which may lie outside the caller's scope.
+    fn end_live(&mut self, got: Got, order: &Withdraw) -> Option<RequestState> {
+        let resource = &order.resource;
+        let was = match got {
+            Got::Ticket(id) => {
+                let ticket = self.state.tickets.get(&id).filter(|it| it.resource == *resource)?;
+                self.end_ticket(&ticket.clone(), LeftHow::Cancelled);
+                RequestState::Waiting
+            }
+            Got::Grant(token) => {
+                let grant = self.grant_of(resource, token).ok()?;
+                self.end_grant(&grant, EndedHow::PassedOn);
+                RequestState::Holding
+            }
+        };
+        self.grant_waiters(resource);
+        Some(was)
+    }
+}

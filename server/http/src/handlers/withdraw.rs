@@ -1,0 +1,32 @@
+//! `POST /v1/withdraw`
+
+use crate::answer::{Answer, Answered};
+use crate::app::App;
+use crate::request::Request;
+use leasehold_convert::from_wire;
+use leasehold_core::outcome::RequestState;
+use leasehold_node::Failure;
+use leasehold_wire::api::{self, Code, Problem};
+
+pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
+    let shape: api::Withdraw<'_> = api::parse(&request.body)?;
+    let order = from_wire::withdraw(&shape, request.caller.sender())?;
+    request.caller.may_change(order.resource.as_str())?;
+    let withdrawn = match app.node.withdraw(request.call, order).await {
+        // A leader of an earlier release gives the same code, so clients need to know only one.
+        Err(Failure::CommandVersionTooLow { .. }) => {
+            let detail = "requests cannot be withdrawn yet: that needs every node of the cluster \
+                          upgraded, and running without --command-version-max";
+            return Err(Problem::new(404, Code::NotFound, detail).into());
+        }
+        outcome => outcome?,
+    };
+    let was = match withdrawn.value {
+        RequestState::Waiting => "waiting",
+        RequestState::Holding => "holding",
+        RequestState::Ended => "ended",
+        _ => "unknown",
+    };
+    app.statistics.served(None, &[]);
+    Ok(Answer::json(&api::Withdrawn::new(&shape.request_id, was)).at(withdrawn.revision))
+}
