@@ -310,7 +310,7 @@ impl Client {
             .inspect_err(|failure| self.fail_over(choice, failure))
     }
 
-    fn blame_dns(&self, choice: Choice, failure: Failure) -> Failure {
+    pub(crate) fn blame_dns(&self, choice: Choice, failure: Failure) -> Failure {
         self.inner.transport.blame_dns(self.inner.servers.base(choice), failure)
     }
 
@@ -364,13 +364,7 @@ impl Client {
             Ok(Ok(whole)) if whole.status.is_success() => Ok(Done { sent, whole }),
             Ok(Ok(whole)) => Err(Failure::of_answer(whole.status, &whole.headers, &whole.body)),
             Ok(Err(failure)) => Err(failure),
-            // The caller's limit cut the attempt short, so the server does not count as silent.
-            Err(_) if within < patience => {
-                Err(Failure::Unanswered(format!("no answer from the server within {within:.1?}")))
-            }
-            Err(_) => {
-                Err(Failure::Silent(format!("no answer from the server within {within:.1?}")))
-            }
+            Err(_) => Err(Failure::timed_out(within, patience)),
         }
     }
 }

@@ -47,6 +47,12 @@ impl Failure {
         Self::Foreign { detail, retry_after: seconds.map(Duration::from_secs) }
     }
 
+    /// A server counts as silent only if no limit of the caller has cut its `patience` short.
+    pub(crate) fn timed_out(within: Duration, patience: Duration) -> Self {
+        let detail = format!("no answer from the server within {within:.1?}");
+        if within < patience { Self::Unanswered(detail) } else { Self::Silent(detail) }
+    }
+
     pub(crate) fn of_other_request() -> Self {
         let detail = "the answer belongs to another request: check any proxy or cache between \
                       the client and the server"

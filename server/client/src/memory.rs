@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -30,6 +30,7 @@ struct Table {
     forced: BTreeSet<u64>,
     refusals: BTreeMap<String, Problem<'static>>,
     last_token: u64,
+    has_clock_tokens: bool,
 }
 
 #[derive(Debug)]
@@ -44,6 +45,10 @@ struct Held {
 }
 
 impl Memory {
+    pub(crate) fn use_clock_tokens(&self) {
+        self.table.lock().has_clock_tokens = true;
+    }
+
     pub(crate) async fn answer(&self, method: &str, uri: &Uri, body: &[u8]) -> Answered {
         let path = uri.path();
         let invalid = |why: api::Invalid| problem(400, Code::InvalidRequest, why.to_string());
@@ -56,6 +61,10 @@ impl Memory {
             ("GET", "/v1/lock", _) => Ok(self.read(uri.query().unwrap_or_default())),
             // A wait ends with its future, so nothing is left of it.
             ("POST", "/v1/cancel-wait", _) => Ok(json!({ "cancelled": true })),
+            ("POST", "/v1/withdraw", _) => {
+                let asked: api::Withdraw<'_> = api::parse(body).map_err(invalid)?;
+                Ok(json!(api::Withdrawn::new(&asked.request_id, "unknown")))
+            }
             ("POST", "/v1/leases", _) => {
                 let OpenLease { client_id, ttl_ms, .. } = api::parse(body).map_err(invalid)?;
                 Ok(valid(
@@ -178,7 +187,7 @@ impl Table {
     }
 
     fn grant(&mut self, asked: &Acquire<'_>) -> Value {
-        self.last_token += 1;
+        self.last_token = if self.has_clock_tokens { clock_token() } else { self.last_token + 1 };
         let lease_id = asked.lease_id.as_deref().map_or_else(new_lease_id, str::to_owned);
         let holders = self.grants.values().filter(|held| held.resource == asked.resource);
         let taken: BTreeSet<u64> = holders.filter_map(|held| held.slot).collect();
@@ -227,6 +236,15 @@ fn valid(mut answer: Value) -> Value {
     answer["expires_in_ms"] = VALID_FOR_MS.into();
     answer["valid_for_ms"] = VALID_FOR_MS.into();
     answer
+}
+
+/// The microseconds since 1970, or more if a fake of this process has already given those out.
+fn clock_token() -> u64 {
+    static LAST: Mutex<u64> = Mutex::new(0);
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+    let mut last = LAST.lock();
+    *last = u64::try_from(now).unwrap_or_default().max(*last + 1);
+    *last
 }
 
 fn new_lease_id() -> String {

@@ -3,7 +3,8 @@
 //! Renew when two thirds of the TTL are left. Retry a failed renewal until the holder gives up.
 //! Stop when the service reports the grant as ended or draining.
 //!
-//! A renewal that gets no answer is hedged: the next server gets it too.
+//! A renewal that gets no answer is hedged: the next server gets it too. After `timeout` it counts as
+//! failed, but its first request goes on, and a late answer to that still renews the lock.
 
 use crate::answer::Answer;
 use crate::belief::Belief;
@@ -12,12 +13,14 @@ use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::error::current::Error;
 use crate::failure::Failure;
-use crate::servers::Fault;
+use crate::servers::{Choice, Fault};
 use crate::validity::Lost;
-use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use leasehold_wire::api::{Code, Grant, LeaseOpened};
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 pub use crate::answer::Extension;
@@ -28,8 +31,12 @@ const UNREACHABLE_PAUSE_MAX: Duration = Duration::from_millis(400);
 /// A renewal is hedged after this share of the TTL, so that each of three servers is asked
 /// between the end of a slow failover and the end of the lock.
 const HEDGE_SHARE: f64 = 0.05;
+/// Bounds the overdue requests of a lock with a long TTL.
+const LATE_ANSWER_MAX: Duration = Duration::from_secs(30);
 /// An ordinary renewal through a distant follower is answered sooner.
 const HEDGE_MIN: Duration = Duration::from_millis(400);
+
+type Outcome = Result<Answer<Extension>, Failure>;
 
 /// The result of one attempt to renew.
 #[derive(Debug)]
@@ -73,6 +80,8 @@ pub struct Renewer {
     resource: Option<String>,
     ttl: Duration,
     failures: u32,
+    /// The first requests of attempts that have timed out.
+    overdue: JoinSet<Outcome>,
     /// The limit of one attempt. By default several attempts fit into the validity.
     pub timeout: Duration,
     /// When to call [`Renewer::renew`] next.
@@ -107,6 +116,7 @@ impl Renewer {
             resource: None,
             ttl,
             failures: 0,
+            overdue: JoinSet::new(),
             timeout,
             due,
         }
@@ -114,12 +124,13 @@ impl Renewer {
 
     /// Makes one attempt and schedules the next.
     pub async fn renew(&mut self) -> Renewal {
-        match self.hedged().await {
+        match self.attempt().await {
             Ok(reply) if reply.draining_grants.iter().any(|it| Some(it.token) == self.token) => {
                 Renewal::Draining
             }
             Ok(reply) => {
                 self.failures = 0;
+                self.overdue = JoinSet::new();
                 // Keeps renewals apart, however short the confirmed validity is.
                 let earliest = reply.sent.saturating_add(self.ttl / 10);
                 self.due = next_due(reply.valid_until(), self.ttl).max(earliest);
@@ -135,9 +146,48 @@ impl Renewer {
         }
     }
 
+    /// Ends with the answer to a new request, or with the late answer to an earlier one.
+    async fn attempt(&mut self) -> Outcome {
+        let mut overdue = std::mem::take(&mut self.overdue);
+        let mut unanswered = None;
+        let outcome = tokio::select! {
+            biased;
+            Some(answer) = first_success(&mut overdue) => Ok(answer),
+            outcome = self.hedged(&mut unanswered) => outcome,
+        };
+        if let Some(request) = unanswered {
+            overdue.spawn(request);
+        }
+        self.overdue = overdue;
+        outcome
+    }
+
+    /// Waits for the answer until `end`, and then leaves the running request in `unanswered`.
+    async fn first_request(
+        &self,
+        choice: Choice,
+        end: Instant,
+        unanswered: &mut Option<BoxFuture<'static, Outcome>>,
+    ) -> Outcome {
+        let client = self.client.clone();
+        let call = self.call.clone();
+        let limit = self.ttl.min(LATE_ANSWER_MAX);
+        let mut request =
+            async move { client.once(&call, choice, limit, limit, &Done::read).await }.boxed();
+        if let Ok(outcome) = timeout_at(end, &mut request).await {
+            return outcome;
+        }
+        *unanswered = Some(request);
+        let patience = self.client.inner.times.attempt;
+        let failure = Failure::timed_out(self.timeout.min(patience), patience);
+        let failure = self.client.blame_dns(choice, failure);
+        self.client.fail_over(choice, &failure);
+        Err(failure)
+    }
+
     /// While there is no answer, it also asks the next server, or the only one over a new
     /// connection. The earlier requests go on, since the whole service may be slow.
-    async fn hedged(&self) -> Result<Answer<Extension>, Failure> {
+    async fn hedged(&self, unanswered: &mut Option<BoxFuture<'static, Outcome>>) -> Outcome {
         let (client, servers) = (&self.client, &self.client.inner.servers);
         let patience = client.inner.times.attempt;
         let every = self.ttl.mul_f64(HEDGE_SHARE).max(HEDGE_MIN).min(client.brief(0));
@@ -145,15 +195,19 @@ impl Renewer {
         let first = servers.choice();
         let mut is_hedged = false;
         let mut running = FuturesUnordered::new();
+        let request = self.first_request(first, end, unanswered);
+        running.push(request.map(move |outcome| (first, outcome)).left_future());
         loop {
-            let (choice, now) = (servers.choice(), Instant::now());
-            if running.is_empty() || now < end {
-                running.push(async move {
+            let choice = if is_hedged { servers.choice() } else { first };
+            let now = Instant::now();
+            if is_hedged && now < end {
+                let hedge = async move {
                     (
                         choice,
                         client.once(&self.call, choice, patience, end - now, &Done::read).await,
                     )
-                });
+                };
+                running.push(hedge.right_future());
             }
             while let Ok(Some((asked, outcome))) = timeout_at(now + every, running.next()).await {
                 if is_hedged && outcome.is_ok() {
@@ -201,6 +255,14 @@ impl Renewer {
     pub(crate) async fn claim(self) {
         if let Err(error) = self.client.run::<Extension>(self.call).await {
             tracing::debug!(%error, "a grant could not be claimed");
+        }
+    }
+}
+
+async fn first_success(requests: &mut JoinSet<Outcome>) -> Option<Answer<Extension>> {
+    loop {
+        if let Ok(Ok(answer)) = requests.join_next().await? {
+            return Some(answer);
         }
     }
 }

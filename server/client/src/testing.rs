@@ -36,6 +36,14 @@ impl Fake {
         Self::default()
     }
 
+    /// Takes tokens from the clock instead of counting from 1, so that they pass a real fence in test
+    /// after test. That fence then takes the tokens of a real service for stale.
+    #[must_use]
+    pub fn clock_tokens(self) -> Self {
+        self.memory.use_clock_tokens();
+        self
+    }
+
     /// A new client with a client id of its own.
     #[must_use]
     pub fn client(&self) -> Client {

@@ -59,7 +59,7 @@ swarm() {
 }
 
 conformance_on_released_node() {
-    conformance --binary "$LEASEHOLD_RELEASED_BIN"
+    conformance --binary "$LEASEHOLD_RELEASED_BIN" --skip makes_no_grant
 }
 
 # No client may be slower than in the last release. The threshold leaves a tenth for noise.

@@ -261,9 +261,9 @@ async fn health_is_what_the_server_says_of_itself() {
 }
 
 #[tokio::test]
-async fn a_grant_whose_answer_was_lost_is_released_although_the_repeat_is_shed() {
+async fn a_grant_whose_answer_was_lost_is_withdrawn_although_the_repeat_is_shed() {
     let fake = scripted([Reply::Bytes(Vec::new()), Reply::code(429, Code::Shed)]).await;
     let error = client(&fake).acquire("r").grant().await.expect_err("shed");
     assert_eq!(error.code(), Some(Code::Shed));
-    fake.until(|all| crate::count(all, "/v1/release-lock") == 1).await;
+    fake.until(|all| crate::count(all, "/v1/withdraw") > 0).await;
 }

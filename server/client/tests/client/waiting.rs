@@ -6,6 +6,11 @@ use leasehold_client::wire::{Code, Problem, Release, Released, WaitCancelled};
 use leasehold_client_fake::{Received, Reply};
 use std::time::Duration;
 
+fn withdrawn(received: &leasehold_client_fake::Received) -> Reply {
+    let id = &received.json()["request_id"];
+    Reply::json(200, &serde_json::json!({"request_id": id, "was": "waiting"}))
+}
+
 #[tokio::test]
 async fn a_long_wait_is_several_requests_that_keep_the_place() {
     let (fake, client) = fake(|_| Reply::code(409, Code::WaitTimeout)).await;
@@ -30,7 +35,7 @@ async fn a_long_wait_is_several_requests_that_keep_the_place() {
             request.header("leasehold-timeout-ms").expect("it").parse().expect("a number");
         assert!(timeout_ms <= 25_250, "{timeout_ms}");
     }
-    assert_eq!(count(&fake.received(), "/v1/cancel-wait"), 0);
+    assert_eq!(count(&fake.received(), "/v1/withdraw"), 0);
 }
 
 #[tokio::test]
@@ -58,27 +63,27 @@ async fn the_longest_wait_there_is_does_not_overflow() {
 async fn a_cancelled_waiter_leaves_the_queue() {
     let (fake, client) = fake(|received| match received.path() {
         "/v1/acquire-lock" => Reply::Silence,
-        _ => Reply::json(200, &WaitCancelled { cancelled: true }),
+        _ => withdrawn(received),
     })
     .await;
     let waiting = tokio::spawn(client.acquire("r").wait(Duration::from_secs(600)).grant());
     let asked = fake.until(|received| count(received, "/v1/acquire-lock") == 1).await;
     waiting.abort();
-    let received = fake.until(|received| count(received, "/v1/cancel-wait") == 1).await;
+    let received = fake.until(|received| count(received, "/v1/withdraw") > 0).await;
     let cancelled = received.last().expect("the cancel").json();
     assert_eq!(cancelled["request_id"], asked[0].json()["request_id"]);
     assert_eq!(cancelled["client_id"], "c");
 }
 
 #[tokio::test]
-async fn a_cancelled_waiter_releases_what_was_granted_meanwhile() {
+async fn at_an_older_service_a_cancelled_waiter_releases_what_was_granted_meanwhile() {
     let mut acquires = 0;
     let (fake, client) = fake(move |received| match received.path() {
         "/v1/acquire-lock" => {
             acquires += 1;
             if acquires == 1 { Reply::Silence } else { Reply::grant(received, 34, 60_000) }
         }
-        "/v1/cancel-wait" => Reply::code(404, Code::NotFound),
+        "/v1/withdraw" | "/v1/cancel-wait" => Reply::code(404, Code::NotFound),
         _ => Reply::json(200, &Released { released: true, reason: None }),
     })
     .await;
@@ -86,10 +91,10 @@ async fn a_cancelled_waiter_releases_what_was_granted_meanwhile() {
     fake.until(|received| count(received, "/v1/acquire-lock") == 1).await;
     waiting.abort();
     let received = fake.until(|received| count(received, "/v1/release-lock") == 1).await;
-    let found = &received[2];
+    let found = &received[3];
     assert_eq!(found.json()["request_id"], received[0].json()["request_id"]);
     assert_eq!(found.json().get("wait_ms"), None, "it must not stand in line again");
-    let release: Release<'_> = leasehold_client::wire::parse(&received[3].body).expect("a release");
+    let release: Release<'_> = leasehold_client::wire::parse(&received[4].body).expect("a release");
     assert_eq!((release.resource.as_ref(), release.token), ("r", 34));
 }
 
@@ -97,35 +102,47 @@ async fn a_cancelled_waiter_releases_what_was_granted_meanwhile() {
 async fn a_call_out_of_time_is_tidied_up_behind() {
     let (fake, client) = fake(|received| match received.path() {
         "/v1/acquire-lock" => Reply::Bytes(Vec::new()),
-        _ => Reply::json(200, &WaitCancelled { cancelled: true }),
+        _ => withdrawn(received),
     })
     .await;
     let client = client.with_budget(Duration::from_millis(100));
     let error = client.acquire("r").grant().await.expect_err("no answer");
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
-    fake.until(|received| count(received, "/v1/cancel-wait") == 1).await;
+    fake.until(|received| count(received, "/v1/withdraw") > 0).await;
 }
 
 #[tokio::test]
 async fn a_fault_of_the_service_is_tidied_up_behind() {
-    let mut acquires = 0;
-    let (fake, client) = fake(move |received| match received.path() {
-        "/v1/acquire-lock" => {
-            acquires += 1;
-            if acquires > 1 {
-                return Reply::grant(received, 34, 60_000);
-            }
-            Reply::code(500, Code::Internal)
-        }
-        "/v1/cancel-wait" => Reply::code(404, Code::NotFound),
-        _ => Reply::json(200, &Released { released: true, reason: None }),
+    let (fake, client) = fake(|_| Reply::code(500, Code::Internal)).await;
+    let error = client.acquire("r").grant().await.expect_err("a fault");
+    assert_eq!(error.code(), Some(Code::Internal));
+    let received = fake.until(|received| count(received, "/v1/withdraw") == 2).await;
+    assert_eq!(count(&received, "/v1/acquire-lock"), 1);
+}
+
+#[tokio::test]
+async fn a_clean_up_leaves_the_grant_of_a_request_that_the_caller_can_repeat() {
+    let (fake, client) = fake(|received| match received.path() {
+        "/v1/acquire-lock" => Reply::code(500, Code::Internal),
+        _ => Reply::json(200, &WaitCancelled { cancelled: false }),
     })
     .await;
-    let error = client.acquire("r").request_id("mine").grant().await.expect_err("a fault");
-    assert_eq!(error.code(), Some(Code::Internal));
-    let received = fake.until(|received| count(received, "/v1/release-lock") == 1).await;
-    assert_eq!(received[2].json()["request_id"], "mine");
-    assert_eq!(received[3].json()["token"], 34);
+    client.acquire("r").request_id("mine").grant().await.expect_err("a fault");
+    let _ = client.close(Duration::from_secs(60)).await;
+    let received = fake.received();
+    let paths: Vec<_> = received.iter().map(|it| it.path()).collect();
+    assert_eq!(paths, ["/v1/acquire-lock", "/v1/cancel-wait"]);
+}
+
+#[tokio::test]
+async fn clock_tokens_rise_from_fake_to_fake() {
+    let mut last = u64::from(u32::MAX);
+    for _ in 0..3 {
+        let client = leasehold_client::testing::Fake::new().clock_tokens().client();
+        let token = client.acquire("r").await.expect("it is free").token();
+        assert!(token > last);
+        last = token;
+    }
 }
 
 #[tokio::test]
@@ -143,7 +160,7 @@ async fn a_grant_that_comes_too_late_is_confirmed_or_not_believed() {
     let client = client.with_budget(Duration::from_millis(200));
     let error = client.acquire("r").grant().await.expect_err("never valid");
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
-    fake.until(|received| count(received, "/v1/cancel-wait") == 1).await;
+    fake.until(|received| count(received, "/v1/withdraw") > 0).await;
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Acquires a lock, with an optional wait of any length.
 
+mod withdrawal;
+
 use crate::answer::Answer;
 use crate::backoff;
 use crate::call::{Call, Done};
@@ -12,7 +14,6 @@ use crate::lease::{self, Lease};
 use crate::nesting;
 use crate::renewal::Linger;
 use crate::semaphore::{self, Granted};
-use crate::shutdown::Pending;
 use crate::validity::Lost;
 use crate::verbs::new_request_id;
 use crate::wire::{Grant, WithSlot};
@@ -20,10 +21,11 @@ use leasehold_wire::api::{self, Code, Holding, Metadata, Mode};
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::AtomicI32;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
+use withdrawal::Cleanup;
 
 const TTL: Duration = Duration::from_secs(10);
 /// The longest wait of one request; longer ones are several requests. Proxies and load balancers
@@ -38,13 +40,10 @@ const PART_MIN: Duration = Duration::from_millis(1);
 const SPREAD: u32 = 3;
 /// The advice for a full queue rests on the last holds, and one long hold makes it far too long.
 pub(crate) const SHED_PAUSE_MAX: Duration = Duration::from_secs(5);
-/// The budget for cleaning up after an abandoned acquire.
-const CLEANUP_BUDGET: Duration = Duration::from_secs(10);
 
 /// A lock request; await it for a [`Guard`].
 ///
-/// Dropping the future is safe: the client cancels the ticket or releases the grant in the
-/// background.
+/// Dropping the future is safe: the client withdraws the request in the background.
 #[derive(Debug, Clone)]
 #[must_use = "no request is sent until it is awaited"]
 pub struct Acquire {
@@ -180,6 +179,7 @@ impl Acquire {
 
     /// Sets the request id, so that the request can be repeated, also by another process. Default
     /// random. With an explicit id, [`Error::OutcomeUnknown`] leaves the ticket for that repeat.
+    /// No failure and no drop ends its grant, which a repeat may have received: see [`Acquire::withdraw`].
     pub fn request_id(mut self, request_id: impl Into<String>) -> Self {
         self.request_id = Some(request_id.into());
         self
@@ -460,55 +460,4 @@ impl IntoFuture for Acquire {
 
 fn held((resource, token): &(String, u64)) -> Holding<'_> {
     Holding { resource: resource.into(), token: *token }
-}
-
-/// Cancels the ticket or releases the grant when an acquire is dropped or runs out of time.
-struct Cleanup<'a> {
-    armed: bool,
-    /// How many requests may have taken effect.
-    sent: Arc<AtomicI32>,
-    pending: Pending,
-    acquire: &'a Acquire,
-    request_id: &'a str,
-    runtime: Handle,
-}
-
-impl Drop for Cleanup<'_> {
-    fn drop(&mut self) {
-        if self.armed && self.sent.load(Ordering::Relaxed) > 0 {
-            let task =
-                leave(self.acquire.clone(), self.request_id.to_owned(), self.pending.clone());
-            drop(self.runtime.spawn(task));
-        }
-    }
-}
-
-async fn leave(acquire: Acquire, request_id: String, _pending: Pending) {
-    let client = acquire.client.with_budget(CLEANUP_BUDGET);
-    let resource = acquire.resource.clone();
-    let may_be_repeated = acquire.request_id.is_some();
-    let attempt = move |client| undo(client, acquire.clone(), request_id.clone());
-    match attempt(client.clone()).await {
-        Ok(()) => {}
-        // The caller knows the id. A late clean-up could release the grant of its next attempt.
-        Err(error) if may_be_repeated => client.inner.shutdown.release_failed(&resource, &error),
-        // Leasehold has never been at this address, and a shutdown would wait in vain.
-        Err(_) if !client.inner.servers.is_address_plausible() => {}
-        Err(error) => client.free_later(&resource, &error, attempt),
-    }
-}
-
-/// Fails if a ticket or a grant may still be there.
-async fn undo(client: Client, acquire: Acquire, request_id: String) -> Result<(), Error> {
-    if let Ok(true) = client.cancel_wait(&request_id).await {
-        return Ok(());
-    }
-    // Not queued: the request was granted, refused or lost. Repeat it and release any grant.
-    let find = acquire.call(&request_id, Duration::ZERO, false)?;
-    let deadline = Instant::now() + client.budget;
-    match client.run_until(&find, deadline, &|done| acquire.read_grant(done)).await {
-        Ok(granted) => client.release(&acquire.resource, granted.token).await.map(drop),
-        Err(error) if acquire.leaves_something(&error) => Err(error.into()),
-        Err(_) => Ok(()),
-    }
 }

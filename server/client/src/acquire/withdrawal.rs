@@ -1,0 +1,101 @@
+//! Cleans up after an acquire that was dropped, or whose outcome is unknown.
+
+use super::Acquire;
+use crate::call::{Call, Done};
+use crate::client::Client;
+use crate::error::Error;
+use crate::failure::Failure;
+use crate::shutdown::Pending;
+use leasehold_wire::api::{Code, Withdraw, Withdrawn};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+/// The budget for cleaning up after an abandoned acquire.
+const CLEANUP_BUDGET: Duration = Duration::from_secs(10);
+
+/// Starts the clean-up when it is dropped.
+pub(super) struct Cleanup<'a> {
+    pub(super) armed: bool,
+    /// How many requests may have taken effect.
+    pub(super) sent: Arc<AtomicI32>,
+    pub(super) pending: Pending,
+    pub(super) acquire: &'a Acquire,
+    pub(super) request_id: &'a str,
+    pub(super) runtime: Handle,
+}
+
+impl Drop for Cleanup<'_> {
+    fn drop(&mut self) {
+        if self.armed && self.sent.load(Ordering::Relaxed) > 0 {
+            let task =
+                clean_up(self.acquire.clone(), self.request_id.to_owned(), self.pending.clone());
+            drop(self.runtime.spawn(task));
+        }
+    }
+}
+
+async fn clean_up(acquire: Acquire, request_id: String, _pending: Pending) {
+    let client = acquire.client.with_budget(CLEANUP_BUDGET);
+    let resource = acquire.resource.clone();
+    if acquire.request_id.is_some() {
+        // The caller knows the id, so another of its attempts may have the grant.
+        if let Err(error) = client.cancel_wait(&request_id).await {
+            client.inner.shutdown.release_failed(&resource, &error);
+        }
+        return;
+    }
+    let attempt =
+        move |client: Client| Acquire { client, ..acquire.clone() }.withdraw(request_id.clone());
+    match attempt(client.clone()).await {
+        Ok(()) => {}
+        // Leasehold has never been at this address, and a shutdown would wait in vain.
+        Err(_) if !client.inner.servers.is_address_plausible() => {}
+        Err(error) => client.free_later(&resource, &error, attempt),
+    }
+}
+
+impl Acquire {
+    /// Gives up this request, which was sent with [`Acquire::request_id`]: its ticket or grant ends,
+    /// and so does the use of the id. Never call it once an attempt has returned the grant.
+    ///
+    /// # Errors
+    /// It fails if a ticket or a grant may still be there.
+    pub async fn withdraw(self, request_id: impl Into<String>) -> Result<(), Error> {
+        let request_id = request_id.into();
+        let client = &self.client;
+        let body = Withdraw::new(&self.resource, client.client_id(), &request_id);
+        let call = Call::post("/v1/withdraw", &body)?;
+        let read = |done: Done| {
+            let answer = done.read::<Withdrawn>()?;
+            if answer.request_id == request_id { Ok(()) } else { Err(Failure::of_other_request()) }
+        };
+        let outcome = client.run_until(&call, Instant::now() + client.budget, &read).await;
+        match outcome.map_err(Error::from) {
+            Err(error) if lacks_route(&error) => self.cancel_or_release(&request_id).await,
+            outcome => outcome,
+        }
+    }
+
+    /// The steps for a service before 0.6.0. Their repeat of the request can make a grant.
+    async fn cancel_or_release(&self, request_id: &str) -> Result<(), Error> {
+        let client = &self.client;
+        if client.cancel_wait(request_id).await? {
+            return Ok(());
+        }
+        let find = self.call(request_id, Duration::ZERO, false)?;
+        let deadline = Instant::now() + client.budget;
+        match client.run_until(&find, deadline, &|done| self.read_grant(done)).await {
+            Ok(granted) => client.release(&self.resource, granted.token).await.map(drop),
+            Err(error) if self.leaves_something(&error) => Err(error.into()),
+            Err(_) => Ok(()),
+        }
+    }
+}
+
+/// Whether the service is older, or a gateway lets only the routes of an older one pass.
+fn lacks_route(error: &Error) -> bool {
+    error.code() == Some(Code::NotFound) || matches!(error, Error::Transport { .. })
+}
