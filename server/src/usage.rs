@@ -75,6 +75,12 @@ fn on_argument(error: &Error, typed: &[String]) -> Option<String> {
             let flag = if is_server { "--listen " } else { "--server http://" };
             Some(format!("did you mean `{flag}127.0.0.1:{port}`?"))
         }
+        ("exec", "-n" | "--nb" | "--nonblock") => Some("to try once, use `--wait 0s`".to_owned()),
+        ("exec", "-w" | "--timeout") => Some("to limit the wait, use `--wait TIME`".to_owned()),
+        ("exec", "-s" | "-x") => Some("use `--mode shared` or `--mode exclusive`".to_owned()),
+        ("exec", "-c" | "--command") => {
+            Some("to run a line of shell, use `-- sh -c '...'`".to_owned())
+        }
         ("exec", word) if !word.starts_with('-') => {
             Some("name the lock with `--resource`, and put the job after `--`".to_owned())
         }
@@ -100,6 +106,8 @@ mod tests {
         for (line, advice) in [
             ("leasehold start", "'serve'"),
             ("leasehold exec a -- job", "name the lock with `--resource`"),
+            ("leasehold exec -r a -n -- job", "`--wait 0s`"),
+            ("leasehold exec -r a -c job", "`-- sh -c '...'`"),
             ("leasehold -o json locks", "put `-o` after the command"),
             ("leasehold exec-st", "'exec'"),
             ("leasehold serve --port 21090", "`--listen 127.0.0.1:21090`"),

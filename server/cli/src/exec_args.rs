@@ -32,27 +32,30 @@ shorter than two thirds of the TTL minus the margin.
 A forward jump of the wall clock counts as elapsed time. A paused virtual machine notices the pause
 only when its wall clock is corrected or the next renewal is due.
 
-CMD runs in its own process group:
-  - SIGTERM, INT, HUP, QUIT, USR1, USR2, WINCH, TSTP and CONT are forwarded to the group.
-  - When CMD exits, processes left in the group are reported and get SIGTERM, then SIGKILL five
+The job is CMD and all that it starts, also through timeout or su. Only a daemon is no part of it:
+a process that has left both the session and its parent, as under setsid -f.
+  - SIGTERM, INT, HUP, QUIT, USR1 and USR2 are forwarded once to the process group of CMD, or with
+    --forward-to first to CMD alone. WINCH, TSTP, CONT and Ctrl-C always reach the group.
+  - After SIGTERM, INT or QUIT, the job takes as long as it needs, and the lock is renewed meanwhile.
+  - When CMD exits by itself, the rest of the job is reported and gets SIGTERM, then SIGKILL five
     seconds later. The lock is released after that.
   - The lock is not renewed while CMD is suspended (SIGSTOP, Ctrl-Z). CMD keeps the lock if it
     resumes in time.
-  - A watchdog process, the guardian, kills the group if exec is killed, and stops it in time if
-    exec is frozen. If all of them are frozen, the group is stopped as soon as they resume.
-  - If exec and the guardian are both killed or both frozen, nothing stops the group. CMD dies with
+  - A watchdog process, the guardian, kills the job if exec is killed, and stops it in time if
+    exec is frozen. If all of them are frozen, the job is stopped as soon as they resume.
+  - If exec and the guardian are both killed or both frozen, nothing stops the job. CMD dies with
     a killed guardian, but its children do not.
-  - exec cannot stop a process that leaves the group (setsid) or runs as another user (sudo), and a
-    frozen process may run briefly when it resumes. Only storage that checks FENCING_TOKEN protects
-    against these.
-  - If another user's process is still in the group one second after SIGKILL, exec reports it and
-    exits. The lock is not released, and expires after its TTL.
+  - exec cannot stop a daemon, work that a service does for the job (docker run, ssh) or a process
+    that it may not signal (sudo), and a frozen process may run briefly when it resumes. Only
+    storage that checks FENCING_TOKEN protects against these.
+  - If another user's process is left one second after SIGKILL, exec names it and exits. The lock
+    is not released, and expires after its TTL.
 
 CMD can use the terminal, even in a pipeline. Ctrl-C, Ctrl-Z, fg and bg act on the whole pipeline.
 If you suspend exec while it waits for the lock, and its turn comes, it loses that turn.
 
 With --metadata leasehold.election=true, exec is a standby in a leader election, and its long wait
-raises no alert.
+raises no alert. Without a terminal, it ignores SIGHUP while it waits.
 
 Exit codes are those of CMD (128 + N if signal N killed it), or:
   64   invalid arguments
@@ -86,6 +89,13 @@ pub(crate) struct Job {
     pub(crate) command: Vec<OsString>,
 }
 
+/// The receivers of a forwarded signal: the process group of CMD, or CMD alone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum ForwardTo {
+    Group,
+    First,
+}
+
 /// Run a command while holding a lock
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER)]
@@ -115,6 +125,9 @@ pub(crate) struct Exec {
     /// The part of the TTL that is reserved for stopping CMD before the lock expires
     #[arg(long, value_name = "PERCENT", value_parser = share, default_value = "20%")]
     pub(crate) lease_margin: Share,
+    /// Who gets the signals that are sent to exec. A lost lock always stops the whole job
+    #[arg(long, value_name = "WHO", value_enum, default_value = "group")]
+    pub(crate) forward_to: ForwardTo,
     #[arg(long, value_name = "LABEL")]
     #[arg(help = "The name to show as the holder [default: USER@HOST/PID, or the outer exec's]")]
     pub(crate) client_id: Option<String>,

@@ -136,6 +136,26 @@ fn a_command_that_is_not_there_or_no_program_is_reported_like_a_shell_does() {
 }
 
 #[test]
+fn a_misleading_no_such_file_is_explained() {
+    let server = server();
+    let dir = TempDir::new().expect("a directory");
+    for (name, script) in [("crlf", "#!/bin/sh\r\n"), ("other", "#! /no/shell -e\n")] {
+        let path = dir.path().join(name);
+        fs::write(&path, script).expect("a file");
+        fs::set_permissions(path, Permissions::from_mode(0o755)).expect("it is ours");
+    }
+    for (program, cause) in
+        [("./crlf", "CRLF"), ("./other", "/no/shell was"), ("echo hi", "quotes")]
+    {
+        let mut command = client_of(leasehold_bin(), &server);
+        command.current_dir(&dir).args(["exec", "-r", "r", "--", program]);
+        let output = run(command);
+        assert_eq!(output.status.code(), Some(127));
+        assert!(text(&output.stderr).contains(cause), "{}", text(&output.stderr));
+    }
+}
+
+#[test]
 fn of_two_at_once_one_runs_after_the_other() {
     let server = server();
     let dir = TempDir::new().expect("a directory");

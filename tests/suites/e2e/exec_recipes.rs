@@ -17,7 +17,7 @@ fn run_script(server: &Server, flags: &str, script: &str) -> Output {
     run(command)
 }
 
-fn force(server: &Server, resource: &str, when: &str) {
+pub(crate) fn force(server: &Server, resource: &str, when: &str) {
     let mut client = server.client();
     let token = client.holders(resource)[0];
     let order = json!({"resource": resource, "token": token, "reason": "stuck", "when": when});

@@ -16,6 +16,7 @@ mod edges;
 mod exec;
 mod exec_nested;
 mod exec_recipes;
+mod exec_stop;
 mod exec_terminal;
 mod exits;
 mod fairness;

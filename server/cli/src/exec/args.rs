@@ -2,7 +2,7 @@
 
 use crate::args;
 use crate::duration::Share;
-use crate::exec_args::Exec;
+use crate::exec_args::{Exec, ForwardTo};
 use crate::failure::Failure;
 use crate::service::Connection;
 use clap::ArgMatches;
@@ -26,6 +26,7 @@ pub(crate) struct ExecOptions {
     pub(crate) wait: Duration,
     pub(crate) metadata: Vec<(String, String)>,
     margin: Share,
+    pub(crate) forward_to: ForwardTo,
     pub(crate) hold_at_least: Duration,
     pub(crate) client_id: Option<String>,
     pub(crate) conflict_exit_code: Option<u8>,
@@ -61,6 +62,7 @@ impl ExecOptions {
             has_own_credential: connection.credential_file.is_some()
                 || connection.credential_command.is_some(),
             margin: flags.lease_margin,
+            forward_to: flags.forward_to,
             hold_at_least,
             named,
             resources,
@@ -73,6 +75,10 @@ impl ExecOptions {
             conflict_exit_code: flags.conflict_exit_code,
             command: flags.job.command,
         })
+    }
+
+    pub(crate) fn is_standby(&self) -> bool {
+        self.metadata.iter().any(|(name, value)| name == "leasehold.election" && value == "true")
     }
 
     /// The locks, for a message.

@@ -2,24 +2,29 @@
 //!
 //! | event | action |
 //! | --- | --- |
-//! | `exec` died: the link closes without `Farewell` | kills the job's group at once |
+//! | `exec` died: the link closes without `Farewell` | kills the job at once |
 //! | no renewal arrived in time | SIGTERM, then SIGKILL, both before the validity ends |
 //!
 //! It has its own process group, so signals to `exec` or to the job miss it. It shares their
 //! session, because the job needs the terminal. It is the job's parent and does not reap it (see
-//! [`super::group`]). To be reliable at the deadline, it has one thread, allocates little and uses
-//! no network.
+//! [`super::group`]). It adopts the job's orphans, and so finds them after the death of `exec`. To be
+//! reliable at the deadline, it has one thread and uses no network.
 
 use super::group::Group;
+use super::job::Job;
 use super::link::Link;
 use super::message::{Order, Report, Schedule};
-use super::{STARTER, myself};
+use super::process::{self, Process};
+use super::{GUARDIAN, STARTER, myself};
 use crate::notice;
 use leasehold_client::{Alarm, BootInstant};
 use nix::sys::signal::{SigSet, Signal as Number};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, waitid};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, WaitOptions, getpid, set_child_subreaper,
+    waitid, waitpid,
+};
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::io;
@@ -54,17 +59,22 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
     let children = SignalFd::with_flags(&children, flags)?;
     let alarm = Alarm::new()?;
+    if process::is_visible() {
+        set_child_subreaper(Some(getpid()))?;
+        // An enclosing `exec` knows a guardian by its name.
+        let _ = std::fs::write("/proc/self/comm", GUARDIAN);
+    }
     let (group, starter) = prepare(command)?;
     let mut guardian = Guardian {
         link,
         children,
         alarm,
-        group,
+        job: Job::new(group, Process::read(getpid().as_raw_pid())),
         schedule,
         term_sent: false,
         killed: false,
         ended: false,
-        reports: VecDeque::from([Report::Group(group.leader().as_raw_pid())]),
+        reports: VecDeque::from([Report::Group(group.number())]),
     };
     // `exec` has to know the group before the job can run.
     guardian.report();
@@ -72,7 +82,7 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     drop((starter, descriptors));
     let register = guardian.run();
     // Kill on every exit path, so that nothing runs unguarded.
-    guardian.group.signal(Signal::KILL);
+    guardian.job.kill();
     register
 }
 
@@ -92,7 +102,7 @@ struct Guardian {
     link: Link,
     children: SignalFd,
     alarm: Alarm,
-    group: Group,
+    job: Job,
     schedule: Schedule,
     /// Once set, later schedules are ignored.
     term_sent: bool,
@@ -111,11 +121,13 @@ impl Guardian {
             self.report();
             self.alarm.set(self.next_step())?;
             self.wait()?;
-            while self.children.read_signal()?.is_some() {}
             // Deadlines first: after a freeze, a deadline and an order may be ready together.
             self.enforce();
             if self.handle()? {
                 return Ok(());
+            }
+            if self.children.read_signal()?.is_some() {
+                self.reap_orphans();
             }
         }
     }
@@ -148,13 +160,23 @@ impl Guardian {
     /// after a suspend or a freeze.
     fn enforce(&mut self) {
         if self.schedule.kill().has_passed() && !self.killed {
-            self.group.signal(Signal::KILL);
+            self.job.kill();
             (self.term_sent, self.killed) = (true, true);
             self.reports.push_back(Report::Killed);
         } else if self.schedule.term().has_passed() && !self.term_sent {
-            self.group.signal(Signal::TERM);
+            let claimed = self.job.claim(&self.job.members());
+            self.reports.extend(claimed.into_iter().map(Report::Claim));
+            self.job.first.signal(Signal::TERM);
             self.term_sent = true;
             self.reports.push_back(Report::TermSent);
+        }
+    }
+
+    /// Asks for each process by its number, because a wait for any child would reap the first process.
+    fn reap_orphans(&self) {
+        let others = process::numbers().filter(|pid| *pid != self.job.first.number());
+        for pid in others.filter_map(Pid::from_raw) {
+            let _ = waitpid(Some(pid), WaitOptions::NOHANG);
         }
     }
 
@@ -162,7 +184,7 @@ impl Guardian {
         if self.ended {
             return;
         }
-        let leader = WaitId::Pid(self.group.leader());
+        let leader = WaitId::Pid(self.job.first.leader());
         let unreaped = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         if let Ok(Some(status)) = waitid(leader, unreaped) {
             self.ended = true;
@@ -173,7 +195,7 @@ impl Guardian {
             });
             return;
         }
-        let leader = WaitId::Pid(self.group.leader());
+        let leader = WaitId::Pid(self.job.first.leader());
         let paused = WaitIdOptions::STOPPED | WaitIdOptions::CONTINUED | WaitIdOptions::NOHANG;
         if let Ok(Some(status)) = waitid(leader, paused) {
             // Only the latest unsent state matters.
@@ -203,6 +225,7 @@ impl Guardian {
                     self.reports.push_back(Report::Acknowledged);
                 }
                 Ok(Some((Order::Farewell, _))) => return Ok(true),
+                Ok(Some((Order::Claim(session), _))) => self.job.add_session(session),
                 Ok(Some(_)) => {}
                 Ok(None) => {
                     self.kill_orphaned_job();
@@ -216,8 +239,8 @@ impl Guardian {
     }
 
     /// Kills before doing anything else.
-    fn kill_orphaned_job(&self) {
-        self.group.signal(Signal::KILL);
+    fn kill_orphaned_job(&mut self) {
+        self.job.kill();
         notice::coded(
             "lost",
             "`leasehold exec` died, so its guardian (watchdog process) killed the job's remaining \

@@ -163,7 +163,7 @@ impl Locks {
 }
 
 /// Best effort: on failure the lock ends with its TTL.
-pub(crate) async fn release(client: &Client, grant: &Grant<'static>) {
+async fn release(client: &Client, grant: &Grant<'static>) {
     let _ = client.with_budget(GRACE).release(&grant.resource, grant.token).await;
 }
 

@@ -43,6 +43,8 @@ pub(crate) enum Order {
     },
     /// The lock was renewed.
     Until(Schedule),
+    /// `exec` has claimed this session for the job.
+    Claim(i32),
     /// The job has ended, and the guardian may exit.
     Farewell,
 }
@@ -57,6 +59,8 @@ pub(crate) enum Report {
     /// The job's first process was stopped by the signal with this number.
     Stopped(i32),
     Continued,
+    /// The guardian has claimed this session for the job.
+    Claim(i32),
     TermSent,
     Killed,
     /// The job's first process has ended.

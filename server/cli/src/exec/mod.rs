@@ -17,27 +17,31 @@
 //! | `supervisor` | watches job, lock and signals, and decides the outcome |
 //! | `guardian`, `starter` | the other two processes |
 //! | `link`, `message` | their socket and messages |
-//! | `group`, `signals`, `terminal` | processes and the terminal |
+//! | `job`, `drain` | which processes belong to the job, and how they end |
+//! | `process`, `group`, `signals`, `terminal` | processes and the terminal |
 //!
 //! Invariants:
 //!
-//! - The job's process group is gone when the validity ends, as long as either `exec` or the
+//! - The job is gone when the validity ends, as long as either `exec` or the
 //!   guardian can run. A hypervisor pause counts only once the wall clock has jumped ahead.
 //! - With several locks, the validity is the one that ends first.
 //! - The job starts only after its guardian, and only if validity is left.
-//! - The lock is released only if the job ended by itself and its group is empty.
+//! - The lock is released only if the job ended by itself and none of its processes is left.
 //! - No signal goes to a group id that may have been reused.
 //!
 //! A parent-death signal alone would not do: it depends on one thread, and reaches no process group.
 
 mod args;
+mod drain;
 mod environment;
 mod expiry;
 mod group;
 mod guardian;
+mod job;
 mod link;
 mod locks;
 mod message;
+mod process;
 mod renewal;
 mod request;
 mod signals;
@@ -57,14 +61,14 @@ use leasehold_client::{BootInstant, Client};
 use locks::Locks;
 use request::WaitOutcome;
 use rustix::process::{Signal, getpid, set_child_subreaper};
-use signals::Signals;
+use signals::{HangUp, Signals};
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
-use supervisor::{OTHERS_RUN, Supervisor, Verdict};
+use supervisor::{Supervisor, Verdict};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -129,7 +133,8 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
     let label = options.client_id.clone().unwrap_or_else(own);
     let credential = Credential::of(given)?;
     // The client may start threads, and they must inherit the blocked signals.
-    let mut signals = Signals::catch().map_err(|error| Failure::Local(error.to_string()))?;
+    let mut signals =
+        Signals::catch(hang_up(options)).map_err(|error| Failure::Local(error.to_string()))?;
     let mut client = tokio::select! {
         client = build_client(given.clone(), label, patience) => client?,
         () = signals.end() => return Ok(interrupted(&options.names())),
@@ -175,6 +180,12 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
         Err(error) => Verdict::NotStarted(error.to_string()),
     };
     Ok(conclude(options, &client, locks, end, &mut signals, verdict).await)
+}
+
+/// A service manager sends the SIGHUP for a daemon's reload to its standbys too.
+fn hang_up(options: &ExecOptions) -> HangUp {
+    let is_service = options.is_standby() && terminal::Terminal::open().is_none();
+    if is_service { HangUp::Reloads } else { HangUp::Ends }
 }
 
 /// Uses another thread, so that a signal ends the wait for a credential command.
@@ -257,7 +268,7 @@ async fn conclude(
                 notice::coded(
                     "stopped",
                     &format!(
-                        "{resource}: terminated {leftovers}, left running by the job; use setsid \
+                        "{resource}: terminated {leftovers}, left running by the job; use `setsid -f` \
                          for processes that must outlive the lock"
                     ),
                 );
@@ -268,10 +279,10 @@ async fn conclude(
             }
             ExitCode::from(code)
         }
-        Verdict::Left { code } => {
+        Verdict::Left { code, why } => {
             notice::plain(
                 "not_released",
-                &format!("{resource} is not released and will expire: {OTHERS_RUN}"),
+                &format!("{resource} is not released and will expire: {why}"),
             );
             ExitCode::from(code)
         }

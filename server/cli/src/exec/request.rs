@@ -1,8 +1,8 @@
-//! Acquires the locks, each under one request id, and cancels a request if its wait is interrupted.
+//! Acquires the locks, each under one request id, and withdraws a request if its wait is interrupted.
 
 use super::args::ExecOptions;
-use super::locks::{GRACE, Locks, release};
-use super::signals::{Signals, ends};
+use super::locks::{GRACE, Locks};
+use super::signals::Signals;
 use super::terminal;
 use crate::duration::human;
 use crate::service::FAIL_FAST;
@@ -89,13 +89,13 @@ impl LockRequest<'_> {
                 // A grant is of no use if an earlier lock is lost by then.
                 biased;
                 error = locks.lost() => {
-                    self.undo_briefly(&client.failing_fast(FAIL_FAST)).await;
+                    self.withdraw(&client.failing_fast(FAIL_FAST)).await;
                     return Err(error);
                 }
                 caught = signals.next() => caught.signal,
                 outcome = &mut granted => {
                     if matches!(outcome, Err(Error::OutcomeUnknown { .. })) {
-                        self.undo_briefly(client).await;
+                        self.withdraw(client).await;
                     }
                     locks.add(client, outcome?)?;
                     return Ok(WaitOutcome::Granted);
@@ -109,9 +109,9 @@ impl LockRequest<'_> {
                 // Process 1 inherits orphans before it has a job.
                 while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
             }
-            if ends(signal) {
+            if signals.is_end {
                 // Do not poll `granted` again: it would retry and rejoin the queue.
-                self.undo_briefly(&client.failing_fast(FAIL_FAST)).await;
+                self.withdraw(&client.failing_fast(FAIL_FAST)).await;
                 return Ok(WaitOutcome::Interrupted);
             }
         }
@@ -140,23 +140,9 @@ impl LockRequest<'_> {
         asked.request_id(&*self.request_id)
     }
 
-    /// Cancels the ticket and returns whether there was one. If this fails, the ticket expires.
-    async fn leave(&self, client: &Client) -> bool {
-        let left = client.with_budget(GRACE).cancel_wait(&self.request_id).await;
-        matches!(left, Ok(true))
-    }
-
-    async fn undo_briefly(&self, client: &Client) {
-        let _ = tokio::time::timeout(GRACE, self.undo(client)).await;
-    }
-
-    /// Cancels the ticket, or releases a grant whose response was lost.
-    async fn undo(&self, client: &Client) {
-        if self.leave(client).await {
-            return;
-        }
-        if let Ok(grant) = self.request(&client.with_budget(GRACE)).api().grant().await {
-            release(client, &grant).await;
-        }
+    /// If this fails, the ticket or grant expires.
+    async fn withdraw(&self, client: &Client) {
+        let withdrawal = self.request(&client.with_budget(GRACE)).withdraw(&self.request_id);
+        let _ = tokio::time::timeout(GRACE, withdrawal).await;
     }
 }

@@ -3,6 +3,7 @@
 //! They are blocked and read from a descriptor. They keep their default action that way, so `exec`
 //! can stop or die by the same signal as its job, which is what a shell looks at.
 
+use super::drain::asks_to_stop;
 use super::register;
 use nix::libc::SI_KERNEL;
 use nix::sys::signal::{SigSet, Signal as Number};
@@ -36,7 +37,15 @@ pub(crate) struct Signals {
     /// A handler, because it also undoes an inherited "ignore", under which no child can be awaited.
     children: unix::Signal,
     /// One of them has asked this process to end.
-    is_end: bool,
+    pub(crate) is_end: bool,
+    hang_up: HangUp,
+}
+
+/// What SIGHUP means to `exec` itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HangUp {
+    Ends,
+    Reloads,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -57,13 +66,13 @@ pub(crate) enum Target {
 impl Signals {
     /// Call before any thread starts. Ignored signals stay ignored, also for the job: `nohup` and
     /// shells without job control rely on that.
-    pub(crate) fn catch() -> io::Result<Self> {
+    pub(crate) fn catch(hang_up: HangUp) -> io::Result<Self> {
         let ignored = own_mask("SigIgn:");
         let caught = set(PASSED_ON.iter().copied().filter(|one| !bit(ignored, one.as_raw())));
         caught.thread_block()?;
         let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
         let passed_on = register(SignalFd::with_flags(&caught, flags)?)?;
-        Ok(Self { passed_on, children: signal(SignalKind::child())?, is_end: false })
+        Ok(Self { passed_on, children: signal(SignalKind::child())?, is_end: false, hang_up })
     }
 
     /// The next signal that `exec` did not send itself. Cancel-safe.
@@ -72,7 +81,10 @@ impl Signals {
             caught = read(&self.passed_on) => caught,
             _ = self.children.recv() => Caught { signal: Signal::CHILD, from_terminal: false },
         };
-        self.is_end |= ends(caught.signal);
+        self.is_end |= match caught.signal {
+            Signal::HUP => self.hang_up == HangUp::Ends,
+            other => asks_to_stop(other),
+        };
         caught
     }
 
@@ -118,11 +130,6 @@ fn set(signals: impl IntoIterator<Item = Signal>) -> SigSet {
     signals.into_iter().filter_map(|one| Number::try_from(one.as_raw()).ok()).collect()
 }
 
-/// Whether a signal asks this process to end.
-pub(crate) fn ends(signal: Signal) -> bool {
-    matches!(signal, Signal::TERM | Signal::INT | Signal::HUP | Signal::QUIT)
-}
-
 fn own_mask(name: &str) -> u64 {
     mask(&fs::read_to_string("/proc/self/status").unwrap_or_default(), name)
 }
@@ -132,7 +139,7 @@ fn mask(status: &str, name: &str) -> u64 {
     line.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()
 }
 
-fn bit(mask: u64, number: i32) -> bool {
+pub(crate) fn bit(mask: u64, number: i32) -> bool {
     mask >> (number - 1) & 1 == 1
 }
 

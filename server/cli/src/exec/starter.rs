@@ -10,9 +10,11 @@ use crate::{exit, notice};
 use nix::sys::signal::SigSet;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 use std::ffi::OsString;
-use std::io;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::{Command, ExitCode};
 
 /// Executes `command`; returns only on failure.
@@ -23,7 +25,12 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
             let mut command = Command::new(program);
             command.args(arguments).stdin(input).stdout(output).stderr(error);
             let error = command.exec();
-            notice::plain("not_started", &format!("{}: {error}", program.display()));
+            let why = match error.kind() {
+                io::ErrorKind::NotFound => why_not_found(Path::new(program)),
+                _ => None,
+            };
+            let why = why.unwrap_or_else(|| error.to_string());
+            notice::plain("not_started", &format!("{}: {why}", program.display()));
             ExitCode::from(match error.kind() {
                 io::ErrorKind::NotFound => exit::COMMAND_NOT_FOUND,
                 _ => exit::COMMAND_NOT_EXECUTABLE,
@@ -38,6 +45,33 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
             ExitCode::from(exit::LOST)
         }
     }
+}
+
+/// The cause of a "No such file" that would mislead.
+fn why_not_found(program: &Path) -> Option<String> {
+    /// The kernel reads no more of a script's first line.
+    const FIRST_LINE_MAX: u64 = 256;
+    let Some(file) = open_program(program) else {
+        let advice =
+            "no program has this name: give the command without quotes, or use sh -c '...'";
+        return program.to_string_lossy().contains(' ').then(|| advice.to_owned());
+    };
+    let mut line = String::new();
+    BufReader::new(file.take(FIRST_LINE_MAX)).read_line(&mut line).ok()?;
+    let interpreter = line.strip_prefix("#!")?.split_whitespace().next()?;
+    Some(if line.ends_with("\r\n") {
+        "the script has Windows line ends (CRLF): convert them to LF".to_owned()
+    } else {
+        format!("the script's interpreter {interpreter} was not found")
+    })
+}
+
+fn open_program(program: &Path) -> Option<File> {
+    if program.components().count() > 1 {
+        return File::open(program).ok();
+    }
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path).find_map(|directory| File::open(directory.join(program)).ok())
 }
 
 fn protect_and_ask() -> io::Result<Option<[OwnedFd; 3]>> {

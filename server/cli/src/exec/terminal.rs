@@ -115,6 +115,13 @@ impl Terminal {
         }
     }
 
+    /// Lets Ctrl-C reach `exec` while other process groups of the job still drain.
+    pub(crate) fn take_back_if_unused(&self) {
+        if self.foreground().is_some_and(|group| !group.is_alive()) {
+            self.take_back();
+        }
+    }
+
     fn resume(&mut self, job: Option<Group>) {
         self.stopping = false;
         if let Some(job) = job.filter(|_| self.goes_to_job()) {

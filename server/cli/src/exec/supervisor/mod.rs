@@ -1,15 +1,21 @@
 //! Watches job, lock and signals, and decides the outcome.
 
+mod ending;
+
 use super::args::ExecOptions;
+use super::drain::Drain;
 use super::group::Group;
+use super::job::Job;
 use super::link::Link;
 use super::locks::Locks;
 use super::message::{Order, Report, Schedule};
+use super::process::{Process, describe};
 use super::renewal::News;
 use super::signals::{Caught, Signals, Target};
 use super::terminal::Terminal;
 use super::{GUARDIAN, environment, myself, register};
 use crate::duration::human;
+use crate::exec_args::ForwardTo;
 use crate::{args, notice, service};
 use leasehold_client::BootInstant;
 use leasehold_client::api::Error;
@@ -17,24 +23,10 @@ use leasehold_client::renewal::Renewal;
 use rustix::process::{Pid, Signal, WaitOptions, wait};
 use std::future::pending;
 use std::io;
-use std::ops::RangeInclusive;
 use std::os::fd::AsFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
-use tokio::time::sleep;
-
-/// The delay before leftover processes get SIGTERM. A daemon may be about to call `setsid`, or
-/// `tee` about to write its last line.
-const LEFTOVER_GRACE: Duration = Duration::from_millis(100);
-/// The delay from their SIGTERM to SIGKILL.
-const LEFTOVER_PATIENCE: Duration = Duration::from_secs(5);
-/// After SIGKILL, how long to wait for processes that we may not signal.
-const OUT_OF_REACH_PATIENCE: Duration = Duration::from_secs(1);
-/// The growing poll interval while a group ends. No event reports the exit of a non-child.
-const LOOK_AGAIN: RangeInclusive<Duration> = Duration::from_millis(5)..=Duration::from_millis(100);
-
-pub(crate) const OTHERS_RUN: &str = "processes of other users still run in the job's process group";
 
 /// With more unacknowledged schedules for one lock, the guardian counts as frozen.
 const UNACKNOWLEDGED_MAX: u32 = 1;
@@ -49,8 +41,8 @@ pub(crate) enum Verdict {
         /// Who gets SIGINT after the release, if Ctrl-C ended the job.
         interrupt: Option<Target>,
     },
-    /// The job ended by itself, but its group has processes that we may not signal.
-    Left { code: u8 },
+    /// The job ended by itself, but has processes that we may not signal.
+    Left { code: u8, why: String },
     /// The job was stopped, or ended too late, and why.
     Lost(String),
     /// The job did not start, and why.
@@ -62,8 +54,17 @@ enum Event {
     Report(Option<Report>),
     News(News),
     Signal(Caught),
-    /// The guardian should have killed the group by now.
+    /// The guardian should have killed the job by now.
     Overdue,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FirstProcess {
+    Running,
+    /// A signal has suspended it.
+    Asleep,
+    /// It has ended, or has had SIGKILL.
+    Gone,
 }
 
 /// How the renewals of one lock are going.
@@ -85,6 +86,8 @@ pub(crate) struct Supervisor<'a> {
     margin: Duration,
     line: AsyncFd<Link>,
     guardian: Pid,
+    /// It is read at its start, because it may be gone by its first report.
+    guardian_process: Option<Process>,
     guardian_lives: bool,
     /// Whether the children of this process may be reaped.
     reaping: bool,
@@ -93,16 +96,17 @@ pub(crate) struct Supervisor<'a> {
     signals: &'a mut Signals,
     terminal: Option<Terminal>,
     /// Known as soon as the guardian has prepared it.
-    group: Option<Group>,
-    /// Signals that arrived before the group was known, each kind once.
+    job: Option<Job>,
+    forward_to: ForwardTo,
+    drain: Drain,
+    /// Signals that arrived before the job was known, each kind once.
     early: Vec<Signal>,
     until: BootInstant,
     /// The job was asked to end or killed because of the lock.
     stopped: bool,
-    /// The job's first process is stopped.
-    asleep: bool,
+    first_process: FirstProcess,
     /// The processes that were still running when the job had ended.
-    leftovers: Option<String>,
+    leftovers: Vec<Process>,
 }
 
 impl<'a> Supervisor<'a> {
@@ -146,21 +150,24 @@ impl<'a> Supervisor<'a> {
             margin,
             line: register(link)?,
             guardian,
+            guardian_process: Process::read(guardian.as_raw_pid()),
             guardian_lives: true,
             reaping: true,
             was_overdue: false,
             signals,
             terminal,
-            group: None,
+            job: None,
+            forward_to: options.forward_to,
+            drain: Drain::default(),
             early: Vec::new(),
             until,
             stopped: false,
-            asleep: false,
-            leftovers: None,
+            first_process: FirstProcess::Running,
+            leftovers: Vec::new(),
         })
     }
 
-    /// Returns when the job has ended and its group is cleared.
+    /// Returns when all of the job has ended, or is out of reach.
     pub(crate) async fn run(mut self) -> Verdict {
         let verdict = loop {
             let event = self.next().await;
@@ -168,21 +175,22 @@ impl<'a> Supervisor<'a> {
                 break verdict;
             }
         };
-        let cleared = match self.group {
-            Some(group) => self.clear_away(group).await,
-            None => true,
-        };
+        let was_stopped = self.stopped;
+        let out_of_reach = self.clear_away().await;
+        let is_cut_short = self.drain.is_requested && self.stopped && !was_stopped;
+        let verdict = if is_cut_short { self.lost() } else { verdict };
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
         }
         let _ = self.line.get_ref().send(&Order::Farewell, &[]);
-        match verdict {
-            Verdict::Ended { code, .. } if !cleared => Verdict::Left { code },
-            Verdict::Ended { code, interrupt, .. } => {
-                Verdict::Ended { code, leftovers: self.leftovers, interrupt }
+        match (verdict, out_of_reach) {
+            (Verdict::Ended { code, .. }, Some(why)) => Verdict::Left { code, why },
+            (Verdict::Ended { code, interrupt, .. }, None) => {
+                let leftovers = (!self.leftovers.is_empty()).then(|| describe(&self.leftovers));
+                Verdict::Ended { code, leftovers, interrupt }
             }
-            Verdict::Lost(why) if !cleared => Verdict::Lost(format!("{why}, but {OTHERS_RUN}")),
-            other => other,
+            (Verdict::Lost(why), Some(rest)) => Verdict::Lost(format!("{why}, but {rest}")),
+            (other, _) => other,
         }
     }
 
@@ -209,7 +217,7 @@ impl<'a> Supervisor<'a> {
                 // lock.
                 self.was_overdue = true;
                 self.stop();
-                self.signal(Signal::KILL);
+                self.kill();
                 return Some(self.lost());
             }
         }
@@ -219,16 +227,24 @@ impl<'a> Supervisor<'a> {
     fn handle_report(&mut self, report: Option<Report>) -> Option<Verdict> {
         match report {
             Some(Report::Group(number)) => {
-                self.group = Group::from_raw(number);
+                let guardian = self.guardian_process.take();
+                self.job = Group::from_raw(number).map(|first| Job::new(first, guardian));
                 for signal in std::mem::take(&mut self.early) {
-                    self.signal(signal);
+                    match signal {
+                        Signal::KILL => self.kill(),
+                        _ => self.forward(signal, self.forward_to),
+                    }
                 }
             }
+            Some(Report::Claim(session)) => self.job.as_mut()?.add_session(session),
+            // A kill begins with SIGSTOP.
+            Some(Report::Stopped(_) | Report::Continued)
+                if self.first_process == FirstProcess::Gone => {}
             Some(Report::Stopped(signal)) => {
                 self.fall_asleep(Signal::from_named_raw(signal).unwrap_or(Signal::STOP))
             }
             Some(Report::Continued) => {
-                self.asleep = false;
+                self.first_process = FirstProcess::Running;
                 self.update_pause();
             }
             Some(Report::Acknowledged) => {
@@ -237,15 +253,24 @@ impl<'a> Supervisor<'a> {
                 }
                 self.update_pause();
             }
-            Some(Report::TermSent | Report::Killed) => self.stop(),
+            Some(Report::TermSent | Report::Killed) => {
+                self.drain.terminated.extend(self.first_group().map(Group::number));
+                self.stop();
+            }
             Some(Report::Ended { code, at, interrupted }) => {
-                return Some(self.judge(code, at, interrupted));
+                let verdict = self.judge(code, at, interrupted);
+                if matches!(verdict, Verdict::Ended { interrupt: Some(Target::Pipeline), .. }) {
+                    self.note_ctrl_c();
+                }
+                self.first_process = FirstProcess::Gone;
+                self.update_pause();
+                return Some(verdict);
             }
             None => {
                 self.guardian_lives = false;
                 self.stop();
-                self.signal(Signal::KILL);
-                return Some(match self.group {
+                self.kill();
+                return Some(match self.job {
                     Some(_) => Verdict::Lost(
                         "the job's guardian (watchdog) process died, and could no longer stop the \
                          job before its lock expires, so the job was killed"
@@ -341,7 +366,7 @@ impl<'a> Supervisor<'a> {
                 self.statuses[index].reason = Some(why);
                 self.ended = Some(index);
                 self.stop();
-                self.signal(Signal::KILL);
+                self.kill();
             }
         }
     }
@@ -363,24 +388,27 @@ impl<'a> Supervisor<'a> {
     }
 
     fn handle_signal(&mut self, caught: Caught) {
+        let group = self.first_group();
         let for_job = match (caught.signal, &mut self.terminal) {
             (Signal::CHILD, _) => return self.reap(),
-            (_, Some(terminal)) => terminal.pass_on(caught, self.group),
+            (_, Some(terminal)) => terminal.pass_on(caught, group),
             (signal, None) => Some(signal),
         };
         if let Some(signal) = for_job {
-            self.signal(signal);
+            let to = if caught.from_terminal { ForwardTo::Group } else { self.forward_to };
+            self.forward(signal, to);
         }
     }
 
     /// The job was stopped. Unless it only needed the terminal, its lock is not renewed.
     fn fall_asleep(&mut self, signal: Signal) {
-        if let (Some(terminal), Some(group)) = (&mut self.terminal, self.group)
+        if let Some(group) = self.first_group()
+            && let Some(terminal) = &mut self.terminal
             && terminal.job_stopped(signal, group)
         {
-            return self.signal(Signal::CONT);
+            return self.forward(Signal::CONT, ForwardTo::Group);
         }
-        self.asleep = true;
+        self.first_process = FirstProcess::Asleep;
         self.update_pause();
     }
 
@@ -398,10 +426,11 @@ impl<'a> Supervisor<'a> {
                 "the job's guardian (watchdog) process did not answer, so the lock was not renewed",
             );
         }
-        if self.asleep {
+        let is_asleep = self.first_process == FirstProcess::Asleep;
+        if is_asleep {
             self.set_reasons("the job was stopped by a signal, so its lock was not renewed");
         }
-        self.locks.paused.send_replace(self.asleep || unguarded.is_some());
+        self.locks.paused.send_replace(is_asleep || unguarded.is_some());
     }
 
     fn set_reasons(&mut self, reason: &str) {
@@ -410,14 +439,8 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    fn signal(&mut self, signal: Signal) {
-        match self.group {
-            // `exec` may have been stopped too, for longer than the lock lasted.
-            Some(_) if signal == Signal::CONT && self.overdue().has_passed() => {}
-            Some(group) => group.signal(signal),
-            None if self.early.contains(&signal) => {}
-            None => self.early.push(signal),
-        }
+    fn first_group(&self) -> Option<Group> {
+        self.job.as_ref().map(|job| job.first)
     }
 
     /// Reaps inherited orphans. Stops once the guardian is dead, because its child may then be
@@ -435,41 +458,6 @@ impl<'a> Supervisor<'a> {
     /// When the guardian counts as late. This leaves a quarter of the margin for our own kill.
     fn overdue(&self) -> BootInstant {
         self.until.saturating_sub(self.margin / 4)
-    }
-
-    /// Ends the rest of the group. After a lost lock it has until the margin ends; otherwise it
-    /// gets SIGTERM here. Returns false if processes remain that we may not signal.
-    async fn clear_away(&mut self, group: Group) -> bool {
-        let begun = BootInstant::now();
-        let grace = begun.saturating_add(LEFTOVER_GRACE);
-        let mut patience = grace.saturating_add(LEFTOVER_PATIENCE);
-        let mut term_sent = self.stopped;
-        if self.stopped {
-            patience = patience.min(self.overdue().as_of(begun).max(begun));
-        }
-        let mut pause = *LOOK_AGAIN.start();
-        while group.is_alive() {
-            let now = BootInstant::now();
-            if now >= grace && !std::mem::replace(&mut term_sent, true) {
-                self.leftovers = group.describe();
-                group.signal(Signal::TERM);
-            }
-            if now >= patience {
-                group.signal(Signal::KILL);
-            }
-            if now >= patience.saturating_add(OUT_OF_REACH_PATIENCE) && group.is_out_of_reach() {
-                return false;
-            }
-            let left = patience.saturating_since(now);
-            let soon = if left.is_zero() { pause } else { pause.min(left) };
-            tokio::select! {
-                event = self.next() => {
-                    let _ = self.handle(event);
-                }
-                () = sleep(soon) => pause = (pause * 2).min(*LOOK_AGAIN.end()),
-            }
-        }
-        true
     }
 }
 

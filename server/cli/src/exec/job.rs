@@ -1,0 +1,115 @@
+//! Which processes belong to a job, and how all of them are killed.
+//!
+//! A job is its first process group, the guardian's descendants in the session of `exec`, and the
+//! children of all those. So it includes a step under `timeout`, which has its own group, and one under
+//! `su -c`, which has its own session. A daemon has left both the session and its parent.
+//!
+//! A signal can end a parent before its child, which would then look like a daemon. So before such a
+//! signal, the job *claims* the sessions of all its processes.
+
+use super::GUARDIAN;
+use super::group::Group;
+use super::process::{self, Process};
+use rustix::process::{Signal, getpid};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Bounds the hunt for processes that were forked during a kill.
+const KILL_ROUNDS_MAX: usize = 100;
+
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) first: Group,
+    /// The guardian adopts the job's orphans. Without `/proc` it is unknown, and only `first` is reached.
+    guardian: Option<Process>,
+    sessions: BTreeSet<i32>,
+}
+
+impl Job {
+    pub(crate) fn new(first: Group, guardian: Option<Process>) -> Self {
+        let sessions = guardian.iter().map(|it| it.session).collect();
+        Self { first, guardian, sessions }
+    }
+
+    /// Its living processes.
+    pub(crate) fn members(&self) -> Vec<Process> {
+        let members = self.scan();
+        // A scan can miss a process whose parent ends meanwhile.
+        if members.is_empty() { self.scan() } else { members }
+    }
+
+    fn scan(&self) -> Vec<Process> {
+        let mut members = Vec::new();
+        let mut children: BTreeMap<i32, Vec<Process>> = BTreeMap::new();
+        for process in process::living() {
+            children.entry(process.parent).or_default().push(process);
+        }
+        let mut linking = BTreeSet::new();
+        let mut descendants = self.take_roots(&mut children);
+        while let Some(process) = descendants.pop() {
+            descendants.extend(children.remove(&process.id.pid).unwrap_or_default());
+            if self.sessions.contains(&process.session) || linking.contains(&process.parent) {
+                // The guardian of a nested `exec` has adopted the daemons of its own job.
+                if process.name != GUARDIAN {
+                    linking.insert(process.id.pid);
+                }
+                members.push(process);
+            }
+        }
+        let others = children.into_values().flatten();
+        members.extend(others.filter(|it| it.group == self.first.number()));
+        members
+    }
+
+    /// Takes the children of the guardian, also those that `exec` has inherited at its death.
+    fn take_roots(&self, children: &mut BTreeMap<i32, Vec<Process>>) -> Vec<Process> {
+        let Some(guardian) = &self.guardian else { return Vec::new() };
+        let mut roots = children.remove(&guardian.id.pid).unwrap_or_default();
+        if !guardian.is_alive() {
+            // A script may have left children to `exec` that are no part of the job.
+            let own_group = nix::unistd::getpgrp().as_raw();
+            let is_inherited =
+                |it: &Process| it.id.started >= guardian.id.started && it.group != own_group;
+            let own = children.remove(&getpid().as_raw_pid()).unwrap_or_default();
+            roots.extend(own.into_iter().filter(is_inherited));
+        }
+        roots
+    }
+
+    /// Claims the sessions of these members, and returns those that are new.
+    pub(crate) fn claim(&mut self, members: &[Process]) -> Vec<i32> {
+        members.iter().map(|it| it.session).filter(|it| self.sessions.insert(*it)).collect()
+    }
+
+    /// Adds a session that the other of `exec` and the guardian has claimed.
+    pub(crate) fn add_session(&mut self, session: i32) {
+        self.sessions.insert(session);
+    }
+
+    /// Signals the members of one process group. Only the id of the first is safe from reuse.
+    pub(crate) fn signal_group(&self, group: i32, members: &[Process], signal: Signal) {
+        if group == self.first.number() {
+            return self.first.signal(signal);
+        }
+        for process in members.iter().filter(|it| it.group == group) {
+            process.signal(signal);
+        }
+    }
+
+    pub(crate) fn kill(&mut self) {
+        // This halts most jobs at once, and keeps the parents alive for the scan.
+        self.first.signal(Signal::STOP);
+        let mut killed = BTreeSet::new();
+        for _ in 0..KILL_ROUNDS_MAX {
+            let mut members = self.members();
+            self.claim(&members);
+            self.first.signal(Signal::KILL);
+            members.retain(|it| killed.insert(it.id));
+            if members.is_empty() {
+                return;
+            }
+            for process in members {
+                process.signal(Signal::KILL);
+            }
+        }
+    }
+}
