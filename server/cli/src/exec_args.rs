@@ -33,7 +33,8 @@ A forward jump of the wall clock counts as elapsed time. A paused virtual machin
 only when its wall clock is corrected or the next renewal is due.
 
 The job is CMD and all that it starts, also through timeout or su. Only a daemon is no part of it:
-a process that has left both the session and its parent, as under setsid -f.
+a process that has left both the session and its parent, as under setsid -f. A step under su -c
+looks like one if timeout or Ctrl-C has ended su; runuser -u avoids that.
   - SIGTERM, INT, HUP, QUIT, USR1 and USR2 are forwarded once to the process group of CMD, or with
     --forward-to first to CMD alone. WINCH, TSTP, CONT and Ctrl-C always reach the group.
   - After SIGTERM, INT or QUIT, the job takes as long as it needs, and the lock is renewed meanwhile.

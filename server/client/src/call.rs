@@ -20,7 +20,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU16, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -56,6 +56,8 @@ pub(crate) struct Call {
     pub(crate) sent: Arc<AtomicI32>,
     /// Its caller outlasts every outage, so a refused certificate must not look like one.
     pub(crate) is_standby: bool,
+    /// Receives the status of each answer, which no error has if a gateway sent it.
+    pub(crate) last_status: Option<Arc<AtomicU16>>,
 }
 
 /// Counts an attempt when it ends or is dropped, if it has had a connection.
@@ -92,6 +94,7 @@ impl Call {
             work: Duration::ZERO,
             sent: Arc::default(),
             is_standby: false,
+            last_status: None,
         }
     }
 
@@ -359,6 +362,9 @@ impl Client {
         if let Ok(Ok(whole)) = &answered {
             self.inner.servers.heard(choice);
             self.take_hint(choice, whole);
+            if let Some(status) = &call.last_status {
+                status.store(whole.status.as_u16(), Ordering::Relaxed);
+            }
         }
         match answered {
             Ok(Ok(whole)) if whole.status.is_success() => Ok(Done { sent, whole }),

@@ -84,7 +84,7 @@ async def a_closed_connection_is_replaced_without_a_failover(s: Scene) -> None:
     async def next_call() -> Call:
         client.tell("acquire", **s.ask())
         await client.hear(code="held")
-        return max(first.calls + second.calls, key=lambda call: call.at)
+        return max(first.seen("acquire") + second.seen("acquire"), key=lambda call: call.at)
 
     in_use = first if await next_call() in first.calls else second
     in_use.next("acquire", hang_up)

@@ -67,14 +67,17 @@ impl Acquire {
         let request_id = request_id.into();
         let client = &self.client;
         let body = Withdraw::new(&self.resource, client.client_id(), &request_id);
-        let call = Call::post("/v1/withdraw", &body)?;
+        let mut call = Call::post("/v1/withdraw", &body)?;
+        let status = Arc::clone(call.last_status.insert(Arc::default()));
         let read = |done: Done| {
             let answer = done.read::<Withdrawn>()?;
             if answer.request_id == request_id { Ok(()) } else { Err(Failure::of_other_request()) }
         };
         let outcome = client.run_until(&call, Instant::now() + client.budget, &read).await;
         match outcome.map_err(Error::from) {
-            Err(error) if lacks_route(&error) => self.cancel_or_release(&request_id).await,
+            Err(error) if lacks_route(&error, status.load(Ordering::Relaxed)) => {
+                self.cancel_or_release(&request_id).await
+            }
             outcome => outcome,
         }
     }
@@ -96,6 +99,9 @@ impl Acquire {
 }
 
 /// Whether the service is older, or a gateway lets only the routes of an older one pass.
-fn lacks_route(error: &Error) -> bool {
-    error.code() == Some(Code::NotFound) || matches!(error, Error::Transport { .. })
+fn lacks_route(error: &Error, status: u16) -> bool {
+    match error {
+        Error::Transport { .. } => matches!(status, 403..=405),
+        _ => error.code() == Some(Code::NotFound),
+    }
 }
