@@ -176,7 +176,10 @@ impl Identity {
         let is_plausible =
             (1..=ADDRESS_CHARS_MAX).contains(&address.len()) && !address.contains('/');
         let will_bootstrap_alone = self.addresses.len() == 1 && self.is_empty();
-        let is_foreign = will_bootstrap_alone || !self.same_cluster(hello.cluster);
+        // A cluster that only lists this address may have its own node with this id elsewhere.
+        let is_taken_for_member = hello.to == self.id && !hello.probe;
+        let is_foreign =
+            (will_bootstrap_alone && is_taken_for_member) || !self.same_cluster(hello.cluster);
         if is_plausible && is_foreign {
             *self.foreign_caller.lock() = Some((runtime::now(), address.clone()));
         }
