@@ -21,6 +21,10 @@ const WAIT_PART_MS = 30_000;
 const LEDGER = "invoices/ledger";
 /** It shares its domain and its binding with the flood, so only its names set it apart. */
 const NIGHTLY = { resource: "billing/export", client_id: "nightly-export" };
+/** A busy machine may stall the leader until another is elected. */
+const BY_ELECTION = ["no_leader", "not_ready", "outcome_unknown"];
+/** It may also take a policy past its time limits. */
+const BY_STALL = [...BY_ELECTION, "policy_unavailable", "shed"];
 
 const cluster = await startCluster(3, { flags: NO_SHEDDING });
 after(cluster.stop);
@@ -37,6 +41,14 @@ async function ask(node, request) {
   const { body } = await node.call("POST", "/v1/acquire-lock", { ttl_ms: 3_600_000, ...request });
   log.push({ from, to: Date.now(), outcome: body.code ?? "granted" });
   return body;
+}
+
+/** Asks again after a stall. The log has each attempt. @param {Node} node @param {object} request */
+function askForVerdict(node, request) {
+  return until("the policy gives a verdict", async () => {
+    const { code } = await ask(node, request);
+    return !BY_STALL.includes(code);
+  });
 }
 
 /** @param {Node} node @param {Record<string, string>} query */
@@ -67,8 +79,8 @@ async function flood() {
     while (sent < FLOOD) {
       const nth = sent++;
       const node = cluster.nodes[nth % 3];
-      await ask(node, { resource: `billing/page/${nth}`, client_id: `scraper-${nth}` });
-      if (nth === FLOOD / 2) await ask(node, NIGHTLY);
+      await askForVerdict(node, { resource: `billing/page/${nth}`, client_id: `scraper-${nth}` });
+      if (nth === FLOOD / 2) await askForVerdict(node, NIGHTLY);
     }
   };
   await Promise.all(Array.from({ length: FLOODERS }, flooder));
@@ -256,9 +268,15 @@ test("the page of the slow job lists each attempt", async (t) => {
 
 test("on every node, the counts outside of the lost time are those of the clients", async (t) => {
   const page = await open(t, "about:blank", { js: false });
-  /** @param {string} outcome */
-  const logged = (outcome) => log.filter((it) => it.outcome === outcome);
+  /** @param {string[]} outcomes */
+  const logged = (...outcomes) => log.filter((it) => outcomes.includes(it.outcome));
+  for (const outcome of new Set(log.map((it) => it.outcome))) {
+    t.diagnostic(`${outcome}: ${logged(outcome).length}`);
+  }
   assert.equal(logged("policy_denied").length, FLOOD + 1);
+  const denials = logged("policy_denied", "policy_unavailable").length;
+  const otherRefusals = logged("held", ...BY_ELECTION).length;
+  const grantsMax = logged("granted", "outcome_unknown").length;
   for (const node of cluster.nodes) {
     /** @type {{gaps: {from: string, to: string}[]}} */
     const { gaps } = await journal(node);
@@ -271,10 +289,10 @@ test("on every node, the counts outside of the lost time are those of the client
     for (const name of ["", "journal"]) {
       await page.goto(node.ui(name));
       const count = page.locator(".counts a", { hasText: "Denials" });
-      assert.equal(numberIn(await count.innerText()), FLOOD + 1, page.url());
+      assert.equal(numberIn(await count.innerText()), denials, page.url());
     }
     const refusals = page.locator(".counts a", { hasText: "Other refusals" });
-    assert.equal(numberIn(await refusals.innerText()), logged("held").length, page.url());
+    assert.equal(numberIn(await refusals.innerText()), otherRefusals, page.url());
     const waits = page.locator(".counts a", { hasText: "Long waits" });
     assert.equal(numberIn(await waits.innerText()), 1, page.url());
     // The parts of a long wait end with a timeout, but the wait does not.
@@ -283,12 +301,12 @@ test("on every node, the counts outside of the lost time are those of the client
     await page.goto(node.ui("", { window_ms: "3600000" }));
     const tile = await page.locator(".tile strong a[aria-label^=Denied]").innerText();
     assert.match(tile, /^≥/);
-    assert.equal(numberIn(tile), FLOOD + 1, page.url());
+    assert.equal(numberIn(tile), denials, page.url());
 
     await page.goto(node.ui("performance", { window_ms: "3600000" }));
     const granted = numberIn(/[\d,]+ granted/.exec(await page.innerText("main"))?.[0] ?? "");
     const sure = logged("granted").filter((it) => !isLost(it)).length;
     // A minute may end just before the crash, and then its grant is on record after all.
-    assert(granted >= sure && granted <= logged("granted").length, `${granted} for ${sure} at ${page.url()}`);
+    assert(granted >= sure && granted <= grantsMax, `${granted} for ${sure} at ${page.url()}`);
   }
 });
