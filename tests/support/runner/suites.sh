@@ -1,5 +1,8 @@
 # Runs suites, and reports what passed, failed or was skipped.
 
+# A CI log may show only its last 200 lines. Two failures and the summary fit into those.
+REPEATED_LINES=70
+
 # is_among WORD WORD...
 is_among() {
     local word
@@ -53,6 +56,27 @@ start_beside() {
 finish_beside() {
     wait "${jobs_beside[$1]}" || record "$1" FAILED 0
     cat "$scratch/$1.log"
+}
+
+# Runs a function, and shows its output from a file: a server that is left over would keep a pipe open.
+# Both run in the background, because a shell handles no signal while a command runs in its foreground.
+keep_output() {
+    : >"$scratch/output"
+    "$1" </dev/null >>"$scratch/output" 2>&1 &
+    local job=$!
+    tail -n +1 -f --pid "$job" "$scratch/output" &
+    wait $!
+    wait "$job" || record tests/run FAILED 0
+}
+
+repeat_failures() {
+    local name outcome
+    while read -r name outcome _; do
+        [ "$outcome" = FAILED ] || continue
+        echo "=== the end of $name, which failed"
+        awk -v title="=== $name" '/^=== [a-z-]+$/ { is_in = ($0 == title); next } is_in' "$scratch/output" |
+            tail -n "$REPEATED_LINES"
+    done <"$scratch/summary"
 }
 
 print_skipped() {

@@ -56,6 +56,20 @@ class Runner(unittest.TestCase):
             script = f"job() {{ {failure}; }}; start_beside job; finish_beside job; report true"
             self.output(script, code=1)
 
+    def test_the_end_of_a_failed_suite_is_repeated(self):
+        output = self.output("""
+            REPEATED_LINES=2
+            parts() {
+                sleep 3600 &
+                suite bad "" sh -c 'seq 3 >&2; false'
+                suite good "" echo fine
+            }
+            keep_output parts
+            repeat_failures
+        """)
+        shown = "=== bad\n1\n2\n3\n=== good\nfine\n"
+        self.assertEqual(output, shown + "=== the end of bad, which failed\n2\n3\n")
+
     def test_only_tests_with_an_unmet_need_are_left_out(self):
         output = self.output("""
             lacks Redis gone
