@@ -22,8 +22,8 @@ from stage import Driver, Json, read_message, until
 
 # Trying this many dead connections in turn takes longer than a TTL.
 POOL_SIZE = 8
-# Far more than any answer, and than the buffers of a connection.
-FLOOD_MIB = 64
+# Far more than any answer, and than the buffers of a connection. Each can have 32 MiB.
+FLOOD_MIB = 128
 # The state of a socket in /proc/net/tcp.
 ESTABLISHED = "01"
 
