@@ -164,6 +164,19 @@ fn a_process_that_drains_without_its_parent_is_still_the_job() {
 }
 
 #[test]
+fn a_process_that_drains_under_a_nested_exec_is_killed_with_the_outer_job() {
+    let server = server();
+    let script =
+        format!("$BINARY exec -r inner -- {LIKE_SU} sh drainer linked & echo $! > inner; wait");
+    let mut run = Run::start(&server, &["-r", "r"], &script);
+    let drainer = run.pid("linked");
+    signal(run.pid("inner"), Signal::TERM);
+    eventually("it is asked to stop", || !run.read("linked.log").is_empty());
+    run.exec.kill().expect("it is ours");
+    eventually("it is killed", || !lives(drainer));
+}
+
+#[test]
 fn a_background_process_that_ignores_an_interrupt_is_not_waited_for() {
     let server = server();
     let mut run = Run::start(&server, &["-r", "r"], "sh step deaf & wait");
@@ -171,6 +184,23 @@ fn a_background_process_that_ignores_an_interrupt_is_not_waited_for() {
     signal(run.exec.id(), Signal::INT);
     assert_eq!(run.exit_code(), Some(130));
     assert!(!lives(deaf));
+}
+
+#[test]
+fn an_orphan_that_ignores_an_interrupt_does_not_hold_up_the_drain_of_its_reader() {
+    let server = server();
+    // A shell lets its background processes ignore SIGINT.
+    let script = r#"(sh step deaf &) | env --default-signal=INT sh -c '
+        trap "cat && echo all > drained; exit" INT
+        echo $$ > reader
+        while [ -e step ]; do sleep 0.02; done' & wait"#;
+    let mut run = Run::start(&server, &["-r", "r"], script);
+    let deaf = run.pid("deaf");
+    run.pid("reader");
+    signal(run.exec.id(), Signal::INT);
+    assert_eq!(run.exit_code(), Some(130));
+    assert!(!lives(deaf));
+    assert_eq!(run.read("drained"), "all\n");
 }
 
 #[test]

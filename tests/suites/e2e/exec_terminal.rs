@@ -13,12 +13,13 @@ use crate::server;
 const CTRL_C: &str = "\x03";
 const CTRL_Z: &str = "\x1a";
 const BASH: &str = "exec bash --norc --noediting -ib";
-const SCRIPTS: [(&str, &str); 2] = [
+const SCRIPTS: [(&str, &str); 3] = [
     (
         "reads",
         "echo $$ >pid; echo ready; while read line && [ $line != end ]; do echo got-$line; done",
     ),
     ("sleeps", "echo $$ >pid; echo ready; exec sleep 60"),
+    ("drains", "trap 'echo draining' TERM; echo ready; while [ -e drains ]; do sleep 0.02; done"),
 ];
 
 /// A pseudo-terminal from util-linux's `script`. `$L` is the binary.
@@ -163,6 +164,16 @@ fn ctrl_c_ends_the_script_around_exec() {
         screen.enter(CTRL_C, "");
         screen.ends_with(130);
     }
+}
+
+#[test]
+fn a_second_ctrl_c_reaches_a_step_that_drains_in_another_process_group() {
+    let mut screen = Screen::running(BASH);
+    screen.enter("$L exec -r r -- sh -c 'timeout 1h sh drains & wait'\n", "ready");
+    screen.enter(CTRL_C, "draining");
+    assert_eq!(screen.server.client().lock("r")["state"], "held");
+    screen.enter(CTRL_C, "");
+    screen.ends_with(130);
 }
 
 #[test]

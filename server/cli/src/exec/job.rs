@@ -12,9 +12,14 @@ use super::group::Group;
 use super::process::{self, Process};
 use rustix::process::{Signal, getpid};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 /// Bounds the hunt for processes that were forked during a kill.
 const KILL_ROUNDS_MAX: usize = 100;
+/// How long the guardian of a nested `exec` may take to kill its job. A full pipe can block its exit.
+const NESTED_PATIENCE: Duration = Duration::from_secs(1);
+/// No event reports the exit of a non-child.
+const NESTED_POLL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(crate) struct Job {
@@ -95,21 +100,42 @@ impl Job {
         }
     }
 
+    /// The guardian of a nested `exec` goes last, because only it knows which sessions its job has
+    /// claimed. It kills that job when its `exec` dies.
     pub(crate) fn kill(&mut self) {
+        let guardians = self.kill_all_but_guardians();
+        let begun = Instant::now();
+        while guardians.iter().any(Process::is_alive) && begun.elapsed() < NESTED_PATIENCE {
+            std::thread::sleep(NESTED_POLL);
+        }
+        for guardian in guardians {
+            guardian.signal(Signal::KILL);
+        }
+    }
+
+    /// Returns the guardians.
+    fn kill_all_but_guardians(&mut self) -> Vec<Process> {
         // This halts most jobs at once, and keeps the parents alive for the scan.
         self.first.signal(Signal::STOP);
-        let mut killed = BTreeSet::new();
+        let mut seen = BTreeSet::new();
+        let mut guardians = Vec::new();
         for _ in 0..KILL_ROUNDS_MAX {
             let mut members = self.members();
             self.claim(&members);
             self.first.signal(Signal::KILL);
-            members.retain(|it| killed.insert(it.id));
+            members.retain(|it| seen.insert(it.id));
             if members.is_empty() {
-                return;
+                break;
             }
             for process in members {
-                process.signal(Signal::KILL);
+                if process.name == GUARDIAN {
+                    process.signal(Signal::CONT);
+                    guardians.push(process);
+                } else {
+                    process.signal(Signal::KILL);
+                }
             }
         }
+        guardians
     }
 }

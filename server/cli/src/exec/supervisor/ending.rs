@@ -11,7 +11,7 @@ use leasehold_client::BootInstant;
 use rustix::process::{Signal, kill_process};
 use std::ops::RangeInclusive;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 /// The delay before leftover processes get SIGTERM. A daemon may be about to call `setsid`, or
 /// `tee` about to write its last line.
@@ -22,6 +22,11 @@ const LEFTOVER_PATIENCE: Duration = Duration::from_secs(5);
 const OUT_OF_REACH_PATIENCE: Duration = Duration::from_secs(1);
 /// The growing poll interval while a job ends. No event reports the exit of a non-child.
 const LOOK_AGAIN: RangeInclusive<Duration> = Duration::from_millis(5)..=Duration::from_millis(100);
+/// A look at thousands of processes blocks the thread that renews. So the rest after a look is this
+/// many times as long as the look.
+const REST_PER_LOOK: u32 = 9;
+/// A look seems long if `exec` was frozen during it, and the release must not wait for that.
+const REST_MAX: Duration = Duration::from_secs(2);
 
 impl Supervisor<'_> {
     /// Passes a signal on.
@@ -88,6 +93,7 @@ impl Supervisor<'_> {
         let mut explain_at = Some(kill_at);
         let mut pause = *LOOK_AGAIN.start();
         loop {
+            let look = Instant::now();
             let members = self.members();
             if members.is_empty() {
                 return None;
@@ -121,11 +127,23 @@ impl Supervisor<'_> {
                     describe(&members)
                 ));
             }
+            let for_renewals = (look.elapsed() * REST_PER_LOOK).min(REST_MAX);
+            let is_watching_only = now >= grace && !self.stopped;
+            self.rest(if is_watching_only { pause.max(for_renewals) } else { pause }).await;
+            pause = (pause * 2).min(*LOOK_AGAIN.end());
+        }
+    }
+
+    /// Handles events for this long, or until the lock is lost.
+    async fn rest(&mut self, length: Duration) {
+        let end = Instant::now() + length;
+        let was_stopped = self.stopped;
+        while self.stopped == was_stopped {
             tokio::select! {
                 event = self.next() => {
                     let _ = self.handle(event);
                 }
-                () = sleep(pause) => pause = (pause * 2).min(*LOOK_AGAIN.end()),
+                () = sleep_until(end) => return,
             }
         }
     }

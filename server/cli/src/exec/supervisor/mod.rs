@@ -182,6 +182,8 @@ impl<'a> Supervisor<'a> {
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
         }
+        // The guardian's daemons must not become our children: an outer `exec` would take them for steps.
+        let _ = rustix::process::set_child_subreaper(None);
         let _ = self.line.get_ref().send(&Order::Farewell, &[]);
         match (verdict, out_of_reach) {
             (Verdict::Ended { code, .. }, Some(why)) => Verdict::Left { code, why },
