@@ -245,7 +245,7 @@ impl<T> Gate<T> {
 
     fn review(&mut self, now: Instant) {
         if self.domains.is_due(now) {
-            self.domains.review(self.capacity(), self.is_limiting(now), now);
+            self.domains.review(self.capacity(), self.cost.trusted(), self.is_limiting(now), now);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The gate in virtual time.
 
+mod bursts;
 mod distance;
 mod experiments;
 mod floods;

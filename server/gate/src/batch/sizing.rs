@@ -25,7 +25,7 @@ impl<T> Gate<T> {
         let beside_non_flooding =
             Pace::new(model, &self.settings, Some(NeighbourClass::NonFlooding)).allowed;
         let harmless = (beside_non_flooding.min(model.largest) as usize).max(HARMLESS_BURST);
-        self.domains.notice_onset(harmless, self.pace(false).rate(), now);
+        self.domains.notice_onset(harmless, self.pace(false).rate(), model, now);
     }
 
     /// A *probe* is a small batch that tells the fixed cost from that of a command, as in BBR's

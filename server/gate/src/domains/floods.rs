@@ -1,7 +1,7 @@
 //! Finds the domains that flood.
 
 use super::{Domain, Domains, IDLE_AFTER, REVIEW_EVERY};
-use crate::cost::NeighbourClass;
+use crate::cost::{CostModel, NeighbourClass, size};
 use crate::types::Request;
 use std::time::{Duration, Instant};
 
@@ -16,9 +16,7 @@ const SHORT_IS_CHEAP: f64 = 0.7;
 const CHANCE: f64 = 4.0;
 /// A domain that suddenly asks this many times more than before counts as a flood at once.
 const ONSET_FACTOR: f64 = 4.0;
-/// A domain that has asked nothing for this long has only sent a burst.
-const BURST_ENDS: Duration = Duration::from_millis(15);
-/// By then its measured demand shows whether it is one.
+/// By then its measured demand shows whether a domain floods.
 const ONSET_LASTS: Duration = Duration::from_millis(1_500);
 
 /// What the log can serve, in requests a second.
@@ -42,6 +40,15 @@ impl<T> Domain<T> {
         self.demand.per_second / f64::from(self.share)
     }
 
+    /// Whether it has been silent for as long as its queue would take. No fixed time would do: a herd
+    /// falls silent as soon as its lock's queue is full, and yet occupies a slow disk for a second.
+    fn was_only_a_burst(&self, model: CostModel, now: Instant) -> bool {
+        let silence = now.saturating_duration_since(self.seen).as_secs_f64();
+        // Jitter can make small batches look dear. Without the cap, that would throttle a harmless burst.
+        let queue_takes = model.estimate_capped(size(self.queue.len(), 0));
+        self.queue.is_empty() || silence >= queue_takes
+    }
+
     /// What it is to a flood. New leases are no neighbour, since a flood may open them too.
     fn as_neighbour(&self) -> Option<NeighbourClass> {
         let is_neighbour = !self.floods && &*self.name != Request::NO_DOMAIN;
@@ -60,7 +67,13 @@ impl<T> Domains<T> {
 
     /// Measures demand, and finds the floods: while more is asked than the log serves, those domains
     /// that max-min fairness would not serve in full.
-    pub(crate) fn review(&mut self, rates: Capacity, has_backlog: bool, now: Instant) {
+    pub(crate) fn review(
+        &mut self,
+        rates: Capacity,
+        model: CostModel,
+        has_backlog: bool,
+        now: Instant,
+    ) {
         let seconds = (now - std::mem::replace(&mut self.reviewed, now)).as_secs_f64();
         self.demand.review(seconds);
         self.all.retain(|_, domain| {
@@ -83,7 +96,7 @@ impl<T> Domains<T> {
             self.find_floods(Capacity { paced: capacity, ..rates });
         } else {
             (self.has_neighbours, self.beside) = (false, None);
-            self.restrain_onset(now);
+            self.restrain_onset(model, now);
         }
     }
 
@@ -121,11 +134,17 @@ impl<T> Domains<T> {
     }
 
     /// Counts the longest queue as a flood if it is above `harmless`, sudden, and has a neighbour.
-    pub(crate) fn notice_onset(&mut self, harmless: usize, capacity: f64, now: Instant) {
+    pub(crate) fn notice_onset(
+        &mut self,
+        harmless: usize,
+        capacity: f64,
+        model: CostModel,
+        now: Instant,
+    ) {
         if self.overloaded.is_some() {
             return;
         }
-        self.restrain_onset(now);
+        self.restrain_onset(model, now);
         if self.has_neighbours || self.totals.queued <= harmless || self.all.len() < 2 {
             return;
         }
@@ -141,13 +160,13 @@ impl<T> Domains<T> {
             return;
         }
         self.onset = Some((longest.name.clone(), now));
-        self.restrain_onset(now);
+        self.restrain_onset(model, now);
     }
 
     /// Treats the domain of the onset as the only flood, or ends that.
-    fn restrain_onset(&mut self, now: Instant) {
+    fn restrain_onset(&mut self, model: CostModel, now: Instant) {
         let Some((name, began)) = self.onset.take() else { return };
-        let goes_on = |it: &Domain<T>| !it.queue.is_empty() && now < it.seen + BURST_ENDS;
+        let goes_on = |it: &Domain<T>| !it.was_only_a_burst(model, now);
         let lasts = now < began + ONSET_LASTS && self.all.get(&name).is_some_and(goes_on);
         let others = self.all.values().filter(|it| it.name != name && it.demand.per_second > 0.0);
         self.beside = others.filter_map(Domain::as_neighbour).max().filter(|_| lasts);

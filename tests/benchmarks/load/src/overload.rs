@@ -5,6 +5,7 @@ mod clients;
 mod endurance;
 mod false_alarms;
 mod herd;
+mod herd_onset;
 mod neighbours;
 mod onset;
 mod pauses;
@@ -22,7 +23,10 @@ use crate::figures::Spread;
 use crate::requirement::{self, Ratio, Requirement};
 use site::{Setup, Way};
 
-/// The worst run is judged, and a pause of the machine looks like a slow refusal or a high P99.
+/// The share of the runs that must keep a bound of `--mostly-at-most`. The P99 of an onset is that
+/// of its one slowest request, so the worst of many onsets would measure only chance.
+const MOSTLY: f64 = 0.8;
+/// A pause of the machine looks like a slow refusal or a high P99.
 /// So a scene with a longer pause is run again, whatever its figures are. The last try counts.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 const TRIES: u32 = 3;
@@ -55,6 +59,9 @@ pub(crate) struct Args {
     /// The highest value of a figure in any run: `lost=0`.
     #[arg(long)]
     at_most: Vec<Requirement>,
+    /// The highest value of a figure in four of five runs: `onset-p99-times=3`.
+    #[arg(long)]
+    mostly_at_most: Vec<Requirement>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -63,6 +70,7 @@ enum Experiment {
     Neighbours,
     Onset,
     Herd,
+    HerdOnset,
     SlowHolders,
     FalseAlarms,
     Endurance,
@@ -134,6 +142,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
                 Experiment::Neighbours => neighbours::run(&mut report).await?,
                 Experiment::Onset => onset::run(&mut report).await?,
                 Experiment::Herd => herd::run(&mut report).await?,
+                Experiment::HerdOnset => herd_onset::run(&mut report).await?,
                 Experiment::SlowHolders => slow_holders::run(&mut report).await?,
                 Experiment::FalseAlarms => false_alarms::run(&mut report).await?,
                 Experiment::Endurance => endurance::run(&mut report).await?,
@@ -148,9 +157,44 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
         spreads.iter().map(|(name, it)| Ratio::new(*name, Spread::of([pick(it)]))).collect()
     };
     let least = requirement::judge(&args.require, &worst(|it| it.least));
-    requirement::judge_at_most(&args.at_most, &worst(|it| it.most)).and(least)
+    let most = requirement::judge_at_most(&args.at_most, &worst(|it| it.most));
+    let mostly = judge_shares(&args.mostly_at_most, &report.figures);
+    least.and(most).and(mostly)
+}
+
+/// Requires that [`MOSTLY`] of the runs keep each upper bound.
+fn judge_shares(bounds: &[Requirement], figures: &BTreeMap<&str, Vec<f64>>) -> anyhow::Result<()> {
+    let mut required = Vec::new();
+    let mut shares = Vec::new();
+    for Requirement { what, bound } in bounds {
+        let name = format!("share of {what} up to {bound}");
+        if let Some(runs) = figures.get(what.as_str()) {
+            let within = runs.iter().filter(|value| *value <= bound).count();
+            let share = within as f64 / runs.len() as f64;
+            shares.push(Ratio::new(name.clone(), Spread::of([share])));
+        }
+        required.push(Requirement { what: name, bound: MOSTLY });
+    }
+    requirement::judge(&required, &shares)
 }
 
 fn all_or<T: ValueEnum>(chosen: &[T]) -> &[T] {
     if chosen.is_empty() { T::value_variants() } else { chosen }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_run_in_five_may_miss_a_bound() {
+        let bounds: [Requirement; 1] = ["onset=3".parse().expect("a requirement")];
+        let is_met = |name: &str, runs: [f64; 5]| {
+            judge_shares(&bounds, &BTreeMap::from([(name, runs.to_vec())])).is_ok()
+        };
+        assert!(is_met("onset", [1.0, 2.0, 3.0, 3.0, 9.0]));
+        assert!(!is_met("onset", [1.0, 2.0, 3.0, 3.1, 9.0]));
+        assert!(!is_met("onset", [1.0, 2.0, 3.0, f64::NAN, 9.0]));
+        assert!(!is_met("another", [1.0; 5]));
+    }
 }

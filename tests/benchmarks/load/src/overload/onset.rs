@@ -18,10 +18,13 @@ const NEAR_ITS_SHARE: f64 = 0.45;
 const FLOOD: f64 = 6.5;
 /// Far above the longest batches.
 const DEADLINE: f64 = 5.0;
+/// On two disks and in three ways, that makes enough onsets to judge their share.
+const CALM_ROUNDS: usize = 4;
 
 pub(super) async fn run(report: &mut Report<'_>) -> anyhow::Result<()> {
     for speed in [Speed::disk(200.0, 10.0), Speed::disk(20.0, 1.0)] {
-        for calm in [CALM, 0.2 * speed.capacity(), NEAR_ITS_SHARE * speed.capacity()] {
+        let by_capacity = [0.2, NEAR_ITS_SHARE].map(|part| part * speed.capacity());
+        for calm in [CALM; CALM_ROUNDS].into_iter().chain(by_capacity) {
             let title =
                 format!("a flood beside {calm:.0} cycles a second, {} ms a sync", speed.sync);
             report.scene(&title, async |setup| once(setup, speed, calm).await).await?;
