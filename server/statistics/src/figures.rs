@@ -3,14 +3,18 @@
 //! The journal stores these types, so the order of their fields is its format.
 
 use super::histogram::Histogram;
+use super::places::Configured;
+use leasehold_util::name_form::hash_form;
 use leasehold_wire::api::{RefusalKind, Stage};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// The domains that have figures of their own at one time, and in one answer.
 pub(crate) const DOMAINS_MAX: usize = 32;
+/// So many of the busiest come before the configured domains, so that a flood keeps its name.
+const BUSIEST_KEPT: usize = 4;
 /// Stands for all other domains. No domain has this name.
 pub(crate) const OTHER: &str = "";
 
@@ -106,14 +110,33 @@ impl Domains {
         }
     }
 
-    /// Counts all but the busiest domains as [`OTHER`].
-    pub(crate) fn cap(&mut self) {
-        let mut all: Vec<_> = std::mem::take(&mut self.tallies).into_iter().collect();
-        all.sort_by_key(|(domain, tally)| (domain == OTHER, Reverse(tally.requests)));
-        for (domain, tally) in all.split_off(all.len().min(DOMAINS_MAX)) {
-            self.capped |= domain != OTHER;
+    /// Counts all but the configured and the busiest domains as [`OTHER`].
+    pub(crate) fn cap(&mut self, configured: &Configured) {
+        let mut ranked = self.busiest_first();
+        if ranked.len() <= DOMAINS_MAX {
+            return;
+        }
+        ranked[BUSIEST_KEPT..].sort_by_key(|domain| !configured.contains(domain.as_str()));
+        for domain in &ranked[DOMAINS_MAX..] {
+            let tally = self.tallies.remove(domain).unwrap_or_default();
             self.tallies.entry(OTHER.to_owned()).or_default().merge(&tally);
         }
-        self.tallies.extend(all);
+        self.capped = true;
+    }
+
+    /// Among names that differ only in numbers and ids, the requests of the second count half, those
+    /// of the third a third, and so on. So many ids do not outweigh one rare job.
+    fn busiest_first(&self) -> Vec<String> {
+        let mut named: Vec<_> = self.tallies.iter().filter(|(name, _)| *name != OTHER).collect();
+        named.sort_by_key(|(_, tally)| Reverse(tally.requests));
+        let mut turns: HashMap<u64, u64> = HashMap::new();
+        let mut weighed = Vec::with_capacity(named.len());
+        for (domain, tally) in named {
+            let turn = turns.entry(hash_form(domain)).or_default();
+            *turn += 1;
+            weighed.push((Reverse(tally.requests / *turn), *turn, domain));
+        }
+        weighed.sort_unstable();
+        weighed.into_iter().map(|(.., domain)| domain.clone()).collect()
     }
 }

@@ -5,6 +5,7 @@
 //! | `recorder` | what this node counts |
 //! | `journal` | how fast requests were in the last week, why some were refused, and what else happened |
 //! | `report`, `merge` | the figures of a period, and those of the last minutes in shorter steps |
+//! | `places` | which domains have figures of their own |
 //! | `series` | the figures for Prometheus |
 //! | `health` | which locks, clients and domains keep failing |
 //! | `stale` | who has used a grant after its end |
@@ -27,6 +28,7 @@ mod journal;
 mod keeper;
 mod keys;
 mod merge;
+mod places;
 mod recorder;
 mod refusal;
 mod report;
@@ -165,6 +167,7 @@ impl Statistics {
                 _ => Role::Leaderless,
             };
             recorder.take_role(role, recorder.now_ms());
+            recorder.set_configured(node.configured_domains());
             recorder.tick(recorder.now_ms(), is_leading.then(|| node.locks_and_waiters()));
             recorder.health.tick(is_leading);
             if let Some(status) = node.gate() {
@@ -374,7 +377,9 @@ impl Statistics {
         }
         let began = Instant::now();
         let (period, selection) = question.clone();
-        let result = Arc::new(shape(self.journal.figures(period, selection).await?));
+        let mut merged = self.journal.figures(period, selection).await?;
+        merged.configured = self.recorder.configured();
+        let result = Arc::new(shape(merged));
         results.truncate(SHARED_MAX - 1);
         results.push_front((question, began, Arc::clone(&result)));
         Ok(result)

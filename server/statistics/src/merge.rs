@@ -5,6 +5,7 @@ use super::histogram::Histogram;
 use super::journal::period::{Grid, Round};
 use super::journal::row::{self, Change, Changed};
 use super::journal::store::View;
+use super::places::Configured;
 use super::report::{Report, Selection, Step};
 use leasehold_node::JournalFault;
 use leasehold_wire::api::{
@@ -20,6 +21,8 @@ pub(crate) struct Merged {
     pub(crate) changes: Vec<Change>,
     /// A process that has ended had requests in it, which no ring has any more.
     pub(crate) has_ended_run: bool,
+    /// These keep their rows if there are too many domains.
+    pub(crate) configured: Configured,
     /// Oldest first.
     steps: Vec<Step>,
     total: Step,
@@ -34,6 +37,7 @@ impl Merged {
             round,
             changes: Vec::new(),
             has_ended_run: false,
+            configured: Configured::default(),
             total: Step::default(),
             domains: Domains::default(),
         }
@@ -90,7 +94,7 @@ impl Merged {
     /// Completes the sums, and describes their time.
     fn finish(&mut self) -> Window {
         self.steps.iter().for_each(|step| self.total.merge(step));
-        self.domains.cap();
+        self.domains.cap(&self.configured);
         let mut window = self.grid.window(&self.round);
         window.domains_capped = self.domains.capped;
         let times_ms = self.grid.from_ms..self.grid.row_times_ms().end;

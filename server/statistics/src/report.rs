@@ -1,6 +1,7 @@
 //! The short steps of the last minutes, which each node has only in its memory.
 
 use super::figures::{Domains, Service, Tally};
+use super::places::Configured;
 use serde::{Deserialize, Serialize};
 
 /// The step of each ring.
@@ -84,6 +85,7 @@ impl Report {
         question: &Question,
         now_ms: u64,
         ring: impl Iterator<Item = &'a (Domains, Service)>,
+        configured: &Configured,
     ) -> Self {
         let mut report = Self { now_ms, ..Self::default() };
         for figures in ring.take(question.steps) {
@@ -91,7 +93,7 @@ impl Report {
             question.selection.add(figures, &mut step, &mut report.domains);
             report.steps.push(step);
         }
-        report.domains.cap();
+        report.domains.cap(configured);
         report
     }
 }

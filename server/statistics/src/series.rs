@@ -1,10 +1,10 @@
 //! The metrics of operations, in all and by domain. Only the recorder feeds them.
 
+use crate::places::{Configured, Places};
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{RefusalKind, Stage};
-use parking_lot::RwLock;
+use parking_lot::Mutex;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Registry};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 const SECONDS: &[f64] =
@@ -42,13 +42,7 @@ pub(crate) struct Operations {
     all: Series,
     other: Series,
     by_domain: DomainFamilies,
-    domains: RwLock<BTreeMap<String, Domain>>,
-}
-
-struct Domain {
-    series: Series,
-    /// Its number of operations, and when that last changed.
-    seen: (u64, u64),
+    domains: Mutex<Places<Series>>,
 }
 
 /// The series of one domain or of all, looked up once.
@@ -102,7 +96,7 @@ impl Operations {
             },
             other: by_domain.series(OTHER),
             by_domain,
-            domains: RwLock::default(),
+            domains: Mutex::new(Places::new(DOMAINS_MAX, IDLE_MS)),
         })
     }
 
@@ -111,36 +105,23 @@ impl Operations {
         let Some(name) = domain.filter(|name| *name != OTHER) else {
             return self.other.count(counted);
         };
-        if let Some(series) = self.find(&self.domains.read(), name) {
+        let mut domains = self.domains.lock();
+        if let Some(series) = domains.visit(name) {
             return series.count(counted);
         }
-        let mut domains = self.domains.write();
-        if let Some(series) = self.find(&domains, name) {
-            return series.count(counted);
+        let new = || self.by_domain.series(name);
+        match domains.claim(name, new, |displaced, _| self.by_domain.remove(displaced)) {
+            Some(series) => series.count(counted),
+            None => self.other.count(counted),
         }
-        let series = self.by_domain.series(name);
-        series.count(counted);
-        domains.insert(name.to_owned(), Domain { series, seen: (0, 0) });
     }
 
-    /// `None` if the domain is new and there is room for it.
-    fn find<'a>(&'a self, domains: &'a BTreeMap<String, Domain>, name: &str) -> Option<&'a Series> {
-        let own = domains.get(name).map(|domain| &domain.series);
-        own.or((domains.len() >= DOMAINS_MAX).then_some(&self.other))
-    }
-
-    pub(crate) fn forget_idle(&self, now_ms: u64) {
-        self.domains.write().retain(|name, Domain { series, seen }| {
-            let operations = series.outcomes.iter().map(IntCounter::get).sum();
-            if operations != seen.0 {
-                *seen = (operations, now_ms);
-            }
-            let idle = now_ms >= seen.1 + IDLE_MS;
-            if idle {
-                self.by_domain.remove(name);
-            }
-            !idle
-        });
+    pub(crate) fn tick(&self, now_ms: u64, configured: Configured) {
+        // Held throughout, or a domain that returns at once would lose its new series.
+        let mut domains = self.domains.lock();
+        for idle in domains.tick(now_ms, configured) {
+            self.by_domain.remove(&idle);
+        }
     }
 }
 
@@ -217,20 +198,21 @@ mod tests {
         let operations = Operations::new(&registry).expect("new names");
         let series = || registry.gather().iter().map(|it| it.get_metric().len()).sum::<usize>();
         let count = |name: &str| operations.count(Some(name), Outcome::Served { acquire: None });
+        let tick = |now_ms| operations.tick(now_ms, Configured::default());
         let at_start = series();
         count(OTHER);
         (0..DOMAINS_MAX).for_each(|number| count(&number.to_string()));
-        count("late");
+        count("99");
         assert_eq!(operations.other.outcomes[0].get(), 2);
 
-        operations.forget_idle(0);
+        tick(0);
         count("3");
-        operations.forget_idle(IDLE_MS);
-        count("late");
-        assert_eq!(operations.domains.read().keys().collect::<Vec<_>>(), ["3", "late"]);
+        tick(IDLE_MS);
+        count("99");
+        assert!(operations.domains.lock().iter_mut().map(|(name, _)| name).eq(["3", "99"]));
 
-        operations.forget_idle(2 * IDLE_MS);
-        operations.forget_idle(3 * IDLE_MS);
+        tick(2 * IDLE_MS);
+        tick(3 * IDLE_MS);
         assert_eq!(series(), at_start);
     }
 }

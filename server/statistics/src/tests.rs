@@ -78,11 +78,35 @@ fn domains_beyond_the_bound_count_as_other_until_one_is_idle() {
     let other = &full.domains[DOMAINS_MAX];
     assert_eq!((&other.domain, other.acquire.count, full.window.domains_capped), (&None, 5, true));
 
-    one.recorder.tick(61_000, None);
-    (0..2).for_each(|_| acquire(&one.recorder, "late", 10));
-    let later = performance(300_000, &[&one], 61_000).domains;
-    assert_eq!((later[0].domain.as_deref(), later[DOMAINS_MAX].acquire.count), (Some("late"), 6));
-    assert!(!performance(10_000, &[&one], 61_000).window.domains_capped);
+    one.recorder.tick(91_000, None);
+    (0..2).for_each(|_| acquire(&one.recorder, "99", 10));
+    let later = performance(300_000, &[&one], 91_000).domains;
+    assert_eq!((later[0].domain.as_deref(), later[DOMAINS_MAX].acquire.count), (Some("99"), 6));
+    assert!(!performance(10_000, &[&one], 91_000).window.domains_capped);
+}
+
+#[test]
+fn a_nightly_job_keeps_its_figures_in_the_sums_of_a_day_among_busier_ids() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut one = Member::start(1, dir.path(), 8 << 20, 0);
+    one.recorder.set_configured(["job-9999".into()]);
+    for minute in 0..10 {
+        for request in 0..500 {
+            acquire(&one.recorder, &format!("job-{}", 100 * minute + request / 5), 10);
+        }
+        if minute == 3 {
+            acquire(&one.recorder, "nightly", 10);
+            acquire(&one.recorder, "job-9999", 10);
+        }
+        one.recorder.tick((minute + 1) * 60_000, None);
+        one.writer.save().expect("it is saved");
+    }
+    for (domain, count) in [(Some("nightly"), 1), (Some("job-9999"), 1), (None, 5_002)] {
+        let selection = Selection { domain: domain.map(str::to_owned), ..timings() };
+        let day = one.figures(Period::Last(86_400_000), 80_000_000, &selection).into_performance();
+        assert!(day.window.step_ms > 60_000, "it reads sums");
+        assert_eq!(day.acquire.total.count, count, "{domain:?}");
+    }
 }
 
 #[test]

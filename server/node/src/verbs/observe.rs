@@ -40,6 +40,13 @@ impl Node {
         (counts.locks as u64, counts.tickets.saturating_sub(standbys) as u64)
     }
 
+    /// The domains with settings of their own, as far as this node has applied the log.
+    #[must_use]
+    pub fn configured_domains(&self) -> Vec<Arc<str>> {
+        let domains = self.table().domains(None, usize::MAX);
+        domains.items.into_iter().map(|(name, _)| name).collect()
+    }
+
     /// The journal's file in this node's data directory.
     #[must_use]
     pub fn journal_file(&self) -> JournalFile {

@@ -9,10 +9,12 @@ use crate::figures::DOMAINS_MAX;
 use crate::keys::{job, key};
 use leasehold_util::name_form::hash_form;
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// A concern is noted each second, and nodes tick apart. Two that are closer than this are one.
 pub(super) const SAME_SPELL_MS: u64 = 3_000;
+/// Further places among the [`Others`] for names of a new form, which ids cannot use up.
+const DISTINCT_SPARE: usize = 8;
 
 /// How many entries keep their names.
 #[derive(Debug, Clone, Copy)]
@@ -175,17 +177,24 @@ fn join_lasting(entries: Vec<Entry>) -> Vec<Entry> {
 pub(crate) struct Others {
     pub(crate) entries: Vec<Entry>,
     places: HashMap<u64, usize>,
+    /// The keys of `places`, without the numbers and ids in their domains.
+    forms: HashSet<u64>,
 }
 
 impl Others {
     pub(crate) fn count(&mut self, event: Entry) {
         let place_in = |domain: Option<&str>| key((event.kind, &event.reason, domain));
         let has_place = self.places.contains_key(&place_in(event.domain()));
-        let has_room = has_place || self.entries.len() < DOMAINS_MAX;
+        let form_in =
+            |domain: Option<&str>| key((event.kind, &event.reason, domain.map(hash_form)));
+        let spare =
+            || if self.forms.contains(&form_in(event.domain())) { 0 } else { DISTINCT_SPARE };
+        let has_room = has_place || self.entries.len() < DOMAINS_MAX + spare();
         let domain = if has_room { event.domain() } else { None };
         if let Some(place) = self.places.get(&place_in(domain)) {
             return self.entries[*place].absorb(&event);
         }
+        self.forms.insert(form_in(domain));
         self.places.insert(place_in(domain), self.entries.len());
         let mut entry =
             Entry::new(event.kind, Names::Others(domain.map(str::to_owned)), event.at_ms);
@@ -234,6 +243,14 @@ mod tests {
         };
         assert_eq!(counts(3), [1, 1, 1]);
         assert_eq!(counts(20), [1, 1, 1, 1, 1, 1, 1, 13]);
+    }
+
+    #[test]
+    fn a_domain_has_its_own_count_after_many_ids() {
+        let mut others = Others::default();
+        (0..100).for_each(|id| others.count(denial(&format!("{id}/lock"), "job", 1)));
+        others.count(denial("pay/1", "job", 1));
+        assert_eq!(others.entries.last().and_then(Entry::domain), Some("pay"));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use super::entry::{Entry, Kind};
 use super::fold::{Room, fold};
 use super::tier::{MINUTE_MS, Tier};
 use crate::figures::{Domains, Service, Tally};
+use crate::places::Configured;
 use leasehold_node::JournalFault;
 use leasehold_wire::api::Window;
 use serde::{Deserialize, Serialize};
@@ -111,10 +112,15 @@ impl Sum {
     }
 
     /// Brings it within its bounds, and encodes it.
-    pub(crate) fn pack(&mut self, span: Option<Span>, room: Room) -> Vec<u8> {
+    pub(crate) fn pack(
+        &mut self,
+        span: Option<Span>,
+        room: Room,
+        configured: &Configured,
+    ) -> Vec<u8> {
         tidy(&mut self.changes);
         self.entries = fold(std::mem::take(&mut self.entries), room);
-        self.domains.cap();
+        self.domains.cap(configured);
         let others = self.entries.iter().filter(|entry| entry.is_others());
         let others_in: BTreeSet<_> = others.map(|it| it.domain().map(str::to_owned)).collect();
         let mut kinds = Vec::new();
@@ -133,8 +139,8 @@ impl Sum {
         })
     }
 
-    pub(crate) fn segment(&mut self, span: Span) -> Segment {
-        Segment { span, bytes: self.pack(Some(span), Room::DETAILED).into() }
+    pub(crate) fn segment(&mut self, span: Span, configured: &Configured) -> Segment {
+        Segment { span, bytes: self.pack(Some(span), Room::DETAILED, configured).into() }
     }
 }
 

@@ -6,6 +6,7 @@
 use super::coverage::{Coverage, Run};
 use super::row::{Row, Segment, decode};
 use super::tier::Tier;
+use crate::places::Configured;
 use leasehold_node::{
     JournalFault, JournalFile, JournalKey, JournalRows, JournalVisitor, REPORT_BYTES_MAX,
 };
@@ -34,6 +35,8 @@ pub(crate) struct Contents {
 pub(crate) struct Store {
     pub(crate) file: JournalFile,
     state: Mutex<State>,
+    /// These keep their figures in a row that has too many domains.
+    configured: Mutex<Configured>,
 }
 
 #[derive(Default)]
@@ -68,7 +71,15 @@ impl Contents {
 
 impl Store {
     pub(crate) fn new(file: JournalFile) -> Self {
-        Self { file, state: Mutex::default() }
+        Self { file, state: Mutex::default(), configured: Mutex::default() }
+    }
+
+    pub(crate) fn configured(&self) -> Configured {
+        self.configured.lock().clone()
+    }
+
+    pub(crate) fn set_configured(&self, configured: Configured) {
+        *self.configured.lock() = configured;
     }
 
     pub(crate) fn coverage(&self) -> Coverage {

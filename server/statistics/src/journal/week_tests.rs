@@ -89,7 +89,7 @@ fn generate(dir: &Path, max_bytes: u64, minutes: u64, now_ms: u64) -> (Member, u
                 end: (minute + 1 == minutes).then_some(End::Shutdown),
             };
             let sum = if role == Role::Leader { &mut leader } else { &mut follower };
-            reader.store.add(sum.segment(span));
+            reader.store.add(sum.segment(span, &reader.store.configured()));
         }
         if minute % 30 == 29 {
             reader.writer.save().expect("it is saved");

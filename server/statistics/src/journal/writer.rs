@@ -120,7 +120,7 @@ impl Writer {
             self.visit(tier.keys(from_ms..from_ms.saturating_add(1)), &mut |_, bytes| {
                 sum.add(&decode(bytes)?).map(ControlFlow::Continue)
             })?;
-            rows.push((key, sum.pack(None, tier.room())));
+            rows.push((key, sum.pack(None, tier.room(), &self.store.configured())));
         }
         if let Some(start_ms) = start_of_week(contents) {
             raise_floors(contents, Tier::TwoHours, start_ms);

@@ -13,6 +13,7 @@ use super::journal::entry::{Entry, Kind, Names};
 use super::journal::fold::Others;
 use super::journal::row::Segment;
 use super::journal::store::Store;
+use super::places::{Configured, PAUSE_MS, Places};
 use super::refusal::{Cause, Subject};
 use super::strain::Strain;
 use crate::series::{Operations, Outcome};
@@ -28,8 +29,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// A domain without a request for this long gives up its own figures.
-const IDLE_MS: u64 = 60_000;
 /// A shorter wait that ends with a grant is ordinary contention, and is only counted.
 const NOTABLE_WAIT: Duration = Duration::from_secs(1);
 /// So many new entries are folded at once, on a thread that no request waits for.
@@ -63,10 +62,8 @@ struct Fresh {
     overflow: Others,
 }
 
-#[derive(Default)]
 struct Running {
-    /// With the time at which each last had requests.
-    domains: BTreeMap<String, (Tally, u64)>,
+    domains: Places<Tally>,
     other: Tally,
     capped: bool,
 }
@@ -84,7 +81,7 @@ impl Recorder {
             clock: Clock::new(wall_clock_ms),
             is_flooded: Notify::new(),
             has_sealed: Notify::new(),
-            running: Mutex::default(),
+            running: Mutex::new(Running::new()),
             service: Mutex::default(),
             fresh: Mutex::default(),
             strain: Mutex::default(),
@@ -100,6 +97,15 @@ impl Recorder {
     /// The time of the journal.
     pub(crate) fn now_ms(&self) -> u64 {
         self.clock.now_ms()
+    }
+
+    pub(crate) fn configured(&self) -> Configured {
+        self.store.configured()
+    }
+
+    /// Takes effect with the next tick.
+    pub(crate) fn set_configured(&self, domains: impl IntoIterator<Item = Arc<str>>) {
+        self.store.set_configured(Arc::new(domains.into_iter().collect()));
     }
 
     pub(crate) fn stage(&self, stage: Stage, took: Duration) {
@@ -205,29 +211,30 @@ impl Recorder {
 
     fn count(&self, domain: Option<&str>, add: impl FnOnce(&mut Tally)) {
         let Running { domains, other, capped } = &mut *self.running.lock();
-        let has_room = domains.len() < DOMAINS_MAX;
-        let tally = match (domain.and_then(|domain| domains.get_mut(domain)), domain) {
-            (Some((tally, _)), _) => tally,
-            (None, Some(new)) if has_room => &mut domains.entry(new.to_owned()).or_default().0,
-            (None, _) => {
-                *capped |= domain.is_some();
-                other
-            }
-        };
-        add(tally);
+        let Some(domain) = domain else { return add(other) };
+        if let Some(tally) = domains.visit(domain) {
+            return add(tally);
+        }
+        let claimed = domains.claim(domain, Tally::default, |_, displaced| {
+            *capped |= !displaced.is_empty();
+            other.merge(&displaced);
+        });
+        *capped |= claimed.is_none();
+        add(claimed.unwrap_or(other));
     }
 }
 
 impl Running {
-    fn drain(&mut self, now_ms: u64) -> Domains {
+    fn new() -> Self {
+        Self { domains: Places::new(DOMAINS_MAX, PAUSE_MS), other: Tally::default(), capped: false }
+    }
+
+    fn drain(&mut self, now_ms: u64, configured: Configured) -> Domains {
         let mut tallies = BTreeMap::new();
-        self.domains.retain(|domain, (tally, used_ms)| {
-            if !tally.is_empty() {
-                tallies.insert(domain.clone(), take(tally));
-                *used_ms = now_ms;
-            }
-            now_ms < *used_ms + IDLE_MS
-        });
+        for (domain, tally) in self.domains.iter_mut().filter(|(_, tally)| !tally.is_empty()) {
+            tallies.insert(domain.to_owned(), take(tally));
+        }
+        self.domains.tick(now_ms, configured);
         if !self.other.is_empty() {
             tallies.insert(OTHER.to_owned(), take(&mut self.other));
         }

@@ -7,6 +7,7 @@ use crate::journal::entry::{Entry, Kind, Names};
 use crate::journal::fold::{Room, fold};
 use crate::journal::row::{Change, Changed, Segment, Sum};
 use crate::journal::tier::{MINUTE_MS, Tier};
+use crate::places::Configured;
 use crate::report::{Question, Report, STEPS_MAX, STEPS_MS};
 use crate::ring::Ring;
 use leasehold_core::{ClientId, Token};
@@ -42,10 +43,10 @@ impl Past {
     }
 
     /// The segment as it is now. It is never empty, and never leaves its minute.
-    fn segment(&mut self, now_ms: u64) -> Segment {
+    fn segment(&mut self, now_ms: u64, configured: &Configured) -> Segment {
         let Self { run, role, from_ms, end, .. } = *self;
         let to_ms = now_ms.clamp(from_ms + 1, self.minute_ends_ms());
-        self.sum.segment(Span { run, from_ms, to_ms, role, end })
+        self.sum.segment(Span { run, from_ms, to_ms, role, end }, configured)
     }
 }
 
@@ -108,7 +109,7 @@ impl Recorder {
     /// Starts a second, with the numbers of locks and waiters if this node knows them.
     pub(crate) fn tick(&self, now_ms: u64, sizes: Option<(u64, u64)>) {
         self.flush(&mut self.past.lock(), now_ms);
-        self.metrics.forget_idle(self.clock.steady_ms());
+        self.metrics.tick(self.clock.steady_ms(), self.configured());
         let service = &mut *self.service.lock();
         (service.locks, service.waiters) = sizes.unzip();
     }
@@ -131,7 +132,7 @@ impl Recorder {
     fn flush(&self, past: &mut Past, now_ms: u64) {
         let steady_ms = self.clock.steady_ms();
         let service = take(&mut *self.service.lock());
-        let domains = self.running.lock().drain(now_ms);
+        let domains = self.running.lock().drain(now_ms, self.configured());
         let releases = domains
             .tallies
             .values()
@@ -156,7 +157,7 @@ impl Recorder {
     }
 
     fn seal(&self, past: &mut Past, now_ms: u64) {
-        let segment = past.segment(now_ms);
+        let segment = past.segment(now_ms, &self.configured());
         past.from_ms = segment.span.to_ms;
         past.sum = Sum::default();
         self.store.add(segment.clone());
@@ -179,7 +180,7 @@ impl Recorder {
         let past = &mut *self.past.lock();
         let now_ms = self.clock.at(steady_ms);
         self.flush(past, now_ms);
-        past.segment(now_ms)
+        past.segment(now_ms, &self.configured())
     }
 
     /// `None` if no ring has such steps.
@@ -187,7 +188,8 @@ impl Recorder {
         let ring = STEPS_MS.iter().position(|ms| *ms == question.step_ms)?;
         let mut past = self.past.lock();
         self.flush(&mut past, self.clock.at(steady_ms));
-        Some(Report::of(question, past.flushed_ms, past.rings[ring].newest_first()))
+        let steps = past.rings[ring].newest_first();
+        Some(Report::of(question, past.flushed_ms, steps, &self.configured()))
     }
 
     /// The ended grants of the refusals since `from_ms` that have no client.

@@ -53,7 +53,7 @@ fn read(path: &str) -> String {
 
 #[test]
 fn a_leader_exports_what_the_manual_lists_and_all_that_was_released() {
-    let cluster = nodes().start(3);
+    let cluster = nodes().flag("--memory-max-bytes", 1 << 30).start(3);
     cluster.hand_over(Some(1));
     let mut client = cluster.client(cluster.leader());
     client.upload("gate", &guest("required-metadata")).ok();
@@ -117,4 +117,40 @@ fn an_idle_node_has_few_series_and_ten_thousand_names_add_none() {
         after[r#"leasehold_domain_operations_total{domain="other",outcome="ok"}"#],
         10_000.0
     );
+}
+
+#[test]
+fn names_that_begin_with_an_id_leave_other_domains_their_figures() {
+    let server = Server::builder(leasehold_bin()).start();
+    let mut client = server.client();
+    let acquire = |n| with(ask(&format!("d{n}/r"), "job", 600_000), json!({"op": "acquire"}));
+    client.batch(&(0..200).map(acquire).collect::<Vec<_>>());
+    let served = |domain: &str| {
+        format!(r#"leasehold_domain_operations_total{{domain="{domain}",outcome="ok"}}"#)
+    };
+
+    client.acquire(&ask("payments/1", "job", 600_000)).ok();
+    assert_eq!(scrape(&mut client).get(&served("payments")), Some(&1.0));
+
+    // Only its settings tell this one from the ids.
+    let headers = [("If-None-Match", "*")];
+    let answer = client.call("PUT", "/v1/domains?domain=d999", &headers, br#"{"share":2}"#);
+    assert!(answer.status < 300, "{answer}");
+    let mut acquires = 201;
+    eventually("the configured domain has a label", || {
+        acquires += 1;
+        client.acquire(&ask(&format!("d999/{acquires}"), "job", 600_000)).ok();
+        scrape(&mut client).contains_key(&served("d999"))
+    });
+
+    let series = scrape(&mut client);
+    let labels = series.keys().filter(|it| it.starts_with("leasehold_domain_acquire_seconds_sum"));
+    assert_eq!(labels.count(), 17);
+    assert_eq!(series[&served("payments")], 1.0);
+    let figures = client.get("/v1/performance").ok();
+    assert_eq!(figures["acquire"]["total"]["count"], acquires);
+    let rows = figures["domains"].as_array().expect("a list");
+    for domain in ["payments", "d999"] {
+        assert!(rows.iter().any(|row| row["domain"] == domain), "{domain}");
+    }
 }
