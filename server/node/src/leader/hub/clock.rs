@@ -17,6 +17,7 @@ use foldhash::{HashMap, HashMapExt as _};
 use leasehold_core::LeaseId;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 /// The most that outages add to one deadline between two renewals.
@@ -29,20 +30,49 @@ const FAIR_CHANCE_AFTER: Duration = Duration::from_secs(1);
 /// The delay before an expiry that a renewal holds back is checked again.
 const POSTPONED_BY: Duration = Duration::from_millis(50);
 
-/// A lease as the leader's clock sees it.
+/// Room for so many leases is never given back, so that ordinary bursts allocate nothing.
+const ROOM_KEPT: usize = 16_384;
+
+/// Any fixed instant will do.
+static ORIGIN: LazyLock<Instant> = LazyLock::new(runtime::now);
+
+/// An [`Instant`] in half the bytes: the nanoseconds from [`ORIGIN`]. It is exact for 292 years to
+/// either side, and stops there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Moment(i64);
+
+impl Moment {
+    fn of(instant: Instant) -> Self {
+        match instant.checked_duration_since(*ORIGIN) {
+            Some(after) => Self(nanos(after)),
+            None => Self(-nanos(*ORIGIN - instant)),
+        }
+    }
+
+    fn instant(self) -> Instant {
+        let distance = Duration::from_nanos(self.0.unsigned_abs());
+        if self.0 < 0 { *ORIGIN - distance } else { *ORIGIN + distance }
+    }
+}
+
+fn nanos(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
+}
+
+/// A lease as the leader's clock sees it. There may be millions, so each time takes 8 bytes.
 #[derive(Debug, Clone)]
 pub(crate) struct Timed {
     /// The anchor: receipt of the last renewal, or hand-over of the granting entry.
-    base: Instant,
+    base: Moment,
     /// Whether `base` is a renewal, and not the grant or the takeover of this leader.
     renewed: bool,
-    pub(super) ttl: Duration,
+    ttl_ms: u64,
     /// The sum of outages at `base`.
-    outages: Duration,
+    outages_ns: i64,
     /// A deadline that was promised before and is later than what `base` gives.
-    floor: Instant,
+    floor: Moment,
     /// The key of its heap entry. Entries with other keys are stale.
-    queued: Instant,
+    queued: Moment,
     /// Renewals received whose round has not ended: they hold the expiry back.
     pub(crate) renewing: u32,
     /// Its expiry is proposed.
@@ -54,6 +84,10 @@ pub(crate) struct Timed {
 }
 
 impl Timed {
+    pub(super) fn ttl(&self) -> Duration {
+        Duration::from_millis(self.ttl_ms)
+    }
+
     /// Whether its end is proposed, which forbids a renewal from memory.
     pub(crate) fn ends_soon(&self) -> bool {
         self.expiring || self.passing_on
@@ -64,7 +98,7 @@ impl Timed {
 pub(crate) struct LeaseClock {
     leases: HashMap<LeaseId, Timed>,
     /// Lower bounds of deadlines. An entry without a lease is dropped when it comes up.
-    due: BinaryHeap<Reverse<(Instant, LeaseId)>>,
+    due: BinaryHeap<Reverse<(Moment, LeaseId)>>,
     outages: Duration,
     last_outage_end: Option<Instant>,
     /// Until when outages are counted, so that two reports of one stall count once.
@@ -90,14 +124,14 @@ impl LeaseClock {
         let ttl = Duration::from_millis(ttl_ms);
         let before = self.deadline(id);
         let old = self.leases.get(&id);
-        let bound = base + ttl;
+        let bound = Moment::of(base + ttl);
         let queued = old.map_or(bound, |old| old.queued.min(bound));
         let timed = Timed {
-            base,
+            base: Moment::of(base),
             renewed: old.is_some(),
-            ttl,
-            outages: self.outages,
-            floor: before.unwrap_or(base),
+            ttl_ms,
+            outages_ns: nanos(self.outages),
+            floor: Moment::of(before.unwrap_or(base)),
             queued,
             renewing: old.map_or(0, |old| old.renewing),
             // A proposal cannot be withdrawn.
@@ -114,14 +148,14 @@ impl LeaseClock {
     /// Renews a lease from `received` on.
     pub(crate) fn renew(&mut self, id: LeaseId, received: Instant) {
         let before = self.deadline(id);
-        let outages = self.outages;
+        let received = Moment::of(received);
         if let Some(timed) = self.leases.get_mut(&id)
             && received > timed.base
         {
             timed.base = received;
             timed.renewed = true;
-            timed.outages = outages;
-            timed.floor = before.unwrap_or(received);
+            timed.outages_ns = nanos(self.outages);
+            timed.floor = before.map_or(received, Moment::of);
         }
     }
 
@@ -134,6 +168,12 @@ impl LeaseClock {
                 leases.get(id).is_some_and(|timed| timed.queued == *at)
             });
         }
+        // After a flood. A table that has just grown is nearly half full, far from this bound.
+        let room = (2 * self.leases.len()).max(ROOM_KEPT);
+        if self.leases.capacity() > 4 * room {
+            self.leases.shrink_to(room);
+            self.due.shrink_to(room);
+        }
     }
 
     /// When the service may end the lease, outages included.
@@ -144,23 +184,26 @@ impl LeaseClock {
     /// The last renewal that this leader received, by its wall clock. For display only.
     pub(crate) fn renewed_at_ms(&self, id: LeaseId, now_ms: impl Fn() -> u64) -> Option<u64> {
         let timed = self.leases.get(&id).filter(|timed| timed.renewed)?;
-        Some(now_ms().saturating_sub(runtime::ms(runtime::since(timed.base))))
+        Some(now_ms().saturating_sub(runtime::ms(runtime::since(timed.base.instant()))))
     }
 
     /// Until when the client may act. Outages do not extend this.
     pub(crate) fn promised(&self, id: LeaseId) -> Option<Instant> {
-        self.leases.get(&id).map(|timed| timed.base + timed.ttl)
+        self.leases.get(&id).map(|timed| timed.base.instant() + timed.ttl())
     }
 
     fn deadline_of(&self, timed: &Timed) -> Instant {
-        let added = (self.outages.saturating_sub(timed.outages)).min(ADDED_MAX);
-        let mut deadline = (timed.base + timed.ttl + added).max(timed.floor);
-        if let Some(end) = self.last_outage_end.filter(|end| *end > timed.base) {
-            deadline = deadline.max(end + (timed.ttl / 3).min(FAIR_CHANCE_MAX));
+        let base = timed.base.instant();
+        let floor = timed.floor.instant();
+        let ttl = timed.ttl();
+        let outages = Duration::from_nanos(nanos(self.outages).abs_diff(timed.outages_ns));
+        let mut deadline = (base + ttl + outages.min(ADDED_MAX)).max(floor);
+        if let Some(end) = self.last_outage_end.filter(|end| *end > base) {
+            deadline = deadline.max(end + (ttl / 3).min(FAIR_CHANCE_MAX));
         }
         // A renewal received in the middle of an outage gains no more than it lost.
-        let end = self.counted_until.map_or(timed.base, |until| until.max(timed.base));
-        deadline.min(end + timed.ttl).max(timed.floor)
+        let end = self.counted_until.map_or(base, |until| until.max(base));
+        deadline.min(end + ttl).max(floor)
     }
 
     /// Adds an outage that ended at `end`. Never puts a deadline beyond `end` + TTL, because the
@@ -182,7 +225,7 @@ impl LeaseClock {
 
     /// A lower bound of the next deadline.
     pub(crate) fn next_due(&self) -> Option<Instant> {
-        self.due.peek().map(|Reverse((at, _))| *at)
+        self.due.peek().map(|Reverse((at, _))| at.instant())
     }
 
     /// Marks overdue leases as expiring and returns them. Pops at most `at_most` heap entries.
@@ -190,7 +233,7 @@ impl LeaseClock {
         let mut expired = Vec::new();
         for _ in 0..at_most {
             match self.due.peek() {
-                Some(Reverse((at, _))) if *at <= now => {}
+                Some(Reverse((at, _))) if at.instant() <= now => {}
                 _ => break,
             }
             let Some(Reverse((at, id))) = self.due.pop() else { break };
@@ -205,7 +248,8 @@ impl LeaseClock {
             }
             if deadline > now || timed.renewing > 0 {
                 // Check again soon if a renewal holds the expiry back.
-                timed.queued = if deadline > now { deadline } else { now + POSTPONED_BY };
+                let again_at = if deadline > now { deadline } else { now + POSTPONED_BY };
+                timed.queued = Moment::of(again_at);
                 self.due.push(Reverse((timed.queued, id)));
             } else {
                 timed.expiring = true;
@@ -219,8 +263,8 @@ impl LeaseClock {
     pub(crate) fn retry_expiry(&mut self, id: LeaseId, again_at: Instant) {
         if let Some(timed) = self.leases.get_mut(&id) {
             timed.expiring = false;
-            timed.queued = again_at;
-            self.due.push(Reverse((again_at, id)));
+            timed.queued = Moment::of(again_at);
+            self.due.push(Reverse((timed.queued, id)));
         }
     }
 }
@@ -328,6 +372,32 @@ mod tests {
             clock.start(id, start + Duration::from_millis(n), 10_000 + n % 7);
         }
         assert_eq!(clock.due.len(), 1);
+    }
+
+    #[test]
+    fn a_deadline_is_exact_on_both_sides_of_the_origin() {
+        let nano = Duration::from_nanos(1);
+        let century = 100 * 365 * 86_400 * S;
+        for base in [*ORIGIN - S - nano, *ORIGIN - nano, *ORIGIN, *ORIGIN + century + nano] {
+            for ttl in [S, 10 * century] {
+                let mut clock = LeaseClock::default();
+                clock.start(LeaseId(7), base, runtime::ms(ttl));
+                assert!(clock.expired(base + ttl - nano, 10).is_empty());
+                assert_eq!(clock.expired(base + ttl, 10), [LeaseId(7)]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_flood_takes_little_memory_and_gives_it_back() {
+        assert_eq!(size_of::<(LeaseId, Timed)>(), 64);
+        let (mut clock, id, start) = clock(10_000);
+        let flood = (100..130_000).map(LeaseId);
+        flood.clone().for_each(|lease| clock.start(lease, start, 1_000));
+        flood.for_each(|lease| clock.remove(lease));
+        assert!(clock.leases.capacity() < 130_000, "{}", clock.leases.capacity());
+        assert!(clock.due.capacity() < 130_000, "{}", clock.due.capacity());
+        assert_eq!(clock.expired(start + 10 * S, 2_000), [id]);
     }
 
     #[test]

@@ -281,7 +281,7 @@ impl Renewing<'_> {
         // The work of `drop`, without taking the lock again.
         timed.renewing = timed.renewing.saturating_sub(1);
         std::mem::forget(self);
-        let ttl = timed.ttl;
+        let ttl = timed.ttl();
         memory.clock.renew(lease, received);
         memory.due.claim(lease);
         let lost: Vec<_> = lost.iter().map(|lost| lost.token).collect();

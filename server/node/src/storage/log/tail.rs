@@ -3,16 +3,21 @@
 //! This is openraft's view. It is ahead of the file by the queued operations.
 
 use super::contents::Contents;
-use crate::types::{Entry, LogId};
+use crate::types::{Batch, Entry, LogId, Payload};
+use leasehold_core::Command;
+use leasehold_core::command::Acquire;
 use std::collections::VecDeque;
 use std::io;
+
+/// What an `Arc<str>` takes besides its text: the pointer, the counts and the allocator's rounding.
+const SHARED_TEXT_BYTES: usize = 40;
 
 pub(super) struct Tail {
     /// How often a leader has cut off the end of the log, or has replaced it with a snapshot.
     pub(super) rewrites: u64,
     /// Consecutive entries through `last`.
     slots: VecDeque<Slot>,
-    /// Bytes of the durable ones among them.
+    /// The memory that the durable ones among them take.
     bytes: usize,
     bytes_max: usize,
     /// The first index ever written, which need not be 0.
@@ -23,7 +28,7 @@ pub(super) struct Tail {
 
 struct Slot {
     entry: Entry,
-    /// Its encoded size once it is durable. Until then it must not leave memory.
+    /// Its size in memory once it is durable. Until then it must not leave memory.
     durable: Option<usize>,
 }
 
@@ -110,12 +115,13 @@ impl Tail {
 
     /// Marks written entries, except those replaced meanwhile, and evicts the oldest.
     pub(super) fn mark_durable(&mut self, written: &[(LogId, usize)]) {
-        for (id, bytes) in written {
+        for (id, encoded) in written {
             let Some(at) = id.index.checked_sub(self.first_in_memory()) else { continue };
             let slot = usize::try_from(at).ok().and_then(|at| self.slots.get_mut(at));
             if let Some(slot) = slot.filter(|slot| slot.entry.log_id == *id) {
+                let bytes = held_bytes(&slot.entry, *encoded);
                 self.bytes += bytes - slot.durable.unwrap_or(0);
-                slot.durable = Some(*bytes);
+                slot.durable = Some(bytes);
             }
         }
         while self.bytes > self.bytes_max && self.slots.front().is_some_and(|s| s.durable.is_some())
@@ -150,5 +156,46 @@ impl Tail {
         let count = usize::try_from(end.saturating_sub(start)).unwrap_or(usize::MAX);
         let slots = self.slots.iter().skip(skip).take(count.min(count_max));
         slots.map(|slot| slot.entry.clone()).collect()
+    }
+}
+
+/// Estimates the memory of a decoded entry. Its encoded size stands for its texts and lists.
+fn held_bytes(entry: &Entry, encoded: usize) -> usize {
+    let Payload::Normal(batch) = &entry.payload else { return size_of::<Slot>() + encoded };
+    let commands = batch.commands.capacity() * size_of::<Command>();
+    let boxed: usize = batch.commands.iter().map(boxed_bytes).sum();
+    size_of::<Slot>() + size_of::<Batch>() + commands + boxed + encoded
+}
+
+/// What a frequent command keeps behind pointers, without the texts themselves.
+fn boxed_bytes(command: &Command) -> usize {
+    let (own, metadata) = match command {
+        Command::Acquire(acquire) => (size_of::<Acquire>(), &acquire.metadata),
+        Command::OpenLease(open) => (0, &open.metadata),
+        _ => return 0,
+    };
+    let texts = metadata.as_ref().map_or(0, |pairs| 2 * pairs.len());
+    own + texts * SHARED_TEXT_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::testing::entries;
+
+    #[test]
+    fn the_decoded_entries_fit_the_bound_and_the_newest_stay() {
+        let bytes_max = 1 << 20;
+        let mut tail = Tail::new(&Contents::default(), bytes_max);
+        for entry in entries(1..10_001) {
+            let mut encoded = Vec::new();
+            crate::codec::encode_entry(&entry, &mut encoded);
+            let written = (entry.log_id, encoded.len());
+            tail.append(&[entry]).expect("the next index");
+            tail.mark_durable(&[written]);
+        }
+        let each_at_least = size_of::<Slot>() + size_of::<Command>() + size_of::<Acquire>();
+        assert!(tail.slots.len() * each_at_least <= bytes_max, "{}", tail.slots.len());
+        assert!(matches!(tail.plan(9_500, 10_001, usize::MAX), Plan::Memory(_)));
     }
 }
