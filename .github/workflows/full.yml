@@ -38,6 +38,7 @@ jobs:
           - long-monitoring
           - kubernetes
           - systemd
+          - memory
           - postgres
           - stores
           - bite

@@ -200,7 +200,7 @@ groups:
       - alert: LeaseholdNeedsAttention
         expr: |
           max by (job, namespace, instance, pod, code) (leasehold_attention{
-            code=~"commit_stalled|leader_unreachable|other_cluster|cluster_of_one|learners_waiting|dns_failing|round_trip_long|tokens_behind|on_hold|clock_jumped|stamps_ahead|backups_outrun|history_truncated|journal_unsaved|handler_panicked|.+_refused|policy_not_compiled|policy_unreadable|node_open|reload_failed|issuer_unreachable|auth_overridden|credential_expires|team_quota|certificate_expires"
+            code=~"commit_stalled|leader_unreachable|other_cluster|cluster_of_one|learners_waiting|dns_failing|round_trip_long|tokens_behind|on_hold|clock_jumped|stamps_ahead|backups_outrun|history_truncated|previous_dropped|journal_unsaved|handler_panicked|.+_refused|policy_not_compiled|policy_unreadable|node_open|reload_failed|issuer_unreachable|auth_overridden|credential_expires|team_quota|certificate_expires"
           }) == 1
         for: 10m
         labels: { severity: warning }

@@ -284,6 +284,11 @@ pub enum Failure {
     },
     /// The disk has only its reserve left.
     StorageFull,
+    /// The node is near its memory limit.
+    MemoryShort {
+        /// The bytes that it may fill.
+        max: u64,
+    },
     /// The node is stopping.
     ShuttingDown,
     /// The client's time ended before its request was proposed.

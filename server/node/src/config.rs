@@ -1,6 +1,8 @@
 //! The settings of a node.
 
 use crate::keys::ClusterKeys;
+use crate::memory::MemoryMeter;
+use crate::previous_reader::FindReaders;
 use crate::token_floor::TokenFloor;
 use crate::token_jump::TokenJump;
 use futures_util::future::BoxFuture;
@@ -41,6 +43,8 @@ pub struct NodeConfig {
     pub ask_url: AskUrl,
     /// The memory for the caches of storage, in bytes.
     pub cache_bytes: usize,
+    /// Without it, nothing is refused for lack of memory.
+    pub memory: Option<Arc<dyn MemoryMeter>>,
     /// How much is queued and batched.
     pub queue: QueueSettings,
     /// Raft's timing.
@@ -56,6 +60,8 @@ pub struct NodeConfig {
     pub audit_max: u64,
     /// Bytes of ended grants and changes that are kept. `None` follows the size of the volume.
     pub history_max_bytes: Option<u64>,
+    /// How to tell which bindings need the history to keep the previous grants of their locks.
+    pub find_readers: FindReaders,
     /// The longest that the journal's file may be.
     pub journal_max_bytes: u64,
     /// The highest command version that the node advertises. Only upgrade tests change it.
@@ -201,6 +207,7 @@ impl NodeConfig {
             join: Vec::new(),
             ask_url: |_, _| Box::pin(async { None }),
             cache_bytes: Self::CACHE_BYTES,
+            memory: None,
             keys: None,
             queue: QueueSettings::default(),
             timing: Timing::LAN,
@@ -209,6 +216,7 @@ impl NodeConfig {
             events_max: 262_144,
             audit_max: 100_000,
             history_max_bytes: None,
+            find_readers: |_| Vec::new(),
             journal_max_bytes: 64 << 20,
             commands: Command::NEWEST,
             command_version_max: None,

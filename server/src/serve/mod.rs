@@ -79,9 +79,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     tracing::info!(cache_bytes, http_workers, "starting");
     platform::warn_of_missing_limits();
     leasehold_process::owner::keep_new_files_private(&settings.node.dir);
-    if cache_bytes < 32 << 20 {
-        leasehold_process::memory::avoid_huge_pages();
-    }
+    leasehold_process::memory::avoid_huge_pages();
     settings.http.connections_max = connections_possible(settings.http.connections_max);
     match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("node").build() {
         Ok(runtime) => {

@@ -13,6 +13,7 @@ use std::process::ExitCode;
 pub(super) async fn open(settings: &mut Settings, metrics: Metrics) -> Result<Opened, ExitCode> {
     let (floor, unknown_floor) = token_floor::find(settings).await;
     settings.node.ask_url = join::ask_for_cluster;
+    settings.node.find_readers = leasehold_evaluation::PolicyStore::find_readers;
     settings.node.token_floor = floor;
     settings.node.floor_unknown =
         unknown_floor.as_ref().map(|unknown_floor| unknown_floor.why.clone());

@@ -256,8 +256,8 @@ pub(super) const GROUPS: &[Group] = &[
     Group { heading: "HTTP limits", keys: &[
         tuning("http_workers", "N", 0, |it| &mut it.http.workers,
             "Number of HTTP threads; 0 means one per core"),
-        number("connections_max", "N", 1, |it| &mut it.http.connections_max,
-            "Maximum number of open client connections"),
+        number("connections_max", "N", 0, |it| &mut it.http.connections_max,
+            "Maximum number of open client connections; 0 means one per 64 KiB of the memory limit, up to 15000"),
         tuning("body_max_bytes", "BYTES", 1_024, |it| &mut it.http.body_max,
             "Maximum body size of a request for a single operation"),
         tuning("bulk_body_max_bytes", "BYTES", 1_024, |it| &mut it.http.bulk_body_max,
@@ -278,6 +278,8 @@ pub(super) const GROUPS: &[Group] = &[
     Group { heading: "Admission control", keys: &[
         text("client_grants_max", "N", "",
             "Per-client limit on held plus queued locks, and also on leases; must be the same on every node [default: half of --grants-max and of --leases-max, at least 100]"),
+        text("memory_max_bytes", "BYTES", "",
+            "Memory limit of this process, near which new acquires and leases are refused; at least 67108864, or 0 to never refuse [default: the cgroup's limit, for all its processes]"),
         tuning("team_reserve_percent", "N", 0, |it| &mut it.http.team_reserve_percent,
             "Percentage of each shared limit that is reserved in equal parts for teams (callers with the same scope); 0 disables these quotas; must be the same on every node"),
         number("propose_delay_max_ms", "MS", 1, |it| &mut it.node.queue.delay_max,
@@ -303,7 +305,7 @@ pub(super) const GROUPS: &[Group] = &[
     ] },
     Group { heading: "Storage and history", keys: &[
         number("cache_bytes", "BYTES", 0, |it| &mut it.node.cache_bytes,
-            "Memory for caches; 0 means 1/16 of the cgroup's memory limit, up to 176 MiB"),
+            "Memory for caches; 0 means 1/16 of the memory limit, up to 176 MiB"),
         number("reserve_bytes", "BYTES", 0, |it| &mut it.node.reserve_bytes,
             "Disk space reserved so that locks can still be released and expire on a full disk; allow for at least two seconds of writes"),
         number("snapshot_log_bytes", "BYTES", 1 << 20, |it| &mut it.node.snapshot_log_bytes,

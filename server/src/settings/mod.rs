@@ -7,12 +7,14 @@
 //! | `check` | checks of single values |
 //! | `resolve` | parsing, and checks across settings |
 //! | `access` | the same for credentials, keys and certificates |
+//! | `memory` | the memory limit, and the defaults that follow from it |
 //! | `reference` | the test that generates `docs/settings.md` |
 
 mod access;
 mod check;
 mod issuers;
 mod keys;
+mod memory;
 mod raw;
 mod resolve;
 

@@ -3,15 +3,18 @@
 use super::Raw;
 use super::check::check;
 use super::keys::{self, Kind, Number};
+use super::memory::{LIMIT_BYTES_MIN, MemoryLimit, connections_within};
 use crate::otlp::{self, Collector};
 use ipnet::IpNet;
 use leasehold_core::restore::FLOOR_MAX;
-use leasehold_node::{NodeConfig, PeerConfig, Timing, TokenJump};
+use leasehold_node::{MemoryMeter, NodeConfig, PeerConfig, Timing, TokenJump};
 use leasehold_policy_host::Redaction;
+use leasehold_process::memory::Group;
 use leasehold_process::settings::Origin;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// JSON has no larger number that every program reads exactly.
@@ -48,7 +51,7 @@ impl Settings {
     pub(super) fn defaults() -> Self {
         Self {
             node: NodeConfig { cache_bytes: 0, ..NodeConfig::new(1, PathBuf::new()) },
-            http: leasehold_http::Settings { workers: 0, ..Default::default() },
+            http: leasehold_http::Settings { workers: 0, connections_max: 0, ..Default::default() },
             http_as_bound: true,
             json_log: false,
             collector: None,
@@ -74,6 +77,7 @@ impl Raw {
                 read.number(key.name, min, field(&mut settings));
             }
         }
+        read.memory(&mut settings);
         read.node(&mut settings.node);
         read.http(&mut settings.http);
         settings.http_as_bound = read.text("advertise_http").is_empty();
@@ -95,7 +99,6 @@ pub(super) struct Reader<'a> {
 impl Reader<'_> {
     fn node(&mut self, node: &mut NodeConfig) {
         node.id = self.node_id();
-        node.cache_bytes = self.cache_bytes(node.cache_bytes);
         if node.limits.ttl_min_ms > node.limits.ttl_max_ms {
             self.wrong("ttl_min_ms", "the value must not be above ttl_max_ms");
         }
@@ -140,9 +143,38 @@ impl Reader<'_> {
         1
     }
 
-    fn cache_bytes(&mut self, given: usize) -> usize {
+    fn memory(&mut self, settings: &mut Settings) {
+        let Settings { node, http, .. } = settings;
+        node.memory = self.memory_limit().map(|it| Arc::new(it) as Arc<dyn MemoryMeter>);
+        let limit = node.memory.as_ref().and_then(|meter| meter.limit());
+        if http.connections_max == 0 {
+            http.connections_max = connections_within(limit);
+        }
+        // The caches must fit the group even if nothing is refused.
+        let limit = limit.or_else(|| Group::tightest()?.limit());
+        node.cache_bytes = self.cache_bytes(node.cache_bytes, limit);
+    }
+
+    fn memory_limit(&mut self) -> Option<MemoryLimit> {
+        let Some(text) = self.optional("memory_max_bytes") else {
+            return Group::tightest().map(MemoryLimit::OfGroup);
+        };
+        match text.parse::<u64>() {
+            Ok(0) => None,
+            Ok(bytes @ LIMIT_BYTES_MIN..) => Some(MemoryLimit::Given(bytes)),
+            _ => {
+                let what = format!(
+                    "{text:?} is not a whole number of at least {LIMIT_BYTES_MIN}, or 0 to never refuse"
+                );
+                self.wrong("memory_max_bytes", &what);
+                None
+            }
+        }
+    }
+
+    fn cache_bytes(&mut self, given: usize, limit: Option<u64>) -> usize {
         if given == 0 {
-            let share = leasehold_process::memory::limit().map_or(usize::MAX, |limit| limit / 16);
+            let share = limit.map_or(usize::MAX, |limit| (limit / 16) as usize);
             return share.clamp(CACHE_BYTES_MIN, NodeConfig::CACHE_BYTES);
         }
         if given < CACHE_BYTES_MIN {

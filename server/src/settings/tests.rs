@@ -24,6 +24,24 @@ fn a_duration_is_milliseconds_or_has_a_unit() {
 }
 
 #[test]
+fn the_default_of_connections_follows_the_memory_limit() {
+    let resolve = |bytes, connections| {
+        raw(&["--memory-max-bytes", bytes, "--connections-max", connections], &[]).resolve()
+    };
+    for (bytes, given, expected) in [
+        ("134217728", "0", 2_048),
+        ("134217728", "9000", 9_000),
+        ("1073741824", "0", 15_000),
+        ("0", "0", 15_000),
+    ] {
+        let settings = resolve(bytes, given).expect("no mistakes");
+        assert_eq!(settings.http.connections_max, expected);
+        assert_eq!(settings.node.memory.is_some(), bytes != "0");
+    }
+    resolve("512", "0").expect_err("it was meant in another unit");
+}
+
+#[test]
 fn a_switch_is_set_by_its_flag_its_variable_or_the_printed_file() {
     let is_on = |raw: Raw| raw.resolve().expect("no mistakes").http.large_policies;
     let file = tempfile::NamedTempFile::new().expect("a file");

@@ -19,6 +19,7 @@ mod naming;
 mod network;
 mod policies;
 mod proof;
+mod reserve;
 mod restore;
 mod retention;
 mod rivals;

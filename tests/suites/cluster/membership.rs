@@ -18,7 +18,7 @@ pub(crate) fn empty(id: u64) -> (Builder, String) {
 }
 
 /// Starts an empty node with `--join`.
-fn join(id: u64, at: &Server) -> Server {
+pub(crate) fn join(id: u64, at: &Server) -> Server {
     let (builder, _) = empty(id);
     builder.flag("--join", at.url()).start()
 }
@@ -28,7 +28,7 @@ fn change(client: &mut Client, what: &str, body: &Value) -> Response {
 }
 
 /// Promotes a learner once it has caught up.
-fn promote(client: &mut Client, id: u64) {
+pub(crate) fn promote(client: &mut Client, id: u64) {
     within(PATIENCE, "the learner is promoted", || {
         let answer = change(client, "promote", &json!({ "id": id }));
         assert!(matches!(answer.status, 200 | 409), "{answer:?}");

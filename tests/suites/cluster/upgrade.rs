@@ -5,10 +5,11 @@ use std::process::Command;
 
 use leasehold_harness::process::{clean_command, client_of};
 use leasehold_harness::{
-    Cluster, Nodes, Response, Roaming, ask, eventually, json, leasehold_bin, with,
+    Cluster, Nodes, Response, Roaming, ask, churn, eventually, json, leasehold_bin, with,
 };
 
 use crate::PATIENCE;
+use crate::reserve::{self, HISTORY_MAX, JOB, QUIET, run_job, tokens_on_record};
 
 /// A binding shortens every TTL to this, which no test outlasts.
 const TTL_CAP_MS: u64 = 1_800_000;
@@ -99,6 +100,52 @@ fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
         assert!(client.get("/v1/config").ok().to_string().contains(r#""54321""#));
         assert!(client.get("/v1/audit").ok().to_string().contains("set_retention"));
     }
+}
+
+#[test]
+#[ignore = "needs the binary of the last release, which the full tier builds"]
+fn the_history_of_the_last_release_opens_whole_and_goes_back_with_a_reserve() {
+    /// They fit into the history.
+    const GRANTS: usize = 100;
+    let released = std::env::var("LEASEHOLD_RELEASED_BIN").expect("it names that binary");
+    let mut cluster = Nodes::of(&released)
+        .flag("--command-version-max", RELEASED_COMMAND_VERSION)
+        .flag("--history-max", HISTORY_MAX)
+        .flag("--snapshot-log-bytes", 1 << 20)
+        .flag("--propose-delay-max-ms", 3_600_000)
+        .start(1);
+    let records = |cluster: &Cluster| cluster.client(1).list("grants", 1_000, "");
+    reserve::claim_shares(&cluster, "24h");
+    let quiet = format!("{QUIET}/lock");
+    let reserved = [JOB, &quiet].map(|lock| run_job(&cluster, lock, "first"));
+    churn::bulk(&cluster.addresses(), "r", 2 * GRANTS);
+    let of_release = records(&cluster);
+    assert_eq!(of_release.len(), reserved.len() + GRANTS);
+    restart_as_leader(&mut cluster, 1, leasehold_bin());
+    assert_eq!(records(&cluster), of_release);
+
+    reserve::flood(&cluster);
+    // A stop writes and trims what is pending.
+    restart_as_leader(&mut cluster, 1, leasehold_bin());
+    let with_reserve = records(&cluster);
+    let mut without_reserve = with_reserve.clone();
+    without_reserve.retain(|record| reserved.iter().all(|token| record["token"] != *token));
+    assert_eq!(with_reserve.len(), without_reserve.len() + reserved.len());
+
+    // The last release does not see the reserve, and leaves it alone.
+    restart_as_leader(&mut cluster, 1, &released);
+    assert_eq!(records(&cluster), without_reserve);
+    restart_as_leader(&mut cluster, 1, leasehold_bin());
+    assert_eq!(records(&cluster), with_reserve);
+    reserve::acquire(&cluster, JOB, "denied").problem(403, "policy_denied");
+
+    // Once it has dropped a later grant, the one in the reserve must not pass for the previous one.
+    restart_as_leader(&mut cluster, 1, &released);
+    run_job(&cluster, JOB, "second");
+    reserve::flood(&cluster);
+    restart_as_leader(&mut cluster, 1, leasehold_bin());
+    let outdated = tokens_on_record(&mut cluster.client(1), JOB);
+    assert!(outdated.is_empty(), "{outdated:?}");
 }
 
 #[test]

@@ -31,6 +31,8 @@ mod idempotency;
 mod ignored;
 mod leases;
 mod log;
+mod memory;
+mod neighbours;
 mod notices;
 mod operators;
 mod outages;

@@ -26,3 +26,12 @@ fn a_node_reports_its_release_start_and_resources() {
     let expected = scrape.metric("process_open_fds ") + 190..scrape.metric("process_max_fds ");
     eventually("connections count", || expected.contains(&client.metric("process_open_fds ")));
 }
+
+#[test]
+#[cfg(all(target_os = "linux", not(leasehold_portable)))]
+fn a_node_with_large_caches_avoids_huge_pages() {
+    let server = crate::configured().flag("--cache-bytes", 176 << 20).start();
+    let status =
+        std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("it runs");
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
+}

@@ -86,6 +86,19 @@ class Files(Case):
             run("helm", "lint", "--strict", chart, *flags)
             self.assertIn("kind: StatefulSet", run("helm", "template", "locks", chart, *flags))
 
+    def test_the_grants_of_the_chart_fit_its_memory_unless_they_are_given(self):
+        for values, expected in [
+            ("replicas=3", ["403200"]),
+            ("resources.limits.memory=0.25Gi", ["80640"]),
+            ("resources.limits.memory=8Gi", []),
+            ("resources=null", []),
+            ("settings.grants-max=7", ["7"]),
+            ("extraEnv[0].name=LEASEHOLD_GRANTS_MAX,extraEnv[0].value=7", ["7"]),
+        ]:
+            text = run("helm", "template", "locks", package("*.tgz"), "--set", values)
+            found = re.findall(r'LEASEHOLD_GRANTS_MAX\s+value: "?(\d+)', text)
+            self.assertEqual(found, expected, values)
+
     def test_the_image_has_the_fully_qualified_name_that_the_compose_file_uses(self):
         index = json.loads(run("tar", "-xOf", package("*.oci.tar"), "index.json"))
         name = index["manifests"][0]["annotations"]["io.containerd.image.name"]

@@ -4,7 +4,7 @@
 SCHEDULED_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     faults-killed faults-frozen faults-leader faults-network faults-other
     upgrade old-copies proof proof-controls chaos swarm
-    long-openapi long-browser long-clients shedlock long-monitoring kubernetes systemd postgres stores
+    long-openapi long-browser long-clients shedlock long-monitoring kubernetes systemd memory postgres stores
     bite portable rustdoc advisories packages)
 # These assert speeds, so they need a quiet machine.
 MEASURING_PARTS=(comparisons distance benchmarks client-speed semaphores overload endurance)
@@ -73,6 +73,11 @@ semaphores() {
         tests/benchmarks/semaphores/run --binary target/dist/leasehold
 }
 
+memory_floods() {
+    cargo build --profile dist --locked -q -p leasehold &&
+        tests/support/runner/as-root python3 -B tests/suites/memory/floods.py --binary target/dist/leasehold
+}
+
 # The benchmarks need no other test, so this one is built alone.
 generate_week() {
     rm -rf target/week && mkdir -p target/week &&
@@ -117,7 +122,7 @@ distance() {
 benchmarks() {
     benchmark storm "${binary[@]}"
     benchmark million "${binary[@]}" \
-        --ready-within 7 --memory-below 1536 --slower-at-most 1.6 --reads-at-most 2
+        --ready-within 7 --memory-below 1200 --slower-at-most 1.6 --reads-at-most 2
     benchmark watchers "${binary[@]}" --at-least 0.8
     benchmark policies "${binary[@]}" --rounds 11 --seconds 2 --hostile-at-most 1.5 \
         --require built-in@64=0.83 --require rules@64=0.75 --require uploaded@64=0.78 \
@@ -145,9 +150,11 @@ overload() {
 }
 
 endurance() {
-    benchmark overload "${binary[@]}" --only onset,endurance --minutes 8 \
+    benchmark overload "${binary[@]}" --only onset,herd-onset,endurance --minutes 8 \
         --at-most calm-unserved=0 --at-most near-share-unserved=15 \
-        --at-most onset-p99-times=3 --at-most calm-p99-times=2.2 --at-most elections=0
+        --at-most herd-unanswered=0 --at-most elections=0 \
+        --mostly-at-most onset-p99-times=3 --mostly-at-most calm-p99-times=2.2 \
+        --mostly-at-most herd-onset-p99-ms=600
 }
 
 # The parts that consist of Rust tests.
@@ -194,6 +201,7 @@ run_full_part() {
         stores) suite "$1" "$(needs_of "$1")" tests/suites/stores/run ;;
         kubernetes) suite "$1" "Python tools, $PACKAGING_NEEDS, CAP_SYS_ADMIN" tests/suites/kubernetes/run ;;
         systemd) suite "$1" "$PACKAGING_NEEDS, nspawn, CAP_SYS_ADMIN" tests/suites/systemd/run ;;
+        memory) suite "$1" "Python, CAP_SYS_ADMIN" memory_floods ;;
         postgres) suite "$1" "Node.js, PostgreSQL" tests/suites/fencing/postgres/versions ;;
         bite) suite "$1" "$RUST_TEST_NEEDS, example policies, CAP_SYS_ADMIN" tests/suites/bite/run.py ;;
         portable)

@@ -62,7 +62,7 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
     match reason {
         "queue_full" => ("Queue full", "Too many waiters for one lock"),
         "client" => ("Client limit", "Too many waiters from one client"),
-        "capacity" => ("At capacity", "Too many grants, leases or waiters"),
+        "capacity" => ("At capacity", "Too many grants, leases or waiters, or too little memory"),
         "connections" => ("Connection limit", "Too many connections to a node"),
         "overloaded" => ("Overloaded", "The Raft log or a node was overloaded"),
         "domain" => ("Domain's share", "The domain exceeded its share of the Raft log"),

@@ -9,6 +9,8 @@ pub(super) struct Nature {
     pub varies: bool,
     /// It can take part in limiting the TTL.
     pub limits_ttl: bool,
+    /// It can read the previous grant.
+    pub reads_previous: bool,
 }
 
 impl Nature {
@@ -16,13 +18,17 @@ impl Nature {
         match builtin_name(sha256) {
             // `load-shedding` reads the load, but neither denies nor caps.
             Some("allow-list" | "required-metadata" | "load-shedding") => {
-                Self { varies: false, limits_ttl: false }
+                Self { varies: false, limits_ttl: false, reads_previous: false }
             }
             // A later policy may cap by the priority.
-            Some("ttl-limits" | "priority-class") => Self { varies: false, limits_ttl: true },
-            Some("hours" | "client-quota") => Self { varies: true, limits_ttl: false },
+            Some("ttl-limits" | "priority-class") => {
+                Self { varies: false, limits_ttl: true, reads_previous: false }
+            }
+            Some("hours" | "client-quota") => {
+                Self { varies: true, limits_ttl: false, reads_previous: false }
+            }
             Some("cel") => Self::of_rules(settings),
-            _ => Self { varies: true, limits_ttl: true },
+            _ => Self { varies: true, limits_ttl: true, reads_previous: true },
         }
     }
 
@@ -39,6 +45,7 @@ impl Nature {
         Self {
             varies: ["now", "load", "previous", "waited"].iter().any(|name| words.contains(name)),
             limits_ttl: settings.contains_key("max_ttl") || words.contains(&"ttl"),
+            reads_previous: words.contains(&"previous"),
         }
     }
 }
@@ -63,7 +70,7 @@ mod tests {
         ] {
             let nature =
                 Nature::of_rules(&serde_json::from_value(settings.clone()).expect("settings"));
-            assert_eq!(nature, Nature { varies, limits_ttl }, "{settings}");
+            assert_eq!(nature, Nature { varies, limits_ttl, ..nature }, "{settings}");
         }
     }
 }

@@ -109,7 +109,7 @@ fn denies_all(link: &Link, now: Instant) -> Option<Concern<'static>> {
     Some(about(link, Concern::new(Severity::Warning, "policy_denies", message, denied, of)))
 }
 
-fn about(link: &Link, concern: Concern<'static>) -> Concern<'static> {
+pub(super) fn about(link: &Link, concern: Concern<'static>) -> Concern<'static> {
     let about = About { binding: Some(link.name.to_string()), ..About::default() };
     concern.about(about).see(format!("leasehold policy show {}", link.name))
 }

@@ -58,7 +58,8 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
         ("to", to.as_deref()),
         ("how", given.how.as_deref()),
     ];
-    let empty = "No such grant is on record: it never existed, or is no longer in the history.";
+    let empty = "No such grant is on record: it never existed, or is no longer in the history. \
+                 `leasehold retention show` says what is kept.";
     pages::show::<GrantRecord<'static>>(service, &given.paging, "/v1/grants", &query, empty, table)
         .await
 }

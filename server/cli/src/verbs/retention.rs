@@ -77,6 +77,9 @@ fn render(retention: &Retention) -> String {
     }
     if let Some(since) = retention.complete_since {
         lines.push(format!("Grants that ended before {since} may be missing."));
+        lines.push(
+            "A domain that is configured with `leasehold domains set` keeps older ones.".to_owned(),
+        );
     }
     lines.join("\n")
 }

@@ -68,6 +68,7 @@ Failure::NotEvaluated => soon(Code::PolicyUnavailable, "the policies gave no ver
         Failure::NotHolding { named, grant } => not_holding(&named, grant.as_deref()),
         Failure::ClientFull { max } => client_full(max),
         Failure::TeamFull(over) => team_full(&over),
+        Failure::MemoryShort { max } => memory_short(max),
         Failure::CatalogBusy => busy("policies", "changes of policies", CATALOG_WAITERS_MAX),
         Failure::CatalogChanged => Problem::new(
             409,
@@ -319,6 +320,16 @@ fn client_full(max: u64) -> Problem<'static> {
     Problem::new(429, Code::Shed, detail)
         .with_retry_after_ms(ROOM_MS)
         .with_reason("client")
+        .with_max(max)
+}
+
+/// A 429 like that of `grants_max`. After a 503 clients withdraw their request, which takes memory.
+fn memory_short(max: u64) -> Problem<'static> {
+    let detail = "the node is near its memory limit (memory_max_bytes), and takes no new locks, \
+        waiters or leases; this attempt had no effect";
+    Problem::new(429, Code::Shed, detail)
+        .with_retry_after_ms(ROOM_MS)
+        .with_reason("capacity")
         .with_max(max)
 }
 

@@ -7,6 +7,7 @@ mod change;
 mod lane;
 mod lead;
 mod members;
+mod previous;
 
 use bytes::Bytes;
 use lane::Lane;
@@ -31,7 +32,7 @@ const LARGE_CALLS_WAITING: usize = 64;
 /// The engine of this node, and the lanes that lead to it.
 #[expect(missing_debug_implementations, reason = "it holds compiled policies")]
 pub struct PolicyStore {
-    pub(crate) engine: Policies,
+    pub(crate) engine: Arc<Policies>,
     node: Node,
     /// Held while the catalog is parsed, so that concurrent requests share that work.
     syncing: Mutex<()>,
@@ -65,7 +66,7 @@ impl PolicyStore {
         registry: &Registry,
     ) -> prometheus::Result<Self> {
         Ok(Self {
-            engine: Policies::new(sandbox, options, registry)?,
+            engine: Arc::new(Policies::new(sandbox, options, registry)?),
             counts_since: Time(node.wall_clock_ms()),
             members: parking_lot::Mutex::default(),
             node,
@@ -90,6 +91,7 @@ impl PolicyStore {
 
     /// Follows the catalog and the members. It returns when the node stops.
     pub async fn run(self: &Arc<Self>) {
+        self.advise_history();
         self.node.rank_successors_with(Arc::<Self>::downgrade(self));
         tokio::select! {
             () = self.follow() => {}
@@ -99,7 +101,9 @@ impl PolicyStore {
 
     /// What needs an operator.
     pub fn concerns(&self) -> Vec<Concern<'static>> {
-        self.engine.concerns(Instant::now())
+        let mut concerns = self.engine.concerns(Instant::now());
+        concerns.extend(self.previous_dropped());
+        concerns
     }
 
     /// Adds to a binding what the members have counted for it.

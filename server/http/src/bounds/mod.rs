@@ -5,6 +5,7 @@
 //! bounded by admission control, `leasehold_gate`.
 
 mod concurrency;
+mod room;
 
 pub(crate) use concurrency::{ConcurrencyLimit, InFlight};
 
@@ -16,6 +17,7 @@ use leasehold_node::{Failure, Node, Portion};
 use leasehold_wire::api::{Code, Concern, Severity};
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntGauge};
+use room::Room;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -39,6 +41,7 @@ pub(crate) struct Bounds {
     draining: watch::Sender<bool>,
     connections_max: usize,
     answers_max: usize,
+    pub(crate) room: Room,
     pub(crate) lists: ConcurrencyLimit,
     /// Apart, or two nodes that take each other for the leader could wait for each other's limit.
     pub(crate) forwarded_lists: ConcurrencyLimit,
@@ -67,6 +70,7 @@ impl Bounds {
             last: Mutex::new(None),
         };
         Self {
+            room: Room::new(node.clone(), connections_max, metrics.connections.clone()),
             node,
             draining: watch::Sender::new(false),
             connections_max,

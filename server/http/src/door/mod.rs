@@ -91,6 +91,10 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
         Origin::Socket { .. } => app.teams.on_request(request)?,
         _ => None,
     };
+    let _acquiring = match origin {
+        Origin::Socket { .. } => app.bounds.room.admit(request)?,
+        _ => None,
+    };
     let in_flight = app.bounds.on_body(route, head.uri.path(), needs_leader, forwarded);
     let _in_flight = deadline::keep(request, in_flight).await?;
     let handled = async {

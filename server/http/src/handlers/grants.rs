@@ -6,7 +6,7 @@ use crate::request::Request;
 use crate::request::query::{Query, bad_cursor};
 use leasehold_access::Caller;
 use leasehold_convert::{ApiError, from_wire, to_wire};
-use leasehold_core::command::EndedHow;
+use leasehold_core::command::{EndedHow, Mode};
 use leasehold_core::{ResourceName, Token};
 use leasehold_node::stamp_of;
 use leasehold_node::{GrantSeen, GrantsFilter, NoGrant};
@@ -16,6 +16,9 @@ const ENDS: [EndedHow; 6] = {
     use EndedHow::{Expired, Forced, PassedOn, Released, Restored, Revoked};
     [Released, Expired, Forced, Revoked, PassedOn, Restored]
 };
+
+const HOW_TO_KEEP: &str = "Within the age limit, the newest grants of each domain that is \
+                           configured with `leasehold domains set` are kept longer";
 
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
@@ -46,7 +49,9 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
         return one(app, &request.caller, &query, token, resource, at_ms).await;
     }
     let since_ms = app.node.grants_complete_since_ms();
-    if from_ms.or(to_ms).is_some_and(|at_ms| at_ms < since_ms) {
+    let is_before_record = from_ms.or(to_ms).is_some_and(|at_ms| at_ms < since_ms);
+    let asks_for_holder = at_ms.is_some() && resource.is_some();
+    if is_before_record && !asks_for_holder {
         return Err(before_the_record(since_ms).into());
     }
     let prefix = query.text("prefix").map(from_wire::prefix).transpose()?;
@@ -66,6 +71,9 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     }
     let limit = query.limit()?;
     let page = app.node.grants(filter, cursor, limit).await?;
+    if is_before_record && !page.value.items.iter().any(rules_out_others) {
+        return Err(before_the_record(since_ms).into());
+    }
     let shape = to_wire::page(&page.value, |seen| to_wire::history::grant_record(seen, None));
     let shape = api::Page { total: None, ..shape };
     let mut warnings = Vec::new();
@@ -138,7 +146,7 @@ fn unknown(token: Token, why: NoGrant) -> ApiError {
             "forgotten",
             format!(
                 "the grant with token {token} ended so long ago that it is no longer in the \
-                 history"
+                 history. {HOW_TO_KEEP}"
             ),
         ),
     };
@@ -147,12 +155,18 @@ fn unknown(token: Token, why: NoGrant) -> ApiError {
     problem.into()
 }
 
+/// Whether no other grant of its lock was valid meanwhile, however much of the history is missing.
+/// A grant that a restore has ended spans the lost time.
+fn rules_out_others(seen: &GrantSeen) -> bool {
+    seen.grant.mode == Mode::Exclusive && !matches!(seen.ended, Some((EndedHow::Restored, _)))
+}
+
 /// An empty page would wrongly claim that no grant was valid.
 fn before_the_record(since_ms: u64) -> Problem<'static> {
     let since = to_wire::date(since_ms);
     let detail = format!(
         "the grant history no longer covers the requested time: it is complete only since \
-         {since}"
+         {since}. {HOW_TO_KEEP}, and a search without a time finds them"
     );
     Problem::new(404, Code::NotFound, detail).with_reason("forgotten")
 }

@@ -95,6 +95,7 @@ impl Listener {
         let is_kept = app.teams.keeps(exchange.caller.as_deref(), &progress);
         let cause = exchange.cause_of_failure(&answered);
         let problem = cause.as_ref().map(|cause| cause.code);
+        let has_room = route.is_none_or(|route| app.bounds.room.keeps(route, problem));
         timer.end(problem);
         let follow_up = exchange.record_failure(&answered, cause);
 
@@ -108,7 +109,7 @@ impl Listener {
         }
         let answer = answer.correlated(head::correlation_id(head).cloned());
         let mut response = respond(answer, head.version, progress, charge);
-        if problem == Some(Code::NoLeader) || !is_kept {
+        if problem == Some(Code::NoLeader) || !is_kept || !has_room {
             // Behind one address for all nodes, only a new connection leads to another.
             response.head_mut().set_connection_type(ConnectionType::Close);
         }

@@ -113,6 +113,8 @@ impl<'a> PlannedRestore<'a> {
         // Only now is a pipe known to be whole.
         let digest = reader.verify_totals().map_err(unusable)?;
         check_digest(&table, digest).map_err(unusable)?;
+        // The node will trim it. Only the node knows which records belong in the history's reserve.
+        history.keep_at_most(u64::MAX, u64::MAX);
         history.adopt(index, &table)?;
         let new_directory = NewDirectory { dir, node: *node, term, index, history };
         let restored = new_directory.make(table, &restore)?;

@@ -54,6 +54,7 @@ impl Gauges {
         set(&metrics.snapshot_bytes, self.machine.snapshot_bytes());
         set(&metrics.snapshot_index, self.machine.snapshot_index().unwrap_or(0));
         set(&metrics.history_max_bytes, self.history.max_bytes().unwrap_or(0));
+        set(&metrics.history_reserve_records, self.history.reserved());
         if let Ok(records) = self.history.len() {
             set(&metrics.history_records, records);
         }

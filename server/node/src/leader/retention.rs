@@ -1,13 +1,14 @@
 //! Lets all members forget the requests and the history records that are too old.
 
 use crate::cluster::replica::Replica;
-use crate::leader::batcher::Batcher;
+use crate::leader::batcher::{Batcher, await_commit};
 use crate::leader::hub::Hub;
 use crate::leader::propose::Class;
 use crate::runtime;
 use crate::runtime::dates::stamp_of;
 use crate::storage::history::{Filter, History};
 use leasehold_core::Command;
+use leasehold_core::outcome::Outcome;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,8 +36,8 @@ impl Trimmer {
         let requests = oldest.is_some_and(|oldest| oldest < ended_before_ms);
         let records = self.has_records_before(history_before_ms).await;
         if (requests || records) && self.hub.term() == Some(term) {
-            let trim = Command::Trim { ended_before_ms, history_before_ms };
-            self.batcher.propose(Class::Background, trim);
+            // In a task of its own, because the caller also times the leases.
+            runtime::spawn(trim_all(self.batcher.clone(), ended_before_ms, history_before_ms));
         }
         let age_ms = limits.remember_ms.min(limits.history_ms);
         Duration::from_millis(age_ms / 16).clamp(*INTERVAL.start(), *INTERVAL.end())
@@ -56,6 +57,18 @@ impl Trimmer {
         let until = Filter::EndedUntil(ended_before_ms.saturating_sub(1));
         let page = runtime::blocking(move || history.page(&until, None, 1)).await;
         page.and_then(Result::ok).is_some_and(|page| !page.records.is_empty())
+    }
+}
+
+/// One entry forgets only some thousand requests, so this repeats it until none is left.
+pub(crate) async fn trim_all(batcher: Arc<Batcher>, ended_before_ms: u64, history_before_ms: u64) {
+    let mut trim = Command::Trim { ended_before_ms, history_before_ms };
+    while let Some(resolution) = batcher.propose(Class::Background, trim) {
+        let outcome = await_commit(resolution, None).await.map(|entry| entry.outcome);
+        if !matches!(outcome, Ok(Outcome::Done { more: true })) {
+            return;
+        }
+        trim = Command::Trim { ended_before_ms, history_before_ms: 0 };
     }
 }
 

@@ -109,6 +109,8 @@ declare_metrics! {
             "Commands that wait for a batch"),
         pub(crate) history_records: IntGauge = gauge("leasehold_history_records",
             "Ended grants on record; see leasehold_bound_used"),
+        pub(crate) history_reserve_records: IntGauge = gauge("leasehold_history_reserve_records",
+            "Ended grants in the history's reserve"),
         pub(crate) history_max_bytes: IntGauge = gauge("leasehold_history_max_bytes",
             "Disk budget for ended grants and events; 0 without one"),
         pub(crate) snapshot_bytes: IntGauge = gauge("leasehold_snapshot_bytes",
@@ -163,7 +165,7 @@ const ROLES: [(RaftState, &str); 5] = [
 ];
 
 /// The values of the `bound` label.
-pub(crate) const BOUNDS: [&str; 16] = [
+pub(crate) const BOUNDS: [&str; 17] = [
     "queue",
     "client_waiters",
     "client_grants",
@@ -174,6 +176,7 @@ pub(crate) const BOUNDS: [&str; 16] = [
     "leases",
     "lease_grants",
     "metadata",
+    "memory",
     "tokens",
     "domains",
     "catalog",

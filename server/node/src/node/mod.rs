@@ -6,6 +6,7 @@
 mod checks;
 mod describe;
 mod late;
+mod memory;
 pub(crate) mod predict;
 mod start;
 #[cfg(test)]
@@ -27,6 +28,7 @@ use crate::leader::refusals::Refusals;
 use crate::leader::succession::Succession;
 use crate::membership::Reconfigurer;
 use crate::membership::rivals::Surroundings;
+use crate::memory::MemoryWatch;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::runtime::held::Guard;
@@ -67,6 +69,7 @@ pub(crate) struct Inner {
     /// The searches of the history that may run at once.
     pub(crate) searches: Arc<Semaphore>,
     pub(crate) stale_observer: OnceLock<Arc<dyn StaleObserver>>,
+    memory: MemoryWatch,
     fatal: Fatal,
     opened: parking_lot::Mutex<Option<Opened>>,
 }

@@ -32,6 +32,7 @@ use crate::leader::takeover::Seed;
 use crate::membership::bootstrap::Bootstrapper;
 use crate::membership::rivals::Rivals;
 use crate::membership::{Reconfigurer, Upkeep};
+use crate::memory::MemoryWatch;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::fatal::{Fatal, StorageFault};
@@ -99,6 +100,7 @@ impl Node {
                 max_bytes: config.history_max_bytes,
                 reserve_bytes: config.reserve_bytes,
             }),
+            find_readers: config.find_readers,
             digest_every: config.digest_every,
         };
         let opened = match runtime::blocking(move || open(setup)).await.ok_or(StartError::Lost)? {
@@ -132,6 +134,7 @@ impl Node {
             backups: Arc::new(Semaphore::new(1)),
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             stale_observer: std::sync::OnceLock::new(),
+            memory: MemoryWatch::new(config.memory.clone(), config.cache_bytes),
             fatal,
             opened: parking_lot::Mutex::new(Some(opened)),
         };

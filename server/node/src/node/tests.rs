@@ -3,13 +3,14 @@
 use super::*;
 use crate::answer::Call;
 use crate::config::NodeConfig;
+use crate::leader::retention::trim_all;
 use crate::storage::testing::until_closed;
 use crate::verbs::lists::LocksFilter;
 use leasehold_core::command::{Caller, GrantRef};
-use leasehold_core::{ClientId, Owner, Principal, ResourceName, command};
+use leasehold_core::{ClientId, Owner, Principal, RequestId, ResourceName, command};
 use std::path::Path;
 
-async fn start(dir: &Path) -> Node {
+pub(crate) async fn start(dir: &Path) -> Node {
     let config = NodeConfig { reserve_bytes: 0, ..NodeConfig::new(1, dir.to_owned()) };
     let metrics = Metrics::new(&prometheus::Registry::new()).expect("a fresh registry");
     until_closed(dir).await;
@@ -114,5 +115,29 @@ async fn an_idle_watcher_moves_past_other_changes_without_running() {
     assert_eq!(watch.position(), mine - 1);
     let Ok(crate::Watched::Changes(changes)) = watch.next().await else { panic!("no gap") };
     assert_eq!(changes.iter().map(|change| change.revision).collect::<Vec<_>>(), [mine]);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trim_goes_on_until_every_old_request_is_forgotten() {
+    /// More than one entry forgets.
+    const REQUESTS: usize = 5_000;
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = start(dir.path()).await;
+    let withdraw = |nth: usize| {
+        let command::Acquire { mut owner, resource, .. } = acquire(&node, "r");
+        owner.client = ClientId::parse(&format!("job-{nth}")).expect("a name");
+        let request_id = RequestId::parse("1").expect("an id");
+        node.withdraw(Call::now(), command::Withdraw::new(owner, request_id, resource))
+    };
+    // A new cluster takes a moment to reach the command version of withdrawals.
+    while let Err(Failure::CommandVersionTooLow { .. }) = withdraw(0).await {
+        runtime::sleep(Duration::from_millis(10)).await;
+    }
+    futures_util::future::join_all((1..REQUESTS).map(withdraw)).await;
+    assert_eq!(node.table().counts().ended, REQUESTS);
+
+    trim_all(node.batcher().clone(), u64::MAX, 0).await;
+    assert_eq!(node.table().counts().ended, 0);
     node.shutdown().await;
 }

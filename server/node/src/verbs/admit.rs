@@ -58,7 +58,8 @@ impl Node {
         self.batcher().check(&asked)
     }
 
-    /// Queues the command for `domain`, unless the table, the token floor, a quota or the gate refuses it.
+    /// Queues the command for `domain`, unless memory is short, or the table, the token floor, a quota
+    /// or the gate refuses it.
     pub(crate) async fn queue_acquire(
         &self,
         call: Call,
@@ -66,6 +67,7 @@ impl Node {
         domain: &str,
         sent: Sent,
     ) -> Result<PendingAcquire<'_>, Failure> {
+        self.check_memory_for(&request)?;
         let mut asked = Request::of(domain);
         let check = || {
             let table = self.table();

@@ -23,6 +23,7 @@ impl Node {
     ) -> Result<AtRevision<Opened>, Failure> {
         self.inner.replica.check_open()?;
         self.check_storage()?;
+        self.check_memory()?;
         let demand = Demand::Lease(&request);
         let check =
             || Ok(self.inner.leader.quota.try_count(&self.table(), demand, None, call.team));

@@ -3,11 +3,12 @@
 use crate::answer::{AtRevision, Call, Failure};
 use crate::leader::propose::Class;
 use crate::node::Node;
+use crate::previous_reader::PreviousReader;
 use crate::runtime;
 use crate::runtime::dates::date_of;
 use crate::verbs::administer::Operator;
 use leasehold_core::command::Action;
-use leasehold_core::{Command, Limits};
+use leasehold_core::{Catalog, Command, Limits};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -54,7 +55,22 @@ impl Node {
             return Ok(false);
         }
         let records = self.read_history(|history| history.len()).await?;
-        Ok(records < self.limits().history_max)
+        Ok(records.saturating_sub(self.inner.history.reserved()) < self.limits().history_max)
+    }
+
+    /// Replaces [`NodeConfig::find_readers`](crate::NodeConfig::find_readers) once policies can be asked.
+    pub fn find_readers_with(
+        &self,
+        find: impl Fn(&Catalog) -> Vec<PreviousReader> + Send + Sync + 'static,
+    ) {
+        self.inner.history.find_readers_with(find);
+    }
+
+    /// The bindings for which this process has dropped the newest record of a lock within that time.
+    #[must_use]
+    pub fn previous_dropped_within(&self, time: Duration) -> Vec<String> {
+        let losses = self.inner.history.previous_dropped_at().into_iter();
+        losses.filter(|(_, at)| runtime::since(*at) < time).map(|(binding, _)| binding).collect()
     }
 
     /// Changes the limits that are given. A repeat changes nothing. It works on a full disk.

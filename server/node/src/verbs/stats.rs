@@ -121,6 +121,9 @@ impl Node {
         usage.push(Usage { name: "history_max", used: records, max: limits.history_max });
         let (queued, queue_max) = (self.batcher().queued() as u64, self.batcher().queue_max as u64);
         usage.push(Usage { name: "propose_queue_max", used: queued, max: queue_max });
+        if let Some(memory) = self.memory_verdict() {
+            usage.push(Usage { name: "memory_max_bytes", used: memory.needed, max: memory.max });
+        }
         let storage_full = self.inner.leader.reserve.refuses();
         Stats {
             counts,

@@ -69,3 +69,20 @@ resources: { requests: { storage: {{ quote .size }} } }
 storageClassName: {{ quote . }}
 {{- end }}
 {{- end }}
+
+{{- /*
+The grants_max that fits the memory limit, by the formula in docs/operating.md, with an eighth of
+the room left for connections and request ids. Empty if the server's default fits, or if the limit
+is missing or in another unit.
+*/}}
+{{- define "leasehold.grantsMax" -}}
+{{- $limit := ((.Values.resources).limits).memory | toString }}
+{{- $unit := regexFind "[A-Za-z]*$" $limit }}
+{{- $unitBytes := get (dict "" 1 "M" 1e6 "G" 1e9 "Mi" 1048576 "Gi" 1073741824) $unit }}
+{{- $mib := div (mulf (trimSuffix $unit $limit) $unitBytes | int64) 1048576 }}
+{{- $baseMib := 64 }}
+{{- $grantsPerMib := 420 }}
+{{- $serverDefault := 2000000 }}
+{{- $grants := mul (sub $mib $baseMib) $grantsPerMib }}
+{{- if and (gt $grants 0) (lt $grants $serverDefault) }}{{ $grants }}{{ end }}
+{{- end }}

@@ -28,6 +28,11 @@
   "jwt_bearer_file" (printf "%s/token" $account)) }}
 {{- end }}
 {{- $settings := dict "cluster_name" (printf "%s/%s" .Release.Namespace $name | trunc 64) }}
+{{- with include "leasehold.grantsMax" . }}{{ $_ := set $settings "grants_max" . }}{{ end }}
+{{- /* The API server refuses a variable that is listed twice. */}}
+{{- range .Values.extraEnv }}
+{{- if eq .name "LEASEHOLD_GRANTS_MAX" }}{{ $_ := unset $settings "grants_max" }}{{ end }}
+{{- end }}
 {{- range $key, $value := .Values.settings }}
 {{- $key = replace "-" "_" $key | lower }}
 {{- if or (hasKey $own $key) (has $key (list "join" "peers" "ops_listen")) }}

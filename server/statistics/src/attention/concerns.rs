@@ -292,7 +292,16 @@ fn near(usage: &Usage) -> Option<Concern<'static>> {
         (Severity::Warning, "is nearly reached: at the limit, requests are refused")
     };
     let Usage { name, used, max } = usage;
-    let message = format!("The limit {name} {state} ({used} of {max} in use).");
+    let message = match *name {
+        "memory_max_bytes" => format!(
+            "The limit {name} {state}. This node needs {} MiB, and its memory limit less a margin \
+             is {} MiB. Look for a flood of locks, waiters or client ids with `leasehold stats`, \
+             or give every member more memory.",
+            used >> 20,
+            max >> 20
+        ),
+        _ => format!("The limit {name} {state} ({used} of {max} in use)."),
+    };
     Some(Concern::new(severity, name, message, *used, *max))
 }
 

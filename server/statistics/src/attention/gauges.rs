@@ -17,6 +17,7 @@ const CRITICAL: &[&str] = &[
 const WARNING: &[&str] = &[
     "storage_low",
     "history_truncated",
+    "previous_dropped",
     "journal_unsaved",
     "fsync_slow",
     "shedding",
@@ -59,7 +60,8 @@ const EITHER: &[&str] = &[
     "tokens",
 ];
 /// The bounds of one node. All others bound the replicated state.
-const NODE_BOUNDS: &[&str] = &["connections_max", "watch_streams_max", "propose_queue_max"];
+const NODE_BOUNDS: &[&str] =
+    &["connections_max", "watch_streams_max", "propose_queue_max", "memory_max_bytes"];
 
 /// Every code with each severity that it can have.
 fn series() -> impl Iterator<Item = (&'static str, Severity)> {

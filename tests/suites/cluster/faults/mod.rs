@@ -14,6 +14,7 @@ mod members;
 mod partitions;
 mod rules;
 mod scene;
+mod small_history;
 mod trial;
 mod verdict;
 mod workload;

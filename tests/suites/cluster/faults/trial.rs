@@ -13,7 +13,7 @@ use leasehold_harness::{Cluster, History, Nodes, Random, enforced, json, rounds,
 use super::load::{self, readers};
 use super::scene::Scene;
 use super::workload::{Feature, Kind, PREFIX, URGENT, Workload, priority_of};
-use super::{rules, verdict};
+use super::{rules, small_history, verdict};
 use crate::PATIENCE;
 
 /// The grants that prove progress: more than can be in flight when a fault begins.
@@ -210,6 +210,10 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
     if scene.workload.has(Feature::Rules) {
         rules::bind_all(scene);
     }
+    let has_small_history = scene.workload.has(Feature::SmallHistory);
+    if has_small_history {
+        small_history::prepare(cluster);
+    }
     let mut events = std::thread::scope(|scope| {
         let _ending = Ending(scene);
         let mut random = Random::new(seed);
@@ -218,6 +222,9 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
         let mut working = load::start(scope, scene, &mut random);
         if scene.workload.has(Feature::Rules) {
             working.extend(rules::start(scope, scene, &mut random));
+        }
+        if has_small_history {
+            working.push(scope.spawn(|| small_history::keep_asking(scene)));
         }
         let mut trial = Trial { cluster: &mut *cluster, random, scene, ends_at: OnceLock::new() };
         trial.progress("before anything goes wrong");
@@ -230,12 +237,15 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
         verdict::mark_the_end(&scene.book);
         watching.join().expect("the watcher ends")
     });
+    if has_small_history {
+        small_history::judge_reserve(cluster, &scene.history, &events);
+    }
     if scene.workload.has(Feature::Rules) {
         rules::judge(scene, &events);
         events.retain(|event| event["resource"].as_str().is_some_and(|it| it.starts_with(PREFIX)));
     }
     scene.history.judge_fairness(&events, priority_of);
-    verdict::judge(cluster, &scene.history, &events);
+    verdict::judge(cluster, scene, &events);
 }
 
 fn bind_priorities(cluster: &Cluster) {

@@ -6,7 +6,9 @@ use leasehold_harness::{
     AddressBook, Client, Cluster, History, Roaming, Value, ask, encode, json, with, within,
 };
 
-use super::workload::{END, PREFIX};
+use super::scene::Scene;
+use super::small_history;
+use super::workload::{END, Feature, PREFIX};
 use crate::PATIENCE;
 
 /// One fault tends to cause many breaches.
@@ -37,7 +39,33 @@ pub(super) fn mark_the_end(book: &AddressBook) {
 
 /// Checks the history, the watch stream and the nodes against each other.
 #[track_caller]
-pub(super) fn judge(cluster: &Cluster, history: &History, events: &[Value]) {
+pub(super) fn judge(cluster: &Cluster, scene: &Scene, events: &[Value]) {
+    let breaches = if scene.workload.has(Feature::SmallHistory) {
+        judge_trimmed(cluster, &scene.history, events)
+    } else {
+        judge_whole(cluster, &scene.history, events)
+    };
+    metrics_agree(cluster);
+    let shown = &breaches[..breaches.len().min(BREACHES_SHOWN)];
+    assert!(breaches.is_empty(), "{}\n{} breaches in all", shown.join("\n"), breaches.len());
+}
+
+#[track_caller]
+fn judge_trimmed(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<String> {
+    let resources = history.resources();
+    await_agreement(cluster, "states", |client| {
+        let mut state = state(client, &resources)?;
+        // That of a free lock comes from the records, which each node trims at its own moments.
+        for lock in state.iter_mut().filter_map(Value::as_object_mut) {
+            lock.remove("last_token");
+        }
+        Some(state)
+    });
+    small_history::judge_records(cluster, history, events)
+}
+
+#[track_caller]
+fn judge_whole(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<String> {
     let resources = history.resources();
     let states = await_agreement(cluster, "states", |client| state(client, &resources));
     let records = await_agreement(cluster, "records", records);
@@ -52,10 +80,7 @@ pub(super) fn judge(cluster: &Cluster, history: &History, events: &[Value]) {
     }
     history.judge_record(&records);
     history.judge_events(events, &records);
-    metrics_agree(cluster);
-    let breaches = history.breaches();
-    let shown: Vec<&str> = breaches.iter().take(BREACHES_SHOWN).map(|it| it.0.as_str()).collect();
-    assert!(breaches.is_empty(), "{}\n{} breaches in all", shown.join("\n"), breaches.len());
+    history.breaches().into_iter().map(|it| it.0).collect()
 }
 
 /// Takes two locks and checks that each node's gauges match its lists.

@@ -83,10 +83,12 @@ pub(super) enum Feature {
     DeadWaiters,
     /// More callers, on locks whose policies keep changing.
     Rules,
+    /// The load overruns the history, beside a daily job and a quiet domain. It needs [`Self::Rules`].
+    SmallHistory,
 }
 
 impl Feature {
-    /// Without [`Self::Rules`], which makes each start of a node take seconds.
+    /// Without [`Self::Rules`], which makes each start of a node take seconds, and what needs it.
     const USUAL: [Self; 16] = [
         Self::Leases,
         Self::Batches,

@@ -187,7 +187,7 @@ impl Arriving {
 
     pub(super) async fn add_parcel(&mut self, parcel: Parcel) -> Result<(), ArriveError> {
         let Some(mut intake) = self.intake.take() else { return Err(ArriveError::TooLate) };
-        let kept = runtime::blocking(move || intake.add(parcel).map(|()| intake)).await;
+        let kept = runtime::blocking(move || intake.add_from_peer(parcel).map(|()| intake)).await;
         let intake = kept.ok_or(ArriveError::Lost)??;
         self.intake = (!intake.is_whole()).then_some(intake);
         Ok(())

@@ -3,18 +3,21 @@
 //! The budget never follows free space: another program that fills the disk must not cost records.
 //! It counts the pages of ended grants and changes. Audit records are neither counted nor dropped.
 
+use super::FILE;
+use super::reserve::{HistoryReserve, Rescue};
+use super::shares::Claims;
 use super::tables::{self, Layout, PartitionMut, Shelf};
-use super::{FILE, trim};
 use crate::runtime;
 use parking_lot::Mutex;
 use redb::{Database, ReadableTableMetadata, WriteTransaction};
 use std::collections::BTreeMap;
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-/// The default is this part of what the reserve leaves. The log and the snapshots need room too,
+/// The default is this part of what the disk reserve leaves. The log and the snapshots need room too,
 /// and the file outgrows its content because redb copies on write.
 const VOLUME_PARTS: u64 = 4;
 /// A partition is closed at this part of the budget, so that records go in small steps.
@@ -42,6 +45,8 @@ pub(super) struct Budget {
     max_bytes: AtomicU64,
     /// The sizes of closed partitions. To measure one reads all of its pages.
     measured: Mutex<BTreeMap<u64, Size>>,
+    /// The size of the history's reserve, and the `dropped_ms` at which it was measured.
+    reserve_size: Mutex<Option<(u64, Size)>>,
     dropped_at: Mutex<Option<Instant>>,
 }
 
@@ -67,12 +72,18 @@ impl BudgetSetup {
 
 impl Budget {
     /// Fits the file to its budget. Only a start can shrink it: compaction allows no readers.
-    pub(super) fn open(db: &mut Database, setup: BudgetSetup) -> Result<Option<Self>, redb::Error> {
+    pub(super) fn open(
+        db: &mut Database,
+        setup: BudgetSetup,
+        reserve: &HistoryReserve,
+        read_claims: impl FnOnce() -> io::Result<Claims>,
+    ) -> Result<Option<Self>, redb::Error> {
         let Some(wanted) = setup.wanted_bytes() else { return Ok(None) };
         let budget = Self {
             setup,
             max_bytes: AtomicU64::new(wanted),
             measured: Mutex::default(),
+            reserve_size: Mutex::default(),
             dropped_at: Mutex::default(),
         };
         if budget.file_fits() {
@@ -80,13 +91,17 @@ impl Budget {
         }
         let mut layout = tables::read_layout(&*db)?;
         let txn = db.begin_write()?;
+        let changes = table_bytes(&txn.open_table(tables::CHANGES)?)?;
+        let found = budget.records_bytes(&txn, &layout)? + changes;
         if budget.setup.max_bytes.is_none() {
             // The default stops growth. Only an operator makes a history smaller.
-            let changes = table_bytes(&txn.open_table(tables::CHANGES)?)?;
-            let found = budget.records_bytes(&txn, &layout)? + changes;
             budget.max_bytes.fetch_max(found, Ordering::Relaxed);
         }
-        budget.enforce(&txn, &mut layout)?;
+        if found > budget.max_bytes() {
+            *reserve.claims.lock() = read_claims()?;
+            let rescue = reserve.within(u64::MAX, Some(budget.max_bytes()));
+            budget.enforce(&txn, &mut layout, &rescue)?;
+        }
         tables::write_layout(&txn, layout)?;
         txn.commit()?;
         let bytes = budget.setup.dir.join(FILE).metadata()?.blocks() * BLOCK_BYTES;
@@ -116,6 +131,7 @@ impl Budget {
         &self,
         txn: &WriteTransaction,
         layout: &mut Layout,
+        rescue: &Rescue<'_>,
     ) -> Result<(), redb::Error> {
         // The volume may have been enlarged.
         self.max_bytes.fetch_max(self.setup.wanted_bytes().unwrap_or(0), Ordering::Relaxed);
@@ -129,7 +145,7 @@ impl Budget {
         let mut records = self.records_bytes(txn, layout)?;
         let changes = fit_changes(txn, max.saturating_sub(records).max(max / CHANGES_PARTS))?;
         while records + changes > max && layout.first < layout.current {
-            self.drop_oldest(txn, layout, records + changes - max)?;
+            self.drop_oldest(txn, layout, records + changes - max, rescue)?;
             records = self.records_bytes(txn, layout)?;
         }
         Ok(())
@@ -142,11 +158,26 @@ impl Budget {
 
     fn records_bytes(&self, txn: &WriteTransaction, layout: &Layout) -> Result<u64, redb::Error> {
         self.measured.lock().retain(|partition, _| *partition >= layout.first);
-        let mut total = partition_bytes(txn, layout.current)?;
+        let mut total = partition_bytes(txn, layout.current)? + self.reserved_bytes(txn, layout)?;
         for partition in layout.first..layout.current {
             total += self.closed_bytes(txn, partition)?;
         }
         Ok(total)
+    }
+
+    fn reserved_bytes(&self, txn: &WriteTransaction, layout: &Layout) -> Result<u64, redb::Error> {
+        let reserve = PartitionMut::reserve(txn)?;
+        let rows = reserve.records.len()?;
+        let mut measured = self.reserve_size.lock();
+        if let Some((dropped_ms, size)) = &*measured
+            && *dropped_ms == layout.dropped_ms
+            && size.rows == rows
+        {
+            return Ok(size.bytes);
+        }
+        let bytes = tables_bytes(&reserve)?;
+        *measured = Some((layout.dropped_ms, Size { rows, bytes }));
+        Ok(bytes)
     }
 
     fn closed_bytes(&self, txn: &WriteTransaction, partition: u64) -> Result<u64, redb::Error> {
@@ -166,16 +197,18 @@ impl Budget {
         txn: &WriteTransaction,
         layout: &mut Layout,
         excess: u64,
+        rescue: &Rescue<'_>,
     ) -> Result<(), redb::Error> {
         let bytes = self.closed_bytes(txn, layout.first)?;
-        let mut oldest = PartitionMut::open(txn, Shelf::Kept, layout.first)?;
+        let len = PartitionMut::open(txn, Shelf::Kept, layout.first)?.records.len()?;
         let last_ms = if bytes > excess.max(self.max_bytes() / OVERSIZED_PARTS) {
             let step = excess.max(bytes / PARTITION_PARTS);
-            let rows = oldest.records.len()?.saturating_mul(step).div_ceil(bytes);
-            trim::drop_rows(&mut oldest, rows)?
+            let rows = len.saturating_mul(step).div_ceil(bytes);
+            rescue.take_from_oldest(txn, layout, rows)?;
+            tables::drop_rows(&mut PartitionMut::open(txn, Shelf::Kept, layout.first)?, rows)?
         } else {
-            let last = tables::last_ended(&oldest)?;
-            drop(oldest);
+            rescue.take_from_oldest(txn, layout, len)?;
+            let last = tables::last_ended(&PartitionMut::open(txn, Shelf::Kept, layout.first)?)?;
             tables::delete(txn, Shelf::Kept, layout.first)?;
             layout.first += 1;
             last.map(|(ms, _)| ms)
@@ -214,7 +247,10 @@ fn fit_changes(txn: &WriteTransaction, max: u64) -> Result<u64, redb::Error> {
 }
 
 fn partition_bytes(txn: &WriteTransaction, partition: u64) -> Result<u64, redb::Error> {
-    let partition = PartitionMut::open(txn, Shelf::Kept, partition)?;
+    tables_bytes(&PartitionMut::open(txn, Shelf::Kept, partition)?)
+}
+
+fn tables_bytes(partition: &PartitionMut<'_>) -> Result<u64, redb::Error> {
     Ok(table_bytes(&partition.records)?
         + table_bytes(&partition.by_resource)?
         + table_bytes(&partition.by_client)?

@@ -4,11 +4,15 @@
 //! so each sees the other's changes.
 
 use super::budget::Budget;
+use super::pending::Retention;
+use super::reserve::HistoryReserve;
+use super::shares::Claims;
 use super::tables::{self, Layout, View};
-use super::{FILE, HistorySetup};
+use super::{FILE, HistorySetup, trim};
 use crate::storage::fatal::{Fatal, StorageFault};
 use parking_lot::{Mutex, RwLock};
 use redb::{Database, Durability, WriteTransaction};
+use std::io;
 use std::sync::Arc;
 
 pub(super) struct HistoryFile {
@@ -20,6 +24,7 @@ pub(super) struct HistoryFile {
     pub(super) keep_changes: u64,
     pub(super) keep_audits: u64,
     pub(super) budget: Option<Budget>,
+    pub(super) reserve: HistoryReserve,
 }
 
 /// The file's layout and the state of the intake, in memory.
@@ -30,19 +35,27 @@ pub(super) struct Bookkeeping {
     pub(super) epoch: u64,
     /// The snapshot index up to which a peer's history has arrived completely.
     pub(super) whole: Option<u64>,
+    /// How often the transfer has met a gap since the last snapshot was installed.
+    pub(super) start_overs: u8,
 }
 
 impl HistoryFile {
-    pub(super) fn open(mut db: Database, setup: HistorySetup) -> Result<Self, redb::Error> {
-        let HistorySetup { fatal, keep_changes, keep_audits, budget, .. } = setup;
+    pub(super) fn open(
+        mut db: Database,
+        setup: HistorySetup,
+        read_claims: impl FnOnce() -> io::Result<Claims>,
+    ) -> Result<Self, redb::Error> {
+        let HistorySetup { fatal, keep_changes, keep_audits, budget, find_readers, .. } = setup;
+        tables::delete_outdated_reserve(&db)?;
+        let reserve = HistoryReserve::new(find_readers);
         let budget = match budget {
-            Some(budget) => Budget::open(&mut db, budget)?,
+            Some(budget) => Budget::open(&mut db, budget, &reserve, read_claims)?,
             None => None,
         };
         let layout = tables::read_layout(&db)?;
         let view = RwLock::new(Arc::new(View::open(&db)?));
         let books = Mutex::new(Bookkeeping { layout, ..Bookkeeping::default() });
-        Ok(Self { db, view, books, fatal, keep_changes, keep_audits, budget })
+        Ok(Self { db, view, books, fatal, keep_changes, keep_audits, budget, reserve })
     }
 
     pub(super) fn view(&self) -> Arc<View> {
@@ -51,6 +64,22 @@ impl HistoryFile {
 
     pub(super) fn books(&self) -> Bookkeeping {
         *self.books.lock()
+    }
+
+    /// Applies the limits of count, age and size to the ended grants.
+    pub(super) fn trim(
+        &self,
+        txn: &WriteTransaction,
+        layout: &mut Layout,
+        retention: Retention,
+    ) -> Result<(), redb::Error> {
+        let rescue =
+            self.reserve.within(retention.keep, self.budget.as_ref().map(Budget::max_bytes));
+        trim::trim(txn, layout, retention, &rescue)?;
+        if let Some(budget) = &self.budget {
+            budget.enforce(txn, layout, &rescue)?;
+        }
+        Ok(())
     }
 
     /// Changes the file and the books durably and atomically. A failure stops the node.

@@ -9,11 +9,15 @@
 //! - At installation, one transaction publishes the staged partitions and advances the applied
 //!   index. Only then does the snapshot's slot become valid.
 //!
+//! If the peer has dropped grants that this node lacks, an older record could pass for the newest of
+//! its lock. So the transfer starts over, and all of the peer's records replace those of this node.
+//!
 //! A later transfer supersedes an earlier one. A snapshot without its history leaves a visible gap:
 //! watchers get a gap event, and [`History::complete_since_ms`] rises.
 
 use super::file::Bookkeeping;
 use super::generation::Generation;
+use super::insert::insert_records;
 use super::outgoing::{Parcel, Reach};
 use super::pending::Retention;
 use super::revisions::Audited;
@@ -28,6 +32,8 @@ use std::sync::Arc;
 
 /// Bytes to collect before a write. A sync per parcel would be slow.
 const BATCH_BYTES: usize = 2 << 20;
+/// A busy peer may overtake every transfer over a slow link, and the member must still catch up.
+const START_OVERS_MAX: u8 = 3;
 
 /// Why a parcel is refused.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +44,8 @@ pub(crate) enum IntakeError {
     Order,
     #[error("this transfer of the lock history was superseded by another transfer")]
     Superseded,
+    #[error("the sender has dropped history that the receiver lacks, so the transfer starts over")]
+    Gap,
     #[error(transparent)]
     Storage(#[from] StorageFault),
 }
@@ -49,6 +57,8 @@ pub(crate) struct Intake {
     /// The log index of its snapshot.
     upto: u64,
     at: Reach,
+    /// Nothing that has arrived lacks a later record, unless the peer drops grants after this instant.
+    sound_until_ms: u64,
     batch: Batch,
     batch_bytes: usize,
     is_whole: bool,
@@ -71,7 +81,7 @@ impl History {
     pub(crate) fn begin_intake(&self, upto: u64) -> Result<(Intake, Reach), StorageFault> {
         // So that the peer does not resend rows that are still in memory here.
         self.flush(u64::MAX)?;
-        let (epoch, at) = self.core.file.transact(|txn, books| {
+        let (epoch, at, staged) = self.core.file.transact(|txn, books| {
             books.epoch += 1;
             books.whole = None;
             let layout = &mut books.layout;
@@ -80,13 +90,29 @@ impl History {
                 let target = PartitionMut::open(txn, Shelf::Kept, partition)?;
                 from_ms = from_ms.max(last_ended(&target)?.map_or(0, |(ms, _)| ms));
             }
+            if books.start_overs > 0 {
+                from_ms = 0;
+            }
             let ended = resume(txn, &mut layout.staged, from_ms)?;
             let revision = writer::newest_change(&txn.open_table(tables::CHANGES)?)?;
-            Ok((books.epoch, Reach { ended, revision }))
+            Ok((books.epoch, Reach { ended, revision }, layout.staged))
         })?;
         let (history, batch) = (self.clone(), Batch::default());
         let batch_bytes = BATCH_BYTES;
-        Ok((Intake { history, epoch, upto, at, batch, batch_bytes, is_whole: false }, at))
+        let sound_until_ms = staged.from_ms.max(staged.dropped_ms);
+        Ok((
+            Intake {
+                history,
+                epoch,
+                upto,
+                at,
+                sound_until_ms,
+                batch,
+                batch_bytes,
+                is_whole: false,
+            },
+            at,
+        ))
     }
 
     /// Whether the history is complete up to the snapshot at this index.
@@ -103,6 +129,7 @@ impl History {
     /// Durably publishes the received history for `table`, the snapshot at index `upto`. Blocks.
     pub(crate) fn adopt(&self, upto: u64, table: &LockTable) -> Result<(), StorageFault> {
         // The snapshot may keep more than the state that it replaces.
+        self.follow_claims(table);
         self.keep_at_most(table.limits().history_max, upto);
         self.flush(u64::MAX)?;
         let retention = self.core.pending.retention();
@@ -110,7 +137,15 @@ impl History {
             let layout = &mut books.layout;
             let whole = books.whole.take() == Some(upto);
             books.epoch += 1;
-            if whole {
+            books.start_overs = 0;
+            let leaves_gap = layout.staged.dropped_ms > layout.staged.from_ms;
+            if leaves_gap && layout.applied >= upto {
+                // This node has all that the snapshot covers, and without a gap.
+                discard(txn, &mut layout.staged)?;
+            } else if whole {
+                if leaves_gap {
+                    forget_own(txn, layout)?;
+                }
                 forget_known(txn, layout)?;
                 forget_later(txn, layout.staged, table)?;
                 publish(txn, layout)?;
@@ -121,11 +156,8 @@ impl History {
             }
             layout.applied = layout.applied.max(upto);
             let before_ms = layout.before_ms.max(retention.before_ms);
-            trim::trim(txn, layout, Retention { before_ms, ..retention })?;
             // After a crash, a start would take the excess for its default budget.
-            if let Some(budget) = &self.core.file.budget {
-                budget.enforce(txn, layout)?;
-            }
+            self.core.file.trim(txn, layout, Retention { before_ms, ..retention })?;
             Ok(before_ms)
         })?;
         self.core.pending.jump(upto, before_ms);
@@ -142,6 +174,26 @@ impl Intake {
     /// Whether the last parcel is written.
     pub(crate) fn is_whole(&self) -> bool {
         self.is_whole
+    }
+
+    /// Adds a parcel, unless grants before it are missing. The next transfer then asks for everything.
+    pub(crate) fn add_from_peer(&mut self, parcel: Parcel) -> Result<(), IntakeError> {
+        let file = &self.history.core.file;
+        let has_earlier_records = self.at.ended != Key::default();
+        let follows_gap = parcel.dropped_ms > self.sound_until_ms;
+        if has_earlier_records && follows_gap && file.books().start_overs < START_OVERS_MAX {
+            let refusal = file.transact(|txn, books| {
+                if books.epoch != self.epoch {
+                    return Ok(IntakeError::Superseded);
+                }
+                books.start_overs += 1;
+                discard(txn, &mut books.layout.staged)?;
+                Ok(IntakeError::Gap)
+            })?;
+            return Err(refusal);
+        }
+        self.sound_until_ms = self.sound_until_ms.max(parcel.dropped_ms);
+        self.add(parcel)
     }
 
     /// Adds a parcel. All its rows are validated before any is written.
@@ -204,6 +256,7 @@ impl Intake {
                 return Ok(Err(IntakeError::Superseded));
             }
             let staged = &mut books.layout.staged;
+
             staged.dropped_ms = staged.dropped_ms.max(batch.dropped_ms);
             staged.before_ms = staged.before_ms.max(batch.before_ms);
             stage(txn, staged, &batch.generation, retention)?;
@@ -257,7 +310,7 @@ fn stage(
         None => true,
     };
     staged.count += u64::from(full);
-    writer::insert_records(PartitionMut::open(txn, Shelf::Staged, staged.count - 1)?, generation)
+    insert_records(PartitionMut::open(txn, Shelf::Staged, staged.count - 1)?, generation.records())
 }
 
 /// Discards the staged rows of a broken transfer once the log has passed them.
@@ -269,12 +322,22 @@ pub(super) fn drop_outrun(
     let Some(last) = layout.staged.count.checked_sub(1) else { return Ok(()) };
     let staged = last_ended(&PartitionMut::open(txn, Shelf::Staged, last)?)?;
     let known = last_ended(&PartitionMut::open(txn, Shelf::Kept, layout.current)?)?;
-    if known.map(|(ms, _)| ms) > staged.map(|(ms, _)| ms) {
+    // A transfer that has started over is behind this node while it brings the peer's reserve.
+    if known.map(|(ms, _)| ms) > staged.map(|(ms, _)| ms.max(layout.staged.dropped_ms)) {
         discard(txn, &mut layout.staged)?;
         books.epoch += 1;
+        books.start_overs = 0;
         books.whole = None;
     }
     Ok(())
+}
+
+fn forget_own(txn: &WriteTransaction, layout: &mut tables::Layout) -> Result<(), redb::Error> {
+    for partition in layout.first..=layout.current {
+        tables::delete(txn, Shelf::Kept, partition)?;
+    }
+    layout.first = layout.current;
+    Ok(tables::delete_reserve(txn)?)
 }
 
 /// Removes staged duplicates: records from the transfer's first millisecond, and those that the log

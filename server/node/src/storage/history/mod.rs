@@ -4,11 +4,12 @@
 //! | --- | --- |
 //! | `generation`, `pending` | unwritten records, readable in memory |
 //! | `writer`, `trim`, `budget` | the writer thread; retention by count and age; by size |
+//! | `reserve`, `shares` | what outlasts the count and the size; whose records those are |
 //! | `read`, `page`, `merge` | look-ups and pages of grants, over memory and file |
 //! | `names` | the search for a part of a name |
 //! | `revisions`, `idle` | changes and audit records; which watchers a change wakes |
 //! | `outgoing`, `intake` | sending and receiving the history that goes with a snapshot |
-//! | `file`, `tables` | write transactions; the layout |
+//! | `file`, `tables`, `insert` | write transactions; the layout; fast inserts |
 //!
 //! Writing late loses nothing: the log keeps every entry until a snapshot covers it, and a snapshot
 //! becomes valid only after [`History::flush`]. Large sorted batches make four indexes affordable.
@@ -28,6 +29,7 @@ mod budget;
 mod file;
 mod generation;
 mod idle;
+mod insert;
 mod intake;
 mod merge;
 mod names;
@@ -35,11 +37,15 @@ mod outgoing;
 mod page;
 mod pending;
 mod read;
+mod reserve;
 mod revisions;
+mod shares;
 pub(crate) mod tables;
 mod trim;
 mod writer;
 
+#[cfg(test)]
+mod reserve_tests;
 #[cfg(test)]
 mod revisions_tests;
 #[cfg(test)]
@@ -52,14 +58,19 @@ pub(crate) use names::NameSearch;
 pub(crate) use outgoing::{Outgoing, Parcel, Reach};
 pub(crate) use page::{Cursor, Filter, Narrow};
 pub(crate) use revisions::{Audited, Next};
+pub(crate) use shares::Claims;
 
 use crate::change::{Change, WatchFilter};
+use crate::previous_reader::{FindReaders, PreviousReader};
 use crate::storage::fatal::{Fatal, StorageFault};
 use file::HistoryFile;
 use leasehold_core::outcome::{Event, EventKind, GrantRecord};
+use leasehold_core::{Catalog, LockTable};
 use parking_lot::Mutex;
 use pending::Pending;
 use redb::Database;
+use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -88,6 +99,7 @@ pub(crate) struct HistorySetup {
     pub(crate) keep_audits: u64,
     /// `None` lets the file take any size.
     pub(crate) budget: Option<BudgetSetup>,
+    pub(crate) find_readers: FindReaders,
 }
 
 impl HistorySetup {
@@ -102,6 +114,7 @@ impl HistorySetup {
             keep_changes: u64::MAX,
             keep_audits: u64::MAX,
             budget: None,
+            find_readers: |_| Vec::new(),
         }
     }
 }
@@ -147,7 +160,16 @@ struct Core {
 impl History {
     /// Starts the writer on a file that was opened and checked.
     pub(crate) fn start(db: Database, setup: HistorySetup) -> Result<Self, StorageFault> {
-        let file = HistoryFile::open(db, setup.clone())
+        Self::start_with_claims(db, setup, || Ok(Claims::default()))
+    }
+
+    /// The same for a file that may exceed its budget. Only then are the claims read.
+    pub(crate) fn start_with_claims(
+        db: Database,
+        setup: HistorySetup,
+        read_claims: impl FnOnce() -> io::Result<Claims>,
+    ) -> Result<Self, StorageFault> {
+        let file = HistoryFile::open(db, setup.clone(), read_claims)
             .map_err(|cause| StorageFault::new(FILE, "start", cause))?;
         let (pending, file) = (Arc::new(Pending::new(file.books().layout, &setup)), Arc::new(file));
         let (source, target) = (Arc::clone(&pending), Arc::clone(&file));
@@ -273,6 +295,24 @@ impl History {
     /// limit between two writes, and would keep what the others have deleted.
     pub(crate) fn finish_limit(&self, count: u64, index: u64) {
         self.core.pending.keep_once(count, index);
+    }
+
+    /// Shares the reserve among the domains and bindings of this state, from the next trim on.
+    pub(crate) fn follow_claims(&self, table: &LockTable) {
+        *self.core.file.reserve.claims.lock() = Claims::of(table);
+    }
+
+    /// Replaces [`HistorySetup::find_readers`].
+    pub(crate) fn find_readers_with(
+        &self,
+        find: impl Fn(&Catalog) -> Vec<PreviousReader> + Send + Sync + 'static,
+    ) {
+        *self.core.file.reserve.finder.lock() = Arc::new(find);
+    }
+
+    /// By binding, when this process last dropped the newest record of one of its locks.
+    pub(crate) fn previous_dropped_at(&self) -> BTreeMap<String, Instant> {
+        self.core.file.reserve.losses.lock().clone()
     }
 
     /// Writes only for a flush or a full batch, which keeps the backlog of a full disk small.

@@ -84,6 +84,11 @@ impl History {
         lens.sum::<Result<u64, _>>().map_err(|cause| unreadable(cause.into()))
     }
 
+    /// How many of them are in the reserve.
+    pub(crate) fn reserved(&self) -> u64 {
+        self.view().reserved
+    }
+
     fn read_record(&self, token: Token) -> Result<Option<Arc<GrantRecord>>, AnyError> {
         for partition in &self.view().partitions {
             if let Some(record) = record_in(partition, token.0)? {

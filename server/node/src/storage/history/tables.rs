@@ -9,8 +9,8 @@
 use crate::codec::{self, DecodeError};
 use leasehold_core::{ClientId, ResourceName};
 use redb::{
-    ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, Table, TableDefinition,
-    TableError, Value, WriteTransaction,
+    ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata as _,
+    Table, TableDefinition, TableError, Value, WriteTransaction,
 };
 use std::ops::RangeInclusive;
 
@@ -21,6 +21,9 @@ const FIRST: &str = "first";
 const CURRENT: &str = "current";
 const BEFORE_MS: &str = "before_ms";
 const DROPPED_MS: &str = "dropped_ms";
+/// What [`FIRST`] and [`DROPPED_MS`] were when the reserve was last written.
+const RESERVE_AS_OF_FIRST: &str = "reserve_as_of_first";
+const RESERVE_AS_OF_MS: &str = "reserve_as_of_ms";
 const STAGED: &str = "incoming";
 const STAGED_FROM_MS: &str = "incoming_from_ms";
 const STAGED_DROPPED_MS: &str = "incoming_dropped_ms";
@@ -65,11 +68,13 @@ pub(super) struct Staged {
     pub(super) before_ms: u64,
 }
 
-/// Whether a partition is visible or staged.
+/// The kind of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shelf {
     Kept,
     Staged,
+    /// It has only partition 0.
+    Reserve,
 }
 
 /// The tables of one partition, for writing.
@@ -98,7 +103,10 @@ pub(super) struct Partition {
 
 /// The file at one commit, newest partition first. The optional tables appear with the first write.
 pub(super) struct View {
+    /// The reserve is the last of them.
     pub(super) partitions: Vec<Partition>,
+    /// How many records the reserve has.
+    pub(super) reserved: u64,
     pub(super) changes: Option<ReadOnlyTable<u64, &'static [u8]>>,
     pub(super) audit: Option<ReadOnlyTable<u64, &'static [u8]>>,
     pub(super) dropped_ms: u64,
@@ -117,6 +125,7 @@ impl Names {
         let prefix = match shelf {
             Shelf::Kept => "",
             Shelf::Staged => "incoming.",
+            Shelf::Reserve => "reserve.",
         };
         let name = |table: &str| format!("{prefix}{table}.{partition}");
         Self {
@@ -133,6 +142,10 @@ fn table<K: redb::Key + 'static, V: Value + 'static>(name: &str) -> TableDefinit
 }
 
 impl<'t> PartitionMut<'t> {
+    pub(super) fn reserve(txn: &'t WriteTransaction) -> Result<Self, TableError> {
+        Self::open(txn, Shelf::Reserve, 0)
+    }
+
     pub(super) fn open(
         txn: &'t WriteTransaction,
         shelf: Shelf,
@@ -161,6 +174,26 @@ pub(super) fn delete(
     Ok(())
 }
 
+pub(super) fn delete_reserve(txn: &WriteTransaction) -> Result<(), TableError> {
+    delete(txn, Shelf::Reserve, 0)
+}
+
+/// Release 0.5.0 trims without regard to the reserve, whose records may then have lost later ones.
+pub(super) fn delete_outdated_reserve(db: &redb::Database) -> Result<(), redb::Error> {
+    let Layout { first, dropped_ms, .. } = read_layout(db)?;
+    let meta = db.begin_read()?.open_table(META)?;
+    let stored = |name| meta.get(name).map(|found| found.map(|it| it.value()));
+    let is_current = stored(RESERVE_AS_OF_FIRST)? == Some(first)
+        && stored(RESERVE_AS_OF_MS)? == Some(dropped_ms);
+    if !is_current && View::open(db)?.reserved > 0 {
+        tracing::warn!("an older release has trimmed the history, so its reserve is deleted");
+        let txn = db.begin_write()?;
+        delete_reserve(&txn)?;
+        txn.commit()?;
+    }
+    Ok(())
+}
+
 /// Renames a staged partition, which makes it visible.
 pub(super) fn publish(txn: &WriteTransaction, staged: u64, kept: u64) -> Result<(), TableError> {
     let (from, to) = (Names::new(Shelf::Staged, staged), Names::new(Shelf::Kept, kept));
@@ -172,8 +205,12 @@ pub(super) fn publish(txn: &WriteTransaction, staged: u64, kept: u64) -> Result<
 }
 
 impl Partition {
-    fn open(txn: &ReadTransaction, partition: u64) -> Result<Option<Self>, redb::Error> {
-        let names = Names::new(Shelf::Kept, partition);
+    fn open(
+        txn: &ReadTransaction,
+        shelf: Shelf,
+        partition: u64,
+    ) -> Result<Option<Self>, redb::Error> {
+        let names = Names::new(shelf, partition);
         let records = match txn.open_table(table::<u64, &[u8]>(&names.records)) {
             Err(TableError::TableDoesNotExist(_)) => return Ok(None),
             records => records?,
@@ -196,9 +233,12 @@ impl View {
         let txn = db.begin_read()?;
         let layout = layout(&txn.open_table(META)?)?;
         let partitions = (layout.first..=layout.current).rev();
-        let partitions = partitions.map(|n| Partition::open(&txn, n)).filter_map(Result::transpose);
+        let partitions =
+            partitions.map(|n| Partition::open(&txn, Shelf::Kept, n)).filter_map(Result::transpose);
+        let reserve = Partition::open(&txn, Shelf::Reserve, 0)?;
         Ok(Self {
-            partitions: partitions.collect::<Result<_, _>>()?,
+            reserved: reserve.as_ref().map_or(Ok(0), |it| it.records.len())?,
+            partitions: partitions.chain(reserve.map(Ok)).collect::<Result<_, _>>()?,
             changes: optional(&txn, CHANGES)?,
             audit: optional(&txn, AUDIT)?,
             dropped_ms: layout.dropped_ms,
@@ -243,6 +283,8 @@ pub(super) fn write_layout(txn: &WriteTransaction, layout: Layout) -> Result<(),
     meta.insert(CURRENT, layout.current)?;
     meta.insert(BEFORE_MS, layout.before_ms)?;
     meta.insert(DROPPED_MS, layout.dropped_ms)?;
+    meta.insert(RESERVE_AS_OF_FIRST, layout.first)?;
+    meta.insert(RESERVE_AS_OF_MS, layout.dropped_ms)?;
     meta.insert(STAGED, layout.staged.count)?;
     meta.insert(STAGED_FROM_MS, layout.staged.from_ms)?;
     meta.insert(STAGED_DROPPED_MS, layout.staged.dropped_ms)?;
@@ -304,6 +346,26 @@ pub(super) fn remove(target: &mut PartitionMut<'_>, token: u64) -> Result<(), re
     target.by_client.remove((client_key(&record.grant.owner.client), token))?;
     target.by_time.remove((record.ended_at_ms, token))?;
     Ok(())
+}
+
+/// Drops the records that ended first. Returns when the last of them ended.
+pub(super) fn drop_rows(
+    partition: &mut PartitionMut<'_>,
+    count: u64,
+) -> Result<Option<u64>, redb::Error> {
+    let mut last_ms = None;
+    for _ in 0..count {
+        let first = partition.by_time.pop_first()?.map(|(key, _)| key.value());
+        let unindexed = || {
+            redb::Error::Corrupted(
+                "a lock history record is missing from the index by end time".to_owned(),
+            )
+        };
+        let (ended_ms, token) = first.ok_or_else(unindexed)?;
+        remove(partition, token)?;
+        last_ms = Some(ended_ms);
+    }
+    Ok(last_ms)
 }
 
 pub(super) fn damaged(cause: DecodeError) -> redb::Error {

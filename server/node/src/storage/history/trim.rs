@@ -1,6 +1,7 @@
 //! Retention: rolls partitions over and deletes the oldest rows.
 
 use super::pending::Retention;
+use super::reserve::Rescue;
 use super::tables::{self, Layout, PartitionMut, Shelf};
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 
@@ -19,6 +20,7 @@ pub(super) fn trim(
     txn: &WriteTransaction,
     layout: &mut Layout,
     retention: Retention,
+    rescue: &Rescue<'_>,
 ) -> Result<(), redb::Error> {
     layout.before_ms = layout.before_ms.max(retention.before_ms);
     if is_full(&PartitionMut::open(txn, Shelf::Kept, layout.current)?, retention)? {
@@ -38,6 +40,9 @@ pub(super) fn trim(
         if total - len < retention.keep && !expired {
             break;
         }
+        if !expired {
+            rescue.take_from_oldest(txn, layout, len)?;
+        }
         layout.dropped_ms = layout.dropped_ms.max(ended.map_or(0, |(_, last)| last));
         tables::delete(txn, Shelf::Kept, layout.first)?;
         layout.first += 1;
@@ -46,11 +51,12 @@ pub(super) fn trim(
     let excess = total.saturating_sub(retention.keep);
     if excess > retention.keep / EXCESS_PARTS {
         // The loop has stopped at a partition with more rows than that.
+        rescue.take_from_oldest(txn, layout, excess)?;
         let mut oldest = PartitionMut::open(txn, Shelf::Kept, layout.first)?;
-        let last_ms = drop_rows(&mut oldest, excess)?;
+        let last_ms = tables::drop_rows(&mut oldest, excess)?;
         layout.dropped_ms = layout.dropped_ms.max(last_ms.unwrap_or(0));
     }
-    Ok(())
+    rescue.trim(txn, layout)
 }
 
 pub(super) fn is_full(
@@ -92,24 +98,4 @@ pub(super) fn trim_audits(txn: &WriteTransaction, keep: u64) -> Result<(), redb:
     let mut table = txn.open_table(tables::AUDIT)?;
     while table.len()? > keep.max(1) && table.pop_first()?.is_some() {}
     Ok(())
-}
-
-/// Drops the records that ended first. Returns when the last of them ended.
-pub(super) fn drop_rows(
-    partition: &mut PartitionMut<'_>,
-    count: u64,
-) -> Result<Option<u64>, redb::Error> {
-    let mut last_ms = None;
-    for _ in 0..count {
-        let first = partition.by_time.pop_first()?.map(|(key, _)| key.value());
-        let unindexed = || {
-            redb::Error::Corrupted(
-                "a lock history record is missing from the index by end time".to_owned(),
-            )
-        };
-        let (ended_ms, token) = first.ok_or_else(unindexed)?;
-        tables::remove(partition, token)?;
-        last_ms = Some(ended_ms);
-    }
-    Ok(last_ms)
 }

@@ -29,6 +29,7 @@ mod migration_tests;
 #[cfg(test)]
 mod tests;
 
+use crate::previous_reader::FindReaders;
 use agreement::{Files, HistoryFile, StateFile};
 pub(crate) use directory::DirLock;
 pub use directory::FORMAT_VERSION as DATA_FORMAT;
@@ -40,12 +41,13 @@ use crate::codec::SlotHead;
 use crate::config::NodeConfig;
 use crate::storage::backlog::Backlog;
 use crate::storage::fatal::{Fatal, StorageFault};
-use crate::storage::history::{self, History, HistorySetup};
+use crate::storage::history::{self, Claims, History, HistorySetup};
 use crate::storage::log::{self, LogObserver, LogSetup, LogStore};
 use crate::storage::state::slots::{self, SlotStore};
 use crate::storage::state::{self, Position, Shared, Sink, StateMachine};
 use crate::storage::watermark::{self, Watermark};
-use leasehold_core::{Limits, LockTable};
+use crate::types::Payload;
+use leasehold_core::{Header, Limits, LockTable};
 use redb::Database;
 use std::io;
 use std::path::PathBuf;
@@ -69,6 +71,7 @@ pub(crate) struct Setup {
     /// Audit records retained.
     pub(crate) keep_audits: u64,
     pub(crate) history_budget: Option<history::BudgetSetup>,
+    pub(crate) find_readers: FindReaders,
     /// Entries from one digest of the state to the next; 0 for none.
     pub(crate) digest_every: u64,
 }
@@ -174,7 +177,9 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
             io_error(&path(file), "could not open the file", io::Error::other(cause))
         })
     };
-    let history = history_store(&setup, open_file(history::FILE, sizes.history_cache_bytes)?)?;
+    let history = open_file(history::FILE, sizes.history_cache_bytes)?;
+    let read_claims = || newest_claims(&setup, state.snapshot.as_ref(), &found);
+    let history = History::start_with_claims(history, history_setup(&setup), read_claims)?;
     let log_setup = LogSetup {
         observer: Arc::clone(&setup.observer),
         fatal: setup.fatal.clone(),
@@ -188,6 +193,7 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     watermark.save(|marks| (marks.end.last, marks.closed) = (last, false)).map_err(unwritten)?;
     let slots = open_file(state::FILE, sizes.state_cache_bytes)?;
     let (shared, slots) = state_store(&setup, slots, &backlog, state.snapshot);
+    history.follow_claims(&shared.table.read());
     let Setup { sink, fatal, .. } = setup;
     let machine = StateMachine::new(Arc::clone(&shared), slots, history.clone(), sink, fatal);
     Ok(Opened { node, incarnation, log, watermark, machine, shared, history, backlog, _hold: hold })
@@ -198,22 +204,40 @@ fn random_id() -> u64 {
     100_000 + (crate::runtime::random() % 900_000) as u64
 }
 
-fn history_store(setup: &Setup, db: Database) -> Result<History, StorageFault> {
+/// Replays the log on a copy of the state, because a start fits the history to its budget before the
+/// real replay.
+fn newest_claims(
+    setup: &Setup,
+    snapshot: Option<&(SlotHead, LockTable)>,
+    log: &log::Found,
+) -> io::Result<Claims> {
+    let mut table =
+        snapshot.map_or_else(|| LockTable::new(setup.seed.clone()), |(_, table)| table.clone());
+    let last = snapshot.and_then(|(head, _)| head.meta.last_log_id);
+    log.walk(last.map_or(0, |id| id.index + 1), |entry| {
+        if let Payload::Normal(batch) = entry.payload {
+            let header = Header { term: entry.log_id.leader_id.term, at_ms: batch.at_ms };
+            table.apply(header, &batch.commands);
+        }
+    })?;
+    Ok(Claims::of(&table))
+}
+
+fn history_setup(setup: &Setup) -> HistorySetup {
     let sizes = &setup.sizes;
-    History::start(
-        db,
-        HistorySetup {
-            fatal: setup.fatal.clone(),
-            pending_max: sizes.pending_max,
-            batch: sizes.history_batch,
-            settle: sizes.history_settle,
-            // The cluster's limit is known only after the replay, and may exceed the default.
-            keep: u64::MAX,
-            keep_changes: setup.keep_changes,
-            keep_audits: setup.keep_audits,
-            budget: setup.history_budget.clone(),
-        },
-    )
+
+    HistorySetup {
+        fatal: setup.fatal.clone(),
+        pending_max: sizes.pending_max,
+        batch: sizes.history_batch,
+        settle: sizes.history_settle,
+        // The cluster's limit is known only after the replay, and may exceed the default.
+        keep: u64::MAX,
+        keep_changes: setup.keep_changes,
+        keep_audits: setup.keep_audits,
+        budget: setup.history_budget.clone(),
+        find_readers: setup.find_readers,
+    }
 }
 
 fn state_store(

@@ -5,6 +5,7 @@ use super::slots;
 use super::tests::{Node, build, chunks, new_node, node_with, received};
 use crate::codec::samples::{administer, log_id, resource};
 use crate::codec::{PeerRequest, decode_peer_request, encode_parcel};
+use crate::previous_reader::PreviousReader;
 use crate::storage::history::{
     self, BudgetSetup, Filter, History, HistorySetup, IntakeError, Parcel, Reach,
     UNTIL_FIRST_LEADER,
@@ -128,7 +129,10 @@ impl Made {
         let mut intake = intake.in_batches_of(2_000);
         let mut outgoing = self.history.outgoing(reach, self.head).in_parcels_of(700);
         for _ in 0..parcels {
-            intake.add(sent(&outgoing.next().expect("readable"))).expect("it is taken in");
+            match intake.add_from_peer(sent(&outgoing.next().expect("readable"))) {
+                Err(IntakeError::Gap) => return self.send(to, parcels),
+                added => added.expect("it is taken in"),
+            }
             assert_eq!(intake.is_whole(), outgoing.is_done());
             if outgoing.is_done() {
                 return true;
@@ -335,7 +339,7 @@ async fn what_the_sender_has_dropped_is_a_gap_that_is_reported() {
     }
     let made = Made::by(&mut leader).await;
     let mut follower = node_at(&story, 60).await;
-    let (known, at) = (follower.shared.table.read().revision(), records(&follower.history).len());
+    let known = follower.shared.table.read().revision();
     assert!(made.send(&follower.history, u64::MAX));
     made.install(&mut follower).await;
 
@@ -349,9 +353,36 @@ async fn what_the_sender_has_dropped_is_a_gap_that_is_reported() {
     let since = leader.history.complete_since_ms();
     assert!(since > 0);
     assert_eq!(follower.history.complete_since_ms(), since);
-    let theirs = records(&leader.history);
-    assert_eq!(records(&follower.history)[..theirs.len()], theirs);
-    assert_eq!(records(&follower.history).len(), theirs.len() + at);
+    assert_eq!(records(&follower.history), records(&leader.history));
+}
+
+#[tokio::test]
+async fn a_member_with_a_gap_gets_the_whole_reserve_also_after_a_broken_transfer() {
+    let mut story = story(&mut Dice::new(31), 1_500);
+    story.iter_mut().for_each(|it| it.log_id.index += 1);
+    story.insert(0, entry(1, 1, vec![]));
+    let state = database(&Disk::default(), slots::create);
+    let file = database(&Disk::default(), history::tables::create);
+    let mut leader = node_with(state, file, forgetful());
+    let reader = || PreviousReader::new("daily".to_owned(), |lock| lock == "daily");
+    leader.history.find_readers_with(move |_| vec![reader()]);
+    // Only the leader has it, and it is older than all that the member has.
+    let daily = Arc::new(crate::codec::samples::record(0, "daily", "job", 1));
+    let effects = history::Effects { records: vec![daily.clone()], ..history::Effects::default() };
+    leader.history.push(effects, 1);
+    for start in (0..1_500).step_by(100) {
+        apply(&mut leader.machine, part(&story, start, start + 100)).await;
+        leader.history.flush(start + 100).expect("nothing failed");
+    }
+    let made = Made::by(&mut leader).await;
+    for parcels in [0, 1, 5] {
+        let mut follower = node_at(&story, 60).await;
+        assert!(!made.send(&follower.history, parcels));
+        assert!(made.send(&follower.history, u64::MAX));
+        made.install(&mut follower).await;
+        assert_eq!(records(&follower.history), records(&leader.history));
+        assert_eq!(records(&follower.history).last(), Some(&daily));
+    }
 }
 
 #[tokio::test]

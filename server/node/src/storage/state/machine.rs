@@ -10,6 +10,7 @@ use crate::storage::state::Snapshot;
 use crate::types::{Batch, LogId, Payload, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 use futures_util::stream::TryReadyChunksError;
 use futures_util::{Stream, StreamExt, TryStreamExt};
+use leasehold_core::outcome::EventKind;
 use leasehold_core::{Header, LockTable};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -92,7 +93,13 @@ impl StateMachine {
     fn apply_batch(&self, table: &mut LockTable, id: LogId, batch: &Batch) {
         let (term, began) = (id.leader_id.term, crate::runtime::now());
         let history_max = table.limits().history_max;
+        let catalog_version = table.catalog().version();
         let applied = table.apply(Header { term, at_ms: batch.at_ms }, &batch.commands);
+        let changes_domain =
+            applied.events.iter().any(|it| matches!(it.kind, EventKind::DomainChanged { .. }));
+        if changes_domain || table.catalog().version() != catalog_version {
+            self.history.follow_claims(table);
+        }
         // At once: a node that catches up would trim the next entries by the old limit.
         if table.limits().history_max != history_max {
             self.history.keep_at_most(table.limits().history_max, id.index);

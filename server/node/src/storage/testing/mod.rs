@@ -107,6 +107,7 @@ pub(crate) fn setup(dir: &Path) -> Setup {
         keep_changes: 1_000,
         keep_audits: 100,
         history_budget: None,
+        find_readers: |_| Vec::new(),
         digest_every: 0,
     }
 }
@@ -132,6 +133,7 @@ pub(crate) fn history_setup() -> HistorySetup {
         keep_changes: 262_144,
         keep_audits: 1_000,
         budget: None,
+        find_readers: |_| Vec::new(),
     }
 }
 

@@ -83,6 +83,11 @@ impl Mix {
         self
     }
 
+    pub(super) fn with_rules_and_small_history(mut self) -> Self {
+        self.workload.features.insert(Feature::SmallHistory);
+        self.with_rules()
+    }
+
     pub(super) fn draw(seed: u64) -> Self {
         let mut random = Random::new(seed);
         let profile = if random.chance(40) { WAN } else { LAN };

@@ -35,8 +35,11 @@ use storm::{Fault, Storm};
 fn each_seed_draws_its_own_mix() {
     // The first two seeds of CI have one node and five. The other tests here have three.
     for_each_seed(2, |seed| {
-        let has_rules = is_long() && !seed.is_multiple_of(3);
-        let mix = if has_rules { Mix::draw(seed).with_rules() } else { Mix::draw(seed) };
+        let mix = match seed % 3 {
+            1 if is_long() => Mix::draw(seed).with_rules(),
+            2 if is_long() => Mix::draw(seed).with_rules_and_small_history(),
+            _ => Mix::draw(seed),
+        };
         run(&mix, seed, leasehold_bin(), |chaos| chaos.deal());
     });
 }
@@ -45,15 +48,16 @@ fn each_seed_draws_its_own_mix() {
 #[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
 fn each_grant_obeys_the_rules_of_its_moment() {
     let faults = vec![Fault::Transfer, Fault::Freeze];
-    let mix = Mix { workload: Workload::plain(), faults, ..Mix::of_all_work() }.with_rules();
+    let mix = Mix { workload: Workload::plain(), faults, ..Mix::of_all_work() };
+    let mix = mix.with_rules_and_small_history();
     for_each_seed(1, |seed| run(&mix, seed, leasehold_bin(), |chaos| chaos.deal()));
 }
 
 #[test]
 #[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
 fn all_work_goes_on_through_every_operation() {
-    let mix = Mix { operations: Operation::ALL.into(), ..Mix::of_all_work() };
     let story = |chaos: &mut Chaos<'_, '_>| {
+        let mix = chaos.mix;
         chaos.trial.judge_queues();
         // In this order, each of them meets three nodes or more.
         for (operation, round_trip) in mix.operations.iter().zip(mix.round_trips.iter().cycle()) {
@@ -61,7 +65,12 @@ fn all_work_goes_on_through_every_operation() {
             chaos.operate(*operation);
         }
     };
-    for_each_seed(1, |seed| run(&mix, seed, leasehold_bin(), story));
+    for_each_seed(1, |seed| {
+        let mix = Mix { operations: Operation::ALL.into(), ..Mix::of_all_work() };
+        let has_small_history = is_long() && seed % 3 == 2;
+        let mix = if has_small_history { mix.with_rules_and_small_history() } else { mix };
+        run(&mix, seed, leasehold_bin(), story);
+    });
 }
 
 /// With `LEASEHOLD_RELEASED_BIN`, the cluster begins on that release and is upgraded amid faults.

@@ -12,6 +12,8 @@ use tempfile::TempDir;
 
 use super::mix::{Mix, Profile};
 use crate::faults::trial::REMEMBER_MS;
+use crate::faults::workload::Feature;
+use crate::reserve::HISTORY_MAX;
 
 /// The largest cluster. There is one machine more, for a replacement.
 pub(super) const MEMBERS_MAX: usize = 5;
@@ -24,6 +26,7 @@ pub(super) struct Site {
     profile: Profile,
     /// That of a healthy disk.
     sync: Duration,
+    has_small_history: bool,
     home: TempDir,
     /// For `LD_PRELOAD`.
     libraries: String,
@@ -62,6 +65,7 @@ impl Site {
             home,
             profile: mix.profile,
             sync: mix.sync,
+            has_small_history: mix.workload.has(Feature::SmallHistory),
         };
         site.heal_except(&BTreeSet::new());
         site.write_keys(&[&new_key()]);
@@ -83,8 +87,11 @@ impl Site {
         let nodes =
             nodes.flag("--raft-profile", self.profile.name).flag("--remember-ms", REMEMBER_MS);
         let mut nodes = nodes.flag("--snapshot-log-bytes", 1 << 20);
+        if self.has_small_history {
+            nodes = nodes.flag("--history-max", HISTORY_MAX);
+        }
         for (place, machine) in (1..).zip(&self.machines) {
-            // The verdict needs the whole history.
+            // The verdict needs all records that the count allows.
             nodes = nodes.with(place, "LEASEHOLD_HISTORY_MAX_BYTES", DISK.to_string().as_ref());
             for (name, mut value) in machine.clock.environment() {
                 if name == "LD_PRELOAD" {

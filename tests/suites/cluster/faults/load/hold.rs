@@ -212,9 +212,13 @@ impl Worker<'_> {
         let resource = &held.request.resource;
         let has_ended_its_lease_before =
             held.request.lease.is_some() && answer.json()["how"] == "released";
+        // An attempt without an answer may have released it, and a trim has dropped that record.
+        let is_forgotten =
+            self.scene.workload.has(Feature::SmallHistory) && answer.json()["how"].is_null();
         match answer.status {
             200 => history.released(resource, held.token),
             410 if has_ended_its_lease_before => history.released(resource, held.token),
+            410 if is_forgotten => {}
             410 => history.ended(resource, held.token, answer),
             _ => history.broken(format!("a release of {}: {answer}", held.token)),
         }

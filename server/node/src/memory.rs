@@ -1,0 +1,277 @@
+//! Tells when a node must take on no more, because the kernel would soon kill it.
+//!
+//! The measured use alone cannot tell: the allocator keeps most of what a flood has freed, so the node
+//! would refuse for ever. An estimate alone would be wrong for long names, and for short ones.
+//! [`Verdict::of`] combines the two. `docs/operating.md` has the estimate as a formula.
+
+use crate::runtime;
+use leasehold_core::view::Counts;
+use parking_lot::Mutex;
+use prometheus::IntGauge;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+/// A busy node without locks and caches. `tests/suites/memory` checks these sizes.
+const BASE_BYTES: u64 = 32 << 20;
+/// A grant or a ticket, with its request id and its part of a snapshot.
+const GRANT_BYTES: u64 = 1_280;
+/// A lease, a client or a remembered request.
+const ROW_BYTES: u64 = 512;
+/// A connection with TLS, and its socket.
+const CONNECTION_BYTES: u64 = 32 << 10;
+/// A request that waits.
+const WAIT_BYTES: u64 = 16 << 10;
+
+/// This part of the limit stays free, for what cannot be refused.
+const MARGIN_PARTS: u64 = 16;
+/// So does this, for the program's code in the page cache.
+const CODE_BYTES: u64 = 8 << 20;
+/// While a snapshot is written, changes copy up to this part of the table.
+const SNAPSHOT_PARTS: u64 = 4;
+/// A load below this part of the limit is not the cause of a shortage, and fits into the margin.
+const HARMLESS_PARTS: u64 = 2 * MARGIN_PARTS;
+/// At most this part of the limit is given out between two samples, however fast a flood is.
+const UNSAMPLED_PARTS: u64 = 4 * MARGIN_PARTS;
+/// Below the shortest delay that a refusal asks for, so that a retry meets a new sample.
+const SAMPLE_AGE_MAX: Duration = Duration::from_millis(250);
+/// The level wavers during a flood, so the log tells of its end only after this long.
+const OVER_AFTER: Duration = Duration::from_secs(30);
+
+/// Measures the memory of the process, or of its control group.
+pub trait MemoryMeter: std::fmt::Debug + Send + Sync {
+    /// The limit in bytes, which may change while the node runs.
+    fn limit(&self) -> Option<u64>;
+    /// The bytes that the kernel cannot reclaim, while so many `sockets` are open.
+    fn used(&self, sockets: u64) -> Option<u64>;
+}
+
+/// How near a node is to its memory limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MemoryLevel {
+    /// Nothing is refused.
+    Ample,
+    /// New acquires and leases are refused.
+    Short,
+    /// Half of the margin is used too, so connections are closed after their answer.
+    Exhausted,
+}
+
+/// What clients have put on a node.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Load {
+    pub(crate) counts: Counts,
+    /// Commands that are admitted and not yet in the log.
+    pub(crate) queued: u64,
+    pub(crate) connections: u64,
+}
+
+impl Load {
+    fn table_bytes(&self) -> u64 {
+        let Counts { grants, tickets, leases, clients, ended, metadata_bytes, .. } = self.counts;
+        let grants = (grants + tickets) as u64;
+        let rows = (leases + clients + ended) as u64;
+        // Each key and value is an allocation of its own.
+        grants * GRANT_BYTES + rows * ROW_BYTES + 2 * metadata_bytes
+    }
+
+    fn bytes(&self) -> u64 {
+        let waits = self.counts.tickets as u64 * WAIT_BYTES;
+        self.table_bytes() + waits + self.connections * CONNECTION_BYTES
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Verdict {
+    pub(crate) level: MemoryLevel,
+    /// The bytes in use, and those that a snapshot would add.
+    pub(crate) needed: u64,
+    /// The limit without the margin. The node is short of memory when it needs this much.
+    pub(crate) max: u64,
+    /// The highest load since the node last needed less than `max`; 0 while it does.
+    peak_load: u64,
+    /// The highest load since the start.
+    record_load: u64,
+}
+
+impl Verdict {
+    fn of(limit: u64, used: u64, cache_bytes: u64, load: &Load, before: Option<Self>) -> Self {
+        let margin = limit / MARGIN_PARTS + CODE_BYTES;
+        let max = limit.saturating_sub(margin).max(1);
+        let promised = load.queued * GRANT_BYTES;
+        // The allocator holds about twice what the caches count.
+        let estimate = cache_bytes.saturating_mul(2).saturating_add(BASE_BYTES + load.bytes());
+        // Use beyond the estimate is mostly freed memory, which a snapshot takes first.
+        let with_snapshot = used + load.table_bytes() / SNAPSHOT_PARTS;
+        let mut needed = estimate.clamp(used, with_snapshot).max(used + promised);
+
+        let earlier_peak = before.map_or(0, |verdict| verdict.peak_load);
+        let peak_load = if needed < max { 0 } else { earlier_peak.max(load.bytes()) };
+        let harmless = limit / HARMLESS_PARTS;
+        let has_margin = used + promised < max + margin / 2;
+        let has_receded = load.bytes() + promised + harmless < peak_load;
+        let can_reuse_freed = has_receded && has_margin && estimate < max;
+        let is_harmless = load.bytes() + promised < harmless;
+        if is_harmless || can_reuse_freed {
+            needed = needed.min(max - 1);
+        }
+        let level = if needed < max {
+            MemoryLevel::Ample
+        } else if has_margin {
+            MemoryLevel::Short
+        } else {
+            MemoryLevel::Exhausted
+        };
+
+        // What a past load has freed is not reported, or the warning would outlast every flood.
+        let record_load = before.map_or(0, |verdict| verdict.record_load).max(load.bytes());
+        if level == MemoryLevel::Ample {
+            let freed = record_load - load.bytes();
+            needed = estimate.clamp(needed.saturating_sub(freed), needed);
+        }
+        Self { level, needed, max, peak_load, record_load }
+    }
+}
+
+/// Keeps the last verdict. Those who ask take the samples, because a flood could starve a task.
+pub(crate) struct MemoryWatch {
+    meter: Option<Arc<dyn MemoryMeter>>,
+    cache_bytes: u64,
+    pub(crate) connections: OnceLock<IntGauge>,
+    last: Mutex<Option<Sample>>,
+    /// When memory was last short, until the log has told of the end.
+    short_at: Mutex<Option<Instant>>,
+}
+
+struct Sample {
+    at: Instant,
+    verdict: Option<Verdict>,
+    uses_left: u64,
+}
+
+impl MemoryWatch {
+    pub(crate) fn new(meter: Option<Arc<dyn MemoryMeter>>, cache_bytes: usize) -> Self {
+        let cache_bytes = cache_bytes as u64;
+        Self {
+            meter,
+            cache_bytes,
+            connections: OnceLock::new(),
+            last: Mutex::new(None),
+            short_at: Mutex::new(None),
+        }
+    }
+
+    /// `None` without a limit. The caller may go on to take as much memory as a connection does.
+    pub(crate) fn verdict(&self, load: impl FnOnce() -> Load) -> Option<Verdict> {
+        let meter = self.meter.as_deref()?;
+        let mut last = self.last.lock();
+        let old = last.take_if(|it| it.uses_left == 0 || runtime::since(it.at) > SAMPLE_AGE_MAX);
+        let before = old.and_then(|old| old.verdict);
+        let sample = last.get_or_insert_with(|| self.sample(meter, &load(), before));
+        sample.uses_left = sample.uses_left.saturating_sub(1);
+        sample.verdict
+    }
+
+    fn sample(&self, meter: &dyn MemoryMeter, load: &Load, before: Option<Verdict>) -> Sample {
+        let at = runtime::now();
+        let Some((limit, used)) = meter.limit().zip(meter.used(load.connections)) else {
+            return Sample { at, verdict: None, uses_left: u64::MAX };
+        };
+        let verdict = Verdict::of(limit, used, self.cache_bytes, load, before);
+        self.log_change(verdict.level, limit, used);
+        Sample { at, verdict: Some(verdict), uses_left: limit / UNSAMPLED_PARTS / CONNECTION_BYTES }
+    }
+
+    fn log_change(&self, level: MemoryLevel, limit_bytes: u64, used_bytes: u64) {
+        let mut short_at = self.short_at.lock();
+        if level == MemoryLevel::Ample {
+            if short_at.take_if(|at| runtime::since(*at) > OVER_AFTER).is_some() {
+                tracing::info!("memory is no longer short");
+            }
+        } else if short_at.replace(runtime::now()).is_none() {
+            tracing::warn!(
+                limit_bytes,
+                used_bytes,
+                "memory is short, so new acquires and leases are refused: see `leasehold attention`"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::MemoryLevel::{Ample, Exhausted, Short};
+    use super::*;
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+    const LIMIT: u64 = 1 << 30;
+
+    fn locks(count: usize) -> Load {
+        let counts = Counts { grants: count, leases: count, ..Counts::default() };
+        Load { counts, ..Load::default() }
+    }
+
+    fn verdict(used_percent: u64, count: usize, before: Option<Verdict>) -> Verdict {
+        Verdict::of(LIMIT, LIMIT * used_percent / 100, 64 << 20, &locks(count), before)
+    }
+
+    #[test]
+    fn the_level_follows_the_use_and_the_load() {
+        for (story, used_percent, count, expected) in [
+            ("a snapshot would not fit", 72, 550_000, Short),
+            ("the allocator keeps what the flood has freed", 90, 400_000, Ample),
+            ("the locks are smaller than estimated", 60, 650_000, Ample),
+            ("the locks are larger than estimated", 94, 300_000, Short),
+            ("the margin is going too", 97, 300_000, Exhausted),
+            ("other processes fill the group", 99, 10_000, Ample),
+        ] {
+            assert_eq!(verdict(used_percent, count, None).level, expected, "{story}");
+        }
+    }
+
+    #[test]
+    fn a_node_grants_again_when_its_load_recedes_although_its_use_does_not() {
+        let mut before = None;
+        for (used_percent, count, expected) in [
+            (94, 300_000, Short),
+            (94, 250_000, Ample),
+            (94, 270_000, Ample),
+            (94, 290_000, Short),
+            (97, 250_000, Exhausted),
+        ] {
+            let now = verdict(used_percent, count, before);
+            assert_eq!(now.level, expected, "{count} locks in {used_percent} %");
+            before = Some(now);
+        }
+    }
+
+    #[test]
+    fn memory_that_a_flood_has_freed_is_not_reported_but_that_of_other_processes_is() {
+        let flood = verdict(85, 550_000, None);
+        assert!(verdict(85, 100_000, Some(flood)).needed < LIMIT / 2);
+        assert_eq!(verdict(85, 100_000, None).needed, LIMIT * 85 / 100);
+    }
+
+    #[derive(Debug, Default)]
+    struct Meter(AtomicU64);
+
+    impl MemoryMeter for Meter {
+        fn limit(&self) -> Option<u64> {
+            Some(LIMIT)
+        }
+
+        fn used(&self, _sockets: u64) -> Option<u64> {
+            Some(self.0.load(Relaxed))
+        }
+    }
+
+    #[test]
+    fn a_flood_that_takes_no_time_is_stopped_within_the_margin() {
+        let meter = Arc::new(Meter::default());
+        let watch = MemoryWatch::new(Some(meter.clone()), 0);
+        let level = || watch.verdict(|| locks(100_000)).expect("there is a limit").level;
+        while level() == Ample {
+            meter.0.fetch_add(CONNECTION_BYTES, Relaxed);
+        }
+        assert_eq!(level(), Short);
+    }
+}

@@ -1,0 +1,48 @@
+//! Refuses new work while the node is short of memory. No caller may hold the table's lock.
+
+use super::Node;
+use crate::answer::Failure;
+use crate::memory::{Load, MemoryLevel, Verdict};
+use leasehold_core::command::Acquire;
+use prometheus::IntGauge;
+
+impl Node {
+    /// Names the gauge of the clients' connections, which take memory too.
+    pub fn count_connections_with(&self, gauge: IntGauge) {
+        self.inner.memory.connections.get_or_init(|| gauge);
+    }
+
+    /// How near this node is to its memory limit.
+    #[must_use]
+    pub fn memory_level(&self) -> MemoryLevel {
+        self.memory_verdict().map_or(MemoryLevel::Ample, |verdict| verdict.level)
+    }
+
+    /// Refuses a request for something new, unless memory is ample.
+    pub fn check_memory(&self) -> Result<(), Failure> {
+        match self.memory_verdict() {
+            Some(Verdict { level, max, .. }) if level > MemoryLevel::Ample => {
+                self.inner.metrics.count_refusal("memory");
+                Err(Failure::MemoryShort { max })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A repeat adds nothing to the table.
+    pub(crate) fn check_memory_for(&self, request: &Acquire) -> Result<(), Failure> {
+        if self.memory_level() == MemoryLevel::Ample || self.remembers(request) {
+            return Ok(());
+        }
+        self.check_memory()
+    }
+
+    pub(crate) fn memory_verdict(&self) -> Option<Verdict> {
+        let memory = &self.inner.memory;
+        memory.verdict(|| {
+            let counts = self.table().counts();
+            let connections = memory.connections.get().map_or(0, IntGauge::get).unsigned_abs();
+            Load { counts, queued: self.batcher().queued() as u64, connections }
+        })
+    }
+}

@@ -1,0 +1,116 @@
+//! Who has a share of the history's reserve, and which records the shares have room for.
+
+use crate::previous_reader::PreviousReader;
+use leasehold_core::{Catalog, LockTable, ResourceName};
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+
+/// The most records in one domain's share. A busy domain replaces its whole share at every trim, so
+/// a share must be small beside a partition.
+const DOMAIN_RECORDS_MAX: usize = 10_000;
+
+/// The part of the replicated state that says who has a share.
+#[derive(Clone, Default)]
+pub(crate) struct Claims {
+    /// The domains with settings of their own, sorted.
+    pub(super) domains: Arc<[Arc<str>]>,
+    pub(super) catalog: Catalog,
+}
+
+impl Claims {
+    pub(crate) fn of(table: &LockTable) -> Self {
+        let domains = table.domains(None, usize::MAX).items;
+        Self {
+            domains: domains.into_iter().map(|(name, _)| name).collect(),
+            catalog: table.catalog().clone(),
+        }
+    }
+}
+
+/// A record that asks for room.
+#[derive(Clone, Copy)]
+pub(super) struct Candidate {
+    pub(super) token: u64,
+    pub(super) cost: u64,
+}
+
+/// The candidates of each share, newest first.
+pub(super) struct Shares<'a> {
+    domains: &'a [Arc<str>],
+    readers: &'a [PreviousReader],
+    of_domains: Vec<Vec<Candidate>>,
+    of_readers: Vec<Vec<Candidate>>,
+    /// Hashes of the bound locks that were offered. They are keyed, so no name can hide another.
+    seen_locks: HashSet<u64>,
+    hasher: RandomState,
+}
+
+pub(super) struct Allotment {
+    /// The tokens of the records that have room.
+    pub(super) kept: HashSet<u64>,
+    /// For each reader, the tokens of its candidates that have none.
+    pub(super) turned_away: Vec<Vec<u64>>,
+}
+
+impl<'a> Shares<'a> {
+    pub(super) fn new(domains: &'a [Arc<str>], readers: &'a [PreviousReader]) -> Self {
+        Self {
+            domains,
+            readers,
+            of_domains: vec![Vec::new(); domains.len()],
+            of_readers: vec![Vec::new(); readers.len()],
+            seen_locks: HashSet::new(),
+            hasher: RandomState::new(),
+        }
+    }
+
+    /// Takes the records one by one, the last to end first.
+    pub(super) fn offer(&mut self, resource: &ResourceName, candidate: Candidate) {
+        let domain = self.domains.binary_search_by(|name| (**name).cmp(resource.domain()));
+        if let Ok(at) = domain
+            && self.of_domains[at].len() < DOMAIN_RECORDS_MAX
+        {
+            self.of_domains[at].push(candidate);
+        }
+        let lock = self.hasher.hash_one(resource.as_str());
+        if self.seen_locks.contains(&lock) {
+            return;
+        }
+        for (reader, share) in self.readers.iter().zip(&mut self.of_readers) {
+            if (reader.covers)(resource.as_str()) {
+                share.push(candidate);
+                self.seen_locks.insert(lock);
+            }
+        }
+    }
+
+    /// Divides the room equally. What a share does not need goes to the larger ones.
+    ///
+    /// Source: max-min fairness.
+    pub(super) fn allot(self, mut room: u64) -> Allotment {
+        let mut shares: Vec<_> = self.of_domains.iter().chain(&self.of_readers).collect();
+        shares.sort_by_cached_key(|share| share.iter().map(|it| it.cost).sum::<u64>());
+        let mut kept = HashSet::new();
+        for (served, share) in shares.iter().enumerate() {
+            let mut own_room = room / (shares.len() - served) as u64;
+            for candidate in *share {
+                if kept.contains(&candidate.token) {
+                    continue;
+                }
+                // An older record must not stay in place of this one, even if it is smaller.
+                if candidate.cost > own_room {
+                    break;
+                }
+                own_room -= candidate.cost;
+                room -= candidate.cost;
+                kept.insert(candidate.token);
+            }
+        }
+        let without_room = |share: &Vec<Candidate>| {
+            share.iter().map(|it| it.token).filter(|token| !kept.contains(token)).collect()
+        };
+        let turned_away = self.of_readers.iter().map(without_room).collect();
+        Allotment { kept, turned_away }
+    }
+}

@@ -1,0 +1,39 @@
+//! The memory limit, and the defaults that follow from it.
+
+use leasehold_node::MemoryMeter;
+use leasehold_process::memory::{self, Group};
+
+/// A busy node needs most of this without any lock.
+pub(super) const LIMIT_BYTES_MIN: u64 = 64 << 20;
+/// So connections take at most half of the limit, and 1 GiB has the full number of them.
+const LIMIT_BYTES_PER_CONNECTION: u64 = 64 << 10;
+
+#[derive(Debug)]
+pub(super) enum MemoryLimit {
+    /// For all processes of the control group together.
+    OfGroup(Group),
+    /// So many bytes for this process alone.
+    Given(u64),
+}
+
+impl MemoryMeter for MemoryLimit {
+    fn limit(&self) -> Option<u64> {
+        match self {
+            Self::OfGroup(group) => group.limit(),
+            Self::Given(bytes) => Some(*bytes),
+        }
+    }
+
+    fn used(&self, sockets: u64) -> Option<u64> {
+        match self {
+            Self::OfGroup(group) => group.used(sockets),
+            Self::Given(_) => memory::used_by_process(sockets),
+        }
+    }
+}
+
+/// The default of `connections_max`.
+pub(super) fn connections_within(limit: Option<u64>) -> usize {
+    let most = leasehold_http::Settings::default().connections_max;
+    limit.map_or(most, |limit| most.min((limit / LIMIT_BYTES_PER_CONNECTION) as usize))
+}
