@@ -2,9 +2,9 @@
 
 use crate::answer::Failure;
 use crate::leader::batcher::Batcher;
-use crate::leader::hub::Hub;
 use crate::leader::hub::cell::{Committed, Resolution};
 use crate::leader::hub::due::{Due, PassOn};
+use crate::leader::hub::{Hub, Memory};
 use crate::leader::propose::Class;
 use crate::metrics::Metrics;
 use crate::runtime;
@@ -27,9 +27,13 @@ pub(crate) struct DueCommands {
 impl DueCommands {
     pub(super) fn propose(&self, term: u64, now: Instant) {
         loop {
-            let due = self.hub.memory().due.pop(now);
-            let Some(due) = due else { return };
-            let Some((class, command)) = self.command(due, term, now) else { continue };
+            // One lock for both steps: a renewal between them would find no timer to cancel.
+            let mut memory = self.hub.memory();
+            let Some(due) = memory.due.pop(now) else { return };
+            let Some((class, command)) = Self::command(&mut memory, due, term, now) else {
+                continue;
+            };
+            drop(memory);
             match self.batcher.propose(class, command) {
                 Some(answer) => {
                     let hub = self.hub.clone();
@@ -42,7 +46,7 @@ impl DueCommands {
     }
 
     /// The command for a timer; `None` if it was postponed.
-    fn command(&self, due: Due, term: u64, now: Instant) -> Option<(Class, Command)> {
+    fn command(memory: &mut Memory, due: Due, term: u64, now: Instant) -> Option<(Class, Command)> {
         Some(match due {
             Due::Leave { ticket, attachment } => (
                 Class::Release,
@@ -52,7 +56,6 @@ impl DueCommands {
                 (Class::Release, Command::Detach { ticket, attachment, term })
             }
             Due::PassOn(PassOn { token, attachment, lease, single, .. }) => {
-                let mut memory = self.hub.memory();
                 if memory.is_renewing(lease) {
                     memory.due.add(now + AGAIN, due);
                     return None;
@@ -63,7 +66,6 @@ impl DueCommands {
                 (Class::Release, Command::PassOn { token, attachment, term })
             }
             Due::EndDrained { token, outages } => {
-                let mut memory = self.hub.memory();
                 let added = memory.clock.outages().saturating_sub(outages);
                 if !added.is_zero() {
                     let outages = memory.clock.outages();

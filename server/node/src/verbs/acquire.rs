@@ -37,8 +37,9 @@
 //! ends both. If the ticket has been granted in the meantime, step 5 holds for both attempts. If the
 //! newer attempt ends first, the earlier one gets a 503, so that its client repeats it.
 //!
-//! Two rules protect a client that may have the grant after all. A grant that has reached a request
+//! Three rules protect a client that may have the grant after all. A grant that has reached a request
 //! with `claim_ms` does not pass on before that time is over, and a repeat can take it until then.
+//! A repeat that hangs up ends no grant that an earlier attempt may have handed out.
 //! And a grant for a ticket with several waiting attempts counts as handed out at once, because
 //! none of them knows what the others have answered.
 

@@ -84,12 +84,72 @@ impl Drop for PendingAcquire<'_> {
                 let at = now + Duration::from_millis(window_ms);
                 let mut memory = self.node.hub().memory();
                 // Never before the end of an earlier promise.
-                let promised = memory.due.cancel_pass_on(pass_on.token);
+                let promised = memory.due.pass_on_of(pass_on.token).map(|(at, _)| at);
                 memory
                     .due
                     .add(promised.map_or(at, |promised| promised.max(at)), Due::PassOn(pass_on));
             }
         }
         self.node.hub().changed.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::answer::{Call, Wait};
+    use crate::node::tests::{acquire, start};
+    use crate::verbs::admit::Sent;
+    use leasehold_core::{RequestId, command};
+
+    /// Sends an attempt whose grant is applied and never handed out. Dropping the result hangs up.
+    async fn unanswered<'a>(node: &'a Node, request: &command::Acquire) -> PendingAcquire<'a> {
+        let sent = Sent::Alone(Wait { ms: 0, shed_early: false });
+        let queued = node.queue_acquire(Call::now(), Box::new(request.clone()), "r", sent).await;
+        let pending = queued.expect("it is admitted");
+        // A later acquire of the domain is applied after it.
+        let _ =
+            node.acquire(Call::now(), acquire(node, &format!("r/{}", runtime::random())), 0).await;
+        pending
+    }
+
+    fn will_pass_on(node: &Node, request: &command::Acquire) -> bool {
+        let grant = node.token_of(request).and_then(|token| node.live_grant(token));
+        let Some(grant) = grant else { return true };
+        let timer = node.hub().memory().due.pass_on_of(grant.token);
+        timer.is_some_and(|(_, pass_on)| pass_on.attachment == grant.attachment)
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn attempts_that_hang_up_end_only_a_grant_that_nobody_has() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let node = start(dir.path()).await;
+        let request = |name: &str, claim_ms| command::Acquire {
+            request_id: RequestId::parse(name).ok(),
+            claim_ms,
+            ..acquire(&node, &format!("r/{name}"))
+        };
+
+        let claimed = request("claimed", Some(60_000));
+        let granted = node.acquire(Call::now(), claimed.clone(), 0).await.expect("it is free");
+        drop(unanswered(&node, &claimed).await);
+        assert!(will_pass_on(&node, &claimed), "it still has to be claimed");
+        let late = unanswered(&node, &claimed).await;
+        node.renew_lease(Call::now(), granted.grant.lease).await.expect("it is live");
+        drop(late);
+        assert!(!will_pass_on(&node, &claimed));
+
+        let overtaken = request("overtaken", None);
+        let first = unanswered(&node, &overtaken).await;
+        node.acquire(Call::now(), overtaken.clone(), 0).await.expect("the repeat has it");
+        drop(first);
+        drop(unanswered(&node, &overtaken).await);
+        assert!(!will_pass_on(&node, &overtaken));
+
+        let abandoned = request("abandoned", None);
+        drop(unanswered(&node, &abandoned).await);
+        drop(unanswered(&node, &abandoned).await);
+        assert!(will_pass_on(&node, &abandoned));
+        node.shutdown().await;
     }
 }

@@ -14,7 +14,7 @@ use crate::types::Batch;
 use leasehold_core::command::{EndedHow, LeftHow};
 use leasehold_core::outcome::{Event, EventKind, Grant, Outcome, Refusal};
 use leasehold_core::{Applied, Command, LockTable, TicketId, Token};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -53,6 +53,7 @@ impl Sink for Hub {
             table,
             events: &events,
             unclaimed: BTreeMap::new(),
+            repeated: BTreeSet::new(),
         };
         step.run(batch, outcomes, replies);
         called.into_iter().for_each(|ticket| memory.wake_for_call(ticket));
@@ -76,6 +77,19 @@ struct Step<'a> {
     events: &'a [Event],
     /// Grants of this entry that reached no live request, and when they pass on.
     unclaimed: BTreeMap<Token, (Instant, Arc<Grant>)>,
+    /// Grants of this entry that a repeat gets too, without having waited for the ticket.
+    repeated: BTreeSet<Token>,
+}
+
+/// Whom the earlier attempts of a request may have given its grant.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reached {
+    Nobody {
+        kept_until: Instant,
+    },
+    /// A client that has yet to claim it with a renewal.
+    Claimant,
+    Holder,
 }
 
 impl Step<'_> {
@@ -83,6 +97,9 @@ impl Step<'_> {
         // Register tickets first: a later command of this entry may grant to one of them.
         let mut direct = Vec::with_capacity(replies.len());
         for (reply, outcome) in replies.into_iter().zip(outcomes) {
+            if let Outcome::Granted { grant, repeat: true, .. } = &outcome {
+                self.repeated.insert(grant.token);
+            }
             match (reply, outcome) {
                 (ReplyTo::Acquire(acquirer), Outcome::Queued { ticket, attachment, .. }) => {
                     self.enqueue(acquirer, ticket, attachment);
@@ -167,7 +184,7 @@ impl Step<'_> {
             _ => true,
         });
         // With several requests, one that disconnects must not end a grant that another received.
-        let alone = waiters.len() == 1;
+        let alone = waiters.len() == 1 && !self.repeated.contains(&grant.token);
         let mut delivered = false;
         for waiter in waiters {
             delivered |= self.deliver(waiter, grant, ttl_ms, alone);
@@ -272,25 +289,43 @@ impl Step<'_> {
             // quorum round. A lease whose end is already proposed is not renewed.
             self.memory.clock.renew(grant.lease, self.handed);
         }
-        let token = grant.token;
-        let passed_on_at =
-            self.memory.due.cancel_pass_on(token).or(self.unclaimed.get(&token).map(|(at, _)| *at));
-        // An abandoned repeat must not end a grant that an earlier response delivered.
-        let phase = if repeat && passed_on_at.is_none() { Phase::Over } else { phase_of(grant) };
-        let delivered = acquirer.cell.advance(phase) && {
-            let unclaimed = !repeat || passed_on_at.is_some();
-            let answer = Resolution::Granted(self.start_validity(grant, ttl_ms, unclaimed));
-            acquirer.answer.send(answer).is_ok()
+        let reached = if repeat {
+            self.take_over_timer(grant)
+        } else {
+            Reached::Nobody { kept_until: self.handed }
         };
-        if delivered {
-            self.unclaimed.remove(&token);
-        } else if !repeat || passed_on_at.is_some() {
-            let window =
+        if let Reached::Nobody { kept_until } = reached {
+            let window_ms =
                 if acquirer.has_request_id { self.table.limits().claim_window_ms } else { 0 };
-            let pass_on_at = runtime::now() + Duration::from_millis(window);
-            // Never before the end of an earlier promise.
-            let pass_on_at = passed_on_at.map_or(pass_on_at, |before| before.max(pass_on_at));
-            self.unclaimed.insert(token, (pass_on_at, grant.clone()));
+            if !self.deliver(acquirer, grant, ttl_ms, true) {
+                let pass_on_at = runtime::now() + Duration::from_millis(window_ms);
+                self.unclaimed.insert(grant.token, (pass_on_at.max(kept_until), grant.clone()));
+            }
+            return;
+        }
+        // A client may have the grant, so it makes no difference if this repeat hangs up.
+        let validity = self.start_validity(grant, ttl_ms, reached == Reached::Claimant);
+        if acquirer.cell.advance(Phase::Over) {
+            let _ = acquirer.answer.send(Resolution::Granted(validity));
+        }
+    }
+
+    /// Cancels the timer of a grant that a repeat has just attached to, and tells what it stood for.
+    fn take_over_timer(&mut self, grant: &Grant) -> Reached {
+        let timer = self.memory.due.cancel_pass_on(grant.token);
+        if grant.single {
+            // Whatever was proposed for an earlier attempt is void now, and may never be answered.
+            self.memory.set_passing_on(grant.lease, false);
+        }
+        if let Some((kept_until, _)) = self.unclaimed.remove(&grant.token) {
+            return Reached::Nobody { kept_until };
+        }
+        // The hang-up of an older attempt says nothing of those that came after it.
+        match timer.filter(|(_, pass_on)| pass_on.attachment.saturating_add(1) >= grant.attachment)
+        {
+            Some((_, pass_on)) if pass_on.claim => Reached::Claimant,
+            Some((kept_until, _)) => Reached::Nobody { kept_until },
+            None => Reached::Holder,
         }
     }
 

@@ -54,9 +54,14 @@ pub(crate) struct DueList {
 }
 
 impl DueList {
+    /// A grant has one timer to pass it on: that of the newest attempt.
     pub(crate) fn add(&mut self, at: Instant, due: Due) {
         self.seq += 1;
         if let Due::PassOn(pass_on) = due {
+            let listed = self.pass_on_of(pass_on.token);
+            if listed.is_some_and(|(_, listed)| listed.attachment > pass_on.attachment) {
+                return;
+            }
             self.cancel_pass_on(pass_on.token);
             self.passing_on.insert(pass_on.token, (at, self.seq));
             if pass_on.claim {
@@ -73,13 +78,19 @@ impl DueList {
         }
     }
 
-    /// Returns when the grant would have passed on.
-    pub(crate) fn cancel_pass_on(&mut self, token: Token) -> Option<Instant> {
+    /// The timer of a grant, and when it comes up.
+    pub(crate) fn pass_on_of(&self, token: Token) -> Option<(Instant, PassOn)> {
+        let key = self.passing_on.get(&token)?;
+        let Due::PassOn(pass_on) = self.list.get(key)? else { return None };
+        Some((key.0, *pass_on))
+    }
+
+    /// As [`Self::pass_on_of`], and removes that timer.
+    pub(crate) fn cancel_pass_on(&mut self, token: Token) -> Option<(Instant, PassOn)> {
         let key = self.passing_on.remove(&token)?;
-        if let Some(Due::PassOn(pass_on)) = self.list.remove(&key) {
-            self.forget_claim(pass_on);
-        }
-        Some(key.0)
+        let Due::PassOn(pass_on) = self.list.remove(&key)? else { return None };
+        self.forget_claim(pass_on);
+        Some((key.0, pass_on))
     }
 
     fn forget_claim(&mut self, pass_on: PassOn) {
@@ -138,7 +149,7 @@ mod tests {
     fn a_grant_that_is_kept_does_not_pass_on() {
         let (mut list, now) = (DueList::default(), Instant::now());
         list.add(now, pass_on(1));
-        assert_eq!(list.cancel_pass_on(TOKEN), Some(now));
+        assert_eq!(list.cancel_pass_on(TOKEN).map(|(at, _)| at), Some(now));
         assert_eq!(list.pop(now), None);
         assert_eq!(list.cancel_pass_on(TOKEN), None);
     }
@@ -162,6 +173,7 @@ mod tests {
         let (mut list, now) = (DueList::default(), Instant::now());
         list.add(now, pass_on(1));
         list.add(now, pass_on(2));
+        list.add(now, pass_on(1));
         assert_eq!(list.pop(now), Some(pass_on(2)));
         assert_eq!(list.pop(now), None);
         assert!(list.passing_on.is_empty(), "nothing is left behind");
