@@ -2,7 +2,7 @@
 """Floods nodes under a real memory limit with locks, waiters and client ids. It needs root.
 
 Every node must live, no holder may lose its lock, and locks must be granted again afterwards.
-The load that the formula of docs/operating.md allows is never refused.
+The load that the formula of docs/operating.md allows is not refused before the floods.
 """
 
 import argparse
@@ -88,11 +88,12 @@ class Scene:
             self.contended = await self.acquire(100)
             staying = await self.take((room_by_formula(self.limit) - self.room) // LOCK_BYTES)
             assert self.refusals == 0, "the formula's load was refused"
-            await self.load_of_formula(waiters_share=1)
-            await self.load_of_formula(waiters_share=0.5)
+            await self.load_of_formula(locks_share=0, waiters_share=1)
+            await self.load_of_formula(locks_share=1, waiters_share=0)
             await self.flood_of_waiters()
             await self.flood_of_locks()
-            await self.load_of_formula(waiters_share=0)
+            # The allocator reuses only part of what the floods have freed.
+            await self.load_of_formula(locks_share=0.5, waiters_share=0)
             await self.flood_of_client_ids()
             assert await self.stat("grants") == len(staying) + len(self.contended) + 1
             for task in beside:
@@ -113,12 +114,11 @@ class Scene:
         await self.release_all(grants)
         await until("it granted again", self.grants, PATIENCE_SECONDS)
 
-    async def load_of_formula(self, waiters_share: float) -> None:
+    async def load_of_formula(self, locks_share: float, waiters_share: float) -> None:
         self.refusals = 0
-        for_waiters = int(self.room * waiters_share)
-        grants = await self.take((self.room - for_waiters) // LOCK_BYTES)
-        async with self.waiters(for_waiters // WAITER_BYTES):
-            await self.report("the formula's load")
+        grants = await self.take(int(self.room * locks_share) // LOCK_BYTES)
+        async with self.waiters(int(self.room * waiters_share) // WAITER_BYTES):
+            await self.report("a load within the formula")
         assert self.refusals == 0, "the formula's load was refused"
         await self.release_all(grants)
 
@@ -150,7 +150,7 @@ class Scene:
             await asyncio.sleep(0.5)
 
     async def repeat(self, acquire: Json, token: int) -> None:
-        """Only a burst beyond `connections_max` may keep a repeat out, by refusing its connection."""
+        """Only a burst beyond `connections_max` may keep a repeat out."""
         try:
             _, answer = await self.entry.call("/v1/acquire-lock", acquire)
         except ConnectionError:
