@@ -6,6 +6,7 @@ use crate::forward::Forwarder;
 use crate::metrics::Metrics;
 use crate::request::{Request, accept};
 use crate::request_log::{SpanSink, Spans};
+use crate::room::Room;
 use crate::router::{self, Found, Route, Serves};
 use crate::scope_counts::Counts;
 use crate::settings::Settings;
@@ -50,6 +51,7 @@ pub(crate) struct App {
     pub(crate) routes: &'static [Row],
     pub(crate) node: Node,
     pub(crate) bounds: Bounds,
+    pub(crate) room: Room,
     pub(crate) access: Arc<Access>,
     pub(crate) teams: Teams,
     pub(crate) evaluator: Arc<Evaluator>,
@@ -86,6 +88,7 @@ impl App {
         Ok(Self {
             routes,
             teams: Teams::new(node.clone(), Arc::clone(&access), &bounds, &settings),
+            room: Room::new(node.clone(), settings.connections_max, metrics.connections.clone()),
             bounds,
             access,
             evaluator: Arc::new(Evaluator::new(

@@ -9,6 +9,7 @@
 //! | `handlers`, `openapi` | serves and describes each route |
 //! | `app` | holds what handlers work with |
 //! | `forward` | sends a request to the leader |
+//! | `room` | keeps connections and memory for holders |
 //! | `bounds`, `teams` | limits connections, pages and uploads, for the node and for each team |
 //! | `connection` | socket options, time-outs and pipelining |
 //! | `router`, `request`, `answer` | finds the route, reads the request and writes the answer |
@@ -45,6 +46,7 @@ mod origins;
 mod platform;
 mod request;
 mod request_log;
+mod room;
 mod route_table;
 mod router;
 mod scope_counts;

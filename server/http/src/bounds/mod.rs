@@ -5,7 +5,6 @@
 //! bounded by admission control, `leasehold_gate`.
 
 mod concurrency;
-mod room;
 
 pub(crate) use concurrency::{ConcurrencyLimit, InFlight};
 
@@ -17,7 +16,6 @@ use leasehold_node::{Failure, Node, Portion};
 use leasehold_wire::api::{Code, Concern, Severity};
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntGauge};
-use room::Room;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -41,7 +39,6 @@ pub(crate) struct Bounds {
     draining: watch::Sender<bool>,
     connections_max: usize,
     answers_max: usize,
-    pub(crate) room: Room,
     pub(crate) lists: ConcurrencyLimit,
     /// Apart, or two nodes that take each other for the leader could wait for each other's limit.
     pub(crate) forwarded_lists: ConcurrencyLimit,
@@ -70,7 +67,6 @@ impl Bounds {
             last: Mutex::new(None),
         };
         Self {
-            room: Room::new(node.clone(), connections_max, metrics.connections.clone()),
             node,
             draining: watch::Sender::new(false),
             connections_max,

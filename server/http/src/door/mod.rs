@@ -92,7 +92,7 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
         _ => None,
     };
     let _acquiring = match origin {
-        Origin::Socket { .. } => app.bounds.room.admit(request)?,
+        Origin::Socket { .. } => app.room.admit(request)?,
         _ => None,
     };
     let in_flight = app.bounds.on_body(route, head.uri.path(), needs_leader, forwarded);

@@ -95,7 +95,7 @@ impl Listener {
         let is_kept = app.teams.keeps(exchange.caller.as_deref(), &progress);
         let cause = exchange.cause_of_failure(&answered);
         let problem = cause.as_ref().map(|cause| cause.code);
-        let has_room = route.is_none_or(|route| app.bounds.room.keeps(route, problem));
+        let has_room = route.is_none_or(|route| app.room.keeps(route, problem));
         timer.end(problem);
         let follow_up = exchange.record_failure(&answered, cause);
 

@@ -32,7 +32,7 @@ impl Drop for Acquiring<'_> {
 }
 
 impl Room {
-    pub(super) fn new(node: Node, connections_max: usize, connections: IntGauge) -> Self {
+    pub(crate) fn new(node: Node, connections_max: usize, connections: IntGauge) -> Self {
         node.count_connections_with(connections.clone());
         let waiters_max = connections_max - connections_max / KEPT_PARTS;
         Self { node, waiters_max, acquires: AtomicUsize::new(0), connections }
