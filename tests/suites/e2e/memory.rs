@@ -11,10 +11,11 @@ fn release(resource: &Value, token: &Value) -> Value {
 #[test]
 fn a_node_short_of_memory_refuses_only_what_is_new_and_grants_again_afterwards() {
     let server = configured().flag("--memory-max-bytes", 64 << 20).start();
-    let mut client = server.client();
+    // A node that is very short of memory closes each connection after its answer.
+    let client = || server.client();
     let held = with(ask("held", "holder", HOUR_MS), json!({"request_id": "1"}));
-    let token = client.acquire(&held).token();
-    let spare = client.acquire(&ask("spare", "holder", HOUR_MS)).token();
+    let token = client().acquire(&held).token();
+    let spare = client().acquire(&ask("spare", "holder", HOUR_MS)).token();
     let large = |nth: usize| {
         let more = json!({"op": "acquire", "metadata": {"note": "x".repeat(4_000)}});
         with(ask(&format!("flood/{nth}"), "flood", HOUR_MS), more)
@@ -27,20 +28,20 @@ fn a_node_short_of_memory_refuses_only_what_is_new_and_grants_again_afterwards()
             assert!(asked < 20_000, "80 MB were asked for, and {what} is missing");
             let operations: Vec<_> = (asked..asked + 50).map(large).collect();
             asked += operations.len();
-            let results = server.client().batch(&operations);
+            let results = client().batch(&operations);
             let grants = results.iter().filter_map(|result| result.get("grant"));
             releases.extend(grants.map(|grant| release(&grant["resource"], &grant["token"])));
         }
     };
 
-    flood_until("the concern", &mut || client.concern("memory_max_bytes").is_some());
-    assert_eq!(client.metric(r#"leasehold_bound_refusals_total{bound="memory"}"#), 0);
+    flood_until("the concern", &mut || client().concern("memory_max_bytes").is_some());
+    assert_eq!(client().metric(r#"leasehold_bound_refusals_total{bound="memory"}"#), 0);
     flood_until("a refused lease", &mut || {
         let lease = json!({"client_id": "new", "ttl_ms": HOUR_MS});
-        server.client().post("/v1/leases", &lease).status == 429
+        client().post("/v1/leases", &lease).status == 429
     });
     flood_until("a refused acquire", &mut || {
-        let results = client.batch(&[
+        let results = client().batch(&[
             with(ask("held", "new", HOUR_MS), json!({"op": "acquire"})),
             with(held.clone(), json!({"op": "acquire"})),
             json!({"op": "renew", "resource": "held", "token": token}),
@@ -49,16 +50,14 @@ fn a_node_short_of_memory_refuses_only_what_is_new_and_grants_again_afterwards()
         assert!(results[1..].iter().all(|result| result["status"] == 200), "{results:?}");
         results[0]["problem"]["reason"] == "capacity"
     });
-    assert_eq!(client.acquire(&with(held, json!({"wait_ms": 1_000}))).token(), token);
+    assert_eq!(client().acquire(&with(held, json!({"wait_ms": 1_000}))).token(), token);
     let withdrawal = json!({"resource": "held", "client_id": "holder", "request_id": "1"});
-    client.post("/v1/withdraw", &withdrawal).ok();
+    client().post("/v1/withdraw", &withdrawal).ok();
 
     for operations in releases.chunks(256) {
-        assert!(client.batch(operations).iter().all(|result| result["status"] == 200));
+        assert!(client().batch(operations).iter().all(|result| result["status"] == 200));
     }
-    eventually("it grants again", || {
-        server.client().acquire(&ask("after", "new", HOUR_MS)).status == 200
-    });
+    eventually("it grants again", || client().acquire(&ask("after", "new", HOUR_MS)).status == 200);
 }
 
 #[test]
