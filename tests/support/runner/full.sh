@@ -48,8 +48,11 @@ experiment() {
 }
 
 chaos() {
+    local status=0
     LEASEHOLD_FAULT_SECONDS=${LEASEHOLD_FAULT_SECONDS:-600} LEASEHOLD_FAULT_SEEDS=${LEASEHOLD_FAULT_SEEDS:-3} \
-        with_last_release experiment "test(chaos::everything_goes_wrong)"
+        with_last_release experiment "test(chaos::everything_goes_wrong)" || status=1
+    LEASEHOLD_FAULT_SEEDS=${LEASEHOLD_FAULT_SEEDS:-3} experiment "test(faults::oracle::)" || status=1
+    return "$status"
 }
 
 # Many short trials meet more mixes than a few long ones.
@@ -170,7 +173,7 @@ run_long_tests() {
         faults-frozen) long_faults "test(/::(frozen|members)::/)" ;;
         faults-leader) long_faults "test(::partitions::the_leader)" ;;
         faults-network) long_faults "test(::partitions::) - test(::the_leader)" ;;
-        faults-other) long_faults "not test(/::(killed|frozen|members|partitions|chaos)::/)" ;;
+        faults-other) long_faults "not test(/::(killed|frozen|members|partitions|chaos|oracle)::/)" ;;
         upgrade) with_last_release experiment "test(upgrade::) | test(fairness::)" ;;
         old-copies) long_tests "binary(cluster) & test(/^(rollback|rivals)::/)" ;;
         proof) experiment "test(proof::with_the_fence)" ;;
