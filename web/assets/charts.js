@@ -7,6 +7,8 @@
   const DRAG_MIN_PX = 6;
   /** Between the crosshair and its values. */
   const GAP_PX = 8;
+  /** The past is kept by the minute, and a chart needs three steps. */
+  const ZOOM_MIN_MS = 180_000;
 
   // Both lie outside of the charts, because an update of the page replaces those.
   const crosshair = document.createElement("div");
@@ -95,10 +97,12 @@
   /** @param {Plot} plot @param {"zoom" | "journal"} page @param {{ first: number, last: number }} steps */
   function open({ figure: { dataset } }, page, { first, last }) {
     const startOf = (/** @type {number} */ step) =>
-      String(Number(dataset.from) + step * Number(dataset.step));
+      Number(dataset.from) + step * Number(dataset.step);
+    const to = startOf(last + 1);
+    const from = page === "zoom" ? Math.min(startOf(first), to - ZOOM_MIN_MS) : startOf(first);
     const url = new URL(dataset[page] ?? "", location.href);
-    url.searchParams.set("from", startOf(first));
-    url.searchParams.set("to", startOf(last + 1));
+    url.searchParams.set("from", String(from));
+    url.searchParams.set("to", String(to));
     location.assign(url);
   }
 

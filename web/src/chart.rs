@@ -1,4 +1,4 @@
-//! Charts as SVG: sparklines, lines and stacked bars over time.
+//! Charts as SVG: lines and stacked bars over time.
 //!
 //! Marks lie in a square that stretches to the page. Labels lie outside it, at percentages, so
 //! text has the same size on every screen.
@@ -10,6 +10,7 @@ use crate::link::{Link, link};
 use crate::zone::Zone;
 use askama::Template;
 use leasehold_wire::api::{Change, ChangeKind, Time, Window};
+use std::ops::Range;
 
 /// The side of the square.
 const SIDE: f64 = 1_000.0;
@@ -54,48 +55,23 @@ pub(crate) struct Frame<'a> {
     zoom: Link,
     /// Lists what happened in a period.
     journal: Link,
+    outages: &'a [Range<Time>],
 }
 
 impl<'a> Frame<'a> {
-    pub(crate) fn of(cx: &'a Context<'_>) -> Self {
-        let journal = match cx.name {
-            "journal" => cx.timeless(),
-            _ => link("journal").with("domain", cx.value("domain")),
-        };
-        Self { zone: &cx.zone, zoom: cx.timeless(), journal }
+    pub(crate) fn of(cx: &'a Context<'_>, outages: &'a [Range<Time>]) -> Self {
+        let journal = link("journal").with("domain", cx.value("domain"));
+        Self { zone: &cx.zone, zoom: cx.timeless(), journal, outages }
     }
 }
 
 impl Chart<'_> {
-    /// The letters that it shows, with their meanings.
-    fn marks(&self) -> Vec<(char, &'static str)> {
-        let kinds = [
-            (ChangeKind::Start, 'S', "Node started"),
-            (ChangeKind::Election, 'E', "Leader elected"),
-            (ChangeKind::Binding, 'P', "Policy binding changed"),
-        ];
-        let is_shown = |kind| self.window.changes.iter().any(|change| change.kind == kind);
-        kinds
-            .into_iter()
-            .filter(|it| is_shown(it.0))
-            .map(|(_, letter, words)| (letter, words))
-            .collect()
-    }
-
-    /// Whether a change shows its letter. Of those that would touch, an election does, or else the last.
-    fn has_room(&self, change: usize) -> bool {
-        /// The width of a letter on a phone, in percent.
-        const LETTER: f64 = 3.0;
-        let changes = &self.window.changes;
-        let rank = |index: usize| (changes[index].kind == ChangeKind::Election, index);
-        let touches = |other: &usize| {
-            (self.x(changes[*other].at) - self.x(changes[change].at)).abs() <= LETTER
-        };
-        (0..changes.len()).filter(touches).all(|other| rank(other) <= rank(change))
-    }
-
     pub(crate) fn draw(&self) -> String {
         self.to_string()
+    }
+
+    fn has_change(&self, kind: ChangeKind) -> bool {
+        self.window.changes.iter().any(|change| change.kind == kind)
     }
 
     fn colour(&self, index: usize) -> String {
@@ -123,8 +99,8 @@ impl Chart<'_> {
     /// The path of each series.
     fn paths(&self, axis: &Axis) -> Vec<String> {
         let width = SIDE / self.window.steps as f64;
-        // A node that has just started has few steps, which would make slabs.
-        let bar = (width * 0.75).min(SIDE / 25.0);
+        // A bar covers its step, unless there are so few that it would be a slab.
+        let bar = (width * 0.75).min(SIDE / 8.0);
         let mut stacks = vec![0.0; self.window.steps];
         let path = |series: &Series| {
             if self.kind == Kind::Lines {
@@ -204,13 +180,12 @@ impl Chart<'_> {
         self.frame.zone.local(time).to_string()[11..end].to_owned()
     }
 
-    /// The start and the width of each run of steps whose figures are lost, in percent.
-    fn gaps(&self) -> Vec<(f64, f64)> {
-        let steps: Vec<_> = (0..self.window.steps).collect();
-        let runs = steps.chunk_by(|a, b| self.window.is_whole(*a) == self.window.is_whole(*b));
-        let percent = |steps: usize| steps as f64 * 100.0 / self.window.steps as f64;
-        let lost = runs.filter(|run| !self.window.is_whole(run[0]));
-        lost.map(|run| (percent(run[0]), percent(run.len()))).collect()
+    /// The start and the width of an outage, in percent.
+    fn shade(&self, outage: &Range<Time>) -> (f64, f64) {
+        /// Keeps seconds visible in a week.
+        const WIDTH_MIN: f64 = 0.4;
+        let left = self.x(outage.start);
+        (left, (self.x(outage.end) - left).max(WIDTH_MIN))
     }
 
     fn empty(&self) -> &str {
@@ -281,15 +256,15 @@ impl Axis {
 
 /// `words` for a time without traffic, unless that is not known.
 pub(crate) fn idle(window: &Window, words: &'static str) -> &'static str {
-    if window.lost_total_ms() > 0 { "No data" } else { words }
+    if window.lost_total_ms() > 0 { "None recorded" } else { words }
 }
 
-/// The letter that marks a change in a chart, and the change as a sentence.
-pub(crate) fn describe(Change { kind, name, .. }: &Change) -> (char, String) {
+/// What the mark of a change says. A start has no mark, since it changes nothing for clients.
+fn describe(Change { kind, name, .. }: &Change) -> Option<String> {
     match kind {
-        ChangeKind::Start => ('S', format!("Node {name} started")),
-        ChangeKind::Election => ('E', format!("Node {name} became the leader")),
-        ChangeKind::Binding => ('P', format!("The binding {name} changed")),
+        ChangeKind::Start => None,
+        ChangeKind::Election => Some(format!("Node {name} became the leader")),
+        ChangeKind::Binding => Some(format!("The binding {name} changed")),
     }
 }
 
@@ -306,19 +281,6 @@ fn line(values: &[Option<f64>], axis: &Axis) -> String {
         })
     });
     points.collect()
-}
-
-/// A small line without axes. Screen readers skip it: the figure beside it has the value.
-pub(crate) fn sparkline(values: &[Option<f64>]) -> String {
-    let high = values.iter().flatten().copied().fold(f64::MIN_POSITIVE, f64::max);
-    let path = line(values, &Axis { ticks: vec![0.0, high * 1.1], logarithmic: false });
-    let close = |run: &str| Some(format!("M{run}V{SIDE}H{}z", run.split_once(' ')?.0));
-    let area: String = path.split('M').filter_map(close).collect();
-    format!(
-        "<svg class=\"sparkline\" viewBox=\"0 0 {SIDE} {SIDE}\" preserveAspectRatio=\"none\" \
-         aria-hidden=\"true\"><path class=\"chart-rule\" d=\"M0 {SIDE}h{SIDE}\"/>\
-         <path class=\"chart-area\" d=\"{area}\"/><path d=\"{path}\"/></svg>"
-    )
 }
 
 #[cfg(test)]
@@ -345,7 +307,7 @@ mod tests {
         });
         let (window, series) = (Box::leak(Box::new(window)), series.collect());
         let zone = Box::leak(Box::new(Zone::UTC));
-        let frame = Frame { zone, zoom: link(""), journal: link("journal") };
+        let frame = Frame { zone, zoom: link(""), journal: link("journal"), outages: &[] };
         Chart { id: "c", title: "C", note: "", kind, unit, window, frame, series, empty: "Idle" }
     }
 
@@ -376,23 +338,26 @@ mod tests {
         assert_eq!(line(&values, &Axis::linear(4.0)), "M100 750L300 500M620 0h160");
         let stack = chart(Kind::Stacked, Unit::PerSecond, &[&[Some(1.0)], &[Some(3.0)]]);
         let paths = stack.paths(&stack.axis().expect("values"));
-        assert_eq!(paths, ["M480.0 1000V750h40.0V1000z", "M480.0 750V0h40.0V750z"]);
+        assert_eq!(paths, ["M437.5 1000V750h125.0V1000z", "M437.5 750V0h125.0V750z"]);
         assert!(!stack.draw().contains("<b>"));
     }
 
     #[test]
-    fn lost_figures_are_a_marked_gap_and_no_idle_time() {
+    fn an_outage_is_shaded_and_missing_figures_are_no_idle_time() {
         let mut chart = chart(Kind::Stacked, Unit::PerSecond, &[&[None; 4]]);
-        let window = Window { lost_ms: vec![0, 1, 10_000, 0], ..chart.window.clone() };
+        let window = Window { lost_ms: vec![1, 0, 0, 10_000], ..chart.window.clone() };
+        let outage = Time(20_000)..Time(40_000);
+        chart.frame.outages = std::slice::from_ref(&outage);
         chart.window = &window;
-        assert_eq!(chart.gaps(), [(25.0, 50.0)]);
-        assert!(chart.draw().contains("Data lost") && !chart.draw().contains("Idle"));
+        let html = chart.draw();
+        assert_eq!(html.matches("<rect").count(), 1);
+        assert!(html.contains(r#"x="25.0%" width="50.0%""#) && !html.contains("Idle"), "{html}");
     }
 
     #[test]
     fn no_data_is_said_in_words() {
         for values in [&[][..], &[None], &[Some(0.0)]] {
-            let html = chart(Kind::Lines, Unit::Micros, &[values]).draw() + &sparkline(values);
+            let html = chart(Kind::Lines, Unit::Micros, &[values]).draw();
             assert!(html.contains("Idle") && !html.contains("NaN"), "{html}");
         }
     }

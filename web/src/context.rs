@@ -158,6 +158,18 @@ impl Context<'_> {
         self.here().with("window_ms", "").with("from", "").with("to", "")
     }
 
+    /// Another page with this page's period, if the visitor has chosen one.
+    pub(crate) fn timed(&self, page: &str) -> Link {
+        // A wrong period would make every page of the menu fail.
+        if self.failure().is_some_and(|failure| failure.status == 400) {
+            return link(page);
+        }
+        match self.value("from") {
+            "" => link(page).with("window_ms", self.value("window_ms")),
+            from => link(page).with("from", from).with("to", self.value("to")),
+        }
+    }
+
     /// A page that leads back to this one.
     pub(crate) fn detour(&self, page: &str) -> Link {
         let here = self.here();

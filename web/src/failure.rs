@@ -1,5 +1,6 @@
 //! Why a block of a page, or an action, failed.
 
+use crate::format;
 use leasehold_wire::api::{Code, Problem};
 
 /// One part of a page. It fails alone: the other parts are still shown.
@@ -33,18 +34,20 @@ impl Failure {
 
     /// The detail with a capital and a full stop. A field's name keeps its spelling.
     pub(crate) fn sentence(&self) -> String {
-        let mut text = self.detail.clone();
         let word = self.detail.split(' ').next().unwrap_or_default();
-        if word.bytes().all(|byte| byte.is_ascii_lowercase())
-            && self.field.as_deref() != Some(word)
-            && let Some(first) = text.get_mut(..1)
-        {
-            first.make_ascii_uppercase();
-        }
+        let is_plain_word = word.bytes().all(|byte| byte.is_ascii_lowercase())
+            && self.field.as_deref() != Some(word);
+        let mut text =
+            if is_plain_word { format::capital(&self.detail) } else { self.detail.clone() };
         if !text.is_empty() && !text.ends_with(['.', '?', '!']) {
             text.push('.');
         }
         text
+    }
+
+    /// Whether the time that was asked for is older than what is kept.
+    pub(crate) fn is_forgotten(&self) -> bool {
+        self.reason.as_deref() == Some("forgotten")
     }
 
     /// Whether the action may have taken effect.

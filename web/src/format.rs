@@ -26,6 +26,12 @@ pub(crate) fn count(value: u64, noun: &str) -> String {
     }
 }
 
+/// `Remove node` for `remove node`
+pub(crate) fn capital(text: &str) -> String {
+    let (first, rest) = text.split_at_checked(1).unwrap_or(("", text));
+    first.to_ascii_uppercase() + rest
+}
+
 /// `250 ms`, `4 s`, `3 min 10 s`: at most two units, rounded down.
 pub(crate) fn duration(ms: u64) -> String {
     let two = |large: u64, unit: &str, small: u64, subunit: &str| match small {

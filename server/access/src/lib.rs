@@ -48,6 +48,7 @@ pub use tls::{Channel, Tls};
 
 use browser::sso::Sso;
 use credentials::Credentials;
+use denials::known::Revoked;
 use denials::{REASONS, visitors};
 use jwt::key_set::KeySet;
 use leasehold_node::{Node, Topic};
@@ -67,6 +68,7 @@ pub struct Access {
     settings: AccessSettings,
     node: Node,
     credentials: RwLock<Arc<Credentials>>,
+    revoked: RwLock<Revoked>,
     /// When the node's state was last known to be current, in milliseconds after `started`.
     current_at: AtomicI64,
     started: Instant,
@@ -109,6 +111,7 @@ impl Access {
             |issuer: &Issuer| KeySet::open(issuer.clone(), settings.data_dir.as_deref());
         Ok(Self {
             credentials: RwLock::default(),
+            revoked: RwLock::default(),
             current_at: AtomicI64::new(i64::MIN / 2),
             started: Instant::now(),
             allows_principals: AtomicBool::new(false),
@@ -178,7 +181,9 @@ impl Access {
         drop(known);
         let mut known = self.credentials.write();
         if known.version < version {
+            let before = Arc::clone(&known);
             *known = Arc::new(Credentials::read(&self.node.catalog(), self.settings.jwt_issuer()));
+            self.revoked.write().update(&before, &known);
         }
         RwLockWriteGuard::downgrade(known)
     }

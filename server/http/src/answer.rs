@@ -9,6 +9,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{BoxStream, Stream, StreamExt as _};
 use leasehold_convert::{ApiError, problem};
 use leasehold_node::ForwardedAnswer;
+use leasehold_wire::api::{Code, Problem};
 use serde::Serialize;
 use std::io;
 
@@ -35,8 +36,8 @@ pub(crate) struct Answer {
     pub(crate) status: StatusCode,
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
     pub(crate) body: Content,
-    /// The problem for which a page keeps its visitor out.
-    pub(crate) denial: Option<Bytes>,
+    /// The problem that its body has, or for which a page keeps its visitor out.
+    pub(crate) problem: Option<Box<Problem<'static>>>,
 }
 
 pub(crate) enum Content {
@@ -77,8 +78,18 @@ impl Answer {
     fn new(body: Content, content_type: HeaderValue) -> Self {
         // Room for those of a grant.
         let headers = Vec::with_capacity(4);
-        let answer = Self { status: StatusCode::OK, headers, body, denial: None };
+        let answer = Self { status: StatusCode::OK, headers, body, problem: None };
         answer.with(header::CONTENT_TYPE, Some(content_type))
+    }
+
+    /// The leader's answer. A later release may send a problem that is not known here.
+    pub(crate) fn of_leader(ForwardedAnswer { status, headers, body }: ForwardedAnswer) -> Self {
+        let unknown = |_error| {
+            Problem::new(status, Code::Internal, "this node cannot read the leader's answer")
+        };
+        let read = || Box::new(serde_json::from_slice(&body).unwrap_or_else(unknown));
+        let problem = (status >= 400).then(read);
+        Self { problem, ..Self::of_parts(status, &headers, body) }
     }
 
     /// The answer of the leader or of a page, unchanged.
@@ -94,7 +105,7 @@ impl Answer {
             status: to_status(status),
             headers: headers.collect(),
             body: Content::Whole(body),
-            denial: None,
+            problem: None,
         }
     }
 
@@ -222,8 +233,17 @@ impl Answer {
             )
             .with(header::ALLOW, allow.and_then(|allow| HeaderValue::try_from(allow).ok()));
         answer.status = to_status(problem.status);
+        answer.problem = Some(problem);
         answer.warn(&warnings);
         answer
+    }
+}
+
+/// Why a request has failed, here or on the leader.
+pub(crate) fn problem_of(answered: &Answered) -> Option<&Problem<'static>> {
+    match answered {
+        Ok(answer) => answer.problem.as_deref(),
+        Err(error) => Some(&error.problem),
     }
 }
 
@@ -252,7 +272,6 @@ fn write(shape: &impl Serialize) -> Vec<u8> {
 mod tests {
     use super::*;
     use leasehold_node::Failure;
-    use leasehold_wire::api::Problem;
 
     #[test]
     fn clients_that_are_refused_together_come_back_apart() {

@@ -72,8 +72,18 @@ impl Histogram {
         &mut self.counts[start..start + len]
     }
 
+    pub(crate) fn count(&self) -> u64 {
+        self.counts.iter().copied().map(u64::from).sum()
+    }
+
+    /// Counts the durations in the buckets above that of `limit`.
+    pub(crate) fn count_above(&self, limit: Duration) -> u64 {
+        let within = (bucket(limit.as_micros() as u64) + 1).saturating_sub(self.first);
+        self.counts.iter().skip(within).copied().map(u64::from).sum()
+    }
+
     pub(crate) fn percentiles(&self) -> Percentiles {
-        let count: u64 = self.counts.iter().copied().map(u64::from).sum();
+        let count = self.count();
         let [p50_us, p99_us, p999_us] = [500, 990, 999].map(|permille| {
             let mut seen = 0;
             let reached = self.counts.iter().position(|more| {

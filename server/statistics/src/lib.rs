@@ -9,7 +9,7 @@
 //! | `series` | the figures for Prometheus |
 //! | `health` | which locks, clients and domains keep failing |
 //! | `stale` | who has used a grant after its end |
-//! | `attention` | what needs an operator |
+//! | `attention`, `strain` | what needs an operator |
 //! | `gate`, `for_policies` | the state of admission control, and the latency that policies are told |
 //!
 //! A request is counted once. The leader counts what it answers with 200, operation by operation.
@@ -18,7 +18,6 @@
 //! wait that keeps its place.
 
 mod attention;
-mod audited;
 mod figures;
 mod for_policies;
 mod gate;
@@ -40,21 +39,24 @@ mod strain;
 pub use attention::ServerFacts;
 pub use figures::Measure;
 pub use for_policies::LatencyForPolicies;
-pub use journal::{Filter, Forgotten, Period};
+pub use journal::{Filter, Forgotten, Period, newest_entries};
 pub use keeper::RefusalFilter;
 pub use refusal::{Cause, Subject};
 
 use attention::AttentionGauges;
-use health::Health;
+use health::{Health, WINDOW_MS};
 use journal::coverage::Role;
+use journal::entry::Kind;
+use journal::filter::Found;
 use journal::row::Changed;
 use journal::store::Store;
 use keeper::Keeper;
-use leasehold_core::{ClientId, ResourceName, Scope};
+use leasehold_core::{ClientId, Principal, ResourceName, Scope};
 use leasehold_node::{Granted, LogStage, Node, Topic};
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{
-    self, Gate, HealthReport, JournalKind, Performance, Problem, Refusal, Refusals, Stage, Time,
+    self, Gate, HealthReport, JournalKind, Performance, Problem, Refusal, RefusalKind, Refusals,
+    Stage, Time,
 };
 use merge::Merged;
 use prometheus::Registry;
@@ -71,6 +73,8 @@ const SHARED_FOR: Duration = Duration::from_millis(1_800);
 const SHARED_MAX: usize = 16;
 /// How long a refusal's client is looked for: a follower may learn late that the grant has ended.
 const NAMING_MS: u64 = 10_000;
+/// A read of the journal that takes longer hangs on its disk. Silent members delay it less.
+const JOURNAL_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Results, newest first. Locked during a collection, so that only one runs.
 type Results<T> = Mutex<VecDeque<((Period, Selection), Instant, Arc<T>)>>;
@@ -128,8 +132,17 @@ impl Statistics {
         let weak = Arc::downgrade(self);
         self.node.report_with(Topic::Health, move |message| {
             let this = weak.upgrade()?;
-            this.recorder.health.answer(&this.node, message)
+            this.recorder.health.answer(&this.node, message, |scope| this.own_refusals(scope))
         });
+    }
+
+    /// Reports the refusals that this process has sent, for a member of an earlier release.
+    fn own_refusals(&self, scope: &Scope) -> HealthReport {
+        let filter = Filter::new(scope.clone(), usize::MAX);
+        self.recorder.recent(self.recorder.clock.steady_ms(), |mut strain| {
+            strain.entries.retain(|entry| filter.may_see(entry));
+            health::report(&strain.entries)
+        })
     }
 
     /// Does the periodic work. It never returns.
@@ -204,7 +217,7 @@ impl Statistics {
     fn note_leader(&self, leader: u64) {
         let role = if leader == self.node.id() { Role::Leader } else { Role::FollowerOf(leader) };
         self.recorder.take_role(role, self.recorder.now_ms());
-        self.recorder.changed(Changed::Leader(leader));
+        self.recorder.seal_now(Some(Changed::Leader(leader)));
     }
 
     /// Waits for a confirmed leader: after a restart, Raft still names the one that it last knew.
@@ -253,13 +266,15 @@ impl Statistics {
     }
 
     /// Notes on the leader that a client's operation was refused, which may extend a streak.
-    pub fn note_refusal(&self, resource: &ResourceName, client: &ClientId, problem: &Problem<'_>) {
-        self.recorder.health.refused(resource, client, &Cause::of(problem));
+    pub fn note_refusal(&self, subject: &Subject, cause: &Cause<'_>) {
+        if let Subject { resource: Some(resource), client: Some(client) } = subject {
+            self.recorder.health.refused(resource, client, cause);
+        }
     }
 
-    /// Marks the change of a binding on the charts.
-    pub fn binding_changed(&self, name: &str) {
-        self.recorder.changed(Changed::Binding(name.to_owned()));
+    /// Notes whether a member still answers. After its removal, nothing else tells if it had crashed.
+    pub async fn before_removal(&self, member: u64) {
+        self.journal.note_if_silent(member).await;
     }
 
     /// Counts the time that the policies took for one request.
@@ -283,20 +298,54 @@ impl Statistics {
 
     /// Counts every operation of a request that was refused as a whole. A caller cannot put its names
     /// among those of another scope.
-    pub fn refused(&self, body: &[u8], cause: &Cause<'_>, scope: Option<&Scope>) {
-        if refusal::is_part_of_waiting(body, cause) {
-            return;
+    pub fn refused(&self, subjects: &[Subject], cause: &Cause<'_>, scope: Option<&Scope>) {
+        let nameless = Subject::default();
+        for subject in subjects {
+            let is_foreign = scope.is_some_and(|scope| subject.is_outside(scope));
+            self.recorder.refused(if is_foreign { &nameless } else { subject }, cause);
         }
-        for subject in Subject::all_in(body) {
-            let named = subject.resource.as_ref().zip(scope);
-            let is_foreign = named.is_some_and(|(it, scope)| !scope.covers(it.as_str()));
-            self.recorder.refused(&if is_foreign { Subject::default() } else { subject }, cause);
-        }
+    }
+
+    /// Notes a 401 or a 403 in the journal, once for a whole request. It is in no figure, where it
+    /// would crowd out the domains that are served.
+    pub fn kept_out(
+        &self,
+        subjects: &[Subject],
+        problem: &Problem<'_>,
+        caller: Option<(&Principal, &Scope)>,
+    ) {
+        let at_ms = self.recorder.now_ms();
+        self.recorder.note(Cause::of(problem).access_entry(subjects, caller, at_ms));
     }
 
     /// The most refused locks, clients and domains of the cluster, and its longest holders.
     pub async fn health(&self, scope: &Scope) -> HealthReport {
-        Health::collect(&self.node, scope).await
+        let kinds = &[RefusalKind::Shed, RefusalKind::Policy, RefusalKind::Contention];
+        let (read, of_leader) =
+            tokio::join!(self.last_refusals(scope, kinds), Health::of_leader(&self.node, scope));
+        let unread = (Found { is_capped: true, ..Found::default() }, Vec::new());
+        let (found, missing_nodes) = read.unwrap_or(unread);
+        let entries = Vec::from_iter(&found.entries);
+        let mut report = health::of_cluster(&entries, of_leader.unwrap_or_default());
+        report.capped |= found.is_capped;
+        report.missing_nodes = missing_nodes;
+        report
+    }
+
+    /// Reads the refusals of the last [`WINDOW_MS`], and tells which members did not answer.
+    async fn last_refusals(
+        &self,
+        scope: &Scope,
+        kinds: &'static [RefusalKind],
+    ) -> Option<(Found, Vec<u64>)> {
+        let filter = Filter::new(scope.clone(), usize::MAX);
+        let read = self.journal.read(Period::Last(WINDOW_MS), move |view, grid, round| {
+            let is_wanted = |kind| matches!(kind, Kind::Refusal(kind) if kinds.contains(&kind));
+            let mut found = filter.find(view, &grid, true, &is_wanted)?;
+            found.entries.retain(|entry| entry.until_ms > grid.to_ms.saturating_sub(WINDOW_MS));
+            Ok((found, round.missing_nodes.clone()))
+        });
+        tokio::time::timeout(JOURNAL_PATIENCE, read).await.ok()?.ok()
     }
 
     /// The time of the journal, which follows the leader's clock.
@@ -304,7 +353,7 @@ impl Statistics {
         Time(self.recorder.now_ms())
     }
 
-    /// The events of a period that are of these kinds, or of any.
+    /// The events of a period that are of these kinds, or of any, in no order and without sums.
     pub async fn journal(
         &self,
         period: Period,

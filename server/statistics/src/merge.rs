@@ -15,7 +15,7 @@ use leasehold_wire::api::{
 use std::cmp::Reverse;
 
 pub(crate) struct Merged {
-    grid: Grid,
+    pub(crate) grid: Grid,
     /// Who has answered.
     round: Round,
     pub(crate) changes: Vec<Change>,
@@ -175,7 +175,7 @@ impl Merged {
     }
 }
 
-/// The start that follows a stop marks both.
+/// The mark of a change on a chart. A restart gets only that of its start.
 fn mark(Change { at_ms, what }: Change) -> Option<api::Change> {
     let (kind, name) = match what {
         Changed::Start(node) => (ChangeKind::Start, node.to_string()),

@@ -1,6 +1,7 @@
 //! The metrics of operations, in all and by domain. Only the recorder feeds them.
 
 use crate::places::{Configured, Places};
+use crate::refusal::Shed;
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{RefusalKind, Stage};
 use parking_lot::Mutex;
@@ -9,19 +10,6 @@ use std::time::Duration;
 
 const SECONDS: &[f64] =
     &[0.000_1, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 2.5];
-/// The values of a problem's `reason` that mean shedding, then the codes that mean it without one.
-pub(crate) const SHED_REASONS: [&str; 10] = [
-    "queue_full",
-    "client",
-    "capacity",
-    "connections",
-    "policy",
-    "domain",
-    "timeout",
-    "wait",
-    "shed",
-    "overloaded",
-];
 const DOMAINS_MAX: usize = 16;
 const OTHER: &str = "other";
 /// A domain without operations for this long gives up its label.
@@ -29,9 +17,9 @@ const IDLE_MS: u64 = 3_600_000;
 
 /// What became of one operation.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Outcome<'a> {
+pub(crate) enum Outcome {
     Served { acquire: Option<Duration> },
-    Refused(RefusalKind, &'a str),
+    Refused(RefusalKind, Option<Shed>),
 }
 
 pub(crate) struct Operations {
@@ -49,7 +37,7 @@ pub(crate) struct Operations {
 struct Series {
     /// In the order of [`outcomes`].
     outcomes: Vec<IntCounter>,
-    shed: [IntCounter; SHED_REASONS.len()],
+    shed: [IntCounter; Shed::ALL.len()],
     acquire: Histogram,
 }
 
@@ -91,7 +79,7 @@ impl Operations {
             stages: Stage::WORDS.iter().map(|stage| stages.with_label_values(&[stage])).collect(),
             all: Series {
                 outcomes: outcomes().map(|word| counts.with_label_values(&[word])).collect(),
-                shed: SHED_REASONS.map(|word| shed.with_label_values(&[word])),
+                shed: Shed::ALL.map(|(_, word)| shed.with_label_values(&[word])),
                 acquire: seconds.with_label_values(&["acquire"]),
             },
             other: by_domain.series(OTHER),
@@ -100,7 +88,7 @@ impl Operations {
         })
     }
 
-    pub(crate) fn count(&self, domain: Option<&str>, counted: Outcome<'_>) {
+    pub(crate) fn count(&self, domain: Option<&str>, counted: Outcome) {
         self.all.count(counted);
         let Some(name) = domain.filter(|name| *name != OTHER) else {
             return self.other.count(counted);
@@ -126,7 +114,7 @@ impl Operations {
 }
 
 impl Series {
-    fn count(&self, counted: Outcome<'_>) {
+    fn count(&self, counted: Outcome) {
         match counted {
             Outcome::Served { acquire } => {
                 self.outcomes[0].inc();
@@ -134,12 +122,10 @@ impl Series {
                     self.acquire.observe(took.as_secs_f64());
                 }
             }
-            Outcome::Refused(kind, reason) => {
+            Outcome::Refused(kind, shed) => {
                 self.outcomes[1 + kind as usize].inc();
-                if kind == RefusalKind::Shed
-                    && let Some(index) = SHED_REASONS.iter().position(|word| *word == reason)
-                {
-                    self.shed[index].inc();
+                if let Some(shed) = shed {
+                    self.shed[shed as usize].inc();
                 }
             }
         }
@@ -171,7 +157,7 @@ impl DomainFamilies {
     fn series(&self, name: &str) -> Series {
         Series {
             outcomes: outcomes().map(|it| self.outcomes.with_label_values(&[name, it])).collect(),
-            shed: SHED_REASONS.map(|reason| self.shed.with_label_values(&[name, reason])),
+            shed: Shed::ALL.map(|(_, reason)| self.shed.with_label_values(&[name, reason])),
             acquire: self.acquire.with_label_values(&[name]),
         }
     }
@@ -181,7 +167,7 @@ impl DomainFamilies {
         for outcome in outcomes() {
             let _ = self.outcomes.remove_label_values(&[name, outcome]);
         }
-        for reason in SHED_REASONS {
+        for (_, reason) in Shed::ALL {
             let _ = self.shed.remove_label_values(&[name, reason]);
         }
         let _ = self.acquire.remove_label_values(&[name]);

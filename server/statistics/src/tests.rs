@@ -5,7 +5,8 @@ use super::journal::row::{decode, encode};
 use super::journal::testing::{Member, acquire, refuse, timings, wait};
 use super::report::Question;
 use super::*;
-use leasehold_node::REPORT_BYTES_MAX;
+use leasehold_core::{Owner, Principal, Token};
+use leasehold_node::{Ending, REPORT_BYTES_MAX};
 use leasehold_wire::api::Code;
 use serde_json::json;
 
@@ -109,21 +110,63 @@ fn a_nightly_job_keeps_its_figures_in_the_sums_of_a_day_among_busier_ids() {
     }
 }
 
+fn concerns(member: &Member, now_ms: u64) -> Vec<api::Concern<'static>> {
+    member.recorder.recent(now_ms, |strain| strain.concerns())
+}
+
 #[test]
-fn a_refused_body_counts_for_each_of_its_operations() {
-    let domains = |body: &str| -> Vec<String> {
-        Subject::all_in(body.as_bytes())
-            .iter()
-            .map(|it| it.domain().unwrap_or("-").into())
-            .collect()
-    };
-    assert_eq!(domains("\u{feff}{\"resource\":\"a\\/b\"}"), ["a"]);
-    assert_eq!(domains(r#"{"operations":[{"resource":"a/1"},{"resource":"\n"}]}"#), ["a", "-"]);
-    assert_eq!(domains(r#"{"lease_ids":["1","2"]}"#), ["-", "-"]);
-    let oversized = json!({ "operations": vec![json!({}); 100_000] }).to_string();
-    for body in ["", "{", r#"{"resource":1}"#, r#"{"operations":[1]}"#, &oversized] {
-        assert_eq!(domains(body), ["-"]);
+fn slow_syncs_are_a_concern_from_their_thresholds_and_for_five_minutes() {
+    for (fast, slow, count) in [(0, 9, 0), (990, 10, 0), (989, 10, 1)] {
+        let one = member(1, 0);
+        (0..fast).for_each(|_| one.recorder.stage(Stage::Fsync, Duration::from_millis(100)));
+        (0..slow).for_each(|_| one.recorder.stage(Stage::Fsync, Duration::from_millis(103)));
+        assert_eq!(concerns(&one, 299_999).len(), count);
+        assert_eq!(concerns(&one, 300_000), []);
     }
+}
+
+#[test]
+fn expiries_are_a_concern_above_a_twentieth_and_name_the_most_frequent_client() {
+    for (released, named) in [(189, Some("slow")), (190, None)] {
+        let one = member(1, 0);
+        let lock = ResourceName::parse("r").expect("a name");
+        for client in ["other", "slow", "slow", "slow", "slow", "slow", "slow", "a", "b", "c"] {
+            let client = ClientId::parse(client).expect("a name");
+            let owner = Owner { principal: Principal::anonymous(), client };
+            one.recorder.ended(&lock, &owner, Ending::Expiry(Token(1), Duration::ZERO));
+        }
+        (0..released)
+            .for_each(|_| one.recorder.served(None, &[(Measure::Release, Duration::ZERO)]));
+        let concern = concerns(&one, 120_000).pop();
+        assert_eq!(concern.and_then(|it| it.about.client_id).as_deref(), named);
+    }
+}
+
+#[test]
+fn a_flood_of_new_names_is_counted_whole_and_hides_no_denied_client() {
+    let one = member(1, 0);
+    refuse(&one.recorder, "pay/run", "payroll", &json!({ "code": "policy_denied" }));
+    for nth in 0..2_000 {
+        refuse(&one.recorder, &format!("pay/{nth}"), "shop", &json!({ "code": "shed" }));
+    }
+    let report = one.recorder.recent(120_000, |strain| health::report(&strain.entries));
+    assert_eq!(report.denials[0].client_id, "payroll");
+    assert!(report.capped);
+    assert!(concerns(&one, 120_000)[0].message.ends_with("2000 of them in the domain `pay`."));
+    assert_eq!(concerns(&one, 2 * WINDOW_MS), []);
+}
+
+#[test]
+fn a_fleet_on_one_lock_and_one_client_on_many_keep_their_counts() {
+    let one = member(1, 0);
+    for nth in 0..1_000 {
+        refuse(&one.recorder, "pay/hot", &format!("worker-{nth}"), &json!({ "code": "held" }));
+        refuse(&one.recorder, &format!("pay/{nth}"), "shop", &json!({ "code": "policy_denied" }));
+    }
+    let report = one.recorder.recent(120_000, |strain| health::report(&strain.entries));
+    assert_eq!(report.most_refused[0].held, 1_000);
+    assert_eq!(report.most_refused[1].refused, 1);
+    assert_eq!(report.denials[0].count, 1_000);
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod credentials;
 mod expiry;
 mod issuer;
 mod issuers;
+mod journal;
 mod peers;
 mod principals;
 mod recipes;

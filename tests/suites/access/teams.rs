@@ -149,13 +149,16 @@ fn neither_the_refusals_nor_the_changes_of_a_team_fill_the_audit() {
     let [mut pay, mut reports, mut on_call] = company(&server).map(|it| it.at(&server));
     let token = reports.acquire(&ask("reports/1", "w", HOUR_MS)).token();
     let order = |resource: &str| json!({"resource": resource, "token": token, "reason": "r"});
-    let before = audited(&mut on_call).len();
+    // The server audits the closing of the cluster in the background, at a time of its own.
+    let of_callers =
+        |client: &mut Client| audited(client).iter().filter(|it| it[0] != "close_cluster").count();
+    let before = of_callers(&mut on_call);
     for _ in 0..5 {
         pay.bind("wide", &limit("**")).problem(403, "forbidden");
         reports.post("/v1/lock/force-release", &order("reports/2")).problem(409, "not_holder");
         assert_eq!(revoke(&mut on_call, &"1".repeat(32)), 404);
     }
-    assert_eq!(audited(&mut on_call).len(), before + 3);
+    assert_eq!(of_callers(&mut on_call), before + 3);
     assert_eq!(passed(&mut reports, "/v1/lock/force-release", |_| order("reports/1")), 10);
     pay.bind("own", &limit("pay/**")).ok();
 }

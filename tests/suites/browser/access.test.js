@@ -48,7 +48,17 @@ for (const js of [true, false]) {
     await shows(other, `pay/${js}`);
     assert.doesNotMatch(await other.innerText("body"), /jobs\/|Audit|Force release/);
 
-    const row = page.getByRole("row").filter({ hasText: principal });
+    // A viewer may take no lock.
+    const job = { resource: `pay/nightly-${js}`, client_id: `nightly-${js}`, ttl_ms: 5000 };
+    const headers = { authorization: `Bearer ${secret}`, "content-type": "application/json" };
+    await fetch(`${node.url}/v1/acquire-lock`, { method: "POST", headers, body: JSON.stringify(job) });
+    const { client_id } = job;
+    for (const url of [node.ui("job", { client_id }), node.ui("search", { q: client_id }), page.url()]) {
+      await page.goto(url);
+      assert.match(await page.locator("tr", { hasText: job.resource }).first().innerText(), /No access/);
+    }
+
+    const row = page.locator("#credentials tr", { hasText: principal });
     await enter(row.getByRole("link", { name: "Revoke" }));
     await type(page.getByLabel("Reason"), "has left");
     await enter(page.getByRole("button", { name: "Revoke" }));

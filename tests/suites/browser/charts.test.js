@@ -63,7 +63,7 @@ test("the crosshair shows the values of a step, and leaves with the pointer", as
   await page.locator(".readout").waitFor({ state: "detached" });
 });
 
-test("a drag zooms in on its steps", async (t) => {
+test("a drag zooms in on its steps, but on no less than three minutes", async (t) => {
   const page = await open(t, node.ui("performance", LAST_MINUTE));
   const { startOf, pointAt } = await busyStep(page);
   await pointAt(0);
@@ -72,8 +72,8 @@ test("a drag zooms in on its steps", async (t) => {
   await shows(page, "Release to zoom in");
   await Promise.all([page.waitForEvent("load"), page.mouse.up()]);
   assert.equal(await page.innerText("h1"), "Performance");
-  assert.deepEqual(periodOf(page), [startOf(0), startOf(DRAGGED_STEPS)]);
-  await shows(page, "1 granted");
+  assert.deepEqual(periodOf(page), [startOf(DRAGGED_STEPS) - 180_000, startOf(DRAGGED_STEPS)]);
+  await shows(page, "1 grant");
 });
 
 test("a click opens the journal of its step", async (t) => {
@@ -93,13 +93,33 @@ test("without JavaScript, a form opens a period, and the data table its journal"
   await type(page.getByLabel("From"), "10 min ago");
   await enter(page.getByRole("button", { name: "Show" }));
   await shows(page, `Domain ${HOSTILE}`);
-  await shows(page, "1 granted");
+  await shows(page, "1 grant");
   const [from] = periodOf(page);
   assert(Math.abs(Date.now() - from - 600_000) < 60_000, `the link keeps its time: ${page.url()}`);
   await page.locator("#latency summary").click();
   await click(page.locator("#latency tbody tr", { hasText: /\d\s[mµ]?s/ }).getByRole("link"));
   assert.equal(await page.innerText("h1"), "Journal");
   assert.equal(await page.getByLabel("Domain").inputValue(), HOSTILE);
+});
+
+test("without JavaScript, the period steps, zooms out and follows through the menu", async (t) => {
+  const page = await open(t, node.ui("", { window_ms: "300000" }), { js: false, width: 390 });
+  /** @param {string} name */
+  const follow = (name) => click(page.getByRole("link", { name, exact: true }).first());
+  assert(await page.getByRole("link", { name: "Later" }).isDisabled());
+  await follow("Earlier");
+  const [from, to] = periodOf(page);
+  assert.equal(to - from, 300_000);
+  await follow("Earlier");
+  assert.deepEqual(periodOf(page), [from - 300_000, from]);
+  for (const name of ["Locks", "Journal", "Performance"]) {
+    await page.getByRole("button", { name: "Menu" }).click();
+    await follow(name);
+  }
+  await follow("Zoom out");
+  assert.deepEqual(periodOf(page), [from - 600_000, to]);
+  await follow("Later");
+  assert.equal(page.url(), node.ui("performance", { window_ms: "900000" }));
 });
 
 /** Each with the rest of its query. @type {Record<string, Record<string, string>>} */
@@ -129,6 +149,7 @@ for (const [fault, period, words] of BAD_PERIODS) {
         await page.goto(node.ui(name, { ...subject, ...period }));
         assert.match(await page.innerText("main"), words);
         assert.equal(await page.locator(".chart").count(), 0);
+        assert.equal(await page.locator("#field-from").count(), 1, "the form stays");
       });
     }
   });

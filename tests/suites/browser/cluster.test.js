@@ -48,6 +48,13 @@ for (const js of [true, false]) {
     await confirm(page, `Remove node ${id}`);
     await shows(page, "3 members");
     assert(JSON.stringify(await follower.get("/v1/audit")).includes(`<b>Remove node ${id}</b>`));
+    await page.goto(follower.ui("audit"));
+    const audited = page.getByRole("row").filter({ hasText: `<b>Remove node ${id}</b>` });
+    assert.match(await audited.innerText(), /Done/);
+    await until("the Journal has the removal", async () => {
+      await page.goto(follower.ui("journal", { kind: "member" }));
+      return page.getByText(`Reason: <b>Remove node ${id}</b>`).isVisible();
+    });
   });
 
   test(`leadership goes to the chosen node ${mode}`, async (t) => {
@@ -81,5 +88,5 @@ test("lost nodes are named, and a removal that would cost the quorum is refused"
   await shows(page, "No quorum");
   await assertAccessible(page);
   await page.goto(other.ui("performance"));
-  await shows(page, `no statistics from node ${leader.id}`);
+  await shows(page, "Some statistics are missing");
 });

@@ -148,7 +148,7 @@ test("a policy that sheds a whole domain", async (t) => {
   const [domain, client_id] = [`team-${randomInt(50)}`, `script-${randomInt(9)}`];
   await bind("brake", `--pattern=${domain}/**`, "--policy=load-shedding", "--set=max_inflight_percent=0");
   await amidHealthy(10, 429, (nth) => ({ resource: `${domain}/${nth}`, client_id }));
-  await investigate(t, node, /10 requests .* were all shed/, [`Domain ${domain}`, client_id, "load-shedding"]);
+  await investigate(t, node, /last requests .* were all shed/, [`${domain} Domain`, client_id, "load-shedding"]);
 });
 
 // A flood exceeds what the cluster can serve, so no healthy traffic can be a hundred times as much.
@@ -165,7 +165,7 @@ test("a flood in one domain", async (t) => {
     return items.some((/** @type {any} */ item) => item.code === "shedding");
   });
   await Promise.all(stops.map((stop) => stop()));
-  await investigate(t, node, /shed \d+ operations/, [`${domain} Domain`, client]);
+  await investigate(t, node, /shed \d+ operations|were all shed/, [`${domain} Domain`, client]);
 });
 
 test("a slow disk", async (t) => {
@@ -185,7 +185,7 @@ test("a crashed leader", async (t) => {
   await cluster.leader();
   await until("the new leader serves a hundred cycles", () => hundredCycles(node).then(() => true, () => false));
   const cause = `Node ${leader.id} is unreachable`;
-  await investigate(t, node, /Node \d became the leader/, [cause]);
+  await investigate(t, node, cause, [cause]);
 });
 
 test("through a crash and restart of the leader, a figure is true or marked", async (t) => {
@@ -222,15 +222,14 @@ test("through a crash and restart of the leader, a figure is true or marked", as
   assert(least > 100 && counted > 0.95 * least && counted <= most, `${counted} for ${least} to ${most}`);
 
   const page = await open(t, node.ui(), { js: false });
-  for (const name of ["", "performance", "shedding"]) {
-    await page.goto(node.ui(name, name ? query : {}));
-    for (const words of ["Incomplete: a part of this period is lost", "Data lost", `Node ${leader.id} started`, /became the leader/]) {
-      await shows(page, words);
-    }
-    assert.doesNotMatch(await page.innerText("main"), /No traffic/);
+  for (const name of ["", "performance"]) {
+    await page.goto(node.ui(name, query));
+    assert.equal(await page.getByText("Some statistics are missing").count(), 1);
+    await shows(page, "New leader");
+    assert.doesNotMatch(await page.innerText("main"), /No traffic|Data lost|≥/);
   }
-  const denied = await page.locator(".tile", { hasText: "Denied by policy" }).innerText();
-  const atLeast = Number(/≥\s*(\d+)/.exec(denied)?.[1]);
+  const denied = await page.innerText("#tile-denied strong");
+  const atLeast = Number(denied);
   // One answer may be on its way.
   assert(atLeast > 0 && atLeast <= log.filter(({ status }) => status === 403).length + 1, denied);
 });
@@ -244,19 +243,11 @@ test("the refusals that a follower has lost are marked", async (t) => {
     const times = window.changes.map((/** @type {{at: string}} */ it) => Date.parse(it.at));
     return Date.now() - Math.max(...times) > 5000;
   });
-  const page = await open(t, leader.ui("shedding"));
-  assert.doesNotMatch(await page.innerText("main"), /Incomplete|≥/);
+  const page = await open(t, leader.ui("performance"));
+  assert.equal(await page.locator("#missing").count(), 0);
   await follower.restart();
   await follower.ready();
-  await shows(page, "3 nodes");
-  await shows(page, `node ${follower.id} crashed`);
-  for (const name of ["shedding", ""]) {
-    await page.goto(leader.ui(name));
-    await shows(page, "0 seen");
-    assert.doesNotMatch(await page.innerText("main"), /≥\s0/);
-    assert.doesNotMatch(await page.innerText("#lost"), /No report arrived/);
-    assert.equal(await page.locator("#lost .warn").count(), 0);
-  }
+  await shows(page, "Some statistics are missing for");
   // Its stream must end before the nodes do.
   await page.goto("about:blank");
 });

@@ -71,7 +71,6 @@ describe("failures", { concurrency: 2 }, () => {
       "clients",
       "history",
       "performance",
-      "shedding",
       "policy?name=limits",
       "cluster",
       "audit",
@@ -90,13 +89,13 @@ describe("failures", { concurrency: 2 }, () => {
         const present = await page.$eval("main", (main) => {
           const copy = /** @type {Element} */ (main.cloneNode(true));
           // The lists of the past go on telling of the outage.
-          for (const list of copy.querySelectorAll("#notable, #changes")) list.remove();
+          for (const list of copy.querySelectorAll("#events, #refused")) list.remove();
           return copy.innerHTML;
         });
         return !/no (leader|quorum)|role="alert"/i.test(present);
       });
     }
-    await pages[1].locator("#notable", { hasText: "No leader for" }).waitFor();
+    await pages[1].locator("#events", { hasText: "No leader for" }).waitFor();
     assert.equal(await locks.inputValue("main [name=search]"), "half-typed");
   });
 

@@ -1,4 +1,4 @@
-// The performance, shedding and domains pages.
+// The performance and domains pages.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -13,9 +13,8 @@ const ask = async (resource, client_id) =>
   (await node.call("POST", "/v1/acquire-lock", { resource, client_id, ttl_ms: 9000 })).body.code;
 
 test("an idle node shows no figures, and an open data table fills with traffic", async (t) => {
-  const page = await open(t, node.ui("shedding"));
+  const page = await open(t, node.ui("performance"));
   await shows(page, "Nothing was refused");
-  await page.goto(node.ui("performance"));
   assert.doesNotMatch(await page.innerText("#operations"), /\d ms/);
   await tabTo(page.locator("#latency summary"));
   await page.keyboard.press("Enter");
@@ -37,7 +36,7 @@ for (const js of [true, false]) {
     for (const name of [odd, "Fsync", "15 min"]) await enter(page.getByRole("link", { name }));
     await shows(page, `Domain ${odd}`);
     await shows(page, "Fsync time");
-    await shows(page, "3 granted");
+    await shows(page, "3 grants");
     assert.equal(await page.locator("#latency .chart-line").count(), 2);
     assert.equal(await page.innerText(".segments [aria-current]"), "15 min");
   });
@@ -64,7 +63,7 @@ for (const js of [true, false]) {
     await shows(page, "No domain has settings");
   });
 
-  test(`a client's denial leads to its policy ${mode}`, async (t) => {
+  test(`a client's denial leads to its binding ${mode}`, async (t) => {
     const policy = `tickets-${js}`;
     await node.command("policy", "push", policy, guest("required-metadata"));
     const binding = [`--pattern=${policy}/**`, `--policy=${policy}`, "--set=keys=incident"];
@@ -75,15 +74,14 @@ for (const js of [true, false]) {
     assert.equal(await ask(`busy/${js}`, "latecomer"), "held");
 
     const page = await open(t, node.ui("shedding"), { js });
-    await shows(page, "latecomer");
-    const series = page.locator("#refusals .chart-legend li:not(.letter)");
+    await shows(page, "Lock held");
+    const series = page.locator("#refusals .chart-legend li[class^=series]");
     assert.deepEqual(await series.allInnerTexts(), ["Denied by policy"]);
-    await type(page.getByLabel("Client", { exact: true }), odd);
-    await enter(page.getByRole("button", { name: "Filter" }));
-    const row = page.locator("#recent tbody tr");
+    await enter(page.locator("#refused tr", { hasText: policy }).getByRole("link", { name: "Denied by policy" }));
+    const row = page.locator("#events tbody tr");
     const text = await row.innerText();
-    for (const part of [odd, `${policy}@1`, "incident"]) assert(text.includes(part), text);
-    await enter(row.getByRole("link", { name: `${policy}@1` }));
+    for (const part of [odd, "incident"]) assert(text.includes(part), text);
+    await enter(row.getByRole("link", { name: policy, exact: true }));
     assert((await page.innerText("h1")).includes(policy));
   });
 }

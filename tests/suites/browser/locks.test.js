@@ -96,7 +96,7 @@ test("a lock shows renewals, its policy, why a client waits, and a deadlock", as
   const page = await open(t, node.ui("client", { client_id: "b" }), { js: false });
   await follow(page, "Why?");
   await shows(page, "b is behind 1 waiter: c.");
-  await shows(page, "Not yet");
+  await shows(page, "None seen");
   await shows(page, "limits@1");
   await node.post("/v1/renew-lock", { resource, token });
   await node.enqueue("why/b", "a", { holding: [{ resource, token }] });
@@ -213,7 +213,7 @@ test("the history says when it no longer knows", async (t) => {
   const page = await open(t, small.ui("history", { token: "1", at: "1 h ago" }), { js: false });
   await shows(page, "Unknown: the history does not cover this token");
   await page.goto(small.ui("history", { resource: "old", at: "1 h ago" }));
-  await shows(page, "Unknown: the history does not cover this time");
+  await shows(page, "The grant history no longer covers the requested time");
 });
 
 test("search and order survive paging and reach the export", async (t) => {

@@ -207,27 +207,36 @@ test("the lost quorum is an outage, with the stops that caused it", async (t) =>
   assert(index >= 0, JSON.stringify({ outage, entries }));
   const page = await fromOverview(t, /^Outages/);
   const row = page.locator("#events tbody tr").nth(index);
-  assert.match(await row.innerText(), /No leader for .+: nothing was granted/);
-  await click(row.getByRole("link", { name: "That time" }));
+  assert.match(await row.innerText(), /No leader for .+Every client/s);
+  await click(row.getByRole("link", { name: "Zoom in" }));
   await shows(page, /Node \d shut down/);
+});
+
+test("the overview begins its events with an outage, and shades it in both charts", async (t) => {
+  const page = await fromOverview(t);
+  const [worst] = await rows(page, "#events");
+  assert.match(worst, /Outage No leader for/);
+  assert.match(await page.innerText("#tile-outage strong"), /\d/);
+  assert.equal(await page.locator(".chart:has(.chart-outage)").count(), 2);
 });
 
 test("the crash is named, with the time that it lost", async (t) => {
   const page = await fromOverview(t, "Journal");
-  await shows(page, "Incomplete: a part of this period is lost");
-  await shows(page, `node ${crashed.id}, the leader, crashed`);
+  await shows(page, "Some statistics are missing");
+  await shows(page, `Node ${crashed.id} crashed`);
   // Orderly stops lose nothing.
   const { gaps } = await journal(crashed);
   const nodes = gaps.map((/** @type {{node?: number}} */ gap) => gap.node);
   assert.deepEqual(nodes, [crashed.id], JSON.stringify(gaps));
 });
 
-test("the flood is counted, and a few examples name its binding", async (t) => {
-  const page = await fromOverview(t, /^Denials/);
+test("the flood is one row with its count, and a few examples name its binding", async (t) => {
+  const page = await fromOverview(t);
+  assert.match((await rows(page, "#events")).join("\n"), /Denied by policy.*, [\d,]+ times.*scraper-\*/);
+  await click(page.getByRole("link", { name: /^Denials/ }));
   const listed = await rows(page, "#events");
   assert(listed.length < 20, `${listed.length} rows`);
   assert.match(listed.join("\n"), /tickets.* billing\/page\/\d+ scraper-\d+/);
-  assert.match(listed.join("\n"), /Others in billing [\d,]+×/);
 });
 
 test("the flood has not pushed out the one denial of the nightly job", async (t) => {
@@ -300,11 +309,10 @@ test("on every node, the counts outside of the lost time are those of the client
 
     await page.goto(node.ui("", { window_ms: "3600000" }));
     const tile = await page.locator(".tile strong a[aria-label^=Denied]").innerText();
-    assert.match(tile, /^≥/);
     assert.equal(numberIn(tile), denials, page.url());
 
     await page.goto(node.ui("performance", { window_ms: "3600000" }));
-    const granted = numberIn(/[\d,]+ granted/.exec(await page.innerText("main"))?.[0] ?? "");
+    const granted = numberIn(/[\d,]+ grants/.exec(await page.innerText("main"))?.[0] ?? "");
     const sure = logged("granted").filter((it) => !isLost(it)).length;
     // A minute may end just before the crash, and then its grant is on record after all.
     assert(granted >= sure && granted <= grantsMax, `${granted} for ${sure} at ${page.url()}`);

@@ -12,8 +12,7 @@ test("the overview follows the first locks and leads to the oldest waiter", asyn
   const page = await open(t, node.ui());
   const link = (/** @type {string | RegExp} */ name) => page.getByRole("link", { name });
   await shows(page, "Acquire your first lock");
-  await shows(page, "leasehold demo");
-  await shows(page, "No waiters");
+  await shows(page, "leasehold demo --listen 127.0.0.1:0");
   await link("Acquire P99: –").waitFor();
 
   for (const resource of ["b/early", "a/busy"]) {
@@ -25,12 +24,12 @@ test("the overview follows the first locks and leads to the oldest waiter", asyn
   assert.equal(await page.getByText("Acquire your first lock").count(), 0);
 
   await enter(
-    page.locator("#contended tbody tr:first-child").getByRole("link", { name: "b/early" }),
+    page.locator("#holders tbody tr:first-child").getByRole("link", { name: "b/early" }),
   );
   await page.getByRole("heading", { name: "b/early" }).waitFor();
 });
 
-test("the overview names holders, refused locks, denied clients and who changed a binding", async (t) => {
+test("the overview names holders, stale holders, denied clients and who changed a binding", async (t) => {
   const rule = ["--pattern=pay/**", "--policy=required-metadata", "--set=keys=ticket"];
   await node.command("policy", "bind", "tickets", "--mode=enforce", "--reason=Month end", ...rule);
   const { token } = await node.acquire("jobs/report", "paused");
@@ -42,18 +41,15 @@ test("the overview names holders, refused locks, denied clients and who changed 
     await node.call("POST", "/v1/acquire-lock", { resource, client_id: "payroll", ttl_ms: 9000 });
 
   const page = await open(t, node.ui());
-  for (const [list, hasText] of [
-    ["#holders", "successor"],
-    ["#most-refused", "jobs/report"],
-    ["#denials", "payroll"],
-  ]) {
-    await page.locator(list, { hasText }).waitFor();
+  await page.locator("#holders", { hasText: "successor" }).waitFor();
+  for (const hasText of [/Stale holder.*paused/s, /Denied.*payroll/s, /tickets.*Month end.*anonymous/s]) {
+    await page.locator("#events tr", { hasText }).waitFor();
   }
-  await shows(page, "anonymous saved the binding tickets");
-  await shows(page, "Month end");
-  await page.getByRole("link", { name: "Denied: 1" }).waitFor();
-  await enter(page.getByRole("link", { name: "Stale holders: 1" }));
-  await page.getByRole("link", { name: "paused" }).waitFor();
+  await page.getByRole("link", { name: "Denied by policy: 1" }).waitFor();
+  for (const answer of ["#health", "#holders", "#tile-p99", "#tile-shed"]) {
+    const isOnFirstScreen = await page.$eval(answer, (it) => it.getBoundingClientRect().bottom <= innerHeight);
+    assert(isOnFirstScreen, answer);
+  }
 });
 
 test("a part of a name finds its lock behind a thousand later grants", async (t) => {
@@ -70,7 +66,7 @@ test("a part of a name finds its lock behind a thousand later grants", async (t)
   await shows(await open(t, node.ui("search", { q: "NIGHTLY" })), "backup/nightly-eu");
 });
 
-test("five elections leave a queue of seven on the first screen, and their standbys are no waiters", async (t) => {
+test("five elections leave a queue of seven in the first row, and their standbys are no waiters", async (t) => {
   const own = await startCluster(1);
   t.after(own.stop);
   const [fresh] = own.nodes;
@@ -84,19 +80,10 @@ test("five elections leave a queue of seven on the first screen, and their stand
 
   const page = await open(t, fresh.ui());
   await page.getByRole("link", { name: "Waiters: 7" }).waitFor();
-  for (const [list, words] of Object.entries({
-    "#contended": /^work\/import\s+slow-job\s+7\s/,
-    "#holders": /^work\/import\s+slow-job\s/,
-  })) {
-    const rows = page.locator(`${list} tbody tr`);
-    await rows.filter({ hasText: "work/import" }).waitFor();
-    assert.equal(await rows.count(), 1, list);
-    assert.match(await rows.innerText(), words);
-    assert(await rows.evaluate((row) => row.getBoundingClientRect().bottom <= innerHeight), list);
-  }
-  const elections = await page.locator("#elections tbody tr").allInnerTexts();
-  assert.equal(elections.length, 5);
-  for (const row of elections) assert.match(row, /^leaders\/(\d)\s+leader-\1\s.*\s2$/s);
+  const [queue, ...elections] = await page.locator("#holders tbody tr").allInnerTexts();
+  assert.match(queue, /^work\/import\s+slow-job\s.*\s7\s/s);
+  assert.equal(elections.length, 4);
+  for (const row of elections) assert.match(row, /^leaders\/(\d)\s+Election\s+leader-\1\s.*\s2 standbys/s);
   // Its stream must end before the node does.
   await page.goto("about:blank");
 });
@@ -118,7 +105,7 @@ test("a concern that lasts is one event, although its latest lock changes", asyn
     return Math.max(...times) - Math.min(...times) >= 3000;
   });
   const page = await open(t, fresh.ui(), { js: false });
-  const rows = page.locator("#notable tbody tr", { hasText: "were all denied" });
+  const rows = page.locator("#events tbody tr", { hasText: "were all denied" });
   const listed = await rows.allInnerTexts();
   assert.equal(listed.length, 1, listed.join("\n"));
 });

@@ -84,7 +84,7 @@ for (const js of [true, false]) {
     });
 
     await follow(page, "Test a request");
-    await submit(page, "Run test", { Resource: ODD, TTL: "2h" });
+    await submit(page, "Run test", { Lock: ODD, TTL: "2h" });
     await shows(page, "TTL at most 1 min");
     if (js) await assertAccessible(page);
 
@@ -138,6 +138,11 @@ test("a refused upload shows the check that failed", async (t) => {
     assert.equal(await field(page, "Policy name").inputValue(), "broken");
   }
   await assertAccessible(page);
+  // The server does not even read this form.
+  const huge = { name: "a.wasm", mimeType: "application/wasm", buffer: Buffer.alloc(2 ** 21) };
+  await field(page, "WebAssembly file").setInputFiles(huge);
+  await submit(page, "Check and upload");
+  assert.match(await page.innerText("form .checks .bad"), /larger than the limit of 1 MiB/);
   assert.equal((await node.call("GET", "/v1/policies/broken")).status, 404);
 });
 

@@ -53,7 +53,6 @@ const [directory] = args;
 if (args.length > 1 || directory?.startsWith("-")) {
   refuse(`${args.join(" ")}: write node tests/suites/browser/screenshots.js [DIRECTORY]`);
 }
-// The pages show five minutes, which must still include the demo's story.
 const seconds = process.env.LEASEHOLD_SCENE_SECONDS ?? "240";
 if (!/^\d{1,4}$/.test(seconds)) refuse(`LEASEHOLD_SCENE_SECONDS=${seconds}: write 0 to 9999`);
 

@@ -21,26 +21,23 @@ test("a paused worker is found beside a hundred times as much healthy traffic", 
   assert.equal((await node.call("POST", "/v1/release-lock", late)).status, 410);
 
   const page = await open(t, node.ui());
-  await page.locator('main a[href^="stale-holders"]').first().click();
+  await page.locator(".counts a", { hasText: "Stale holders" }).click();
   await shows(page, "inside a database is not reported to the service");
-  await shows(page, "1 late release, 1 failed fence check");
-  const rows = page.locator("#stale-holders tbody tr");
-  assert.equal(await rows.count(), 1);
-  assert.match(await rows.innerText(), /sleeper.+Expired\s+[\d.]+\sm?s/s);
+  const rows = page.locator("#events tbody tr");
+  assert.equal(await rows.count(), 2);
+  const told = (await rows.allInnerTexts()).join();
+  assert.match(told, /Tried to release .+ after its grant had ended\s+payments.ledger\s+sleeper/);
+  assert.match(told, /Failed a fence check/);
   await assertAccessible(page);
 
-  await rows.getByRole("link", { name: RESOURCE }).click();
+  await rows.getByRole("link", { name: RESOURCE }).first().click();
   const mark = await page.locator(".timeline circle title").textContent();
-  assert.match(mark ?? "", RegExp(`^Token ${token} was used .+ after its end: 1 late release`));
-  assert.match(await rows.innerText(), /sleeper/);
+  assert.match(mark ?? "", RegExp(`^Token ${token} was used .+ after its end`));
   // The release named no client.
-  await page.locator("#refusals").getByRole("link", { name: "sleeper" }).waitFor();
+  const refused = page.locator("#refusals tr", { hasText: "Refused" });
+  await refused.getByRole("link", { name: "sleeper" }).waitFor();
   await assertAccessible(page);
 
-  await page.setViewportSize({ width: 360, height: 900 });
-  for (const url of [page.url(), node.ui("stale-holders")]) {
-    await page.goto(url);
-    const heading = page.locator("#stale-holders th", { hasText: "Late by" });
-    assert(await heading.evaluate((cell) => cell.scrollWidth <= cell.clientWidth), `"Late by" is cut at ${url}`);
-  }
+  await page.goto(node.ui("stale-holders", { client_id: "sleeper" }));
+  assert.equal(page.url(), node.ui("journal", { client_id: "sleeper", kind: "stale_holder" }));
 });

@@ -87,6 +87,18 @@ async function assertWholeButtons(page) {
   assert.deepEqual(broken, [], "buttons whose text wraps");
 }
 
+/** A name may end in an ellipsis, but a badge or a button is whole. @param {Page} page */
+async function assertNothingClipped(page) {
+  const clipped = await page.$$eval("td :is(.badge, .button, .status)", (all) =>
+    all.flatMap((one) => {
+      const cell = one.closest("td") ?? one;
+      const excess = one.getBoundingClientRect().right - cell.getBoundingClientRect().right;
+      return excess > 1 ? [one.textContent] : [];
+    }),
+  );
+  assert.deepEqual(clipped, [], `clipped at ${page.viewportSize()?.width} px`);
+}
+
 /** Tab reaches every control, and the focus is seen on each. @param {Page} page */
 async function assertKeyboard(page) {
   const missed = await page.evaluateHandle(() => {
@@ -164,9 +176,13 @@ test("every page", async (t) => {
       const alerts = await plain.locator("[role=alert]").allInnerTexts();
       assert.equal(alerts.length > 0, failing, String(alerts));
       assert.match(await plain.innerText("#as-of"), /As of \d\d:\d\d:\d\d UTC/);
-      assert.equal(await plain.locator("button[type=button]:visible").count(), 0, "a dead button");
+      const scripted = plain.locator("button[type=button]:not([popovertarget]):visible");
+      assert.equal(await scripted.count(), 0, "a dead button");
       if (!failing) await assertLinks(plain);
-      for (const width of [1440, 390]) await assertFits(plain, width);
+      for (const width of [1440, 1150, 390]) {
+        await assertFits(plain, width);
+        await assertNothingClipped(plain);
+      }
       await assertWholeButtons(plain);
       await assertFits(plain, 360);
       const scrolling = await plain.$$eval(".table:has(th.aside), .table.narrow", (all) =>
@@ -204,6 +220,12 @@ test("on a phone, a row of the history keeps every column in view", async (t) =>
   assert.deepEqual(cut, []);
 });
 
+test("on a phone, the Journal's first event is in the upper half of the screen", async (t) => {
+  const page = await open(t, pages.journal, { js: false, width: 390 });
+  const { y } = (await page.locator("#events tbody tr").first().boundingBox()) ?? assert.fail();
+  assert(y < 450, `${y} px down`);
+});
+
 describe("no layout shift", { concurrency: 5 }, () => {
   for (const { name } of routes.filter(({ kind }) => kind === "View")) {
     if (!FULL && !BUSIEST_VIEWS.includes(name)) continue;
@@ -220,10 +242,9 @@ describe("no layout shift", { concurrency: 5 }, () => {
         }).observe({ type: "layout-shift" });
         return seen;
       });
-      // A row that comes, goes or changes its rank has to move others. The rows of the list of
-      // changes go when they are older than the page's period.
+      // A row that comes, goes or changes its rank has to move others.
       const rows = () =>
-        page.$$eval("main tr:visible, #changes li", (all) => String(all.map(({ id }) => id)));
+        page.$$eval("main tr:visible", (all) => String(all.map(({ id }) => id)));
       // In a longer span, a row could come and go unseen.
       for (let span = 0; span < (FULL ? 5 : 1); span++) {
         await until("updates keep the same rows", async () => {

@@ -3,6 +3,7 @@
 use crate::nodes;
 use crate::policies::await_ready;
 use leasehold_harness::{ask, eventually, guest, json, with};
+use std::time::Duration;
 
 const TTL_MS: u64 = 600_000;
 
@@ -63,4 +64,31 @@ fn trouble_is_added_up_over_the_nodes_and_survives_a_crash_of_the_leader() {
         client.acquire(&with_ticket("pay/salaries", "payroll")).status == 200
     });
     assert_eq!(client.concern("policy_denies"), None);
+}
+
+#[test]
+fn a_flood_keeps_its_count_across_a_restart_and_the_silent_member_is_named() {
+    let mut cluster = nodes().start(3);
+    let follower = cluster.follower();
+    let mut operator = cluster.client(follower % 3 + 1);
+    eventually("it knows the leader", || operator.get("/v1/locks").status == 200);
+    operator.upload("load-shedding", &guest("load-shedding")).ok();
+    await_ready(&mut operator, "load-shedding", 3);
+    operator.enforce("brake", "load-shedding", "mail/**", json!({"max_inflight_percent": 0}));
+    let mut client = cluster.client(follower);
+    for nth in 0..150 {
+        let request = ask(&format!("mail/{nth}"), "mailer", TTL_MS);
+        eventually("it is shed", || client.acquire(&request).status == 429);
+    }
+
+    cluster.stop(follower, Duration::from_secs(60));
+    let words = format!("Node {follower} does not answer this node.");
+    eventually("the silent member is named", || {
+        operator.concern("members_unreachable").is_some_and(|it| it["message"] == words)
+    });
+    cluster.restart(follower);
+    eventually("the concern and the report have the whole flood", || {
+        let concern = operator.concern("shedding").unwrap_or_default();
+        concern["value"] == 150 && operator.get("/v1/health").ok()["shed"] == 150
+    });
 }

@@ -1,14 +1,21 @@
 //! Every node tells what happened, also after restarts and the loss of a node.
 
-use leasehold_harness::{Client, Cluster, Value, ask, eventually, json, with};
+use leasehold_client::wire::Time;
+use leasehold_harness::{
+    Client, Cluster, Roaming, Server, Value, ask, eventually, json, leasehold_bin, with,
+};
+use std::time::Duration;
 
 use crate::{PATIENCE, nodes};
 
 const HOUR_MS: u64 = 3_600_000;
+/// Longer than the shortest outage, and the shortest wait, that the journal lists.
+const NOTABLE: Duration = Duration::from_millis(1_600);
 
 fn entries(client: &mut Client, query: &str) -> Vec<Value> {
     let journal = client.get(&format!("/v1/journal?window_ms={HOUR_MS}&{query}")).ok();
-    journal["entries"].as_array().expect("a list").clone()
+    let lists = ["entries", "actions"].into_iter().filter_map(|list| journal[list].as_array());
+    lists.flatten().cloned().collect()
 }
 
 /// One grant, and one refusal that this node sends.
@@ -33,18 +40,47 @@ fn figures_and_events_survive_a_restart_of_all_nodes_and_the_loss_of_a_file() {
     }
     // The other two have a copy of its record, because it has stopped first.
     std::fs::remove_file(cluster.node(1).data_dir().join("journal.redb")).expect("it is there");
+    std::thread::sleep(NOTABLE);
     cluster.restart_all();
     cluster.leader();
 
     for id in 1..=3 {
         let mut client = cluster.client(id);
         eventually("it has all three refusals", || entries(&mut client, "kind=refusal").len() == 3);
-        assert_eq!(entries(&mut client, "client_id=job-1")[0]["behind"], "holder");
+        assert_eq!(entries(&mut client, "client_id=job-1&kind=refusal")[0]["behind"], "holder");
         assert_eq!(entries(&mut client, "kind=stop").len(), 3);
         let figures = client.get("/v1/performance").ok();
         assert_eq!(figures["acquire"]["total"]["count"], 3);
         assert_eq!(figures["window"]["lost_ms"], Value::Null);
+        for filter in ["domain=other", "resource=other", "client_id=other"] {
+            assert_eq!(entries(&mut client, filter)[0]["kind"], "outage");
+        }
     }
+}
+
+#[test]
+fn the_time_that_a_lone_node_has_served_and_not_saved_is_a_gap_and_no_outage() {
+    let mut server = Server::builder(leasehold_bin()).start();
+    let file = server.data_dir().join("journal.redb");
+    server.begin_stop();
+    assert!(server.finish_stop(PATIENCE).success());
+    let older = std::fs::read(&file).expect("it is there");
+    server.restart();
+    // A command within three seconds of a stop counts as a part of it.
+    std::thread::sleep(2 * NOTABLE);
+    server.client().acquire(&ask("pay/1", "holder", HOUR_MS)).token();
+    server.begin_stop();
+    assert!(server.finish_stop(PATIENCE).success());
+    std::fs::write(&file, older).expect("it is writable");
+    std::thread::sleep(NOTABLE);
+    server.restart();
+
+    let mut client = server.client();
+    eventually("the true outage is listed", || !entries(&mut client, "kind=outage").is_empty());
+    let journal = client.get("/v1/journal?kind=outage").ok();
+    let time = |date: &Value| date.as_str().unwrap_or_else(|| panic!("{journal}")).to_owned();
+    assert_eq!(journal["gaps"][0]["leader"], true, "{journal}");
+    assert!(time(&journal["gaps"][0]["to"]) <= time(&journal["entries"][0]["at"]), "{journal}");
 }
 
 #[test]
@@ -65,7 +101,7 @@ fn a_crash_of_the_leader_loses_only_what_it_had_not_shared_and_says_so() {
     cluster.kill9(first);
     cluster.leader();
 
-    assert_eq!(entries(&mut survivor, "client_id=shared").len(), 1);
+    assert_eq!(entries(&mut survivor, "client_id=shared&kind=refusal").len(), 1);
     let journal = survivor.get("/v1/journal").ok();
     assert_eq!(journal["missing_nodes"], json!([first]));
     assert_eq!(
@@ -87,6 +123,9 @@ fn a_lost_quorum_is_one_outage() {
         cluster.kill9(id);
     }
     eventually("the outage is listed", || entries(&mut client, "kind=outage").len() > earlier);
+    eventually("the node cannot tell that from being cut off", || {
+        entries(&mut client, "kind=outage")[0]["reason"] == "unconfirmed"
+    });
     for id in followers {
         cluster.restart(id);
     }
@@ -124,13 +163,84 @@ fn waits_that_end_without_a_grant_are_told_with_their_holder() {
         ("cancels", "gave_up", "cancelled"),
         ("hangs-up", "gave_up", "disconnected"),
     ] {
-        let query = format!("client_id={who}");
+        let query = format!("client_id={who}&kind=wait,timeout,gave_up,refusal");
         eventually("it is listed", || !entries(&mut client, &query).is_empty());
         let found = entries(&mut client, &query);
         let told: Vec<_> =
             found.iter().map(|it| [&it["kind"], &it["reason"], &it["behind"]]).collect();
         assert_eq!(told, [[kind, reason, "holder"]]);
     }
+}
+
+#[test]
+fn a_wait_names_its_longest_holder_also_under_a_new_leader() {
+    let cluster = nodes().start(3);
+    let mut client = Roaming::by(cluster.book());
+    let mut post = |path: &str, body: Value| client.post(path, &body, PATIENCE).expect("it serves");
+    let part = |who: &str| {
+        with(ask("etl", who, 600_000), json!({"wait_ms": 1, "request_id": who, "keep_place": true}))
+    };
+    let release = |token: u64| json!({"resource": "etl", "token": token});
+    let backfill = post("/v1/acquire-lock", part("backfill")).token();
+    for who in ["quick-check", "invoice-run"] {
+        post("/v1/acquire-lock", part(who)).problem(409, "wait_timeout");
+    }
+    std::thread::sleep(NOTABLE);
+    post("/v1/release-lock", release(backfill)).ok();
+    let quick = post("/v1/acquire-lock", part("quick-check")).token();
+    cluster.hand_over(Some(cluster.follower()));
+    post("/v1/release-lock", release(quick)).ok();
+    post("/v1/acquire-lock", part("invoice-run")).token();
+
+    // On a slow machine, the handover may make the second hold the longer one.
+    let mut reader = cluster.client(cluster.leader());
+    let grants = reader.get("/v1/grants?resource=etl").ok();
+    let ms = |nth: usize, field: &str| {
+        grants["items"][nth][field].as_str().and_then(Time::read).expect("a time").0
+    };
+    let is_first_longer =
+        ms(2, "ended_at") - ms(0, "asked_at") > ms(1, "ended_at") - ms(1, "granted_at");
+    let query = "client_id=invoice-run&kind=wait";
+    eventually("it is listed", || !entries(&mut reader, query).is_empty());
+    let longest = if is_first_longer { "backfill" } else { "quick-check" };
+    assert_eq!(entries(&mut reader, query)[0]["behind"], longest);
+}
+
+#[test]
+fn a_dead_member_its_removal_and_a_forced_release_are_listed() {
+    let mut cluster = nodes().start(3);
+    let dead = cluster.follower();
+    let mut client = cluster.client(cluster.others(dead)[0]);
+    eventually("it has all records", || entries(&mut client, "kind=start").len() == 3);
+    cluster.kill9(dead);
+    let mut operator = Roaming::by(cluster.book());
+    let mut post =
+        |path: &str, body: Value| operator.post(path, &body, PATIENCE).expect("it serves");
+    post("/v1/cluster/remove", json!({"id": dead, "reason": "burnt"})).ok();
+    let token =
+        post("/v1/acquire-lock", with(ask("pay/1", "stuck", 600_000), json!({"request_id": "1"})))
+            .token();
+    let order = json!({"resource": "pay/1", "token": token, "when": "now", "reason": "hangs"});
+    post("/v1/lock/force-release", order).ok();
+
+    for (query, expected) in [
+        ("kind=action&domain=pay", json!([["force_release_now", null, "hangs"]])),
+        ("kind=action&domain=other", json!([])),
+        ("kind=member", json!([["remove_node", dead, "burnt"]])),
+        ("kind=crash", json!([["silent", dead, null]])),
+    ] {
+        eventually(query, || {
+            let found = entries(&mut client, query);
+            let told = found.iter().map(|it| json!([it["reason"], it["node"], it["detail"]]));
+            told.collect::<Value>() == expected
+        });
+    }
+    let journal = client.get("/v1/journal?kind=member,action").ok();
+    assert_eq!(
+        [&journal["entries"], &journal["counts"]],
+        [&json!([]); 2],
+        "release 0.5 reads these"
+    );
 }
 
 #[test]

@@ -111,7 +111,8 @@ fn the_change_of_a_binding_and_its_author_outlive_the_leader() {
 
     let mut client = cluster.client(cluster.leader());
     eventually("the overview says who saved it", || {
-        text(&client.get("/ui/").body).contains("anonymous saved the binding short")
+        let page = text(&client.get("/ui/").body);
+        page.split("<tr").any(|row| row.contains("binding?name=short") && row.contains("anonymous"))
     });
     let figures = client.get(PERFORMANCE).ok();
     let changes = rows(&figures["window"]["changes"]);

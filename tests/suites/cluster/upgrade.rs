@@ -46,6 +46,7 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
                 assert_all_authenticate(&cluster, &secret);
                 assert_all_grant_only_the_second_permit(&cluster, &format!("{id}-{turn}"));
             }
+            assert_all_share_the_journal(&released, &cluster);
         }
 
         assert!(tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
@@ -99,6 +100,7 @@ fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
         assert_eq!(client.release("r/0", ended).ok()["reason"], "already_released");
         assert!(client.get("/v1/config").ok().to_string().contains(r#""54321""#));
         assert!(client.get("/v1/audit").ok().to_string().contains("set_retention"));
+        assert_all_share_the_journal(&released, &cluster);
     }
 }
 
@@ -244,6 +246,17 @@ fn assert_all_refuse_permits(cluster: &Cluster) {
         let refusal = acquire_permit(cluster, id, "early").problem(400, "invalid_request");
         assert_eq!(refusal["field"], "permits", "node {id}: {refusal}");
         assert_eq!(cluster.client(id).lock("pool")["state"], "free", "node {id}");
+    }
+}
+
+/// Each node reads the others' records, and the released command reads each node's answer.
+fn assert_all_share_the_journal(released: &str, cluster: &Cluster) {
+    for id in cluster.up() {
+        eventually("it has the records of all members", || {
+            let journal = cluster.client(id).get("/v1/journal?kind=binding").ok();
+            journal["missing_nodes"] == json!([]) && journal["entries"][0]["binding"] == "cap"
+        });
+        run(client_of(released, cluster.node(id)).arg("journal"));
     }
 }
 

@@ -108,6 +108,7 @@ fn once_the_clock_is_right_again_so_are_hold_limits_previous_and_dates() {
         let job = ask("job", "a", 600_000);
         let first = server.client().acquire(&job).token();
         server.client().let_go("job", first);
+        server.client().acquire(&ask("held", "misdated", 600_000)).problem(409, "held");
         restart_at(&mut server, &clock, 0);
 
         let mut client = server.client();
@@ -127,6 +128,7 @@ fn once_the_clock_is_right_again_so_are_hold_limits_previous_and_dates() {
         assert_eq!(then["items"][0]["token"], grants["items"][0]["token"]);
         let journal = client.get("/v1/journal").ok().to_string();
         assert!(!journal.contains("crash"), "{journal}");
+        assert_eq!(journal.contains("misdated"), offset_seconds > 0, "{journal}");
     }
 }
 

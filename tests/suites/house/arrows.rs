@@ -111,7 +111,7 @@ fn the_pure_packages_depend_on_nothing_that_has_effects() {
         "the wire needs serde, a calendar, and what describes its shapes"
     );
     // Of tokio it uses only `join!`.
-    let web = "askama bytes futures-util leasehold-builtin-policies leasehold-times leasehold-wire multer percent-encoding serde serde_json tokio";
+    let web = "askama bytes futures-util leasehold-builtin-policies leasehold-times leasehold-util leasehold-wire multer percent-encoding serde serde_json tokio";
     assert_eq!(arrows["web"], web.split(' ').map(str::to_owned).collect());
 }
 

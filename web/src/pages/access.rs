@@ -1,10 +1,13 @@
 //! Signing in and out, the credentials, and who was denied.
 
+use super::entries::Told;
+use super::period::Period;
 use super::prelude::*;
 use crate::message::{Response, SignInStep};
 use serde::de::IgnoredAny;
 
-const DAY_MS: u64 = 86_400_000;
+/// The Journal has the rest.
+const FAILED_SHOWN: usize = 20;
 /// As many as the service keeps.
 const CREDENTIALS_MAX: usize = 4_096;
 
@@ -15,13 +18,21 @@ struct Page<'a> {
     who: api::Caller,
     credentials: Block<List<api::Credential>>,
     visitors: Block<api::Access>,
+    period: Period,
+    failed: Block<api::Journal>,
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let who = cx.client.read("/v1/whoami").await?;
-    let (credentials, visitors) =
-        join!(cx.get("/v1/credentials").list(), cx.get("/v1/access").send());
-    cx.page(Page { cx, who, credentials, visitors })
+    let period = Period::read(cx, api::Journal::KEPT_MS)?;
+    let failed = period.get(cx, "/v1/journal").query("kind", api::JournalKind::Access);
+    let (credentials, visitors, failed) = join!(
+        cx.get("/v1/credentials").list(),
+        cx.get("/v1/access").send(),
+        failed.query("limit", FAILED_SHOWN).send(),
+    );
+    let failed = failed.map(api::Journal::merged);
+    cx.page(Page { cx, who, credentials, visitors, period, failed })
 }
 
 #[derive(Template)]
@@ -44,7 +55,7 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
             "read_scopes": list("read_scopes"),
             "principal": text("principal"),
             "issuer": text("issuer"),
-            "expires_in_ms": cx.number("days")?.map(|days| days.saturating_mul(DAY_MS)),
+            "expires_in_ms": cx.number("days")?.map(|days| days.saturating_mul(format::DAY_MS)),
             "reason": cx.required("reason")?,
         });
         match (cx.value("kind"), text("subject")) {

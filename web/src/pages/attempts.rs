@@ -1,19 +1,17 @@
 //! A job's story: each attempt at a lock, from the history if it was granted and else from the journal.
 
-use super::entries::{Told, giving_up};
-use super::grants::{Blockers, Grant};
+use super::entries::{REFUSALS, Told, giving_up};
+use super::grants::{Grant, Grants, behind};
 use super::period::Period;
 use super::prelude::*;
-use api::{GrantRecord, Journal, JournalEntry, JournalKind, Page, Time};
-use futures_util::future::join_all;
+use api::{GrantRecord, Journal, JournalEntry, JournalKind, Time};
 use std::cmp::Reverse;
 
 const NAMES: [&str; 2] = ["resource", "client_id"];
-const KINDS: &str = "wait,timeout,gave_up,denial,shed,refusal";
 /// The rows of the page for a job. Other pages show fewer.
 const ROWS: usize = 100;
-/// Each takes a read of the history. The older waits name the holder that the journal has.
-const BLOCKERS_READ: usize = 10;
+/// The page and the journal read their clocks at different times.
+const CLOCKS_APART_MS: u64 = 60_000;
 
 /// Refusals that follow each other faster than any schedule are a burst.
 const BURST_MS: u64 = 30_000;
@@ -27,7 +25,9 @@ pub(super) struct Attempt {
     pub(super) resource: Option<String>,
     pub(super) client_id: Option<String>,
     pub(super) waited_ms: u64,
-    pub(super) behind: Option<Blockers>,
+    pub(super) behind: Option<String>,
+    /// `behind` held the lock at the end, and need not have caused the wait.
+    pub(super) is_last_holder: bool,
     /// Its token, and how long it held.
     pub(super) grant: Option<(u64, u64)>,
     pub(super) outcome: &'static str,
@@ -42,12 +42,10 @@ pub(super) struct Attempts {
     /// Newest first.
     pub(super) rows: Vec<Attempt>,
     pub(super) has_more: bool,
-    /// The start of the journal, if that lies within the period.
-    pub(super) begins_at: Option<Time>,
     /// Why the granted ones, or the others, are missing.
     pub(super) failures: Vec<Failure>,
-    /// Why the journal may lack some.
-    pub(super) incomplete: Option<&'static str>,
+    /// Why some may be missing.
+    pub(super) incomplete: Option<String>,
 }
 
 #[derive(Template)]
@@ -68,53 +66,39 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 
 /// The newest attempts of the page's resource and client.
 pub(super) async fn read(cx: &Context<'_>, period: Period, limit: usize) -> Attempts {
-    let (from, to) = period.times(cx.now);
-    let until = if to < cx.now { to.to_string() } else { String::new() };
-    // The history refuses a start that it does not reach, so older grants are left out here.
-    let grants = cx.get("/v1/grants").pass(&NAMES).query("to", until).query("limit", limit);
-    let journal = period.get(cx, "/v1/journal").pass(&NAMES).query("kind", KINDS);
+    let journal = period.get(cx, "/v1/journal").pass(&NAMES).query("limit", ROWS);
     let (grants, journal) = join!(
-        grants.send::<Page<'_, GrantRecord<'_>>>(),
-        journal.query("limit", ROWS).send::<Journal>()
+        Grants::read(cx, &NAMES, period, limit),
+        journal.query("kind", format!("wait,{REFUSALS}")).send::<Journal>()
     );
     let failures = [grants.as_ref().err(), journal.as_ref().err()];
     let failures = failures.into_iter().flatten().cloned().collect();
-    let incomplete = journal.as_ref().ok().and_then(why_incomplete);
-    let kept_since = journal.as_ref().ok().map(|it| it.kept_since);
-    // The page and the journal read their clocks apart.
-    let begins_at = kept_since.filter(|since| since.0 > from.0.saturating_add(60_000));
-    let entries = journal.map(|journal| journal.entries).unwrap_or_default();
-    let (mut grants, mut has_more) =
-        grants.map(|page| (page.items, page.next_cursor.is_some())).unwrap_or_default();
-    let read = grants.len();
-    grants.retain(|grant| grant.ended_at.is_none_or(|at| at >= from));
-    has_more &= grants.len() == read;
+    let incomplete = journal.as_ref().ok().and_then(|it| why_incomplete(cx, period, it));
+    let entries = journal.map(|journal| journal.merged().entries).unwrap_or_default();
+    let Grants { items: grants, mut has_more, .. } = grants.unwrap_or_default();
 
     let mut rows: Vec<_> =
         grants.iter().map(|grant| Attempt::of_grant(cx, grant, &entries)).collect();
-    let waited = grants.iter().zip(&mut rows).filter(|(grant, _)| grant.has_waited_long());
-    join_all(waited.take(BLOCKERS_READ).map(async |(grant, row)| {
-        if let Some(blockers) = Blockers::of(cx, grant).await {
-            row.behind = Some(blockers);
-        }
-    }))
-    .await;
     let refused = entries.iter().filter(|entry| entry.kind != JournalKind::Wait && !entry.others);
     rows.extend(refused.map(Attempt::of_entry));
     rows.sort_by_key(|row| Reverse(row.asked_at));
     let mut rows = fold_bursts(rows);
     has_more |= rows.len() > limit || entries.iter().any(|entry| entry.others);
     rows.truncate(limit);
-    Attempts { rows, has_more, failures, incomplete, begins_at }
+    Attempts { rows, has_more, failures, incomplete }
 }
 
-fn why_incomplete(journal: &Journal) -> Option<&'static str> {
-    if !journal.missing_nodes.is_empty() {
-        Some("a node does not answer")
-    } else if !journal.gaps.is_empty() {
-        Some("a part of this period is lost")
+fn why_incomplete(cx: &Context<'_>, period: Period, journal: &Journal) -> Option<String> {
+    let (from, _) = period.times(cx.now);
+    if journal.capped {
+        Some("a flood was counted without its names".to_owned())
+    } else if !journal.missing_nodes.is_empty() || !journal.gaps.is_empty() {
+        Some("some statistics of this period are missing".to_owned())
+    } else if journal.kept_since.0 > from.0.saturating_add(CLOCKS_APART_MS) {
+        let start = format::when(cx.zone.local(journal.kept_since), cx.zone.local(cx.now));
+        Some(format!("the journal begins at {start}"))
     } else {
-        journal.capped.then_some("a flood was counted without its names")
+        None
     }
 }
 
@@ -147,13 +131,10 @@ impl Attempt {
         self.count += older.count;
         self.resource.take_if(|name| older.resource.as_ref() != Some(name));
         self.client_id.take_if(|name| older.client_id.as_ref() != Some(name));
-        let holder = older.behind.as_ref().map(|it| &it.client_id);
-        self.behind.take_if(|own| holder != Some(&own.client_id));
+        self.behind.take_if(|name| older.behind.as_ref() != Some(name));
     }
 
     fn of_grant(cx: &Context<'_>, grant: &GrantRecord<'_>, entries: &[JournalEntry]) -> Self {
-        let is_its_wait =
-            |it: &&JournalEntry| it.kind == JournalKind::Wait && it.token == Some(grant.token);
         let (outcome, tone) = grant.outcome();
         Self {
             key: grant.token.to_string(),
@@ -161,7 +142,8 @@ impl Attempt {
             resource: Some(grant.resource.to_string()),
             client_id: Some(grant.client_id.to_string()),
             waited_ms: grant.waited_ms(),
-            behind: entries.iter().find(is_its_wait).and_then(Blockers::of_entry),
+            behind: behind(grant, entries),
+            is_last_holder: false,
             grant: Some((grant.token, grant.held_ms(&cx.now))),
             outcome,
             tone,
@@ -186,7 +168,8 @@ impl Attempt {
             resource: entry.resource.clone(),
             client_id: entry.client_id.clone(),
             waited_ms,
-            behind: Blockers::of_entry(entry),
+            behind: entry.behind.clone(),
+            is_last_holder: entry.kind != JournalKind::GaveUp,
             grant: None,
             outcome,
             tone,

@@ -3,6 +3,7 @@
 use super::grants::cell;
 use super::prelude::*;
 use crate::csv::ROWS_MAX;
+use std::collections::HashSet;
 
 #[derive(Template)]
 #[template(path = "locks/audit.html")]
@@ -12,23 +13,42 @@ struct Audit<'a> {
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    cx.page(Audit { cx, records: cx.get("/v1/audit").list().await })
+    let mut records = cx.get("/v1/audit").list().await;
+    if let Ok(list) = &mut records {
+        drop_completed_starts(&mut list.items);
+    }
+    cx.page(Audit { cx, records })
 }
 
-fn action_label(action: &str) -> String {
+/// A change of the cluster has a record of its start, which matters only while it has no result.
+fn drop_completed_starts(newest_first: &mut Vec<api::AuditRecord<'_>>) {
+    let mut completed = HashSet::new();
+    newest_first.retain(|record| {
+        let change = (record.action.clone(), record.target.clone());
+        if record.result == "begun" {
+            return !completed.remove(&change);
+        }
+        completed.insert(change);
+        true
+    });
+}
+
+pub(super) fn action_label(action: &str) -> String {
     match action {
-        "force_release_now" => "Force release now".to_owned(),
         "force_release_drain" => "Force release by drain".to_owned(),
         "rollback_binding" => "Roll back binding".to_owned(),
-        _ => action.replace('_', " "),
+        "close_cluster" => "Require credentials".to_owned(),
+        "hold" => "Pause grants".to_owned(),
+        "lift_hold" => "Resume grants".to_owned(),
+        _ => format::capital(&action.replace('_', " ")),
     }
 }
 
 /// The word and its tone.
-fn result_label(result: &str) -> (&str, &'static str) {
+pub(super) fn result_label(result: &str) -> (&str, &'static str) {
     match result {
         "done" => ("Done", "ok"),
-        "begun" => ("Begun", ""),
+        "begun" => ("Begun", "warn"),
         "refused" => ("Refused", "warn"),
         "not_live" => ("Not held", "warn"),
         "no_lease" => ("No lease", "warn"),

@@ -32,6 +32,7 @@ struct Client<'a> {
     summaries: Block<api::Page<'a, api::ClientSummary<'a>>>,
     locks: Block<List<api::LockSummary<'a>>>,
     leases: Block<api::Page<'a, api::Lease<'a>>>,
+    period: Period,
     attempts: Attempts,
 }
 
@@ -43,15 +44,16 @@ impl Client<'_> {
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("client_id")?;
+    let period = Period::read(cx, api::Journal::KEPT_MS)?;
     let get = |path| cx.get(path).query("client_id", name);
     let (summaries, locks, leases, attempts) = join!(
         get("/v1/clients").send(),
         get("/v1/locks").list(),
         get("/v1/leases").query("limit", LEASES_SHOWN).send(),
-        attempts::read(cx, Period::Last(api::Journal::KEPT_MS), ATTEMPTS_SHOWN),
+        attempts::read(cx, period, ATTEMPTS_SHOWN),
     );
     match locks {
         Err(failure) if failure.status == 400 => Err(failure),
-        _ => cx.page(Client { cx, name, summaries, locks, leases, attempts }),
+        _ => cx.page(Client { cx, name, summaries, locks, leases, period, attempts }),
     }
 }

@@ -5,16 +5,16 @@ use super::prelude::*;
 /// A sentence, and the pages that tell more.
 pub(super) struct Concern {
     pub(super) text: String,
-    pub(super) links: Vec<(String, Link)>,
+    pub(super) links: Vec<(&'static str, Link)>,
 }
 
 impl Concern {
     pub(super) fn of_cluster(cx: &Context<'_>, text: String) -> Self {
-        let links = cx.may("cluster").then(|| ("Cluster".to_owned(), link("cluster")));
+        let links = cx.may("cluster").then(|| ("Cluster", link("cluster")));
         Self { text, links: links.into_iter().collect() }
     }
 
-    /// The concerns that the cluster's own warnings and its title do not say better.
+    /// The concerns that the cluster's own warnings, its title and other concerns do not say better.
     pub(super) fn all(
         cx: &Context<'_>,
         attention: &api::Attention<'_>,
@@ -26,20 +26,24 @@ impl Concern {
                 _ => code.starts_with("members_") && !super::cluster::warnings(cluster).is_empty(),
             })
         };
+        let is_same_flood = |item: &api::Concern<'_>| {
+            let mut starved = attention.items.iter().filter(|other| other.code == "always_shed");
+            item.code == "shedding" && starved.any(|other| other.about.domain == item.about.domain)
+        };
         attention
             .items
             .iter()
-            .filter(|item| !is_said(&item.code))
+            .filter(|item| !is_said(&item.code) && !is_same_flood(item))
             .map(|item| Self::of(cx, item))
             .collect()
     }
 
     fn of(cx: &Context<'_>, concern: &api::Concern<'_>) -> Self {
-        let api::About { node, resource, client_id, domain, binding } = &concern.about;
+        let api::About { resource, client_id, domain, binding, .. } = &concern.about;
         let named = |noun, page, key, name: &Option<String>| {
-            name.as_ref().map(|name| (format!("{noun} {name:.40}"), link(page).with(key, name)))
+            name.as_ref().map(|name| (noun, link(page).with(key, name)))
         };
-        let page = |label: &str, to| Some((label.to_owned(), to));
+        let page = |label, to| Some((label, to));
         let by_code = match &*concern.code {
             "expiries" | "grants_lost" => {
                 page("Expired grants", link("history").with("how", "expired"))
@@ -51,7 +55,7 @@ impl Concern {
             ),
             "fsync_slow" => page("Fsync times", link("performance").with("chart", "fsync")),
             "shedding" | "always_shed" | "connections_refused" | "answers_refused" => {
-                page("Shedding", link("shedding"))
+                page("Performance", link("performance"))
             }
             "node_open"
             | "auth_overridden"
@@ -66,14 +70,13 @@ impl Concern {
         let of_node = by_code.is_none() || concern.code == "fsync_slow";
         let text =
             if of_node { concern.message_naming_node() } else { concern.message.to_string() };
-        let label = node.map_or("Cluster".to_owned(), |id| format!("Node {id}"));
         // The likely cause comes before its victims.
         let links = [
             named("Domain", "domain", "domain", domain),
             named("Binding", "binding", "name", binding),
             named("Lock", "lock", "resource", resource),
             named("Client", "client", "client_id", client_id),
-            of_node.then(|| (label, link("cluster"))),
+            of_node.then(|| ("Cluster", link("cluster"))),
             by_code,
         ];
         let links = links.into_iter().flatten().filter(|(_, to)| cx.may(&to.page));

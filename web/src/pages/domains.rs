@@ -4,6 +4,7 @@ use super::period::{HOUR_MS, Period};
 use super::prelude::*;
 use crate::call::Call;
 use serde::de::IgnoredAny;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 #[derive(Template)]
@@ -17,8 +18,8 @@ struct Domains<'a> {
 
 /// The domains that had requests in the period.
 struct Active {
-    /// By name.
-    rows: BTreeMap<String, Row>,
+    /// The throttled first, then the busiest, so that generated names bury neither.
+    rows: Vec<(String, Row)>,
     window: api::Window,
 }
 
@@ -66,6 +67,10 @@ async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
     for name in throttled.filter_map(|it| it.domain) {
         rows.entry(name).or_default().is_throttled = true;
     }
+    let mut rows: Vec<_> = rows.into_iter().collect();
+    rows.sort_by_key(|(_, row)| {
+        Reverse((row.is_throttled, row.acquires.saturating_add(row.refused)))
+    });
     Ok(Active { rows, window: figures.window })
 }
 

@@ -1,53 +1,82 @@
 //! The entries of the journal in words.
 
 use super::prelude::*;
-use super::shedding;
-use api::{JournalEntry, JournalKind, Time};
+use super::{audit, floods, shedding};
+use api::{Code, Journal, JournalEntry, JournalKind, Time};
+use leasehold_util::name_form::ANY;
+use std::cmp::Reverse;
 
+/// Enough entries for one of each cause.
+pub(super) const READ: u64 = 50;
+/// The kinds that may explain a turn in a chart.
+pub(super) const CHANGES: &str = "outage,crash,member,action,binding,leader,stop,start";
+/// The kinds that keep a client from a lock.
+pub(super) const REFUSALS: &str = "timeout,gave_up,denial,access,shed,refusal";
+/// The actions that take something from a client begin with these words.
+const HARSH_ACTIONS: [&str; 3] = ["force_release", "revoke", "hold"];
 /// A link to an event shows this much time on each side of it.
-const MARGIN_MS: u64 = 60_000;
+const MARGIN_MS: u64 = 120_000;
+/// Times are shown in whole seconds, so anything shorter is one moment.
+const MOMENT_MS: u64 = 1_000;
 
-/// Each kind with its name for one event, its name for a list, and its tone.
-pub(super) const KINDS: [(JournalKind, &str, &str, &str); 15] = [
-    (JournalKind::Outage, "Outage", "Outages", "bad"),
-    (JournalKind::Crash, "Crash", "Crashes", "bad"),
-    (JournalKind::Concern, "Concern", "Concerns", "warn"),
-    (JournalKind::StaleHolder, "Stale holder", "Stale holders", "bad"),
-    (JournalKind::Expiry, "Expired", "Expiries", "warn"),
-    (JournalKind::Wait, "Long wait", "Long waits", "info"),
-    (JournalKind::Timeout, "Timed out", "Timeouts", "warn"),
-    (JournalKind::GaveUp, "Gave up", "Waits given up", "warn"),
-    (JournalKind::Denial, "Denied", "Denials", "bad"),
-    (JournalKind::Shed, "Shed", "Shed requests", "warn"),
-    (JournalKind::Refusal, "Refused", "Other refusals", ""),
-    (JournalKind::Leader, "New leader", "Changes of leader", "info"),
-    (JournalKind::Binding, "Binding changed", "Changes of bindings", "info"),
-    (JournalKind::Start, "Node started", "Starts", ""),
-    (JournalKind::Stop, "Node stopped", "Stops", ""),
-];
-
-/// What templates ask of an entry.
-pub(super) trait Told {
-    /// The name of its kind, and the tone of that.
-    fn title(&self) -> (&'static str, &'static str);
-
-    /// What happened, without any names.
-    fn summary(&self) -> String;
-
-    /// The service's own words, unless the summary has them.
-    fn words(&self) -> Option<&str>;
-
-    /// Where it leads, and the label of that link.
-    fn lead(&self, cx: &Context<'_>) -> Option<(&'static str, Link)>;
-
-    /// It stays the same while the entry grows.
-    fn key(&self) -> String;
+/// The name of a kind for one event, its name for a list, and its tone.
+pub(super) fn names(kind: &JournalKind) -> (&'static str, &'static str, &'static str) {
+    match kind {
+        JournalKind::Outage => ("Outage", "Outages", "bad"),
+        JournalKind::Crash => ("Crash", "Crashes", "bad"),
+        JournalKind::Shed => ("Shed", "Shed requests", "warn"),
+        JournalKind::StaleHolder => ("Stale holder", "Stale holders", "warn"),
+        JournalKind::Expiry => ("Expired", "Expiries", "warn"),
+        JournalKind::Denial => ("Denied", "Denials", "warn"),
+        JournalKind::Access => ("No access", "Failed credentials", "warn"),
+        JournalKind::Timeout => ("Timed out", "Timeouts", "warn"),
+        JournalKind::Member => ("Members", "Changes of members", "info"),
+        JournalKind::Action => ("Operator", "Operators' actions", "info"),
+        JournalKind::Concern => ("Concern", "Concerns", "warn"),
+        JournalKind::Wait => ("Long wait", "Long waits", "info"),
+        JournalKind::GaveUp => ("Gave up", "Waits given up", "warn"),
+        JournalKind::Refusal => ("Refused", "Other refusals", ""),
+        JournalKind::Binding => ("Binding", "Changes of bindings", ""),
+        JournalKind::Leader => ("New leader", "Changes of leader", ""),
+        JournalKind::Stop => ("Stop", "Stops", ""),
+        JournalKind::Start => ("Start", "Starts", ""),
+        _ => ("Event", "Other events", ""),
+    }
 }
 
-/// The name of a kind in a list, and its tone.
-pub(super) fn plural(kind: &JournalKind) -> (&'static str, &'static str) {
-    let known = KINDS.iter().find(|it| it.0 == *kind);
-    known.map_or(("Other events", ""), |(_, _, name, tone)| (name, tone))
+/// At most `rows` events of a merged journal, worst first. Each kind gets a row before any gets a
+/// second, but outages may take half of the rows.
+pub(super) fn worst(journal: &Journal, rows: usize) -> Vec<JournalEntry> {
+    let mut entries = floods::folded(&journal.entries);
+    entries.retain(|entry| !is_routine(entry));
+    entries.sort_by_key(|it| (it.kind.rank(), Reverse((it.waited_ms, it.count, span_ms(it)))));
+    let turn = |index: &usize| match entries[*index].kind {
+        JournalKind::Outage if *index < rows / 2 => 0,
+        kind => entries[..*index].iter().filter(|before| before.kind == kind).count(),
+    };
+    let mut chosen: Vec<usize> = (0..entries.len()).collect();
+    chosen.sort_by_cached_key(turn);
+    chosen.truncate(rows);
+    chosen.sort_unstable();
+    chosen.into_iter().map(|index| entries[index].clone()).collect()
+}
+
+/// Whether it hurts nobody, or only repeats the row of a stale holder.
+fn is_routine(entry: &JournalEntry) -> bool {
+    let reason = entry.reason.as_deref().unwrap_or_default();
+    match entry.kind {
+        JournalKind::Start | JournalKind::Stop | JournalKind::Leader => true,
+        JournalKind::Action => !HARSH_ACTIONS.iter().any(|start| reason.starts_with(start)),
+        _ => has_code(entry, Code::Held) || has_code(entry, Code::GrantEnded),
+    }
+}
+
+fn has_code(entry: &JournalEntry, code: Code) -> bool {
+    entry.reason.as_deref() == Some(code.as_str())
+}
+
+fn span_ms(entry: &JournalEntry) -> u64 {
+    entry.until.0.saturating_sub(entry.at.0)
 }
 
 /// A page for the time from `from` to `to`, with a margin.
@@ -56,66 +85,126 @@ pub(super) fn around(cx: &Context<'_>, page: &str, from: Time, to: Time) -> Link
     link(page).with("from", from).with("to", cx.zone.pinned(Time(to.0.saturating_add(MARGIN_MS))))
 }
 
+/// What templates ask of an entry.
+pub(super) trait Told {
+    /// The name of its kind, and the tone of that.
+    fn title(&self) -> (&'static str, &'static str);
+
+    /// What happened, without the names of locks and clients.
+    fn summary(&self) -> String;
+
+    /// How often it happened and how long that took; empty for one event of a moment.
+    fn extent(&self) -> String;
+
+    /// Its end, if it lasted. The two times of a crash only enclose its moment.
+    fn end(&self) -> Option<Time>;
+
+    /// The service's or the operator's own words, unless the summary has them.
+    fn words(&self) -> Option<&str>;
+
+    /// Whether one of its names stands for several, as `report-*` does.
+    fn is_form(&self, name: &str) -> bool;
+
+    /// Where it leads, and the label of that link.
+    fn lead(&self, cx: &Context<'_>) -> Option<(&'static str, Link)>;
+
+    /// It stays the same while the entry grows.
+    fn key(&self) -> String;
+}
+
 impl Told for JournalEntry {
     fn title(&self) -> (&'static str, &'static str) {
-        if self.reason.as_deref() == Some(api::Code::OutcomeUnknown.as_str()) {
+        if has_code(self, Code::OutcomeUnknown) {
             return ("Unknown", "warn");
         }
-        let known = KINDS.iter().find(|it| it.0 == self.kind);
-        known.map_or(("Event", ""), |(_, name, _, tone)| (name, tone))
+        let (name, _, tone) = names(&self.kind);
+        (name, tone)
     }
 
     fn summary(&self) -> String {
         let node = self.node.unwrap_or_default();
         let reason = self.reason.as_deref().unwrap_or_default();
-        let lasted = format::duration(self.until.0.saturating_sub(self.at.0));
         let bound = if self.count > 1 { "up to " } else { "" };
         let took = |ms: Option<u64>| format!("{bound}{}", format::duration(ms.unwrap_or_default()));
         match self.kind {
             JournalKind::Outage | JournalKind::Crash if self.others => "Earlier ones".to_owned(),
-            JournalKind::Outage => {
-                format!("No leader for {lasted}: nothing was granted or renewed")
+            JournalKind::Outage if reason == "unconfirmed" => {
+                "This node has reached no leader".to_owned()
             }
+            JournalKind::Outage => "No leader".to_owned(),
             JournalKind::Start => format!("Node {node} started"),
             JournalKind::Stop => format!("Node {node} shut down"),
-            JournalKind::Crash => format!("Node {node} ended without shutting down"),
-            JournalKind::Leader => format!("Node {node} became the leader"),
-            JournalKind::Binding => "Changed or deleted".to_owned(),
-            JournalKind::Concern if self.count > 1 => "At several times".to_owned(),
-            JournalKind::Concern if self.until == self.at => "For a moment".to_owned(),
-            JournalKind::Concern => format!("For {lasted}"),
-            JournalKind::StaleHolder => {
-                format!("{} {} after the grant's end", stale_use(reason), took(self.late_ms))
+            JournalKind::Crash if reason == "silent" => {
+                format!("Node {node} crashed or was cut off, and has not come back")
             }
-            JournalKind::Expiry => format!("Not renewed, after {}", took(self.held_ms)),
+            JournalKind::Crash => format!("Node {node} crashed"),
+            JournalKind::Leader => format!("Node {node} became the leader"),
+            JournalKind::Binding | JournalKind::Member | JournalKind::Action => action(self),
+            JournalKind::Concern => {
+                // The later sentences are advice for the time when it was current.
+                let first = self.detail.as_deref().and_then(|words| words.split(". ").next());
+                first.unwrap_or(reason).trim_end_matches('.').to_owned()
+            }
+            JournalKind::StaleHolder => {
+                format!("{} {} after its grant had ended", stale_use(reason), took(self.late_ms))
+            }
+            JournalKind::Expiry => format!("Held for {}, then not renewed", took(self.held_ms)),
             JournalKind::Wait | JournalKind::Timeout => format!("Waited {}", took(self.waited_ms)),
             JournalKind::GaveUp => {
                 format!("{}, having waited {}", giving_up(reason), took(self.waited_ms))
             }
+            JournalKind::Access if reason == "out_of_scope" => "Outside its scope".to_owned(),
+            JournalKind::Access if reason == "not_permitted" => "Not permitted".to_owned(),
             _ => shedding::explain(reason).0.to_owned(),
         }
     }
 
+    fn extent(&self) -> String {
+        let times = format::count(self.count, "time");
+        let lasted = format::duration(span_ms(self));
+        match (self.count, self.end()) {
+            (..=1, None) => String::new(),
+            (..=1, Some(_)) => format!("for {lasted}"),
+            (_, None) => times,
+            (_, Some(_)) => format!("{times} in {lasted}"),
+        }
+    }
+
+    fn end(&self) -> Option<Time> {
+        (self.kind != JournalKind::Crash && span_ms(self) >= MOMENT_MS).then_some(self.until)
+    }
+
     fn words(&self) -> Option<&str> {
-        self.detail.as_deref().filter(|_words| self.behind.is_none())
+        match self.kind {
+            JournalKind::Outage if self.reason.is_some() => {
+                Some("Nothing is granted, unless the other nodes serve without it")
+            }
+            JournalKind::Outage if self.detail.is_none() => {
+                Some("Nothing was granted, renewed or released")
+            }
+            JournalKind::Concern => None,
+            _ => self.detail.as_deref().filter(|_words| self.behind.is_none()),
+        }
+    }
+
+    fn is_form(&self, name: &str) -> bool {
+        self.others && name.contains(ANY)
     }
 
     fn lead(&self, cx: &Context<'_>) -> Option<(&'static str, Link)> {
         let began = Time(self.at.0.saturating_sub(self.waited_ms.unwrap_or_default()));
-        let domain = self.domain.as_deref().unwrap_or_default();
+        let then = |page| around(cx, page, began, self.until);
         match (self.kind, self.token, &self.resource) {
-            (_, Some(token), _) if self.count == 1 => {
+            (_, Some(token), _) if self.count == 1 || self.late_ms.is_some() => {
                 Some(("Token", link("history").with("token", token)))
             }
-            (_, _, Some(resource)) if self.waited_ms.is_some() => {
-                Some(("Timeline", around(cx, "lock", began, self.until).with("resource", resource)))
+            (_, _, Some(resource)) if self.waited_ms.is_some() && !self.is_form(resource) => {
+                Some(("Timeline", then("lock").with("resource", resource)))
             }
-            (JournalKind::Shed, ..) => Some((
-                "Shedding",
-                around(cx, "shedding", self.at, self.until).with("domain", domain),
-            )),
-            (JournalKind::Outage | JournalKind::Crash, ..) => {
-                Some(("That time", around(cx, "journal", self.at, self.until)))
+            (JournalKind::Outage | JournalKind::Crash, ..) => Some(("Zoom in", then("journal"))),
+            (kind, ..) if self.others && cx.value("kind") != kind.as_str() => {
+                let domain = self.domain.as_deref()?;
+                Some(("Examples", then("journal").with("kind", kind).with("domain", domain)))
             }
             _ => None,
         }
@@ -127,10 +216,25 @@ impl Told for JournalEntry {
     }
 }
 
+/// What an operator did, as in "Remove node 3 (refused)". A lock and a binding are linked apart.
+fn action(entry: &JournalEntry) -> String {
+    let mut words = audit::action_label(entry.reason.as_deref().unwrap_or("change"));
+    let is_linked = entry.resource.is_some() || entry.binding.is_some();
+    match (entry.node, &entry.target) {
+        (Some(id), _) if entry.kind == JournalKind::Member => words += &format!(" {id}"),
+        (_, Some(target)) if !is_linked => words += &format!(": {target}"),
+        _ => {}
+    }
+    match &entry.result {
+        Some(result) => format!("{words} ({})", audit::result_label(result).0.to_lowercase()),
+        None => words,
+    }
+}
+
 fn stale_use(reason: &str) -> &'static str {
     match reason {
-        "renewal" => "Renewed",
-        "release" => "Released",
+        "renewal" => "Tried to renew",
+        "release" => "Tried to release",
         _ => "Failed a fence check",
     }
 }

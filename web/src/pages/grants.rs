@@ -1,13 +1,11 @@
 //! What the pages of locks, clients and the history share.
 
+use super::period::Period;
 use super::prelude::*;
 use api::{EndedHow, GrantRecord, JournalEntry, Page, Time};
-use std::collections::BTreeMap;
 
-/// Nobody asks behind whom a shorter wait was.
-const LONG_WAIT_MS: u64 = 1_000;
-/// The newest of the grants that were in the way of one wait.
-const BLOCKERS_READ: usize = 200;
+/// The most that one page of the API has.
+const RESERVED_READ: usize = 1_000;
 /// The metadata that marks an election.
 const ELECTION: (&str, &str) = ("leasehold.election", "true");
 
@@ -19,10 +17,6 @@ pub(super) trait Grant {
     fn held_ms(&self, now: &Time) -> u64;
 
     fn waited_ms(&self) -> u64;
-
-    fn has_waited_long(&self) -> bool {
-        self.waited_ms() >= LONG_WAIT_MS
-    }
 
     /// Whether its holder was an elected leader, and its wait that of a standby.
     fn is_elected(&self) -> bool;
@@ -47,34 +41,53 @@ impl Grant for GrantRecord<'_> {
     }
 }
 
-/// The clients that held a lock while another waited.
-pub(super) struct Blockers {
-    /// The one that held it longest.
-    pub(super) client_id: String,
-    pub(super) others: usize,
+/// The newest grants of a period.
+#[derive(Default)]
+pub(super) struct Grants<'a> {
+    pub(super) items: Vec<GrantRecord<'a>>,
+    pub(super) has_more: bool,
+    /// The history no longer has every grant of the period.
+    pub(super) is_thinned: bool,
 }
 
-impl Blockers {
-    /// `None` if the history has none.
-    pub(super) async fn of(cx: &Context<'_>, grant: &GrantRecord<'_>) -> Option<Self> {
-        let call =
-            cx.get("/v1/grants").query("resource", &grant.resource).query("limit", BLOCKERS_READ);
-        let call = call.query("from", grant.asked_at).query("to", grant.granted_at);
-        let page: Page<'_, GrantRecord<'_>> = call.send().await.ok()?;
-        let mut held_ms: BTreeMap<&str, u64> = BTreeMap::new();
-        for other in page.items.iter().filter(|other| other.token < grant.token) {
-            let end = other.ended_at.map_or(grant.granted_at, |end| end.min(grant.granted_at));
-            let start = other.granted_at.max(grant.asked_at);
-            *held_ms.entry(&other.client_id).or_default() += end.0.saturating_sub(start.0);
+impl Grants<'_> {
+    /// Those that match the page's fields `names`.
+    pub(super) async fn read(
+        cx: &Context<'_>,
+        names: &[&str],
+        period: Period,
+        limit: usize,
+    ) -> Block<Self> {
+        let (from, to) = period.times(cx.now);
+        // The leader's clock may be ahead of this node's.
+        let to = Some(to).filter(|to| *to < cx.now);
+        let named = cx.get("/v1/grants").pass(names);
+        let timed = named.clone().query("from", from).query("to", cell(to));
+        let mut page: Block<Page<'_, GrantRecord<'_>>> = timed.query("limit", limit).send().await;
+        let is_thinned = page.as_ref().is_err_and(Failure::is_forgotten);
+        if is_thinned {
+            // A search without that time finds what a domain's reserve has kept.
+            let older = named.clone().query("to", cell(to));
+            page = older.query("limit", limit).send().await;
         }
-        let (longest, _) = held_ms.iter().max_by_key(|(_, ms)| **ms)?;
-        Some(Self { client_id: (*longest).to_owned(), others: held_ms.len() - 1 })
+        if page.as_ref().is_err_and(Failure::is_forgotten) {
+            page = named.query("limit", RESERVED_READ).send().await;
+        }
+        let Page { mut items, next_cursor, .. } = page?;
+        let is_earlier = |it: &GrantRecord<'_>| it.ended_at.is_some_and(|end| end < from);
+        let goes_on = next_cursor.is_some() && !items.iter().any(is_earlier);
+        items.retain(|it| !is_earlier(it) && to.is_none_or(|to| it.granted_at <= to));
+        let has_more = goes_on || items.len() > limit;
+        items.truncate(limit);
+        Ok(Self { items, has_more, is_thinned })
     }
+}
 
-    /// The journal knows only the last.
-    pub(super) fn of_entry(entry: &JournalEntry) -> Option<Self> {
-        Some(Self { client_id: entry.behind.clone()?, others: 0 })
-    }
+/// The client that caused most of a grant's wait, if these entries have that wait.
+pub(super) fn behind(grant: &GrantRecord<'_>, entries: &[JournalEntry]) -> Option<String> {
+    let is_its_wait =
+        |it: &&JournalEntry| it.kind == api::JournalKind::Wait && it.token == Some(grant.token);
+    entries.iter().find(is_its_wait)?.behind.clone()
 }
 
 /// The word for an ending, and its tone.

@@ -1,6 +1,6 @@
 //! The search over all grants: who held a lock at a time, and whether a token was valid.
 
-use super::grants::{Blockers, Grant, cell};
+use super::grants::{Grant, behind, cell};
 use super::instant::Fields;
 use super::prelude::*;
 use crate::call::Call;
@@ -23,8 +23,8 @@ struct History<'a> {
     at: Option<Time>,
     token: Option<u64>,
     grants: Block<List<GrantRecord<'a>>>,
-    /// Those that the token had to wait for.
-    blockers: Option<Blockers>,
+    /// The client that caused most of the token's wait.
+    blocker: Option<String>,
     nearby: Option<Block<Page<'a, GrantRecord<'a>>>>,
     /// False if the names match no grant of any time.
     known: bool,
@@ -36,16 +36,22 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
     if let Some(pinned) = TIMES.pinned(cx) {
         return Ok(Response::redirect(pinned));
     }
+    // The menu brings the period of another page, which fills this page's own fields.
+    let is_from_menu = cx.query.iter().all(|(key, _)| key == "from" || key == "to");
+    if is_from_menu && cx.has_any(&["to"]) {
+        let filled = cx.here().with("at", cx.value("from")).with("until", cx.value("to"));
+        return Ok(Response::redirect(filled));
+    }
     let [from, until] = ["at", "until"].map(|key| TIMES.time(cx, key).unwrap_or_default());
     let token = cx.number("token").unwrap_or_default();
     let at = from.filter(|_| token.is_some() || !cx.has_any(&["until", "how"]));
     let grants = async { search(cx)?.list::<GrantRecord<'_>>().await }.await;
-    let blockers = match grants.as_ref().map(|list| list.items.as_slice()) {
-        Ok([grant]) if token.is_some() && grant.waited_ms() > 0 => Blockers::of(cx, grant).await,
+    let blocker = match grants.as_ref().map(|list| list.items.as_slice()) {
+        Ok([grant]) if token.is_some() && grant.waited_ms() > 0 => blocker_of(cx, grant).await,
         _ => None,
     };
     let mut page =
-        History { cx, at, token, grants, blockers, nearby: None, known: true, too_early: false };
+        History { cx, at, token, grants, blocker, nearby: None, known: true, too_early: false };
     let (Some(end), None, Ok(found)) = (at.or(until), token, &page.grants) else {
         return cx.page(page);
     };
@@ -67,6 +73,14 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
         }));
     }
     cx.page(page)
+}
+
+async fn blocker_of(cx: &Context<'_>, grant: &GrantRecord<'_>) -> Option<String> {
+    let call = cx.get("/v1/journal").query("kind", api::JournalKind::Wait);
+    let call = call.query("resource", &grant.resource).query("client_id", &grant.client_id);
+    // The wait is noted a little after its grant.
+    let call = call.query("from", grant.asked_at).query("to", Time(grant.granted_at.0 + NEARBY_MS));
+    behind(grant, &call.send::<api::Journal>().await.ok()?.entries)
 }
 
 async fn finds_none(call: Call<'_>) -> bool {

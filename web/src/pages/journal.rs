@@ -1,13 +1,13 @@
 //! What happened in a period: outages, changes, long waits, expiries and refusals in one list.
 
-use super::changes;
-use super::entries::{KINDS, Told};
+use super::entries::{self, Told};
 use super::period::Period;
 use super::prelude::*;
-use api::{Journal, Performance, Refusals};
+use crate::message::Response;
+use api::{Journal, JournalKind};
 
 const NAMES: [&str; 2] = ["resource", "client_id"];
-const ROWS_DEFAULT: u64 = 50;
+const FILTERS: [&str; 4] = ["kind", "domain", "resource", "client_id"];
 
 #[derive(Template)]
 #[template(path = "journal/page.html")]
@@ -15,44 +15,46 @@ struct Page<'a> {
     cx: &'a Context<'a>,
     period: Period,
     journal: Block<Journal>,
-    /// Figures are kept by domain, so a page for one lock or client has no charts.
-    charts: Option<(Performance, Refusals)>,
     limit: u64,
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
-    let limit = cx.number("limit")?.unwrap_or(ROWS_DEFAULT);
+    let limit = cx.number("limit")?.unwrap_or(entries::READ);
     let period = match Period::read(cx, format::DAY_MS) {
         Ok(period) => period,
         Err(failure) => {
             // The form stays, with the wrong field marked.
             let journal = Err(cx.failure.get_or_init(|| failure).clone());
-            return cx.page(Page { cx, period: Period::Last(0), journal, charts: None, limit });
+            return cx.page(Page { cx, period: Period::Last(format::DAY_MS), journal, limit });
         }
     };
-    let call = period.get(cx, "/v1/journal").pass(&NAMES).pass(&["domain", "kind"]);
-    let (journal, charts) = join!(call.query("limit", limit).send(), charts(cx, period));
-    cx.page(Page { cx, period, journal, charts, limit })
+    let call = period.get(cx, "/v1/journal").pass(&FILTERS).query("limit", limit);
+    cx.page(Page { cx, period, journal: call.send().await.map(Journal::merged), limit })
 }
 
-async fn charts(cx: &Context<'_>, period: Period) -> Option<(Performance, Refusals)> {
-    if cx.has_any(&NAMES) {
-        return None;
-    }
-    let get = |path| period.get(cx, path).query("domain", cx.domain());
-    let (figures, refusals) =
-        join!(get("/v1/performance").send(), get("/v1/refusals").query("limit", 1).send());
-    figures.ok().zip(refusals.ok())
+/// Runbooks and bookmarks have this address.
+pub(super) async fn stale_holders(cx: &Context<'_>) -> Reply {
+    Ok(Response::redirect(cx.here().to("journal").with("kind", JournalKind::StaleHolder)))
 }
 
 impl Page<'_> {
     fn kinds() -> Vec<(&'static str, &'static str)> {
-        let kinds = KINDS.iter().map(|(kind, _, name, _)| (kind.as_str(), *name));
-        [("", "Any")].into_iter().chain(kinds).collect()
+        let mut kinds: Vec<JournalKind> =
+            JournalKind::WORDS.iter().filter_map(|word| word.parse().ok()).collect();
+        kinds.sort_by_key(|kind| kind.rank());
+        let kinds = kinds.iter().map(|kind| (kind.as_str(), entries::names(kind).1));
+        let groups =
+            [("", "Any"), (entries::CHANGES, "All changes"), (entries::REFUSALS, "All refusals")];
+        groups.into_iter().chain(kinds).collect()
     }
 
-    fn silent(&self, journal: &Journal) -> Vec<u64> {
-        changes::silent(self.cx, journal.to, &journal.missing_nodes)
+    /// Who asks for one kind or one name gets the examples of a flood too.
+    fn rows(&self, journal: &Journal) -> Vec<api::JournalEntry> {
+        let is_one_kind = JournalKind::WORDS.contains(&self.cx.value("kind"));
+        if is_one_kind || self.cx.has_any(&NAMES) {
+            return journal.entries.clone();
+        }
+        super::floods::folded(&journal.entries)
     }
 
     /// Whether the period begins before the journal does.
@@ -64,6 +66,6 @@ impl Page<'_> {
     fn history(&self, journal: &Journal) -> Link {
         let [at, until] = [journal.from, journal.to].map(|time| self.cx.zone.pinned(time));
         let history = link("history").with("at", at).with("until", until);
-        NAMES.iter().fold(history, |history, key| history.with(key, self.cx.value(key)))
+        NAMES.iter().fold(history, |it, key| it.with(key, self.cx.value(key)))
     }
 }

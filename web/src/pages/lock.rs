@@ -1,7 +1,7 @@
 //! One lock with its holders, queue and timeline, and the forced release.
 
-use super::entries::Told;
-use super::grants::Grant;
+use super::entries::{REFUSALS, Told};
+use super::grants::{Grant, Grants};
 use super::period::Period;
 use super::policies;
 use super::prelude::*;
@@ -10,8 +10,6 @@ use super::timeline::{Sources, Timeline};
 /// The history has the rest.
 const TIMELINE_ROWS: usize = 20;
 const PERIOD_ROWS: usize = 100;
-/// What keeps a client from the lock. The table of grants has the rest.
-const KINDS: &str = "timeout,gave_up,denial,shed,refusal";
 const HOLDERS_SHOWN: usize = 50;
 /// So many contended locks of the holder are searched for its waits.
 const WAITS_SEARCHED: usize = 20;
@@ -24,13 +22,11 @@ struct Lock<'a> {
     lock: Block<api::Lock<'a>>,
     /// For the client that was asked about, or else the first in the queue.
     why: Option<Block<api::Why<'a>>>,
-    timeline: Block<api::Page<'a, api::GrantRecord<'a>>>,
-    stale_holders: Block<api::StaleHolders>,
-    /// The attempts that got no grant.
+    timeline: Block<Grants<'a>>,
+    /// The attempts that got no grant, and the uses of grants after their ends.
     journal: Block<api::Journal>,
-    /// The one that the visitor has chosen, or else the last day.
     period: Period,
-    /// Without a choice, the timeline shows the newest grants.
+    /// Unless the visitor has chosen the period, the picture spans only the time of its grants.
     is_chosen: bool,
     bindings: Block<Vec<api::Binding>>,
     /// The locks that its only holder waits for.
@@ -38,30 +34,23 @@ struct Lock<'a> {
 }
 
 impl Lock<'_> {
-    fn picture(&self, page: &api::Page<'_, api::GrantRecord<'_>>) -> String {
+    fn picture(&self, grants: &Grants<'_>) -> String {
         let sources = Sources {
-            grants: &page.items,
-            is_complete: page.next_cursor.is_none(),
+            grants: &grants.items,
+            is_complete: !grants.has_more && !grants.is_thinned,
             queue: self.lock.as_ref().map(|it| it.queue.as_slice()).unwrap_or_default(),
             entries: self.journal.as_ref().map(|it| it.entries.as_slice()).unwrap_or_default(),
-            stale_holders: self
-                .stale_holders
-                .as_ref()
-                .map(|it| it.items.as_slice())
-                .unwrap_or_default(),
             period: self.is_chosen.then(|| self.period.times(self.cx.now)),
         };
         Timeline::of(self.cx, &sources).to_string()
     }
 
-    /// The history of the same time.
-    fn history(&self) -> Link {
-        let history = link("history").with("resource", self.resource);
-        if !self.is_chosen {
-            return history;
-        }
+    /// This page for the part of the period before the oldest of these grants.
+    fn older(&self, grants: &Grants<'_>) -> Link {
         let (from, to) = self.period.times(self.cx.now);
-        history.with("at", self.cx.zone.pinned(from)).with("until", self.cx.zone.pinned(to))
+        let oldest = grants.items.last().map_or(to, |grant| grant.granted_at.max(from));
+        let [from, to] = [from, oldest].map(|time| self.cx.zone.pinned(time));
+        self.cx.timeless().with("from", from).with("to", to)
     }
 
     fn is_election(&self) -> bool {
@@ -77,20 +66,14 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let resource = cx.required("resource")?;
     let get = |path| cx.get(path).query("resource", resource);
     let chosen = Period::given(cx)?;
-    let period = chosen.unwrap_or(Period::Last(format::DAY_MS));
-    let grants = match chosen.map(|period| period.times(cx.now)) {
-        Some((from, to)) => {
-            get("/v1/grants").query("from", from).query("to", to).query("limit", PERIOD_ROWS)
-        }
-        None => get("/v1/grants").query("limit", TIMELINE_ROWS),
-    };
-    let in_period =
-        |path| period.get(cx, path).query("resource", resource).query("limit", TIMELINE_ROWS);
-    let (mut lock, timeline, stale_holders, journal, bindings) = join!(
+    let period = chosen.unwrap_or(Period::Last(api::Journal::KEPT_MS));
+    let rows = if chosen.is_some() { PERIOD_ROWS } else { TIMELINE_ROWS };
+    let journal = period.get(cx, "/v1/journal").pass(&["resource", "client_id"]);
+    let journal = journal.query("kind", format!("stale_holder,{REFUSALS}"));
+    let (mut lock, timeline, journal, bindings) = join!(
         get("/v1/lock").send::<api::Lock<'_>>(),
-        grants.send(),
-        in_period("/v1/stale-holders").send(),
-        in_period("/v1/journal").query("kind", KINDS).pass(&["client_id"]).send(),
+        Grants::read(cx, &["resource"], period, rows),
+        journal.query("limit", TIMELINE_ROWS).send(),
         policies::covering(cx, resource),
     );
     if let Ok(lock) = &mut lock {
@@ -115,8 +98,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         lock,
         why,
         timeline,
-        stale_holders,
-        journal,
+        journal: journal.map(api::Journal::merged),
         period,
         is_chosen: chosen.is_some(),
         bindings,

@@ -3,16 +3,18 @@
 mod access;
 mod attempts;
 mod audit;
-mod changes;
 mod clients;
 mod cluster;
 mod concerns;
 mod domain;
 mod domains;
 mod entries;
+mod figures;
+mod floods;
 mod gate;
 mod grants;
 mod history;
+mod holders;
 mod instant;
 mod journal;
 mod leases;
@@ -26,8 +28,6 @@ mod policies;
 mod reference;
 mod search;
 mod shedding;
-mod stale;
-mod tiles;
 mod timeline;
 mod zone;
 
@@ -116,7 +116,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "locks.csv"         Export Viewer   locks       locks::export;
     "lock"              View   Viewer   locks       lock::page;
     "force-release"     Form   Operator locks       lock::force_release;
-    "stale-holders"     View   Viewer   locks       stale::page;
+    "stale-holders"     Fixed  Viewer   journal     journal::stale_holders;
     "clients"           View   Operator clients     clients::list;
     "client"            View   Viewer   clients     clients::page;
     "leases"            View   Operator clients     leases::list;
@@ -126,7 +126,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "job"               View   Viewer   history     attempts::page;
     "journal"           View   Viewer   journal     journal::page;
     "performance"       View   Viewer   performance performance::page;
-    "shedding"          View   Viewer   shedding    shedding::page;
+    "shedding"          View   Viewer   performance performance::refusals;
     "domains"           View   Viewer   domains     domains::list;
     "domain"            View   Viewer   domains     domain::page;
     "set-domain"        Form   Admin    domains     domains::set;
@@ -265,7 +265,15 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
         if let Some(pinned) = period::FIELDS.pinned(&cx).filter(|_link| route.kind == Kind::View) {
             return Ok(Response::redirect(pinned));
         }
-        (route.handler)(&cx).await
+        let is_below_section = !name.is_empty() && name != route.section;
+        let is_bare = is_below_section && !cx.is_post() && request.query.is_empty();
+        match (route.handler)(&cx).await {
+            // The address names no lock, policy or the like. The section lists them.
+            Err(Failure { status: 400, field: Some(_), .. }) if is_bare => {
+                Ok(Response::redirect(link(route.section)))
+            }
+            reply => reply,
+        }
     };
     reply.await.unwrap_or_else(|failure| error_page(&cx, failure).with("allow", allowed))
 }
@@ -273,8 +281,14 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
 /// The failure of an action comes before that of a later read: its outcome may be unknown.
 fn error_page(cx: &Context<'_>, failure: Failure) -> Response {
     let failure = cx.failure.get_or_init(|| failure);
-    cx.page(ErrorPage { cx, failure })
-        .unwrap_or_else(|broken| Response::new(500, "text/plain; charset=utf-8", broken.detail))
+    // The server refuses a file that is too large before the form's handler runs.
+    let is_bad_file = cx.name == "upload" && failure.code == api::Code::InvalidPolicy;
+    let page = if is_bad_file {
+        policies::upload_page(cx, None)
+    } else {
+        cx.page(ErrorPage { cx, failure })
+    };
+    page.unwrap_or_else(|broken| Response::new(500, "text/plain; charset=utf-8", broken.detail))
 }
 
 /// Leads from `locks/` to `locks`. Relative links work only directly below `/ui/`.

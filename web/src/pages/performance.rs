@@ -1,21 +1,25 @@
-//! What is slow: latency by operation, stage and domain.
+//! What is slow and what is refused: by operation, stage, domain and reason.
 
-use super::changes::Changes;
-use super::period::Period;
+use super::figures::Figures;
+use super::period::{HOUR_MS, Period};
 use super::prelude::*;
+use super::{entries, gate, shedding};
+use crate::Response;
 use crate::chart::{Chart, Frame, Kind, Series};
 use crate::format::Unit;
-use api::{Percentiles, Performance, Stage, Window};
+use api::{Percentiles, Performance, RefusalKind, Stage, Window};
 
 #[derive(Template)]
 #[template(path = "performance.html")]
 struct Page<'a> {
     cx: &'a Context<'a>,
-    figures: &'a Performance,
     period: Period,
+    figures: &'a Block<Figures>,
+    admission: Block<api::Gate>,
+    /// Whether the leader's memory of its gate covers the period.
+    is_recent: bool,
     operations: Vec<Row<'a>>,
     stages: Vec<Row<'a>>,
-    changes: Changes,
 }
 
 /// An operation or a stage.
@@ -29,11 +33,41 @@ struct Row<'a> {
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
-    let stage = Stage::ALL.iter().map(|stage| stage.as_str()).find(|it| *it == cx.value("chart"));
-    let period = Period::read(cx, Window::DEFAULT_MS)?;
-    let call = period.get(cx, "/v1/performance").query("domain", cx.domain());
-    let figures: &Performance = &call.query("stage", stage.unwrap_or_default()).send().await?;
-    let changes = Changes::read(cx, period, &figures.window).await;
+    let period = Period::read(cx, HOUR_MS)?;
+    let is_recent = matches!(period, Period::Last(ms) if ms <= Window::MAX_MS);
+    let gate_period = if is_recent { period } else { Period::Last(Window::MIN_MS) };
+    let (figures, admission) =
+        join!(Figures::read(cx, period), gate_period.get(cx, "/v1/gate").send(),);
+    let figures = &figures?;
+    let timings = figures.as_ref().map(|figures| &figures.performance);
+    let operations = timings.map(operations).unwrap_or_default();
+    let stages = timings.map(stages).unwrap_or_default();
+    cx.page(Page { cx, period, figures, admission, is_recent, operations, stages })
+}
+
+/// The address `shedding` shows this page, unless it asks for single refusals.
+pub(super) async fn refusals(cx: &Context<'_>) -> Reply {
+    if cx.has_any(&["resource", "client_id", "kind"]) {
+        let kinds = cx.value("kind").parse().map_or(entries::REFUSALS, |it| journal_kinds(&it));
+        return Ok(Response::redirect(cx.here().to("journal").with("kind", kinds)));
+    }
+    if cx.has_any(&["policy"]) {
+        return Ok(Response::redirect(cx.timed("policy").with("name", cx.value("policy"))));
+    }
+    page(cx).await
+}
+
+/// The Journal's filter for a kind of refusal.
+fn journal_kinds(kind: &RefusalKind) -> &'static str {
+    match kind {
+        RefusalKind::Shed => "shed",
+        RefusalKind::Policy => "denial",
+        RefusalKind::Contention => "timeout,refusal",
+        _ => "refusal",
+    }
+}
+
+fn operations(figures: &Performance) -> Vec<Row<'_>> {
     let operations = [
         ("acquire", "Acquire", "Time to grant, excluding the queue", &figures.acquire),
         ("renew", "Renew", "Renewals and keep-alives", &figures.renew),
@@ -47,6 +81,10 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         total: timing.total,
         points: &timing.points,
     });
+    operations.into()
+}
+
+fn stages(figures: &Performance) -> Vec<Row<'_>> {
     let stages = figures.stages.iter().map(|timing| {
         let (name, meaning) = match timing.stage {
             Stage::Policy => ("Policy", "Policies evaluate the request"),
@@ -63,22 +101,15 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
             points: &timing.points,
         }
     });
-    cx.page(Page {
-        cx,
-        figures,
-        period,
-        operations: operations.into(),
-        stages: stages.collect(),
-        changes,
-    })
+    stages.collect()
 }
 
-pub(super) fn acquire_chart(cx: &Context<'_>, figures: &Performance) -> String {
-    latency(cx, "latency", "Acquire time", &figures.window, &figures.acquire.points)
+pub(super) fn acquire_chart(cx: &Context<'_>, figures: &Figures) -> String {
+    latency(cx, "latency", "Acquire time", figures, &figures.performance.acquire.points)
 }
 
-pub(super) fn wait_chart(cx: &Context<'_>, figures: &Performance) -> String {
-    latency(cx, "wait", "Wait time", &figures.window, &figures.wait.points)
+pub(super) fn wait_chart(cx: &Context<'_>, figures: &Figures) -> String {
+    latency(cx, "wait", "Wait time", figures, &figures.performance.wait.points)
 }
 
 /// The chart of P50, P99 and P99.9.
@@ -86,7 +117,7 @@ fn latency(
     cx: &Context<'_>,
     id: &'static str,
     title: &str,
-    window: &Window,
+    figures: &Figures,
     points: &[Percentiles],
 ) -> String {
     let series = |name: &str, pick: fn(&Percentiles) -> Option<u64>| Series {
@@ -107,8 +138,8 @@ fn latency(
         note: "",
         kind: Kind::Lines,
         unit: Unit::Micros,
-        window,
-        frame: Frame::of(cx),
+        window: &figures.performance.window,
+        frame: Frame::of(cx, &figures.outages),
         series,
         empty: if id == "wait" { "No wait ended" } else { "No traffic" },
     }
@@ -116,22 +147,22 @@ fn latency(
 }
 
 impl Page<'_> {
-    fn slowest_stage(&self) -> Option<&Row<'_>> {
-        self.stages.iter().filter(|row| row.total.count > 0).max_by_key(|row| row.total.p99_us)
+    fn slowest_stage_us(&self) -> u64 {
+        self.stages.iter().filter_map(|row| row.total.p99_us).max().unwrap_or(1)
     }
 
-    fn rate(&self, timing: &Percentiles) -> String {
-        Unit::PerSecond.show(self.figures.window.per_second(timing.count))
+    fn rate(window: &Window, timing: &Percentiles) -> String {
+        Unit::PerSecond.show(window.per_second(timing.count))
     }
 
-    fn latency(&self) -> String {
+    fn latency(&self, figures: &Figures) -> String {
         let mut rows = self.operations.iter().chain(&self.stages);
         let row = rows.find(|row| row.key == self.cx.value("chart")).unwrap_or(&self.operations[0]);
-        latency(self.cx, "latency", &format!("{} time", row.name), &self.figures.window, row.points)
+        latency(self.cx, "latency", &format!("{} time", row.name), figures, row.points)
     }
 
-    fn throughput(&self) -> String {
-        let window = &self.figures.window;
+    fn throughput(&self, figures: &Figures) -> String {
+        let window = &figures.performance.window;
         // A wait is a part of an acquire, and no request of its own.
         let series = self.operations.iter().filter(|row| row.key != "wait").map(|row| Series {
             name: row.name.to_owned(),
@@ -145,9 +176,30 @@ impl Page<'_> {
             kind: Kind::Stacked,
             unit: Unit::PerSecond,
             window,
-            frame: Frame::of(self.cx),
+            frame: Frame::of(self.cx, &figures.outages),
             series: series.collect(),
             empty: "No traffic",
+        }
+        .draw()
+    }
+
+    fn levels(&self, figures: &Figures) -> String {
+        let Performance { window, locks, waiters, .. } = &figures.performance;
+        let series = |name: &str, steps: &[Option<u64>]| Series {
+            name: name.to_owned(),
+            colour: None,
+            values: steps.iter().map(|most| most.map(|most| most as f64)).collect(),
+        };
+        Chart {
+            id: "levels",
+            title: "Locks and waiters",
+            note: "All domains",
+            kind: Kind::Lines,
+            unit: Unit::Plain,
+            window,
+            frame: Frame::of(self.cx, &figures.outages),
+            series: vec![series("Locks", locks), series("Waiters", waiters)],
+            empty: "No locks",
         }
         .draw()
     }

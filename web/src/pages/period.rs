@@ -6,10 +6,12 @@ use crate::call::Call;
 use api::{Journal, Time};
 
 pub(super) const FIELDS: Fields = Fields { start: "from", end: "to" };
+/// The journal's shortest step, and how often the nodes share their records.
+const MINUTE_MS: u64 = 60_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 /// The ranges that a page offers.
 pub(super) const RANGES_MS: [u64; 7] =
-    [60_000, 300_000, 900_000, HOUR_MS, 6 * HOUR_MS, format::DAY_MS, Journal::KEPT_MS];
+    [MINUTE_MS, 300_000, 900_000, HOUR_MS, 6 * HOUR_MS, format::DAY_MS, Journal::KEPT_MS];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Period {
@@ -65,12 +67,47 @@ impl Period {
 
     /// Another page, for the same period.
     pub(super) fn link(self, cx: &Context<'_>, page: &str) -> Link {
+        self.added_to(cx, &link(page))
+    }
+
+    fn added_to(self, cx: &Context<'_>, page: &Link) -> Link {
+        let pinned = |at| cx.zone.pinned(at);
         match self {
-            Self::Last(ms) => link(page).with("window_ms", ms),
-            Self::Between(..) => {
-                link(page).with("from", cx.value("from")).with("to", cx.value("to"))
+            Self::Last(ms) => page.with("window_ms", ms),
+            Self::Between(from, to) => {
+                page.with("from", pinned(from)).with("to", to.map(pinned).unwrap_or_default())
             }
         }
+    }
+
+    /// This page for the period before, unless no journal reaches so far.
+    pub(super) fn earlier(self, cx: &Context<'_>) -> Option<Link> {
+        let (from_ms, length_ms) = self.in_whole_minutes(cx.now);
+        let is_kept = cx.now.0.saturating_sub(from_ms) < Journal::KEPT_MS;
+        let before = Self::Between(Time(from_ms.saturating_sub(length_ms)), Some(Time(from_ms)));
+        is_kept.then(|| before.added_to(cx, &cx.timeless()))
+    }
+
+    /// This page for the period after, unless this one reaches the present.
+    pub(super) fn later(self, cx: &Context<'_>) -> Option<Link> {
+        let (from_ms, length_ms) = self.in_whole_minutes(cx.now);
+        let has_ended = self.times(cx.now).1 < cx.now;
+        has_ended.then(|| moved(cx, from_ms + length_ms, length_ms))
+    }
+
+    /// This page for the next longer range, around the same middle.
+    pub(super) fn wider(self, cx: &Context<'_>) -> Option<Link> {
+        let (from_ms, length_ms) = self.in_whole_minutes(cx.now);
+        let wider_ms = RANGES_MS.into_iter().find(|ms| *ms > length_ms)?;
+        let margin_ms = (wider_ms - length_ms) / 2 / MINUTE_MS * MINUTE_MS;
+        Some(moved(cx, from_ms.saturating_sub(margin_ms), wider_ms))
+    }
+
+    /// Its start and its length.
+    fn in_whole_minutes(self, now: Time) -> (u64, u64) {
+        let (from, to) = self.times(now);
+        let length_ms = to.0.saturating_sub(from.0).clamp(1, Journal::KEPT_MS);
+        (from.0 - from.0 % MINUTE_MS, length_ms.next_multiple_of(MINUTE_MS))
     }
 
     /// `Last 5 min`, or the two times.
@@ -82,4 +119,31 @@ impl Period {
             Self::Between(from, Some(to)) => format!("{} to {}", when(from), when(to)),
         }
     }
+}
+
+/// This page for another period. One that reaches the present minute follows the clock.
+fn moved(cx: &Context<'_>, from_ms: u64, length_ms: u64) -> Link {
+    let to_ms = from_ms + length_ms;
+    let period = if to_ms + MINUTE_MS > cx.now.0 {
+        Period::Last(length_ms)
+    } else {
+        Period::Between(Time(from_ms), Some(Time(to_ms)))
+    };
+    period.added_to(cx, &cx.timeless())
+}
+
+/// Says which statistics a period lacks, if any.
+pub(super) fn missing(cx: &Context<'_>, journal: &Journal) -> Option<String> {
+    let when = |at| format::when(cx.zone.local(at), cx.zone.local(cx.now));
+    let is_unshared = journal.to.0.saturating_add(MINUTE_MS) >= cx.now.0;
+    let lack = match journal.gaps.as_slice() {
+        [] if journal.missing_nodes.is_empty() || !is_unshared => return None,
+        [] => "while a node does not answer".to_owned(),
+        [only] => {
+            let lasted = format::duration(only.to.0.saturating_sub(only.from.0));
+            format!("for {lasted} from {}", when(only.from))
+        }
+        [first, .., last] => format!("at times between {} and {}", when(first.from), when(last.to)),
+    };
+    Some(format!("Some statistics are missing {lack}, so counts may be too low."))
 }

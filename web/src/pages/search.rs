@@ -1,6 +1,6 @@
 //! One search for locks, clients and tokens.
 
-use super::entries::Told;
+use super::entries::{REFUSALS, Told};
 use super::grants::Grant;
 use super::prelude::*;
 use api::{GrantRecord, Page};
@@ -32,14 +32,22 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         search("/v1/clients").send(),
         search("/v1/grants/search").send::<api::GrantMatches<'_>>(),
         grants(cx, text),
-        refused.query("kind", "timeout,gave_up,denial,shed,refusal").send(),
+        refused.query("kind", REFUSALS).send(),
     );
     if let (Ok(grants), Ok(names)) = (&mut grants, &names) {
         for named in &names.items {
             add_if_new(grants, named.clone());
         }
     }
-    cx.page(Search { cx, text, locks, clients, names, grants, journal })
+    cx.page(Search {
+        cx,
+        text,
+        locks,
+        clients,
+        names,
+        grants,
+        journal: journal.map(api::Journal::merged),
+    })
 }
 
 /// The newest grant of each lock and client that match: of any time for a whole name or token.

@@ -4,8 +4,7 @@
 use super::entries::Told;
 use super::grants::Grant;
 use super::prelude::*;
-use super::stale;
-use api::{GrantRecord, JournalEntry, JournalKind, StaleHolder, Time, Waiter};
+use api::{GrantRecord, JournalEntry, JournalKind, Time, Waiter};
 
 /// In percent. A grant of a millisecond must still be seen.
 const WIDTH_MIN: f64 = 0.5;
@@ -23,7 +22,6 @@ pub(super) struct Sources<'a> {
     pub(super) is_complete: bool,
     pub(super) queue: &'a [Waiter<'a>],
     pub(super) entries: &'a [JournalEntry],
-    pub(super) stale_holders: &'a [StaleHolder],
     /// Without one, it shows the time of the grants.
     pub(super) period: Option<(Time, Time)>,
 }
@@ -102,8 +100,7 @@ impl<'a> Sources<'a> {
             let wait = Bar::wait(grant.granted_at, grant.waited_ms(), "", "");
             let wait = Some(wait).filter(|_bar| grant.waited_ms() > 0);
             let bars = wait.into_iter().chain([Bar::grant(grant, now)]).collect();
-            let late = self.stale_holders.iter().find(|holder| holder.token == grant.token);
-            stays.push(Stay { client: &grant.client_id, bars, mark: late.map(mark) });
+            stays.push(Stay { client: &grant.client_id, bars, mark: self.late_use(grant) });
         }
         for waiter in self.queue.iter().take(WAITERS_DRAWN) {
             let bars = vec![Bar::wait(now, waiter.waiting_ms, " so far", "")];
@@ -125,6 +122,15 @@ impl<'a> Sources<'a> {
         stays
     }
 
+    /// The last use of a grant after its end. The time is on the leader's clock, like the bars.
+    fn late_use(&self, grant: &GrantRecord<'_>) -> Option<(Time, String)> {
+        let own = self.entries.iter().filter(|entry| entry.token == Some(grant.token));
+        let late_ms = own.filter_map(|entry| entry.late_ms).max()?;
+        let late = format::duration(late_ms);
+        let title = format!("Token {} was used {late} after its end", grant.token);
+        Some((Time(grant.ended_at?.0.saturating_add(late_ms)), title))
+    }
+
     /// The journal has only counted these waits, or they are far back in the queue.
     fn undrawn(&self) -> u64 {
         let is_counted = |it: &&JournalEntry| {
@@ -140,8 +146,7 @@ impl<'a> Sources<'a> {
         let start =
             |it: &GrantRecord<'_>| if it.is_elected() { it.granted_at } else { it.asked_at };
         let ends = self.grants.iter().map(|it| it.ended_at.unwrap_or(now));
-        let is_shown = |it: &&StaleHolder| self.grants.iter().any(|grant| grant.token == it.token);
-        let uses = self.stale_holders.iter().filter(is_shown).map(|it| mark(it).0);
+        let uses = self.grants.iter().filter_map(|it| self.late_use(it)).map(|(at, _)| at);
         (self.grants.iter().map(start).min().unwrap_or(now), ends.chain(uses).max().unwrap_or(now))
     }
 
@@ -229,15 +234,4 @@ impl<'a> Timeline<'a> {
     fn has_marks(&self) -> bool {
         self.lanes.iter().any(|lane| !lane.marks.is_empty())
     }
-}
-
-/// The time is on the leader's clock, like the bars.
-fn mark(holder: &StaleHolder) -> (Time, String) {
-    let late = format::duration(holder.late_ms);
-    let title = format!(
-        "Token {} was used {late} after its end: {}",
-        holder.token,
-        stale::attempts(holder)
-    );
-    (Time(holder.ended_at.0.saturating_add(holder.late_ms)), title)
 }

@@ -2,6 +2,7 @@
 
 mod coverage;
 mod editor;
+mod events;
 mod fake;
 mod routes;
 mod trouble;

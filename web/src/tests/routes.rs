@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 
 const MARKUP: &str = ODD_NAMES[1];
 const REASON: &str = "the \"job\" is <odd>";
+/// With the name of a lock, these redirect.
+const FILTERS_OF_THE_JOURNAL: [&str; 2] = ["shedding", "stale-holders"];
 
 /// Fields that satisfy every page.
 fn fields(name: &str) -> Vec<(&str, &str)> {
@@ -74,8 +76,13 @@ fn every_page_shows_any_answer_as_text_and_changes_nothing() {
         assert_sound(route.name, &page);
         assert!(page.writes().is_empty(), "{}", route.name);
         assert_eq!(page.body.lines().find(|line| line.contains("cannot be read")), None);
+        let status = if FILTERS_OF_THE_JOURNAL.contains(&route.name) { 303 } else { 200 };
         // The fake has no OpenAPI document.
-        assert!(page.status == 200 || seed > 0 || route.name == "api", "{}: {page:?}", route.name);
+        assert!(
+            page.status == status || seed > 0 || route.name == "api",
+            "{}: {page:?}",
+            route.name
+        );
         if route.kind != Kind::Export {
             let mut texts = page.body.split('<').filter_map(|rest| rest.split_once('>'));
             assert_eq!(texts.find(|(_, text)| text.contains('\u{202e}')), None, "{}", route.name);
@@ -90,7 +97,7 @@ fn every_page_says_that_the_api_failed() {
         (problem(403, Code::Forbidden), "It went"),
         (Response::new(200, "text/html", "<odd>"), "cannot be read"),
     ] {
-        for route in ROUTES {
+        for route in ROUTES.iter().filter(|it| !FILTERS_OF_THE_JOURNAL.contains(&it.name)) {
             let page = visit(get(url(route.name, &fields(MARKUP))), |_| response.clone());
             assert_sound(route.name, &page);
             let reads_nothing =
@@ -241,7 +248,7 @@ fn without_a_leader_only_reads_from_the_leader_are_hurried() {
     };
     let mut calls = visit(get(""), leaderless).calls;
     calls.retain(|call| find(&call.headers, "leasehold-timeout-ms") == Some("250"));
-    assert_eq!(calls.iter().map(|call| &call.path).collect::<Vec<_>>(), ["/v1/locks"; 3]);
+    assert_eq!(calls.iter().map(|call| &call.path).collect::<Vec<_>>(), ["/v1/locks"; 4]);
 }
 
 /// Has `total` locks, and gives at most `size` at a time.

@@ -1,32 +1,21 @@
-//! What Overview, Shedding and the search show, also when one of their sources fails.
+//! What Overview, Performance and the search show, also when one of their sources fails.
 
 use super::fake::{answer, get, problem, sample, visit};
 use crate::{Request, Response};
-use leasehold_wire::api::{Code, Window};
+use leasehold_wire::api::Code;
 use serde_json::{Value, json};
 
-/// A cluster in which a policy sheds the domain `pay`, after Alice deleted a binding.
+/// A cluster in which a policy sheds the domain `pay`, and a crash has cost some statistics.
 fn troubled(call: &Request) -> Response {
     let mut body: Value = serde_json::from_slice(&sample(call, "pay", 0).body).expect("JSON");
     match call.path.as_str() {
-        "/v1/performance" => body["window"]["changes"][0]["kind"] = json!("binding"),
-        "/v1/audit" => {
-            let record = &mut body["items"][0];
-            record["principal"] = json!("alice");
-            record["action"] = json!("delete_binding");
-            record["result"] = json!("done");
-        }
         "/v1/refusals" => {
-            let shed = json!({"domain": "pay", "kind": "shed", "reason": "policy", "count": 7, "points": [7]});
+            let shed = json!({"domain": "pay", "kind": "shed", "reason": "policy", "count": 100, "points": [100]});
+            body["requests"] = json!(113);
+            body["window"]["from"] = json!("2026-05-04T02:59:00.000Z");
+            body["window"]["lost_ms"] = json!([10_000]);
             body["reasons"] = json!([shed]);
             body["domains"] = json!([shed]);
-        }
-        "/v1/health" => {
-            body["shedding"][0]["reason"] = json!("policy");
-            body["shedding"][0]["binding"] = json!("brake");
-            body["longest_holders"][0]["client_id"] = json!("hung-job");
-            body["denials"][0]["client_id"] = json!("payroll");
-            body["most_refused"][0]["resource"] = json!("crowded");
         }
         "/v1/grants/search" => body["items"][0]["resource"] = json!("backup/nightly-eu"),
         _ => {}
@@ -49,42 +38,45 @@ fn assert_shows(page: &str, forbidden: &[&str], phrases: &[&str]) {
 }
 
 #[test]
-fn the_overview_lists_trouble_and_shows_no_zero_for_a_source_that_failed() {
-    assert_shows("", &[], &["hung-job", "payroll", "crowded", "Stale holders: ≥ 1"]);
-    let rest = ["Stale holders: –", "Not available for your role", "Shed: ≥ 7"];
-    assert_shows("", &["/v1/health", "/v1/stale-holders"], &rest);
-}
-
-#[test]
-fn a_change_names_its_author_if_the_audit_answers() {
-    for page in ["", "performance"] {
-        assert_shows(page, &[], &["alice deleted the binding pay"]);
-        assert_shows(page, &["/v1/audit"], &["<bdi>The binding pay changed"]);
+fn a_share_and_a_rate_agree_with_their_count_beside_a_crash() {
+    for page in ["", "performance", "shedding", "domain?domain=pay"] {
+        assert_shows(page, &[], &["Shed: 100", "88.5% of requests · 2.00/s"]);
+        assert_eq!(visit(get(page), troubled).body.matches("statistics are missing").count(), 1);
     }
 }
 
 #[test]
-fn a_full_list_of_changes_says_so() {
-    for (count, is_full) in [(Window::CHANGES_MAX - 1, false), (Window::CHANGES_MAX, true)] {
-        let api = move |call: &Request| {
-            let mut body: Value = serde_json::from_slice(&troubled(call).body).expect("JSON");
-            if call.path == "/v1/performance" {
-                let change = body["window"]["changes"][0].clone();
-                body["window"]["changes"] = Value::Array(vec![change; count]);
-            }
-            answer(&body)
-        };
-        let page = visit(get("performance"), api).body;
-        assert_eq!(page.contains("older changes may be missing"), is_full);
-    }
+fn the_overview_outlives_a_source_that_fails() {
+    assert_shows("", &["/v1/refusals"], &["Holders and waiters", "It went", "Worst first"]);
+    assert_shows("", &["/v1/locks"], &["Shed: 100", "It went"]);
 }
 
 #[test]
-fn the_shedding_page_starts_with_the_rate_and_its_causes() {
-    let body = visit(get("shedding"), troubled).body;
-    let order = ["Shedding rate", "Gets no grants", "binding?name=brake", "Overload protection"];
-    assert!(order.map(|words| body.find(words).expect(words)).is_sorted());
-    assert_shows("shedding", &["/v1/health", "/v1/gate"], &["Causes of shedding"]);
+fn a_viewer_of_part_of_a_domain_gets_no_refusal_and_no_empty_tile() {
+    let api = |call: &Request| match call.path.as_str() {
+        "/v1/performance" | "/v1/refusals" | "/v1/cluster" => problem(403, Code::Forbidden),
+        "/v1/whoami" => {
+            let mut caller: Value = serde_json::from_slice(&troubled(call).body).expect("JSON");
+            caller["scopes"] = json!(["payments/eu/"]);
+            answer(&caller)
+        }
+        _ => troubled(call),
+    };
+    let page = visit(get(""), api).body;
+    assert!(page.contains("Holders and waiters") && page.contains("Worst first"), "{page}");
+    assert!(!page.contains("It went") && !page.contains("P99"), "{page}");
+}
+
+#[test]
+fn only_a_domain_without_settings_may_be_counted_among_the_others() {
+    assert_shows("domain?domain=pay", &["/v1/domains"], &["among the others"]);
+    assert!(!visit(get("domain?domain=pay"), troubled).body.contains("among the others"));
+}
+
+#[test]
+fn a_search_for_single_refusals_leads_to_the_journal() {
+    let page = visit(get("shedding?client_id=a&window_ms=60000&kind=policy"), troubled);
+    assert_eq!(page.header("location"), "journal?client_id=a&window_ms=60000&kind=denial");
 }
 
 #[test]

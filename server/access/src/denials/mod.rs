@@ -1,6 +1,7 @@
 //! Counts and slows the requests that are denied, and notes those that only the transitional mode
 //! lets in.
 
+pub(crate) mod known;
 pub(crate) mod visitors;
 
 use crate::Access;

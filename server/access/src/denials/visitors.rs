@@ -1,5 +1,5 @@
-//! Who was denied, and who still comes without a credential. It stays in this node's memory, so that
-//! a stranger can neither write to the log of the cluster nor push records out of the audit.
+//! The addresses that were denied, and those that still come without a credential. They stay in this
+//! node's memory, so that a stranger writes no name to a disk. The counts also slow down guessing.
 
 use crate::tls::now_ms;
 use leasehold_wire::api::{Access, Denial, Straggler, Time};

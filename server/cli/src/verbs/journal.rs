@@ -40,8 +40,8 @@ pub(crate) struct Args {
     /// Show only events whose lock or client contains this text
     #[arg(long, value_name = "TEXT")]
     search: Option<String>,
-    /// Show only these kinds: outage, start, stop, crash, leader, binding, concern, stale_holder,
-    /// expiry, wait, timeout, gave_up, denial, shed or refusal
+    /// Show only these kinds: outage, start, stop, crash, leader, member, action, binding, concern,
+    /// stale_holder, expiry, wait, timeout, gave_up, denial, shed, refusal or access
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     kind: Vec<JournalKind>,
     /// Name the locks and clients of at most this many events, and count the others
@@ -79,6 +79,7 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
 }
 
 fn render(journal: &Journal) -> String {
+    let journal = journal.clone().merged();
     let table = Table::of(&journal.entries)
         .column("TIME", |one| one.at)
         .column("WHAT", |one| one.kind)
@@ -115,14 +116,22 @@ fn lock(entry: &JournalEntry) -> Option<String> {
 
 fn details(entry: &JournalEntry) -> String {
     let lasted_ms = entry.until.0.saturating_sub(entry.at.0);
+    let holder = if entry.kind == JournalKind::Timeout { "then held by" } else { "behind" };
     let parts = [
         entry.reason.clone(),
         entry.node.map(|id| format!("node {id}")),
         entry.binding.as_ref().map(|name| format!("binding {name}")),
+        entry
+            .target
+            .clone()
+            .filter(|_| entry.kind == JournalKind::Action && entry.resource.is_none()),
+        entry.principal.as_ref().map(|name| format!("by {name}")),
+        entry.result.clone(),
+        (entry.kind == JournalKind::Crash).then(|| format!("by {} at the latest", entry.until)),
         (lasted_ms >= 1_000 && entry.kind != JournalKind::Crash && !entry.others)
             .then(|| format!("for {}", human(lasted_ms))),
         entry.waited_ms.map(|ms| format!("waited {}", human(ms))),
-        entry.behind.as_ref().map(|client| format!("behind {client}")),
+        entry.behind.as_ref().map(|client| format!("{holder} {client}")),
         entry.held_ms.map(|ms| format!("held {}", human(ms))),
         entry.late_ms.map(|ms| format!("{} late", human(ms))),
         entry.token.map(|token| format!("token {token}")),

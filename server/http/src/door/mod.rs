@@ -7,6 +7,7 @@ use crate::answer::{Answer, Answered};
 use crate::app::{App, Handle, Handler, Row};
 use crate::bounds::SHORT_TIMEOUT;
 use crate::forward::{self, Relayed};
+use crate::request::asked::Asked;
 use crate::request::body::Chunks;
 use crate::request::{
     self, Request, accept, body, browser, credentials, deadline, head, ignored, upload,
@@ -21,7 +22,7 @@ use leasehold_convert::ApiError;
 use leasehold_node::{Call, Failure};
 use leasehold_wire::api::{AuthMode, Code};
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// Room for a long JWT.
@@ -37,6 +38,8 @@ pub(crate) struct Arrival<'a> {
     pub(crate) head: &'a RequestHead,
     pub(crate) segments: &'a [String],
     pub(crate) trace: TraceContext,
+    /// Where the handler leaves the request's names.
+    pub(crate) asked: &'a OnceLock<Asked>,
 }
 
 #[derive(Clone, Copy)]
@@ -54,7 +57,7 @@ pub(crate) enum Origin<'a> {
 #[expect(clippy::disallowed_methods, reason = "this is the door")]
 pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     app: &App,
-    Arrival { origin, row, head, segments, trace }: Arrival<'a>,
+    Arrival { origin, row, head, segments, trace, asked }: Arrival<'a>,
     chunks: &mut impl Chunks,
     complete: impl FnOnce(&Request<'a>) -> bool,
     render: impl FnOnce(&Request<'a>) -> Page,
@@ -79,7 +82,7 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
         // The caller may have lost its rights while the body arrived.
         caller = authenticate(app, origin, route, head)?;
     }
-    let request = &Request::new(route, head, segments, body, caller, call, trace);
+    let request = &Request::new(route, head, segments, body, caller, call, trace, asked);
     if !complete(request) && request.class() == Class::Acquire {
         // The connection drops this future. A grant would reach nobody.
         return std::future::pending().await;

@@ -154,8 +154,8 @@ async fn send(
         match result {
             // These say nothing about the earlier attempt.
             Ok(answer) if retry_until.is_some() && matches!(answer.status, 429 | 503) => {}
-            Ok(ForwardedAnswer { status, headers, body }) => {
-                let answer = Answer::of_parts(status, &headers, body);
+            Ok(answer) => {
+                let answer = Answer::of_leader(answer);
                 return Ok(Relayed::Answered(answer.led_by(Some(leader))));
             }
             Err(Failure::OutcomeUnknown { .. }) if is_safe_to_repeat(request) => {

@@ -361,7 +361,8 @@ async fn a_node_that_becomes_the_leader_answers_what_it_had_passed_on() {
 
 #[actix_web::test]
 async fn the_problems_of_the_leader_are_counted_by_their_code() {
-    for (body, code) in [(r#"{"code":"held"}"#, Code::Held), ("?", Code::Internal)] {
+    let held = r#"{"type":"","title":"Held","status":409,"code":"held","detail":""}"#;
+    for (body, code) in [(held, Code::Held), ("?", Code::Internal)] {
         let alone = alone(Leader::Answers(7, answer(409, body))).await;
         let response = exchange(&alone, post("/v1/acquire-lock", ACQUIRE)).await;
         assert_eq!((response.status.as_u16(), &response.body[..]), (409, body.as_bytes()));

@@ -2,14 +2,15 @@
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
+use crate::request::asked::{Asked, Patience};
 use crate::request::{Request, head, ignored};
 use leasehold_access::{Caller, Denied};
 use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::command::Acquire;
-use leasehold_core::{ClientId, Command, ResourceName};
+use leasehold_core::{Command, ResourceName};
 use leasehold_node::{Failure, Granted, Wait};
-use leasehold_statistics::Cause;
-use leasehold_wire::api::{self, Code, Invalid};
+use leasehold_statistics::Subject;
+use leasehold_wire::api::{self, Invalid};
 use std::sync::Arc;
 
 /// A valid acquire.
@@ -20,26 +21,22 @@ struct Validated {
     warnings: Vec<String>,
 }
 
-/// What is needed of the command after the node has taken it.
-struct Asked {
-    resource: ResourceName,
-    client: ClientId,
-    keep_place: bool,
-    is_candidacy: bool,
-}
-
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::Acquire<'_> = api::parse(&request.body)?;
-    check_scope(&request.caller, &shape)?;
+    let note_names = || {
+        let subject = Subject::parse(&shape.resource, &shape.client_id);
+        request.note(Asked::One(subject, Patience::default()));
+    };
+    check_scope(&request.caller, &shape).inspect_err(|_denied| note_names())?;
     let key = head::idempotency_key(request.head, shape.request_id.as_deref())?;
-    shed_if_overloaded(app, request, &shape, key.as_deref())?;
+    shed_if_overloaded(app, request, &shape, key.as_deref()).inspect_err(|_shed| note_names())?;
     let Validated { command, wait, warnings } = validate(app, request, shape, key.as_deref())?;
-    let asked = Asked::of(&command);
+    let asked = request.note(asked(&command));
 
-    let mut acquired = acquire_while_permitted(app, request, &asked, command, wait).await;
+    let mut acquired = acquire_while_permitted(app, request, command, wait).await;
 
     hide_foreign_locks(&request.caller, &mut acquired);
-    count(app, request, &asked, &acquired);
+    count(app, request, asked, &acquired);
     answer::with_warnings(acquired.map(|granted| render(&granted)), warnings)
 }
 
@@ -97,10 +94,10 @@ fn validate(
 async fn acquire_while_permitted(
     app: &App,
     request: &Request<'_>,
-    asked: &Asked,
     command: Box<Acquire>,
     wait: Wait,
 ) -> Result<Granted, ApiError> {
+    let resource = command.resource.clone();
     let acquiring = app.evaluator.acquire(app.teams.call(request), command, wait);
     let may_lose_permission = wait.ms > 0 && request.caller.is_revocable();
     if !may_lose_permission {
@@ -110,7 +107,7 @@ async fn acquire_while_permitted(
     let caller = request.caller.clone().without_expiry();
     let permit = |now: &Caller| {
         now.may(request.route.permission)?;
-        now.may_change(asked.resource.as_str())
+        now.may_change(resource.as_str())
     };
     tokio::select! {
         biased;
@@ -129,11 +126,11 @@ fn hide_foreign_locks(caller: &Caller, acquired: &mut Result<Granted, ApiError>)
 fn count(app: &App, request: &Request<'_>, asked: &Asked, acquired: &Result<Granted, ApiError>) {
     match acquired {
         Ok(granted) => app.statistics.granted(granted, request.call.received.elapsed()),
-        // The end of one part of a longer wait is no refusal.
-        Err(error) if asked.keep_place && error.problem.code == Code::WaitTimeout => {}
-        // Nor is it a loss that a standby finds no room behind hundreds of others.
-        Err(error) if asked.is_candidacy && Cause::of(&error.problem).is_full_queue() => {}
-        Err(error) => app.statistics.note_refusal(&asked.resource, &asked.client, &error.problem),
+        Err(error) => {
+            if let Some(cause) = asked.refused_by(&error.problem) {
+                app.statistics.note_refusal(&asked.subjects()[0], &cause);
+            }
+        }
     }
 }
 
@@ -142,15 +139,11 @@ fn render(granted: &Granted) -> Answer {
     answer.with_token(to_wire::fencing_token(&granted.grant)).at(granted.revision)
 }
 
-impl Asked {
-    fn of(command: &Acquire) -> Self {
-        Self {
-            resource: command.resource.clone(),
-            client: command.owner.client.clone(),
-            keep_place: command.keep_place,
-            is_candidacy: command.is_candidacy(),
-        }
-    }
+fn asked(command: &Acquire) -> Asked {
+    let subject = Subject::new(Some(&command.resource), Some(&command.owner.client));
+    let patience =
+        Patience { keep_place: command.keep_place, is_candidacy: command.is_candidacy() };
+    Asked::One(subject, patience)
 }
 
 /// During an upgrade, a request with permits is invalid, as it is for a leader of an earlier release.

@@ -43,7 +43,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 
 /// A caller with a scope sees what anybody did to its locks and domains. Where a record names no
 /// resource, it sees its own.
-async fn shown(
+pub(super) async fn shown(
     app: &App,
     caller: &Caller,
     entries: Vec<AuditEntry>,

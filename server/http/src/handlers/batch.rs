@@ -2,16 +2,18 @@
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
+use crate::request::asked::Asked;
 use crate::request::{Request, ignored};
 use leasehold_convert::{from_wire, to_wire};
 use leasehold_evaluation::Verdict;
 use leasehold_node::{Operated, Operation};
-use leasehold_statistics::{Measure, Subject};
+use leasehold_statistics::{Cause, Measure, Subject};
 use leasehold_wire::api::{self, BatchResult};
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::Batch<'_> = api::parse(&request.body)?;
     let operations = from_wire::batch(shape, &request.rules(&app.node))?;
+    let subjects = request.note(Asked::Many(operations.iter().map(subject).collect())).subjects();
     let mut warnings = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
         if let Operation::Renew(grant, _) = operation {
@@ -31,7 +33,6 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
             warnings.extend(found.map(|warning| format!("operations[{index}]: {warning}")));
         }
     }
-    let subjects: Vec<_> = operations.iter().map(Subject::of).collect();
     let mut resources = subjects.iter().filter_map(|it| it.resource.as_ref());
     resources.try_for_each(|it| request.caller.may_change(it.as_str()))?;
     let operated = app.evaluator.batch(app.teams.call(request), operations).await?;
@@ -47,12 +48,23 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     )
 }
 
+fn subject(operation: &Operation) -> Subject {
+    match operation {
+        Operation::Acquire(acquire) => {
+            Subject::new(Some(&acquire.resource), Some(&acquire.owner.client))
+        }
+        Operation::Renew(grant, _) | Operation::Release(grant) => {
+            Subject::new(Some(&grant.resource), grant.caller.client.as_ref())
+        }
+    }
+}
+
 fn note_health(app: &App, subject: &Subject, result: &Verdict<Operated>) {
     let Subject { resource: Some(resource), client: Some(client), .. } = subject else { return };
     match result {
         Ok(Operated::Granted(_)) => app.statistics.note_grant(resource, client),
         Ok(_) => {}
-        Err(problem) => app.statistics.note_refusal(resource, client, problem),
+        Err(problem) => app.statistics.note_refusal(subject, &Cause::of(problem)),
     }
 }
 

@@ -122,7 +122,6 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
             Ok(with_target(change))
         });
     let done = app.teams.audited(&request.caller, change).await?;
-    app.statistics.binding_changed(&done.value.name);
     // The change is made, also if the node is too busy to count.
     let binding = match app.teams.take(&app.teams.tests, &request.caller) {
         Ok(_portion) => {
@@ -157,7 +156,6 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
             Ok(with_target(change))
         });
     let done = app.teams.audited(&request.caller, change).await?;
-    app.statistics.binding_changed(&done.value.name);
     Ok(tagged(done.value, &request.caller, done.revision))
 }
 
@@ -178,7 +176,6 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
             Ok((catalog.unbind(&name, author)?, target))
         });
     let done = app.teams.audited(&request.caller, change).await?;
-    app.statistics.binding_changed(&shape.name);
     Ok(Answer::json(&shape).at(done.revision).no_store())
 }
 

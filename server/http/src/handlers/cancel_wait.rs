@@ -3,12 +3,14 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
+use crate::request::asked::Asked;
 use leasehold_convert::from_wire;
 use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::CancelWait<'_> = api::parse(&request.body)?;
     let (owner, request_id) = from_wire::cancel_wait(&shape, request.caller.sender())?;
+    request.note(Asked::one(None, Some(&owner.client)));
     if let Some(resource) = app.node.resource_of_request(&owner, &request_id) {
         let caller = &request.caller;
         let is_within = caller.scope.covers(resource.as_str());

@@ -75,6 +75,7 @@ pub(crate) async fn promote(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn remove(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::ChangeNode<'_> = api::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
+    app.statistics.before_removal(node).await;
     let removing = app.node.remove(node);
     change(app, request, shape.reason.as_deref(), ClusterChange::Remove { node }, removing).await?;
     Ok(changed(node, NodeStanding::Removed))

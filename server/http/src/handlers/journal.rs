@@ -1,5 +1,6 @@
 //! `GET /v1/journal` and `GET /v1/stale-holders`
 
+use super::actions;
 use super::grants::instant;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -9,14 +10,31 @@ use leasehold_access::Caller;
 use leasehold_convert::{ApiError, from_wire};
 use leasehold_statistics::{Filter, Forgotten, Period};
 use leasehold_wire::api::{Code, Invalid, Journal, JournalKind, Problem, Time, Window};
+use std::cmp::Reverse;
 
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let mut filter = filter(&query, &request.caller)?;
     filter.search =
         query.text("search").map(|it| from_wire::name_part("search", it)).transpose()?;
-    let journal = app.statistics.journal(period(app, &query)?, filter, kinds(&query)?).await;
-    Ok(Answer::json(&journal.map_err(forgotten)?).no_store())
+    let period = period(app, &query)?;
+    let kinds = kinds(&query)?;
+    let journal = app.statistics.journal(period, filter.clone(), kinds.clone()).await;
+    let mut journal = journal.map_err(forgotten)?;
+    // The other events are needed most when the history cannot be read.
+    let added = actions::add(app, &request.caller, &mut journal, &filter, &kinds).await;
+    journal.capped |= added.is_err();
+    Ok(Answer::json(&with_actions_apart(journal.merged())).no_store())
+}
+
+/// Release 0.5 rejects an answer that has a later kind among its entries or counts.
+fn with_actions_apart(mut journal: Journal) -> Journal {
+    let is_action =
+        |kind| matches!(kind, JournalKind::Member | JournalKind::Action | JournalKind::Access);
+    journal.actions = journal.entries.extract_if(.., |entry| is_action(entry.kind)).collect();
+    journal.counts.retain(|row| !is_action(row.kind));
+    journal.counts.sort_by_key(|row| (Reverse(row.count), row.kind));
+    journal
 }
 
 pub(crate) async fn stale_holders(app: &App, request: &Request<'_>) -> Answered {

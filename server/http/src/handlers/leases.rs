@@ -4,6 +4,7 @@ use super::locks::Reading;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
+use crate::request::asked::Asked;
 use crate::request::query::bad_cursor;
 use leasehold_access::{Caller, Denied, Permission};
 use leasehold_convert::{ApiError, from_wire, to_wire};
@@ -18,6 +19,7 @@ pub(crate) async fn open(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::OpenLease<'_> = api::parse(&request.body)?;
     let command = from_wire::open_lease(shape, &request.rules(&app.node))?;
     let (lease, client) = (command.lease, command.owner.client.clone());
+    request.note(Asked::one(None, Some(&client)));
     let opened = app.node.open_lease(app.teams.call(request), command).await?;
     app.access.note_lease(&request.caller);
     app.statistics.served(None, &[]);
@@ -39,6 +41,7 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
     let lease = from_wire::lease_id(request.segment(0))?;
     may_use(app, &request.caller, || Some(lease))?;
     let caller = from_wire::acting_for(shape.client_id.as_deref(), request.caller.sender())?;
+    request.note(Asked::one(None, caller.client.as_ref()));
     let mut results = app.evaluator.keep_alive(request.call, caller, vec![lease]).await?;
     let renewed = results.pop().ok_or_else(|| {
         ApiError::internal("the response has no result for the lease".to_owned())
@@ -55,10 +58,10 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn keep_alive_many(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::KeepAliveMany<'_> = api::parse(&request.body)?;
     let (caller, leases) = from_wire::keep_alive_many(&shape, request.caller.sender())?;
+    let subject = Subject::new(None, caller.client.as_ref());
+    request.note(Asked::Many(vec![subject.clone(); leases.len()]));
     leases.iter().try_for_each(|lease| may_use(app, &request.caller, || Some(*lease)))?;
     let before = app.node.revision();
-    let mut subject = Subject::default();
-    subject.client.clone_from(&caller.client);
     let renewed = app.evaluator.keep_alive(request.call, caller, leases.clone()).await?;
     let took = request.call.received.elapsed();
     for result in &renewed {

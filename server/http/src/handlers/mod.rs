@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod acquire;
+mod actions;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod batch;

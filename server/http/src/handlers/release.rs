@@ -3,6 +3,7 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
+use crate::request::asked::Asked;
 use leasehold_convert::{from_wire, to_wire};
 use leasehold_statistics::Measure;
 use leasehold_wire::api;
@@ -11,6 +12,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::Release<'_> = api::parse(&request.body)?;
     let grant = from_wire::release(&shape, request.caller.sender())?;
     let resource = grant.resource.clone();
+    request.note(Asked::one(Some(&resource), grant.caller.client.as_ref()));
     request.caller.may_change(resource.as_str())?;
     let released = app.node.release(request.call, grant).await?;
     let timing = (Measure::Release, request.call.received.elapsed());

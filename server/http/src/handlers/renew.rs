@@ -3,6 +3,7 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
+use crate::request::asked::Asked;
 use leasehold_convert::{from_wire, to_wire};
 use leasehold_statistics::Measure;
 use leasehold_wire::api;
@@ -11,6 +12,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::Renew<'_> = api::parse(&request.body)?;
     let (grant, ttl_ms) = from_wire::renew(&shape, &request.rules(&app.node))?;
     let resource = grant.resource.clone();
+    request.note(Asked::one(Some(&resource), grant.caller.client.as_ref()));
     request.caller.may_change(resource.as_str())?;
     // It renews the whole lease.
     super::leases::may_use(app, &request.caller, || Some(app.node.live_grant(grant.token)?.lease))?;

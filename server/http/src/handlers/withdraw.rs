@@ -3,6 +3,7 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
+use crate::request::asked::Asked;
 use leasehold_convert::from_wire;
 use leasehold_core::outcome::RequestState;
 use leasehold_node::Failure;
@@ -11,6 +12,7 @@ use leasehold_wire::api::{self, Code, Problem};
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::Withdraw<'_> = api::parse(&request.body)?;
     let order = from_wire::withdraw(&shape, request.caller.sender())?;
+    request.note(Asked::one(Some(&order.resource), Some(&order.owner.client)));
     request.caller.may_change(order.resource.as_str())?;
     let withdrawn = match app.node.withdraw(request.call, order).await {
         // A leader of an earlier release gives the same code, so clients need to know only one.

@@ -1,25 +1,26 @@
 //! Requests on a client's connection. Only these count in the metrics of routes and refusals.
 
 use super::dashboard;
-use crate::answer::{Answer, Answered, Content};
+use crate::answer::{self, Answer, Answered, Content};
 use crate::app::App;
-use crate::bounds::Charge;
+use crate::bounds::{Charge, SHORT_TIMEOUT};
 use crate::connection::outgoing::Outgoing;
 use crate::connection::progress::Progress;
 use crate::door::{self, Arrival, Origin};
 use crate::metrics::{RouteMetrics, UNKNOWN_ROUTE};
-use crate::request::{Request, body, head, ignored, source};
+use crate::request::asked::Asked;
+use crate::request::body::Chunks;
+use crate::request::{Request, body, credentials, head, ignored, source};
 use crate::router::{Found, Route, Serves};
 use crate::trace_context::TraceId;
 use actix_http::{RequestHead, Response};
 use actix_web::http::{ConnectionType, Version, header};
 use bytes::Bytes;
-use leasehold_access::Identity;
-use leasehold_statistics::Cause;
-use leasehold_wire::api::Code;
+use leasehold_access::{Channel, Identity};
+use leasehold_wire::api::{Code, Problem};
 use std::convert::Infallible;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// One listener on one worker.
@@ -59,6 +60,7 @@ impl Listener {
         let timer = self.metrics[at].timer(received);
         let mut span = app.spans.begin(received, head, route, false);
         let trace = span.context;
+        let asked = &OnceLock::new();
         let mut exchange = Exchange {
             app,
             head,
@@ -67,14 +69,22 @@ impl Listener {
             trace: trace.trace,
             caller: None,
             body: None,
+            asked,
+            turned_away: None,
             since: received,
         };
 
         let mut answered = match index {
             Ok(index) => {
                 let origin = self.origin(received, &progress);
-                let arrival =
-                    Arrival { origin, row: &app.routes[index], head, segments: &segments, trace };
+                let arrival = Arrival {
+                    origin,
+                    row: &app.routes[index],
+                    head,
+                    segments: &segments,
+                    trace,
+                    asked,
+                };
                 let complete = |request: &Request<'_>| {
                     progress.serving();
                     span.describe(request);
@@ -86,6 +96,10 @@ impl Listener {
             }
             Err(error) => Err(error),
         };
+        if exchange.body.is_none() && answer::problem_of(&answered).is_some_and(is_denial) {
+            // Boxed, so that the future of every other request stays small.
+            Box::pin(exchange.recognize(&progress.channel, &mut payload)).await;
+        }
         if exchange.body.is_none() {
             body::discard(&mut payload, &head.headers, app.settings.body_max).await;
         }
@@ -93,19 +107,15 @@ impl Listener {
 
         let charge = exchange.charge_or_refuse(&mut answered);
         let is_kept = app.teams.keeps(exchange.caller.as_deref(), &progress);
-        let cause = exchange.cause_of_failure(&answered);
-        let problem = cause.as_ref().map(|cause| cause.code);
+        let problem = exchange.code_of_failure(&answered);
         let has_room = route.is_none_or(|route| app.room.keeps(route, problem));
         timer.end(problem);
-        let follow_up = exchange.record_failure(&answered, cause);
 
+        let delay = answer::problem_of(&answered).and_then(|it| exchange.record_failure(it));
         let answer = exchange.render(answered);
         span.end(&answer, problem);
-        match follow_up {
-            // Boxed, so that the future of every other request stays small.
-            Some(FollowUp::Delay(delay)) => Box::pin(tokio::time::sleep(delay)).await,
-            Some(FollowUp::CountRefusal) => exchange.count_refusal_later(&answer),
-            None => {}
+        if let Some(delay) = delay {
+            Box::pin(tokio::time::sleep(delay)).await;
         }
         let answer = answer.correlated(head::correlation_id(head).cloned());
         let mut response = respond(answer, head.version, progress, charge);
@@ -141,16 +151,16 @@ struct Exchange<'a> {
     /// `None` until the request is complete, as is `body`.
     caller: Option<Arc<Identity>>,
     body: Option<Bytes>,
+    asked: &'a OnceLock<Asked>,
+    /// Whose credential the door has turned away.
+    turned_away: Option<Arc<Identity>>,
     /// When the request was complete. Until then, when its head arrived.
     since: Instant,
 }
 
-/// What is left to do for a failed request once its answer is rendered.
-enum FollowUp {
-    /// Delay the answer, so that guessing credentials is slow.
-    Delay(Duration),
-    /// Count a refusal by admission control. That takes as long as refusing, so the answer goes first.
-    CountRefusal,
+/// Whether it is a 401 or a 403 that no policy gave.
+fn is_denial(problem: &Problem<'_>) -> bool {
+    matches!(problem.code, Code::Unauthenticated | Code::Forbidden)
 }
 
 impl Exchange<'_> {
@@ -175,46 +185,76 @@ impl Exchange<'_> {
         Some(charge)
     }
 
-    fn cause_of_failure<'b>(&self, answered: &'b Answered) -> Option<Cause<'b>> {
+    fn is_counted(&self) -> bool {
+        self.route.is_some_and(Route::is_counted)
+    }
+
+    /// Reads the body that the door has left unread, if the failed credential is a known one.
+    async fn recognize(&mut self, channel: &Channel, payload: &mut impl Chunks) {
+        if !self.is_counted() {
+            return;
+        }
+        let headers = &self.head.headers;
+        self.turned_away = self.app.access.recognize(credentials::bearer(headers), channel);
+        if self.turned_away.is_some() {
+            let size_max = self.app.settings.body_max;
+            self.body = body::read(headers, payload, size_max, SHORT_TIMEOUT).await.ok();
+        }
+    }
+
+    fn code_of_failure(&self, answered: &Answered) -> Option<Code> {
         match answered {
             Ok(answer) if answer.status.as_u16() < 400 => None,
             // A page that shows a refusal of the API has done its job.
             Ok(answer) if self.is_dashboard && answer.status != 500 => None,
-            Ok(answer) => Some(Cause::parse(answer.whole())),
-            Err(error) => Some(Cause::of(&error.problem)),
+            _ => Some(answer::problem_of(answered).map_or(Code::Internal, |it| it.code)),
         }
     }
 
-    /// Records a failure as a denial of access or as a refusal, never as both: the resource names
-    /// that strangers send would crowd out the real domains.
-    fn record_failure(&self, answered: &Answered, cause: Option<Cause<'_>>) -> Option<FollowUp> {
-        let page_denial = answered.as_ref().ok().and_then(|answer| answer.denial.as_deref());
-        let page_cause = page_denial.map(Cause::parse);
-        let denial = match &page_cause {
-            Some(page_cause) => page_cause.denial(),
-            None => cause.as_ref().and_then(Cause::denial),
-        };
-        if let Some((reason, detail)) = denial {
-            return self.record_denial(reason, detail).map(FollowUp::Delay);
+    fn asked(&self) -> &Asked {
+        self.asked.get_or_init(|| Asked::read(self.body.as_deref().unwrap_or_default()))
+    }
+
+    /// Records a denial of access or a refusal. Returns how long the answer must be delayed, so that
+    /// guessing credentials is slow.
+    fn record_failure(&self, problem: &Problem<'_>) -> Option<Duration> {
+        if is_denial(problem) {
+            return self.record_denial(problem);
         }
-        let cause = cause?;
-        if !self.route?.is_counted() {
-            return None;
+        if self.is_counted()
+            && let Some(cause) = self.asked().refused_by(problem)
+        {
+            let scope = self.caller.as_ref().map(|caller| &caller.scope);
+            self.app.statistics.refused(self.asked().subjects(), &cause, scope);
         }
-        if cause.is_of_gate() {
-            return Some(FollowUp::CountRefusal);
-        }
-        let body = self.body.as_deref().unwrap_or_default();
-        let scope = self.caller.as_ref().map(|caller| &caller.scope);
-        self.app.statistics.refused(body, &cause, scope);
         None
     }
 
-    /// Returns how long the answer must be delayed.
-    fn record_denial(&self, reason: &str, detail: &str) -> Option<Duration> {
+    fn record_denial(&self, problem: &Problem<'_>) -> Option<Duration> {
+        if self.is_counted() {
+            self.note_in_journal(problem);
+        }
         let source = source::of_head(self.head, &self.app.settings.trusted_proxies);
         let address = source.map(|source| source.ip().to_canonical());
-        self.app.access.denied(address, reason, detail, Some(&self.trace))
+        let reason = problem.reason.as_deref().unwrap_or_default();
+        self.app.access.denied(address, reason, &problem.detail, Some(&self.trace))
+    }
+
+    /// Notes a denial. Of an unknown caller it keeps no names, nor the words, which may quote it.
+    fn note_in_journal(&self, denial: &Problem<'_>) {
+        let statistics = &self.app.statistics;
+        let caller = self.caller.as_ref().or(self.turned_away.as_ref());
+        let Some(caller) = caller.filter(|caller| caller.credential().is_some()) else {
+            let told =
+                Problem::new(denial.status, denial.code, "the caller has no known credential");
+            return statistics.kept_out(&[], &told, None);
+        };
+        let told = Problem::new(denial.status, denial.code, caller.explain(denial));
+        statistics.kept_out(
+            self.asked().subjects(),
+            &told,
+            Some((&caller.principal, &caller.scope)),
+        );
     }
 
     /// Turns an error into a problem document or an error page, and warns of ignored input.
@@ -232,18 +272,6 @@ impl Exchange<'_> {
             answer.warn(&ignored::in_head(route, self.head, &app.settings, app.access.mode()));
         }
         answer
-    }
-
-    fn count_refusal_later(self, answer: &Answer) {
-        let Content::Whole(problem) = &answer.body else { return };
-        let problem = problem.clone();
-        let app = Arc::clone(self.app);
-        let body = self.body.unwrap_or_default();
-        let caller = self.caller;
-        actix_web::rt::spawn(async move {
-            let scope = caller.as_ref().map(|caller| &caller.scope);
-            app.statistics.refused(&body, &Cause::parse(&problem), scope);
-        });
     }
 }
 

@@ -1,6 +1,7 @@
 //! A request as handlers see it. The submodules read and check its parts.
 
 pub(crate) mod accept;
+pub(crate) mod asked;
 pub(crate) mod body;
 pub(crate) mod browser;
 pub(crate) mod credentials;
@@ -12,6 +13,7 @@ pub(crate) mod query;
 pub(crate) mod source;
 pub(crate) mod upload;
 
+use crate::request::asked::Asked;
 use crate::request::query::Query;
 use crate::router::{AnsweredBy, Class, Mark, Route};
 use crate::trace_context::TraceContext;
@@ -27,6 +29,7 @@ use leasehold_wire::api::parse::without_bom;
 use leasehold_wire::api::{Batch, Invalid, Shape};
 use serde::Deserialize;
 use std::borrow::Cow;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 /// A request that has passed the door. Nothing else can make one.
@@ -39,9 +42,11 @@ pub(crate) struct Request<'a> {
     pub(crate) caller: Caller,
     pub(crate) call: Call,
     pub(crate) trace: TraceContext,
+    asked: &'a OnceLock<Asked>,
 }
 
 impl<'a> Request<'a> {
+    #[expect(clippy::too_many_arguments, reason = "one for each field")]
     pub(crate) fn new(
         route: &'static Route,
         head: &'a RequestHead,
@@ -50,8 +55,14 @@ impl<'a> Request<'a> {
         caller: Caller,
         call: Call,
         trace: TraceContext,
+        asked: &'a OnceLock<Asked>,
     ) -> Self {
-        Self { route, head, segments, body, caller, call, trace }
+        Self { route, head, segments, body, caller, call, trace, asked }
+    }
+
+    /// Leaves its names for the origin, which records a refusal.
+    pub(crate) fn note(&self, asked: Asked) -> &Asked {
+        self.asked.get_or_init(|| asked)
     }
 
     /// The context for validating this request.

@@ -86,12 +86,15 @@ fn check_type(headers: &HeaderMap) -> Result<(), ApiError> {
 }
 
 fn too_large(size: Option<usize>, max: usize) -> ApiError {
-    let size = size.map_or_else(|| format!("more than {max}"), |size| size.to_string());
-    let mut detail = format!("the policy has {size} bytes, and the limit is {max}");
+    let mut detail = match size {
+        Some(size) => format!("the policy has {size} bytes, and the limit is {max}"),
+        None => format!("the policy is larger than the limit of {} MiB", max >> 20),
+    };
     let large = Tier::Large.limits().upload_bytes;
     if max < large {
         detail.push_str(&format!(
-            ": nodes that run with --large-policies accept up to {large} bytes"
+            ": nodes that run with --large-policies accept up to {} MiB",
+            large >> 20
         ));
     }
     let problem = Problem::new(422, Code::InvalidPolicy, detail);

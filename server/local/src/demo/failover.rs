@@ -35,6 +35,6 @@ pub(super) async fn play(
     cluster.start_node(VICTIM)?;
     cluster.ready().await?;
     narrator.event(&format!("Node {VICTIM} has restarted and caught up."));
-    narrator.link("performance#changes");
+    narrator.link("journal");
     Ok(())
 }

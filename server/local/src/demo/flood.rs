@@ -61,7 +61,7 @@ pub(super) async fn play(
     let Tally { shed, served } = tally;
     narrator.event(&format!("The service shed {shed} requests, and served {served} in turn."));
     narrator.event(&format!("Meanwhile the ledger accepted {paid} payments."));
-    narrator.link("shedding");
+    narrator.link("performance#refused");
     Ok(())
 }
 

@@ -40,7 +40,7 @@ pub(super) async fn play(
     let release = ended(paused.release(STORY_ACCOUNT, grant.token).await)?;
     narrator.event(&format!("The service refuses its late release: {release}"));
     narrator.link(&format!("lock?resource={STORY_ACCOUNT}"));
-    narrator.link("stale-holders");
+    narrator.link("journal?kind=stale_holder");
     Ok(())
 }
 

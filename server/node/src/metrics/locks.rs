@@ -25,8 +25,13 @@ pub struct EndedWait<'a> {
     pub waited: Duration,
     /// The token that it got, or why it got none.
     pub outcome: Result<Token, LeftHow>,
-    /// The client that held the lock at its end.
+    /// The client that held the lock longest during it, if that is known and the wait is notable.
     pub behind: Option<&'a ClientId>,
+}
+
+impl EndedWait<'_> {
+    /// A shorter wait that ends with a grant is ordinary contention.
+    pub const NOTABLE: Duration = Duration::from_secs(1);
 }
 
 type Observer = Box<dyn Fn(&ResourceName, &Owner, Ending<'_>) + Send + Sync>;

@@ -11,6 +11,7 @@ use crate::status::RaftState;
 use leader::LeaderGauges;
 use leasehold_util::declare_metrics;
 use leasehold_util::metrics::Maker;
+use parking_lot::Mutex;
 use prometheus::{
     Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry, exponential_buckets,
 };
@@ -137,6 +138,7 @@ declare_metrics! {
         role: IntGaugeVec = gauges("leasehold_role", "1 for this node's current Raft role", &["role"]),
         answered_at: IntGaugeVec = gauges("leasehold_member_answered_timestamp_seconds",
             "When another member last reported its status", &["member", "node"]),
+        silent: Arc<Mutex<Vec<u64>>> = part(|_| Ok(Arc::default())),
         unreachable: IntGauge = gauge("leasehold_members_unreachable",
             "Other members that did not respond to the last status request"),
         pub(crate) command_version: IntGauge = gauge("leasehold_command_version",
@@ -214,12 +216,14 @@ impl Metrics {
         for (id, _) in members.iter().filter(|(_, answered)| *answered) {
             self.answered_at.with_label_values(&[&id.to_string(); 2]).set(now);
         }
-        let silent = members.iter().filter(|(_, answered)| !answered).count();
-        self.unreachable.set(silent as i64);
+        let silent = members.iter().filter(|(_, answered)| !answered);
+        let silent: Vec<u64> = silent.map(|(id, _)| *id).collect();
+        self.unreachable.set(silent.len() as i64);
+        *self.silent.lock() = silent;
     }
 
-    pub(crate) fn members_unreachable(&self) -> u64 {
-        u64::try_from(self.unreachable.get()).unwrap_or(0)
+    pub(crate) fn silent_members(&self) -> Vec<u64> {
+        self.silent.lock().clone()
     }
 
     /// Drops the series of a former member.

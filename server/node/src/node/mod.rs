@@ -157,7 +157,7 @@ impl Node {
                 "a leader: this node has had none for {} s, and cannot reach {} of the other \
                  members",
                 since.as_secs(),
-                self.inner.metrics.members_unreachable()
+                self.inner.metrics.silent_members().len()
             )),
             None => Some("its first leader".to_owned()),
         })

@@ -14,8 +14,9 @@ use leasehold_core::command::{
     Action, Administer, Caller, ClusterChange, Expected, ForceWhen, GrantRef, Stage,
 };
 use leasehold_core::limits::{DomainLimits, DomainSettings};
-use leasehold_core::outcome::{AuditRecord, Outcome, Refusal};
+use leasehold_core::outcome::{AuditRecord, AuditResult, Outcome, Refusal};
 use leasehold_core::{Command, LeaseId, LockTable, Principal, ResourceName, Revision, Token};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The origin and the reason of an operator's action.
@@ -49,6 +50,19 @@ pub struct AuditEntry {
     pub at_ms: u64,
     /// Who, what, why and with what result.
     pub record: Arc<AuditRecord>,
+}
+
+impl AuditEntry {
+    /// The binding that it has changed or deleted.
+    #[must_use]
+    pub fn changed_binding(&self) -> Option<&str> {
+        let Action::ChangeCatalog { action, target } = &self.record.order.action else {
+            return None;
+        };
+        let has_changed = action.ends_with("_binding") && self.record.result == AuditResult::Done;
+        // The target begins with the name, and no name has a space.
+        target.split(' ').next().filter(|_name| has_changed)
+    }
 }
 
 impl From<Audited> for AuditEntry {
@@ -255,9 +269,13 @@ impl Node {
         Ok(AtRevision { value, revision: table.revision() })
     }
 
-    /// The newest audit records in this node's copy, newest first. It needs no leader.
-    pub async fn local_audit(&self, limit: usize) -> Result<Vec<AuditEntry>, Failure> {
-        let found = self.read_history(move |history| history.audit(None, limit)).await?;
+    /// The most records of one [`Node::local_audit`]. Each open dashboard calls it every two seconds.
+    pub const LOCAL_AUDIT_MAX: usize = 5_000;
+
+    /// The audit records of these dates in this node's copy, newest first. It needs no leader.
+    pub async fn local_audit(&self, dates_ms: Range<u64>) -> Result<Vec<AuditEntry>, Failure> {
+        let found =
+            self.read_history(move |it| it.audit_of(&dates_ms, Self::LOCAL_AUDIT_MAX)).await?;
         Ok(found.into_iter().map(AuditEntry::from).collect())
     }
 

@@ -86,10 +86,10 @@ impl Node {
         others.map(|(id, member)| (*id, member.http.clone())).collect()
     }
 
-    /// How many members did not reply to the last status request.
+    /// The members that did not reply to the last status request.
     #[must_use]
-    pub fn members_unreachable(&self) -> u64 {
-        self.inner.metrics.members_unreachable()
+    pub fn silent_members(&self) -> Vec<u64> {
+        self.inner.metrics.silent_members()
     }
 
     /// What the node waits for before it serves; `None` once it serves.

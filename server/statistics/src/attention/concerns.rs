@@ -16,7 +16,7 @@ pub(crate) struct Seen<'a> {
     /// The highest token that storage or a token floor is known to have.
     pub(crate) outside_token: u64,
     /// Other members that do not answer.
-    pub(crate) unreachable: u64,
+    pub(crate) unreachable: &'a [u64],
     /// Other voters that answer and could not help to form a quorum, with the reason.
     pub(crate) unhealthy: &'a [(u64, &'static str)],
     /// A member under whose identity a second process called, and where that one is.
@@ -55,7 +55,7 @@ const STATUS: &str = "leasehold cluster status";
 
 /// Whether every node that has this concern means the same by it.
 pub(crate) fn is_of_cluster(code: &str) -> bool {
-    OF_TRAFFIC.contains(&code) || matches!(code, "on_hold" | "shedding" | "backups_outrun")
+    OF_TRAFFIC.contains(&code) || matches!(code, "on_hold" | "backups_outrun")
 }
 
 /// Adds to `concerns` and sorts them, worst first.
@@ -168,16 +168,16 @@ fn tokens_behind(seen: &Seen<'_>) -> Option<Concern<'static>> {
 }
 
 fn unreachable(seen: &Seen<'_>) -> Option<Concern<'static>> {
-    let one = seen.unreachable == 1;
-    (seen.unreachable > 0).then(|| {
-        let message = format!(
-            "{} other member{} not answer this node.",
-            seen.unreachable,
-            if one { " does" } else { "s do" }
-        );
-        Concern::new(Severity::Warning, "members_unreachable", message, seen.unreachable, 0)
-            .see(STATUS)
-    })
+    let message = match seen.unreachable {
+        [] => return None,
+        [id] => format!("Node {id} does not answer this node."),
+        [others @ .., last] => {
+            let others: Vec<_> = others.iter().map(u64::to_string).collect();
+            format!("Nodes {} and {last} do not answer this node.", others.join(", "))
+        }
+    };
+    let count = seen.unreachable.len() as u64;
+    Some(Concern::new(Severity::Warning, "members_unreachable", message, count, 0).see(STATUS))
 }
 
 fn unhealthy(seen: &Seen<'_>) -> Option<Concern<'static>> {
@@ -324,7 +324,7 @@ mod tests {
         pause_ms: 0,
         last_token: 7,
         outside_token: 7,
-        unreachable: 0,
+        unreachable: &[],
         unhealthy: &[],
         twin: None,
         panics: 0,
@@ -345,7 +345,7 @@ mod tests {
                 pause_ms: 9,
                 last_token: 7,
                 outside_token: 8,
-                unreachable: 1,
+                unreachable: &[4],
                 unhealthy: &[(2, "its disk is full")],
                 twin: Some(&(3, "b:7171".to_owned())),
                 panics: 2,

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize)]
 struct OfMember<'a> {
     items: Vec<api::Concern<'a>>,
-    /// What it has shed. An earlier release does not say.
+    /// What it has shed, which releases up to 0.5.0 add up.
     summary: Option<api::HealthReport>,
 }
 
@@ -45,17 +45,17 @@ impl Statistics {
         server: ServerFacts,
     ) -> api::Attention<'static> {
         let mut items = self.own_concerns(&self.node.stats_in_memory(), scope, server);
-        let mut summaries = Vec::new();
-        for (node, report) in self.node.reports(Topic::Attention, health::encode_scope(scope)).await
-        {
+        let asked = self.node.reports(Topic::Attention, health::encode_scope(scope));
+        let shedding = async { if is_team { None } else { self.shedding().await } };
+        let (reports, shedding) = tokio::join!(asked, shedding);
+        for (node, report) in reports {
             let report = report.and_then(|it| serde_json::from_slice(&it).ok());
-            let Some(OfMember { items: theirs, summary }) = report else { continue };
-            summaries.extend(summary);
+            let Some(OfMember { items: theirs, .. }) = report else { continue };
             if node != self.node.id() {
                 concerns::add_remote(&mut items, node, theirs);
             }
         }
-        if let Some(of_cluster) = health::shedding(&health::merge(summaries)) {
+        if let Some(of_cluster) = shedding {
             concerns::replace(&mut items, of_cluster);
         }
         if is_team {
@@ -70,11 +70,17 @@ impl Statistics {
         api::Attention { items }
     }
 
+    /// The concern about what all nodes have shed, including those that have ended since.
+    async fn shedding(&self) -> Option<api::Concern<'static>> {
+        let (found, _) = self.last_refusals(&Scope::default(), &[api::RefusalKind::Shed]).await?;
+        health::shedding(&health::summary(&Vec::from_iter(&found.entries)))
+    }
+
     /// Answers another member's question on [`Topic::Attention`].
     pub fn report_attention(&self, question: &[u8], server: ServerFacts) -> Option<Vec<u8>> {
         let scope = health::decode_scope(question)?;
         let items = self.own_concerns(&self.node.stats_in_memory(), &scope, server);
-        let summary = Some(self.recorder.health.summary());
+        let summary = Some(self.own_refusals(&Scope::default()));
         serde_json::to_vec(&OfMember { items, summary }).ok()
     }
 
@@ -87,8 +93,22 @@ impl Statistics {
         self.gauges.set_concerns(&concerns);
         // A cluster that has not been founded yet has no outage.
         if self.node.cluster().is_some() {
-            let now_ms = self.recorder.now_ms();
-            concerns.iter().for_each(|concern| self.recorder.note(entry(concern, now_ms)));
+            concerns.iter().for_each(|concern| self.note_concern(concern));
+        }
+    }
+
+    fn note_concern(&self, concern: &api::Concern<'static>) {
+        let now_ms = self.recorder.now_ms();
+        match &*concern.code {
+            // The journal has the refusals themselves, and this counts only those of one node.
+            "shedding" => {}
+            // A node without a leader may be the one that is cut off, so it blames nobody.
+            "members_unreachable" if self.node.leader().is_some() => {
+                for id in self.node.silent_members() {
+                    self.recorder.note(Entry::of_silence(id, now_ms));
+                }
+            }
+            _ => self.recorder.note(entry(concern, now_ms)),
         }
     }
 
@@ -109,7 +129,7 @@ impl Statistics {
             pause_ms: stats.pause_ms,
             last_token: stats.last_token.0,
             outside_token: stats.outside_token,
-            unreachable: node.members_unreachable(),
+            unreachable: &node.silent_members(),
             unhealthy: &stats.unhealthy,
             twin: stats.twin.as_ref(),
             panics: server.panics,
@@ -126,10 +146,9 @@ impl Statistics {
         others.extend(concerns::surroundings(&node.surroundings()));
         others.extend(to_wire::network::concerns(&node.network()));
         others.extend(clock::concerns(stats.clock));
-        others.extend(recorder.concerns());
+        others.extend(recorder.recent(recorder.clock.steady_ms(), |strain| strain.concerns()));
         others.extend(self.journal.concern());
         others.extend(recorder.health.concerns(node, scope));
-        others.extend(health::shedding(&recorder.health.summary()));
         let mut items = concerns::concerns(&seen, others);
         items.iter_mut().for_each(|concern| concern.about.node = Some(node.id()));
         debug_assert!(items.iter().all(AttentionGauges::has_series), "{items:?}");

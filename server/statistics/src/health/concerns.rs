@@ -1,6 +1,6 @@
 //! Decides which streaks and how much shedding need attention, and puts them into words.
 
-use super::counts::WINDOW_MS;
+use super::lists::WINDOW_MS;
 use super::streaks::{MINUTE_MS, Streak, Streaks, Trouble, Unit};
 use leasehold_core::{ResourceName, Scope};
 use leasehold_node::OldestGrant;
@@ -85,7 +85,7 @@ fn shorten(mut concerns: Vec<Concern<'static>>) -> Vec<Concern<'static>> {
 
 /// Says that the `things` of a streak all met the same `fate`.
 fn sentence(streak: &Streak, things: &str, fate: &str) -> String {
-    let Streak { resource, client, count, .. } = streak;
+    let Streak { resource, client, .. } = streak;
     let domain = resource.domain();
     let whose = match streak.unit {
         Unit::Lock => format!("for `{resource}`"),
@@ -101,7 +101,7 @@ fn sentence(streak: &Streak, things: &str, fate: &str) -> String {
         }
     };
     let binding = streak.binding.as_ref().map(|name| format!(", under the binding `{name}`"));
-    format!("The last {count} {things} {whose} {fate}. {latest}{}.", binding.unwrap_or_default())
+    format!("The last {things} {whose} {fate}. {latest}{}.", binding.unwrap_or_default())
 }
 
 fn warning(code: &'static str, message: String, streak: &Streak) -> Concern<'static> {
@@ -117,15 +117,17 @@ fn warning(code: &'static str, message: String, streak: &Streak) -> Concern<'sta
 }
 
 fn grants_lost(streak: &Streak) -> Concern<'static> {
-    let message = sentence(streak, "grants", "all expired")
+    let message = sentence(streak, &format!("{} grants", streak.count), "all expired")
         + " The holder crashes, or works longer than its TTL without renewing.";
     warning("grants_lost", message, streak).see("leasehold grants --how expired")
 }
 
 fn always_denied(streak: &Streak) -> Concern<'static> {
-    warning("policy_denies", sentence(streak, "requests", "were all denied"), streak)
+    let requests = format!("{} requests", streak.count);
+    warning("policy_denies", sentence(streak, &requests, "were all denied"), streak)
 }
 
+/// Its words have no count, which would read as a rival to that of [`shedding`].
 fn always_shed(streak: &Streak) -> Concern<'static> {
     let mut concern = warning(
         "always_shed",

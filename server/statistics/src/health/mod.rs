@@ -2,24 +2,22 @@
 //!
 //! The leader sees every grant and every verdict, so it keeps the streaks that become concerns. It
 //! copies them to the other members, so that they outlive it. The lists of `/v1/health` add up the
-//! refusals that each node has sent, as `/v1/refusals` does.
+//! journal's refusals.
 
 mod concerns;
-mod counts;
-mod merge;
+mod lists;
 mod streaks;
 mod table;
 
 pub(crate) use concerns::shedding;
-pub(crate) use merge::merge;
+pub(crate) use lists::{WINDOW_MS, report, summary};
 
-use super::refusal::{Cause, Subject};
-use counts::{Counts, WINDOW_MS};
+use crate::journal::entry::Entry;
+use crate::refusal::Cause;
 use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_node::{LongestHeld, Node, OldestGrant, Topic};
-use leasehold_wire::api::{Code, Concern, HealthReport, LongHolder, RefusalKind, ShedDomain};
-use merge::LISTED;
-use parking_lot::Mutex;
+use leasehold_wire::api::{Code, Concern, HealthReport, LongHolder, ShedDomain};
+use lists::LISTED;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -70,11 +68,8 @@ enum Message {
 pub(crate) struct Health {
     started: Instant,
     streaks: Streaks,
-    counts: Mutex<Counts>,
     /// When this node last led, or got the leader's streaks.
     current_ms: AtomicU64,
-    /// When a table behind the report last had too many rows.
-    capped_ms: AtomicU64,
 }
 
 impl Health {
@@ -82,9 +77,7 @@ impl Health {
         Self {
             started: Instant::now(),
             streaks: Streaks::default(),
-            counts: Mutex::default(),
             current_ms: AtomicU64::new(START_MS),
-            capped_ms: AtomicU64::new(0),
         }
     }
 
@@ -110,10 +103,10 @@ impl Health {
 
     /// Notes a refusal on the leader, whichever node sends it.
     pub(crate) fn refused(&self, resource: &ResourceName, client: &ClientId, cause: &Cause<'_>) {
-        let trouble = match cause.code {
+        let trouble = match cause.problem.code {
             Code::PolicyDenied => Trouble::Denied,
             Code::Held | Code::WaitTimeout => Trouble::Held,
-            _ if cause.classify().0 == RefusalKind::Shed => Trouble::Shed,
+            _ if cause.shed.is_some() => Trouble::Shed,
             _ => return,
         };
         let mut event = Event { resource, client, binding: None, apart_ms: 0 };
@@ -121,15 +114,9 @@ impl Health {
             // The request has passed the policies, and was not shed.
             self.streaks.end(&[Trouble::Denied, Trouble::Shed], resource, client);
         } else {
-            event.binding = cause.binding();
+            event.binding = cause.problem.binding.as_deref();
         }
         self.streaks.count(trouble, &event, self.now_ms());
-    }
-
-    /// Counts a refusal on the node that sends it to the client.
-    pub(super) fn sent(&self, subject: &Subject, cause: &Cause<'_>) {
-        let now_ms = self.now_ms();
-        self.counts.lock().count(subject, cause, now_ms);
     }
 
     /// Call it once a second.
@@ -140,11 +127,7 @@ impl Health {
         } else if now_ms > self.current_ms.load(Relaxed) + HANDOVER_VALID_MS {
             self.streaks.take_over(Handover::default(), now_ms);
         }
-        let counts_were_full = self.counts.lock().trim(now_ms);
-        // A report uses no other streaks, and a week of ordinary expiries fills their table.
-        if self.streaks.trim(now_ms).contains(&Trouble::Shed) || counts_were_full {
-            self.capped_ms.store(now_ms, Relaxed);
-        }
+        self.streaks.trim(now_ms);
     }
 
     /// Sends the streaks to the other members while this node leads and has any. It never returns.
@@ -170,32 +153,30 @@ impl Health {
         concerns::of_streaks(&self.streaks, scope, |it| node.oldest_grant(it), self.now_ms())
     }
 
-    /// What this node has shed.
-    pub(crate) fn summary(&self) -> HealthReport {
-        self.counts.lock().summary(&Scope::default())
-    }
-
-    /// The report of the whole cluster.
-    pub(crate) async fn collect(node: &Node, scope: &Scope) -> HealthReport {
+    /// Asks the members for their reports, and returns that of the leader.
+    pub(crate) async fn of_leader(node: &Node, scope: &Scope) -> Option<HealthReport> {
         let question = encode(&Message::Report(encode_scope(scope)));
-        let mut reports = Vec::new();
-        let mut missing_nodes = Vec::new();
-        for (id, bytes) in node.reports(Topic::Health, question).await {
-            match bytes.and_then(|it| serde_json::from_slice::<HealthReport>(&it).ok()) {
-                Some(report) => reports.push(report),
-                None => missing_nodes.push(id),
-            }
-        }
-        let mut all = merge(reports);
-        all.missing_nodes = missing_nodes;
-        all
+        let answers = node.reports(Topic::Health, question).await;
+        let (_, bytes) = answers.into_iter().find(|(id, _)| node.leader() == Some(*id))?;
+        serde_json::from_slice(&bytes?).ok()
     }
 
-    /// Answers a member's message on [`Topic::Health`].
-    pub(crate) fn answer(&self, node: &Node, message: &[u8]) -> Option<Vec<u8>> {
+    /// Answers a member's message on [`Topic::Health`]. Releases up to 0.5.0 add up the members'
+    /// reports, so each begins with this node's `own_refusals`.
+    pub(crate) fn answer(
+        &self,
+        node: &Node,
+        message: &[u8],
+        own_refusals: impl FnOnce(&Scope) -> HealthReport,
+    ) -> Option<Vec<u8>> {
         match decode::<Message>(message)? {
             Message::Report(scope) => {
-                serde_json::to_vec(&self.report(node, &decode_scope(&scope)?)).ok()
+                let scope = decode_scope(&scope)?;
+                let mut report = own_refusals(&scope);
+                if node.is_leading() {
+                    self.add_leaders_part(&mut report, node, &scope);
+                }
+                serde_json::to_vec(&report).ok()
             }
             Message::Handover(sender, handover) => {
                 if sender != node.id() && node.leader() == Some(sender) {
@@ -207,21 +188,16 @@ impl Health {
         }
     }
 
-    fn report(&self, node: &Node, scope: &Scope) -> HealthReport {
-        let now_ms = self.now_ms();
+    fn add_leaders_part(&self, report: &mut HealthReport, node: &Node, scope: &Scope) {
         let LongestHeld { locks, elections, is_complete } = node.longest_held(scope, LISTED);
-        let mut report = self.counts.lock().report(scope, &locks);
-        report.capped = !is_complete || now_ms < self.capped_ms.load(Relaxed) + WINDOW_MS;
-        if node.is_leading() {
-            let holder = |lock| Some(long_holder(lock, &node.oldest_grant(lock)?));
-            report.longest_holders = locks.iter().filter_map(holder).collect();
-            report.elections = elections.iter().filter_map(holder).collect();
-            report.shedding.extend(self.wholly_shed(scope, now_ms));
-        }
-        report
+        let holder = |lock| Some(long_holder(lock, &node.oldest_grant(lock)?));
+        report.capped |= !is_complete;
+        report.longest_holders = locks.iter().filter_map(holder).collect();
+        report.elections = elections.iter().filter_map(holder).collect();
+        report.shedding.extend(self.wholly_shed(scope, self.now_ms()));
     }
 
-    /// Rows without counts, which the merge joins with those that have them.
+    /// Rows without counts, for the domains that get no grant at all.
     fn wholly_shed(&self, scope: &Scope, now_ms: u64) -> Vec<ShedDomain> {
         let mut streaks = self.streaks.select(Trouble::Shed, |it| {
             it.unit == Unit::Domain
@@ -237,6 +213,21 @@ impl Health {
         });
         rows.collect()
     }
+}
+
+/// Joins the refusals of all nodes with what only the leader knows.
+pub(crate) fn of_cluster(entries: &[&Entry], of_leader: HealthReport) -> HealthReport {
+    let mut report = report(entries);
+    report.capped |= of_leader.capped;
+    report.elections = of_leader.elections;
+    report.longest_holders = of_leader.longest_holders;
+    for holder in &mut report.longest_holders {
+        holder.refused = lists::held(entries, &holder.resource);
+    }
+    for row in &mut report.shedding {
+        row.whole = of_leader.shedding.iter().any(|it| it.whole && it.domain == row.domain);
+    }
+    report
 }
 
 fn long_holder(resource: &ResourceName, grant: &OldestGrant) -> LongHolder {

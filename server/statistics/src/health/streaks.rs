@@ -156,7 +156,7 @@ pub(super) struct Streaks([OfTrouble; Trouble::ALL.len()]);
 impl Streaks {
     pub(super) fn count(&self, trouble: Trouble, event: &Event<'_>, now_ms: u64) {
         let OfTrouble { table, domains } = &self.0[trouble as usize];
-        let crowd = Crowd::of(event.resource, Some(event.client));
+        let crowd = Crowd::of(event.resource, event.client);
         let mut table = table.lock();
         domains.fetch_or(bit(event.resource), Relaxed);
         for &unit in trouble.units() {
@@ -187,18 +187,14 @@ impl Streaks {
         table.values().filter(|it| wanted(it)).cloned().collect()
     }
 
-    /// Returns the kinds of which there were too many.
-    pub(super) fn trim(&self, now_ms: u64) -> Vec<Trouble> {
-        let mut full = Vec::new();
+    /// Forgets the streaks that are too old, or too many.
+    pub(super) fn trim(&self, now_ms: u64) {
         for trouble in Trouble::ALL {
             let OfTrouble { table, domains } = &self.0[trouble as usize];
             let mut table = table.lock();
-            if table.trim(|it| it.idle_ms(now_ms) < MEMORY_MS, |it| it.weight(now_ms)) {
-                full.push(trouble);
-            }
+            table.trim(|it| it.idle_ms(now_ms) < MEMORY_MS, |it| it.weight(now_ms));
             domains.store(table.values().fold(0, |bits, it| bits | bit(&it.resource)), Relaxed);
         }
-        full
     }
 
     pub(super) fn hand_over(&self, now_ms: u64) -> Handover {
@@ -228,7 +224,7 @@ impl Streaks {
         }
         for (trouble, mut streak) in handover.streaks {
             streak.last_ms = now_ms.saturating_sub(streak.idle_ms(handover.now_ms));
-            let crowd = Crowd::of(&streak.resource, Some(&streak.client));
+            let crowd = Crowd::of(&streak.resource, &streak.client);
             let key = streak.unit.key(&streak.resource, &streak.client, || crowd.job);
             let OfTrouble { table, domains } = &self.0[trouble as usize];
             let mut table = table.lock();

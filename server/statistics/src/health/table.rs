@@ -24,8 +24,8 @@ pub(super) struct Crowd {
 }
 
 impl Crowd {
-    pub(super) fn of(resource: &ResourceName, client: Option<&ClientId>) -> Self {
-        Self { domain: hash_form(resource.domain()), job: job(resource, client) }
+    pub(super) fn of(resource: &ResourceName, client: &ClientId) -> Self {
+        Self { domain: hash_form(resource.domain()), job: job(resource, Some(client)) }
     }
 }
 
@@ -55,7 +55,7 @@ impl<T> Table<T> {
         new: impl FnOnce() -> T,
     ) -> Option<&mut T> {
         if self.rows.contains_key(&key) {
-            return self.get_mut(key);
+            return self.rows.get_mut(&key).map(|row| &mut row.value);
         }
         let crowd = crowd();
         if self.rows.len() >= KEPT && !self.take_spare_row(crowd) {
@@ -77,10 +77,6 @@ impl<T> Table<T> {
         has_room
     }
 
-    pub(super) fn get_mut(&mut self, key: u64) -> Option<&mut T> {
-        self.rows.get_mut(&key).map(|row| &mut row.value)
-    }
-
     pub(super) fn remove(&mut self, key: u64) {
         self.rows.remove(&key);
     }
@@ -94,22 +90,16 @@ impl<T> Table<T> {
         self.rank(weight).into_iter().map(|(_, row)| &row.value).collect()
     }
 
-    /// Drops the rows that are over, then those above the bound. Returns whether it had too many.
-    pub(super) fn trim(
-        &mut self,
-        mut is_live: impl FnMut(&mut T) -> bool,
-        weight: impl Fn(&T) -> u64,
-    ) -> bool {
-        let was_full = !self.taken.is_empty();
+    /// Drops the rows that are over, then those above the bound.
+    pub(super) fn trim(&mut self, is_live: impl Fn(&T) -> bool, weight: impl Fn(&T) -> u64) {
         self.taken.clear();
-        self.rows.retain(|_, row| is_live(&mut row.value));
+        self.rows.retain(|_, row| is_live(&row.value));
         if self.rows.len() > KEPT {
             let surplus: Vec<u64> = self.rank(weight)[KEPT..].iter().map(|(key, _)| *key).collect();
             for key in surplus {
                 self.remove(key);
             }
         }
-        was_full
     }
 
     /// The domains take turns, within a domain its jobs do, and a job begins with its heaviest row.

@@ -1,13 +1,11 @@
-//! Streaks and counts without a node.
+//! Streaks without a node.
 
 use super::table::{KEPT, ROWS_MAX};
 use super::*;
 use leasehold_core::Token;
+use leasehold_wire::api::Problem;
 
 const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
-const DENIED: &[u8] = br#"{"code":"policy_denied"}"#;
-const HELD: &[u8] = br#"{"code":"held"}"#;
-const SHED: &[u8] = br#"{"code":"shed","reason":"policy"}"#;
 
 fn lock(name: &str) -> ResourceName {
     ResourceName::parse(name).expect("a valid name")
@@ -36,13 +34,6 @@ fn said(health: &Health, at_ms: u64) -> Vec<String> {
 fn assert_says(health: &Health, at_ms: u64, words: &str) {
     let said = said(health, at_ms);
     assert!(said.len() == 1 && said[0].contains(words), "{said:?}");
-}
-
-fn send(counts: &mut Counts, resource: &str, problem: &[u8], times: usize) {
-    let subject = Subject { resource: Some(lock(resource)), client: Some(client("c")) };
-    for _ in 0..times {
-        counts.count(&subject, &Cause::parse(problem), 0);
-    }
 }
 
 #[test]
@@ -87,7 +78,7 @@ fn a_mass_expiry_is_one_event_and_displaces_no_rare_job() {
             suffer(&health, Trouble::Expired, "mail/digest", "cron", START_MS);
         }
         if order % 1_000 == 0 {
-            assert_eq!(health.streaks.trim(START_MS), [Trouble::Expired]);
+            health.streaks.trim(START_MS);
         }
     }
     assert!(said(&health, START_MS).is_empty());
@@ -100,21 +91,27 @@ fn a_mass_expiry_is_one_event_and_displaces_no_rare_job() {
 
 #[test]
 fn refusals_are_a_concern_until_a_request_passes() {
-    for (problem, words) in [(DENIED, "`pay/run` were all denied"), (SHED, "`pay` were all shed")] {
+    for (code, words) in
+        [(Code::PolicyDenied, "`pay/run` were all denied"), (Code::Shed, "`pay` were all shed")]
+    {
         let health = Health::new();
-        let refuse = |problem: &[u8]| {
-            health.refused(&lock("pay/run"), &client("c"), &Cause::parse(problem));
+        let refuse = |code| {
+            health.refused(
+                &lock("pay/run"),
+                &client("c"),
+                &Cause::of(&Problem::new(400, code, "")),
+            );
         };
         for _ in 0..10 {
             assert!(said(&health, START_MS).is_empty());
-            refuse(problem);
+            refuse(code);
             health.granted(&lock("orders/1"), &client("c"));
         }
         assert_says(&health, START_MS, words);
         let seen = |part| concerns::of_streaks(&health.streaks, &scope(part), |_| None, START_MS);
         assert_eq!(seen("pay/").len(), 1);
         assert_eq!(seen("pay/other").len(), 0);
-        refuse(HELD);
+        refuse(Code::Held);
         assert!(said(&health, START_MS).is_empty());
     }
 }
@@ -168,50 +165,4 @@ fn a_shortened_list_of_concerns_says_so() {
     let said = said(&health, 0);
     assert_eq!(said.len(), 5);
     assert!(said[4].ends_with("Only 5 such concerns are listed."), "{said:?}");
-}
-
-#[test]
-fn shedding_is_added_up_over_the_nodes_and_forgotten_after_the_window() {
-    let mut counts = Counts::default();
-    send(&mut counts, "pay/1", SHED, 50);
-    let of_one = counts.summary(&Scope::default());
-    assert_eq!(shedding(&of_one), None);
-    let concern = shedding(&merge(vec![of_one.clone(), of_one])).expect("a concern");
-    assert!(concern.message.ends_with("100 of them in the domain `pay`."), "{concern:?}");
-    counts.trim(WINDOW_MS);
-    assert_eq!(counts.report(&Scope::default(), &[]), HealthReport::default());
-}
-
-#[test]
-fn a_lock_name_cannot_pose_as_a_binding() {
-    let problem = br#"{"code":"policy_denied","policy":"p","binding":"real",
-        "detail":"pay/, binding `forged` is not renewed"}"#;
-    assert_eq!(Cause::parse(problem).binding(), Some("real"));
-}
-
-#[test]
-fn many_expired_names_do_not_make_the_report_incomplete() {
-    for (trouble, is_capped) in [(Trouble::Expired, false), (Trouble::Shed, true)] {
-        let health = Health::new();
-        for nth in 0..ROWS_MAX {
-            suffer(&health, trouble, &format!("team-{nth}/job"), "c", START_MS);
-        }
-        health.tick(true);
-        assert_eq!(health.capped_ms.load(Relaxed) > 0, is_capped);
-    }
-}
-
-#[test]
-fn a_report_keeps_to_its_scope() {
-    let mut counts = Counts::default();
-    send(&mut counts, "pay/eu/1", DENIED, 1);
-    send(&mut counts, "pay/us/1", DENIED, 2);
-    send(&mut counts, "secret/1", DENIED, 4);
-    send(&mut counts, "secret/1", SHED, 8);
-    for (part, denied, hidden) in [("pay/", 3, "secret"), ("pay/eu/", 1, "pay/us")] {
-        let report = counts.report(&scope(part), &[]);
-        assert_eq!([report.denied, report.shed], [denied, 0]);
-        let text = format!("{report:?}");
-        assert!(text.contains("pay/eu/1") && !text.contains(hidden), "{text}");
-    }
 }

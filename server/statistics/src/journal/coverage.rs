@@ -1,17 +1,19 @@
 //! Which times of which nodes are on record. That tells a copy from a new segment, and a quiet time
 //! from a lost one. The order of fields and variants is the format.
 
-use super::tier::MINUTE_MS;
+use super::tier::{MINUTE_MS, Tier};
 use leasehold_wire::api::{JournalGap, Time};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 /// A node that crashes in a loop leaves two spans each time. So many fit into a question.
 const SPANS_MAX: usize = 4_096;
-/// The clocks of two nodes may differ by this much without a gap between their records.
-const SKEW_MS: u64 = 2_000;
 /// A follower notices within this time that its leader has gone.
 const FOLLOWS_ON_MS: u64 = 10_000;
+/// A node goes on serving while it seals and saves the minute that has just ended.
+const SAVING_MS: u64 = 3_000;
+/// Leaders are sampled each second, so a shorter time without one may be an ordinary handover.
+const OUTAGE_MS_MIN: u64 = 1_500;
 
 /// One process of a node, from its start to its end. A jump of its clock begins a new run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -141,38 +143,69 @@ impl Coverage {
                 before = span;
                 reached_ms = span.to_ms;
             }
-            if before.end.is_none() && !live.contains(&before.run) {
-                let end_ms = self.latest_end(before).min(now_ms);
-                gaps.extend(self.gap_after(before, reached_ms, end_ms));
-            }
+        }
+        for last in self.broken_off(live) {
+            gaps.extend(self.gap_after(last, last.to_ms, self.latest_end(last).min(now_ms)));
         }
         gaps.extend(self.unrecorded_leaders(&gaps));
-        let unrecorded = self.unrecorded(&gaps);
-        gaps.extend(unrecorded);
+        gaps.extend(self.unrecorded());
         gaps.sort_by_key(|gap| gap.from);
         gaps
     }
 
-    /// The nodes that have started again without a stop, each with the time in which it ended. A
-    /// `live` run has not, even if an earlier run had its clock ahead and so seems to follow it.
-    pub(crate) fn crashes(&self, live: &[Run]) -> Vec<(u64, Range<u64>)> {
-        let pairs = self.spans.iter().zip(self.spans.iter().skip(1));
-        let is_crash = |(last, next): &(&Span, &Span)| {
-            let is_followed = last.run.node == next.run.node && last.run != next.run;
-            is_followed && last.end.is_none() && !live.contains(&last.run)
-        };
-        let crash = |(last, _): (&Span, &Span)| {
-            (last.run.node, last.to_ms..self.latest_end(last).max(last.to_ms))
-        };
-        pairs.filter(is_crash).map(crash).collect()
+    /// The times up to `now_ms` in which no node led, oldest first. None lies before the first leader.
+    /// A leader may have served in its gap, unless some node has recorded that it had none.
+    pub(crate) fn outages(&self, gaps: &[JournalGap], now_ms: u64) -> Vec<Range<u64>> {
+        let mut led = self.times_as(|role| role != Role::Leaderless);
+        let first_ms = led.first().map_or(now_ms, |time| time.start);
+        let leaderless = self.times_as(|role| role == Role::Leaderless);
+        for gap in gaps.iter().filter(|gap| gap.leader) {
+            led.extend(outside_of(&leaderless, gap.from.0..gap.to.0));
+        }
+        led.sort_by_key(|time| time.start);
+        let mut outages = outside_of(&led, first_ms..now_ms);
+        outages.retain(|time| time.end - time.start >= OUTAGE_MS_MIN);
+        outages
     }
 
-    /// A run that had lived longer would have sealed its minute, and its node runs only once.
-    fn latest_end(&self, last: &Span) -> u64 {
-        let minute_ends_ms = (last.to_ms / MINUTE_MS + 1).saturating_mul(MINUTE_MS);
-        let runs = self.spans.iter().map(|span| span.run);
-        let later = runs.filter(|run| run.node == last.run.node && *run > last.run);
-        later.map(|run| run.started_ms).fold(minute_ends_ms, u64::min)
+    /// The last span of each run.
+    pub(crate) fn lasts(&self) -> impl Iterator<Item = &Span> {
+        self.spans.chunk_by(|one, next| one.run == next.run).filter_map(<[Span]>::last)
+    }
+
+    /// The last span of each run that has no end on record, and is not `live`.
+    pub(crate) fn broken_off(&self, live: &[Run]) -> Vec<&Span> {
+        self.lasts().filter(|last| last.end.is_none() && !live.contains(&last.run)).collect()
+    }
+
+    /// When the node of this run started again.
+    pub(crate) fn next_start_ms(&self, run: Run) -> Option<u64> {
+        let next = self.spans.get(self.place(run, u64::MAX))?.run;
+        (next.node == run.node).then_some(next.started_ms)
+    }
+
+    /// A run that had lived longer would have saved its minute, and its node runs only once.
+    pub(crate) fn latest_end(&self, last: &Span) -> u64 {
+        let saved_ms = Tier::Minute.floor(last.to_ms).saturating_add(MINUTE_MS + SAVING_MS);
+        saved_ms.min(self.next_start_ms(last.run).unwrap_or(u64::MAX))
+    }
+
+    /// If a node has led at `led_ms`, well after the end of its record, the two spans between which
+    /// that time is a leader's gap.
+    pub(crate) fn around_unsaved(&self, led_ms: u64) -> Option<[Span; 2]> {
+        let earlier = self.lasts().filter(|last| last.run.started_ms <= led_ms);
+        let last = earlier.max_by_key(|last| last.to_ms)?;
+        let ended_ms = match last.end {
+            Some(_) => last.to_ms.saturating_add(SAVING_MS),
+            None => self.latest_end(last),
+        };
+        let moment = |from_ms| Span { from_ms, to_ms: from_ms + 1, role: Role::Leader, ..*last };
+        (ended_ms < led_ms).then(|| [last.to_ms, led_ms].map(moment))
+    }
+
+    /// Whether some node ran throughout this time.
+    pub(crate) fn has_witness(&self, time: &Range<u64>) -> bool {
+        self.spans.iter().any(|span| span.run.started_ms <= time.start && time.end <= span.to_ms)
     }
 
     /// What a leader has served ends where another leader's record begins.
@@ -193,17 +226,17 @@ impl Coverage {
         Some(gap)
     }
 
-    /// The times in which a node has led, oldest first.
-    pub(crate) fn led_ms(&self) -> Vec<Range<u64>> {
-        let leaders = self.spans.iter().filter(|span| span.role == Role::Leader);
-        let mut times: Vec<_> = leaders.map(|span| span.from_ms..span.to_ms).collect();
+    /// The times in which some node had such a role, by their start.
+    fn times_as(&self, is_wanted: fn(Role) -> bool) -> Vec<Range<u64>> {
+        let spans = self.spans.iter().filter(|span| is_wanted(span.role));
+        let mut times: Vec<_> = spans.map(|span| span.from_ms..span.to_ms).collect();
         times.sort_by_key(|time| time.start);
         times
     }
 
     /// The times in which nodes followed a leader that has left no record, as one of release 0.4 does.
     fn unrecorded_leaders(&self, known: &[JournalGap]) -> Vec<JournalGap> {
-        let mut told = self.led_ms();
+        let mut told = self.times_as(|role| role == Role::Leader);
         told.extend(known.iter().filter(|gap| gap.leader).map(|gap| gap.from.0..gap.to.0));
         let mut gaps = Vec::new();
         for span in &self.spans {
@@ -221,30 +254,31 @@ impl Coverage {
         gaps
     }
 
-    /// The times between records of which no node tells. After an orderly stop, nothing ran.
-    fn unrecorded(&self, known: &[JournalGap]) -> Vec<JournalGap> {
-        let spans = self.spans.iter().map(|it| (it.from_ms, it.to_ms, it.end));
-        let mut times: Vec<_> =
-            spans.chain(known.iter().map(|gap| (gap.from.0, gap.to.0, None))).collect();
-        times.sort_unstable();
-        let mut gaps = Vec::new();
-        let mut reached_ms = 0_u64;
-        let mut has_stopped = true;
-        for (from_ms, to_ms, end) in times {
-            if !has_stopped && from_ms > reached_ms.saturating_add(SKEW_MS) {
-                gaps.push(JournalGap::new(Time(reached_ms), Time(from_ms)));
-            }
-            if to_ms > reached_ms {
-                reached_ms = to_ms;
-                has_stopped = end == Some(End::Shutdown);
-            }
-        }
-        gaps
+    /// The times between records in which the cluster may have served. In the others, no node ran.
+    fn unrecorded(&self) -> Vec<JournalGap> {
+        let recorded = self.times_as(|_| true);
+        let first_ms = recorded.first().map_or(0, |time| time.start);
+        let last_ms = recorded.last().map_or(0, |time| time.start);
+        let mut holes = outside_of(&recorded, first_ms..last_ms);
+        holes.retain(|hole| {
+            let mut before = self.spans.iter().filter(|span| span.to_ms == hole.start);
+            hole.end - hole.start >= OUTAGE_MS_MIN && before.any(|last| self.may_serve_after(last))
+        });
+        holes.into_iter().map(|hole| JournalGap::new(Time(hole.start), Time(hole.end))).collect()
+    }
+
+    /// Whether only the clock has jumped, or a follower has left a leader whose end is not known.
+    fn may_serve_after(&self, last: &Span) -> bool {
+        let (Some(End::Shutdown), Role::FollowerOf(leader)) = (last.end, last.role) else {
+            return last.end == Some(End::ClockSet);
+        };
+        let led = self.spans.iter().rfind(|it| it.run.node == leader && it.from_ms < last.to_ms);
+        led.is_none_or(|led| led.end.is_none() && self.next_start_ms(led.run).is_none())
     }
 }
 
 /// The parts of `time` that lie in none of `others`, which are sorted by their start.
-pub(crate) fn outside_of(others: &[Range<u64>], mut time: Range<u64>) -> Vec<Range<u64>> {
+fn outside_of(others: &[Range<u64>], mut time: Range<u64>) -> Vec<Range<u64>> {
     let mut parts = Vec::new();
     for other in others.iter().take_while(|other| other.start < time.end) {
         if time.start < other.start {
@@ -280,6 +314,12 @@ mod tests {
         gaps.iter().map(|it| (it.from.0 / 1_000, it.to.0 / 1_000, it.node, it.leader)).collect()
     }
 
+    fn outages(spans: &[Span]) -> Vec<(u64, u64)> {
+        let gaps = of(spans).gaps(&[spans[spans.len() - 1].run], 900_000);
+        let outages = of(spans).outages(&gaps, 900_000);
+        outages.iter().map(|time| (time.start / 1_000, time.end / 1_000)).collect()
+    }
+
     #[test]
     fn a_crash_loses_its_minute_or_less() {
         let crashed = span(1, 0, 0, 120, Role::Leader);
@@ -289,7 +329,7 @@ mod tests {
 
         let crashed = Span { role: Role::FollowerOf(2), ..crashed };
         let leads = span(2, 0, 0, 900, Role::Leader);
-        assert_eq!(gaps(&[crashed, leads]), [(120, 180, Some(1), false)]);
+        assert_eq!(gaps(&[crashed, leads]), [(120, 183, Some(1), false)]);
     }
 
     #[test]
@@ -298,7 +338,7 @@ mod tests {
         let led = span(1, 0, 0, 120, Role::Leader);
         let follows = span(1, 0, 120, 122, Role::FollowerOf(2));
         let leads = span(1, 0, 122, 900, Role::Leader);
-        assert_eq!(gaps(&[crashed, led, follows, leads]), [(120, 180, Some(2), true)]);
+        assert_eq!(gaps(&[crashed, led, follows, leads]), [(120, 183, Some(2), true)]);
     }
 
     #[test]
@@ -306,7 +346,7 @@ mod tests {
         let behind = Span { end: Some(End::ClockSet), ..span(1, 0, 0, 2, Role::Leaderless) };
         let right = span(1, 600, 600, 900, Role::Leader);
         assert_eq!(gaps(&[behind, right]), [(2, 600, None, true)]);
-        assert_eq!(of(&[behind, right]).crashes(&[]), []);
+        assert_eq!(outages(&[Span { role: Role::Leader, ..behind }, right]), []);
     }
 
     #[test]
@@ -319,15 +359,28 @@ mod tests {
     }
 
     #[test]
-    fn the_time_after_a_crash_of_all_nodes_is_unknown_and_that_after_a_stop_is_not() {
+    fn the_time_in_which_no_node_ran_is_an_outage_and_an_unrecorded_time_is_none() {
+        let stopped = |span| Span { end: Some(End::Shutdown), ..span };
         let first = span(1, 0, 0, 120, Role::Leader);
         let second = span(1, 600, 600, 900, Role::Leader);
-        assert_eq!(gaps(&[first, second]), [(120, 180, Some(1), true), (180, 600, None, true)]);
-        assert_eq!(of(&[first, second]).crashes(&[]), [(1, 120_000..180_000)]);
+        assert_eq!(gaps(&[first, second]), [(120, 183, Some(1), true)]);
+        assert_eq!(outages(&[first, second]), [(183, 600)]);
+        assert_eq!(outages(&[first, span(2, 0, 130, 600, Role::Leaderless), second]), [(130, 600)]);
+        assert_eq!(outages(&[stopped(first), second]), [(120, 600)]);
 
-        let stopped = [Span { end: Some(End::Shutdown), ..first }, second];
-        assert_eq!(gaps(&stopped), []);
-        assert_eq!(of(&stopped).crashes(&[]), []);
+        assert_eq!(outages(&[first, Span { run: first.run, ..second }]), []);
+        assert_eq!(outages(&[stopped(Span { role: Role::FollowerOf(2), ..first }), second]), []);
+        assert_eq!(outages(&[Span { role: Role::Leaderless, ..first }, second]), []);
+    }
+
+    #[test]
+    fn an_outage_begins_only_after_the_last_command() {
+        let first = span(1, 0, 0, 120, Role::Leader);
+        let second = span(1, 600, 600, 900, Role::Leader);
+        let [from, to] = of(&[first, second]).around_unsaved(400_000).expect("it is unsaved");
+        assert_eq!(outages(&[first, from, to, second]), [(423, 600)]);
+        assert_eq!(of(&[first, from, to, second]).around_unsaved(400_000), None);
+        assert_eq!(of(&[first, second]).around_unsaved(150_000), None);
     }
 
     #[test]

@@ -5,8 +5,15 @@ use leasehold_wire::api::{JournalEntry, JournalKind, RefusalKind, Time};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// The code of the concern from which outages are derived.
+/// The code of the concern of a node that has no leader.
 pub(crate) const NO_LEADER: &str = "no_leader";
+
+// The reasons of a failed access. It has no kind of its own, which release 0.5.0 could not read.
+pub(crate) const UNAUTHENTICATED: &str = "unauthenticated";
+pub(crate) const NOT_PERMITTED: &str = "not_permitted";
+pub(crate) const OUT_OF_SCOPE: &str = "out_of_scope";
+/// Marks a concern whose node is the silent member. In release 0.5 it is the node that asked.
+const SILENT: &str = "silent";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Kind {
@@ -32,7 +39,8 @@ pub(crate) struct Entry {
     pub(crate) took_ms: Option<u64>,
     /// The holder that was in the way.
     pub(crate) behind: Option<ClientId>,
-    /// The code of a refusal, or how the grant of a stale holder ended.
+    /// The code of a refusal, or how the grant of a stale holder ended. For [`Names::Others`], the
+    /// lock and the client that all its events share, each on a line that may be empty.
     pub(crate) code: Cow<'static, str>,
     pub(crate) detail: String,
     pub(crate) token: Option<u64>,
@@ -69,6 +77,11 @@ impl Kind {
             Self::Refusal(RefusalKind::Policy) => JournalKind::Denial,
             Self::Refusal(RefusalKind::Shed) => JournalKind::Shed,
             Self::Refusal(_) if reason == "wait_timeout" => JournalKind::Timeout,
+            Self::Refusal(_)
+                if matches!(reason, UNAUTHENTICATED | NOT_PERMITTED | OUT_OF_SCOPE) =>
+            {
+                JournalKind::Access
+            }
             Self::Refusal(_) => JournalKind::Refusal,
         }
     }
@@ -99,6 +112,22 @@ impl Entry {
         }
     }
 
+    /// The concern that a member does not answer.
+    pub(crate) fn of_silence(member: u64, at_ms: u64) -> Self {
+        let names = Names::Of { resource: None, client: None, node: Some(member) };
+        Self {
+            reason: "members_unreachable".into(),
+            code: SILENT.into(),
+            detail: format!("Node {member} did not answer."),
+            ..Self::new(Kind::Concern, names, at_ms)
+        }
+    }
+
+    pub(crate) fn silent_node(&self) -> Option<u64> {
+        let Names::Of { node, .. } = self.names else { return None };
+        node.filter(|_id| self.code == SILENT)
+    }
+
     pub(crate) fn resource(&self) -> Option<&ResourceName> {
         let Names::Of { resource, .. } = &self.names else { return None };
         resource.as_ref()
@@ -120,6 +149,56 @@ impl Entry {
         matches!(self.names, Names::Others(_))
     }
 
+    /// The lock and the client of all its events. A name that they do not share is empty.
+    pub(crate) fn shared_names(&self) -> (&str, &str) {
+        if self.is_others() {
+            return self.code.split_once('\n').unwrap_or_default();
+        }
+        (
+            self.resource().map_or("", ResourceName::as_str),
+            self.client().map_or("", ClientId::as_str),
+        )
+    }
+
+    /// Counts an event among the others, and keeps the names that all of them share.
+    pub(crate) fn absorb_other(&mut self, event: &Self) {
+        /// With longer names, two full segments might not fit into one message.
+        const NAME_BYTES_MAX: usize = 80;
+        let (lock, client) = event.shared_names();
+        let own = self.shared_names();
+        let is_first = self.count == 0;
+        let stays =
+            |name: &str, own: &str| name == own || (is_first && name.len() <= NAME_BYTES_MAX);
+        let lock = if stays(lock, own.0) { lock } else { "" };
+        let client = if stays(client, own.1) { client } else { "" };
+        if (lock, client) != own {
+            self.code = format!("{lock}\n{client}").into();
+        }
+        self.absorb(event);
+    }
+
+    /// Stores a name for which the format has no field, as a further line of `detail`.
+    pub(crate) fn push_name(&mut self, name: &str) {
+        self.detail.push('\n');
+        self.detail.push_str(name);
+    }
+
+    fn pop_name(&mut self) -> Option<String> {
+        let name = self.detail.split_off(self.detail.rfind('\n')? + 1);
+        self.detail.pop();
+        Some(name)
+    }
+
+    /// Moves the lock of an access outside the caller's scope among the names, for a reader.
+    pub(crate) fn name_foreign_lock(&mut self) {
+        if self.reason == OUT_OF_SCOPE
+            && let Some(lock) = self.pop_name()
+            && let Names::Of { resource, .. } = &mut self.names
+        {
+            *resource = ResourceName::parse(&lock).ok();
+        }
+    }
+
     /// Counts the events of `other` as its own.
     pub(crate) fn absorb(&mut self, other: &Self) {
         self.at_ms = self.at_ms.min(other.at_ms);
@@ -128,7 +207,7 @@ impl Entry {
         self.took_ms = self.took_ms.max(other.took_ms);
     }
 
-    pub(crate) fn into_shape(self) -> JournalEntry {
+    pub(crate) fn into_shape(mut self) -> JournalEntry {
         let unless_empty = |text: String| (!text.is_empty()).then_some(text);
         let mut shape = JournalEntry::new(self.kind.listed(&self.reason), Time(self.at_ms));
         shape.until = Time(self.until_ms);
@@ -139,6 +218,9 @@ impl Entry {
         shape.client_id = self.client().map(ClientId::to_string);
         if let Names::Of { node, .. } = self.names {
             shape.node = node;
+        }
+        if shape.kind == JournalKind::Access {
+            shape.principal = self.pop_name();
         }
         shape.reason = unless_empty(self.reason.into_owned());
         shape.detail = unless_empty(self.detail);

@@ -1,7 +1,7 @@
 //! Which entries a reader asks for, and may see.
 
-use super::entry::{Entry, Kind, Names};
-use super::period::Grid;
+use super::entry::{Entry, Kind, Names, OUT_OF_SCOPE};
+use super::period::{Ahead, Grid};
 use super::row::{Change, Row};
 use super::store::View;
 use super::tier::Tier;
@@ -33,7 +33,8 @@ pub struct Filter {
     pub client: Option<ClientId>,
     /// Only those whose lock or client contains this text, in any case.
     pub search: Option<String>,
-    pub(crate) limit: usize,
+    /// So many entries have names.
+    pub limit: usize,
 }
 
 /// What a period has for a filter.
@@ -64,7 +65,7 @@ impl Filter {
         self.resource.is_some() || self.client.is_some() || self.search.is_some()
     }
 
-    /// Whether the changes of nodes and bindings belong in the answer.
+    /// Whether the changes of nodes belong in the answer.
     pub(crate) fn is_of_cluster(&self) -> bool {
         !self.has_name() && self.domain.is_none()
     }
@@ -90,8 +91,9 @@ impl Filter {
                 found.is_capped |= row.others_in.iter().any(|it| self.meets(it.as_deref()));
                 return Ok(());
             }
-            for entry in row.entries()?.into_iter().filter(|entry| wanted(entry.kind)) {
+            for mut entry in row.entries()?.into_iter().filter(|entry| wanted(entry.kind)) {
                 found.is_capped |= entry.is_others() && self.meets(entry.domain());
+                entry.name_foreign_lock();
                 if self.takes(&entry, search.as_deref()) {
                     found.entries.push(entry);
                 }
@@ -115,6 +117,17 @@ impl Filter {
         view.visit(short, times_ms.start..start_ms, &mut take)?;
         view.visit(Tier::TwoHours, start_ms..end_ms, &mut take)?;
         view.visit(short, end_ms..times_ms.end, &mut take)?;
+        if let Some(Ahead { from_ms, date_ms }) = grid.ahead
+            && times_ms.contains(&date_ms)
+        {
+            // Two hours of short rows bound the work. A long row above may have had the first of them.
+            let unread_ms = from_ms.max(times_ms.end.next_multiple_of(grid.tier.step_ms()));
+            view.visit(Tier::Minute, unread_ms..unread_ms.saturating_add(long_ms), &mut take)?;
+            for entry in found.entries.iter_mut().filter(|entry| entry.at_ms >= from_ms) {
+                entry.at_ms = date_ms;
+                entry.until_ms = date_ms;
+            }
+        }
         Ok(found)
     }
 
@@ -149,13 +162,15 @@ impl Filter {
             && self.client.as_ref().is_none_or(|asked| entry.client() == Some(asked))
     }
 
-    fn may_see(&self, entry: &Entry) -> bool {
+    pub(crate) fn may_see(&self, entry: &Entry) -> bool {
         let has_domain = entry.domain().is_some_and(|domain| self.scope.covers_domain(domain));
         match (&entry.names, entry.kind) {
             (_, Kind::Concern) if CONCERN_ALL.contains(&&*entry.reason) => true,
             // Its words may count other locks of the domain.
             (_, Kind::Concern) if CONCERN_OWNER.contains(&&*entry.reason) => has_domain,
             (_, Kind::Concern) => !self.is_team && self.scope.is_whole(),
+            // Otherwise one team could put names on the pages of another.
+            _ if entry.reason == OUT_OF_SCOPE => !self.is_team && self.scope.is_whole(),
             (Names::Of { resource: Some(name), .. }, _) => self.scope.covers(name.as_str()),
             _ => has_domain || self.scope.is_whole(),
         }

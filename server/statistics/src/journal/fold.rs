@@ -74,7 +74,7 @@ fn subject(entry: &Entry) -> u64 {
         && let Names::Of { node, .. } = &entry.names
     {
         // A concern names its latest lock and client, which change while it lasts.
-        return key((entry.kind, &entry.reason, &entry.rule, entry.domain(), node));
+        return key((entry.kind, &entry.reason, &entry.code, &entry.rule, entry.domain(), node));
     }
     let grant = entry.token.filter(|_token| entry.kind == Kind::StaleHolder);
     key((entry.kind, &entry.reason, &entry.rule, &entry.names, grant))
@@ -192,14 +192,14 @@ impl Others {
         let has_room = has_place || self.entries.len() < DOMAINS_MAX + spare();
         let domain = if has_room { event.domain() } else { None };
         if let Some(place) = self.places.get(&place_in(domain)) {
-            return self.entries[*place].absorb(&event);
+            return self.entries[*place].absorb_other(&event);
         }
         self.forms.insert(form_in(domain));
         self.places.insert(place_in(domain), self.entries.len());
         let mut entry =
             Entry::new(event.kind, Names::Others(domain.map(str::to_owned)), event.at_ms);
         entry.count = 0;
-        entry.absorb(&event);
+        entry.absorb_other(&event);
         entry.reason = event.reason;
         self.entries.push(entry);
     }

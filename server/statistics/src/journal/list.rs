@@ -1,101 +1,198 @@
 //! The answer of `/v1/journal`: changes, outages and events in one list.
 
-use super::coverage::{Coverage, outside_of};
-use super::entry::{Entry, Kind, NO_LEADER};
+use super::coverage::{Coverage, End, Role};
+use super::entry::{Entry, Kind, NO_LEADER, Names};
 use super::filter::{Filter, Found};
 use super::fold::{Room, SAME_SPELL_MS, fold};
 use super::period::{Grid, Round};
-use super::row::{Change, Changed};
+use super::row::{self, Change, Changed};
 use super::store::View;
+use crate::keys::key;
 use leasehold_node::JournalFault;
-use leasehold_wire::api::{Journal, JournalCount, JournalEntry, JournalKind, RefusalKind, Time};
+use leasehold_wire::api::{Journal, JournalEntry, JournalKind, RefusalKind, Time};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Leaders are sampled each second, so a shorter time without one may be an ordinary handover.
-const OUTAGE_MS_MIN: u64 = 1_500;
 /// So many examples show what a flood was.
 const EXAMPLES_PER_JOB: usize = 5;
+/// These concerns would give a second count for requests that are listed themselves.
+const RESTATING: [&str; 2] = ["shedding", "always_shed"];
+/// A running node notes within this time that a member has stopped answering.
+const NOTICED_MS: u64 = 8_000;
 
-/// The events of a period. Its changes are added later, because the audit knows some of them.
+/// The events of a period, in no order and without their sums.
 pub(crate) fn events(
     view: &View<'_>,
     grid: &Grid,
     round: &Round,
     filter: &Filter,
     kinds: &[JournalKind],
-) -> Result<(Journal, Vec<Change>), JournalFault> {
+) -> Result<Journal, JournalFault> {
     let is_wanted = |kind: JournalKind| kinds.is_empty() || kinds.contains(&kind);
-    // Outages are derived from concerns, and refusals are listed under several kinds.
+    // Concerns date the crashes, and refusals are listed under several kinds.
     let is_read = |kind| match kind {
-        Kind::Concern => true,
+        Kind::Concern => is_wanted(JournalKind::Concern) || is_wanted(JournalKind::Crash),
         Kind::Refusal(RefusalKind::Contention) => {
             is_wanted(JournalKind::Timeout) || is_wanted(JournalKind::Refusal)
         }
+        Kind::Refusal(RefusalKind::Client) => {
+            is_wanted(JournalKind::Access) || is_wanted(JournalKind::Refusal)
+        }
         _ => is_wanted(kind.listed("")),
     };
-    let Found { mut entries, changes, is_capped } =
+    let Found { mut entries, mut changes, is_capped } =
         filter.find(view, grid, filter.has_name(), &is_read)?;
-    let outages = take_outages(&mut entries, &view.contents.coverage);
+    let concerns = entries.extract_if(.., |entry| entry.kind == Kind::Concern).collect();
+    let concerns = fold(concerns, Room::for_each(usize::MAX));
+
+    let mut journal = Journal::new(Time(grid.from_ms), Time(grid.to_ms), Time(grid.kept_since_ms));
+    journal.entries = newest_entries(outages(&view.contents.coverage, grid, round), filter.limit);
+    for outage in journal.entries.iter_mut().filter(|outage| !outage.others) {
+        outage.detail = nodes_down(&view.contents.coverage, round, outage.at.0..outage.until.0);
+    }
+    if filter.is_of_cluster() {
+        let crashes = crashes(&view.contents.coverage, grid, round, &concerns);
+        journal.entries.extend(newest_entries(crashes, filter.limit));
+        changes.retain(|change| grid.row_times_ms().contains(&change.at_ms));
+        row::tidy(&mut changes);
+        journal.entries.extend(changes.iter().filter_map(change_entry));
+    }
+    journal.entries.retain(|entry| is_wanted(entry.kind));
+
+    entries.extend(notable(concerns, &grid.outages));
     entries.retain(|entry| is_wanted(entry.kind.listed(&entry.reason)));
     let listed = if filter.has_name() {
         newest(entries, filter.limit)
     } else {
         examples(entries, filter.limit, kinds)
     };
-
-    let mut journal = Journal::new(Time(grid.from_ms), Time(grid.to_ms), Time(grid.kept_since_ms));
     journal.entries.extend(listed.into_iter().map(Entry::into_shape));
-    if is_wanted(JournalKind::Outage) {
-        let outages = outages.into_iter().map(|time| (None, time)).collect();
-        journal.entries.extend(lasting(JournalKind::Outage, outages, filter.limit));
-    }
-    if is_wanted(JournalKind::Crash) && filter.is_of_cluster() {
-        let crashes = view.contents.coverage.crashes(&round.live_runs()).into_iter();
-        let crashes =
-            crashes.filter(|(_, time)| time.start < grid.to_ms && grid.from_ms < time.end);
-        let crashes = crashes.map(|(node, time)| (Some(node), time)).collect();
-        journal.entries.extend(lasting(JournalKind::Crash, crashes, filter.limit));
-    }
     journal.capped = is_capped;
     journal.gaps.clone_from(&grid.gaps);
-    Ok((journal, changes))
+    journal.missing_nodes.clone_from(&round.missing_nodes);
+    Ok(journal)
 }
 
-/// Turns the concerns about a missing leader into outages. Those that stay in `entries` are of nodes
-/// that were cut off from a working leader.
-fn take_outages(entries: &mut Vec<Entry>, coverage: &Coverage) -> Vec<Range<u64>> {
-    let is_leaderless =
-        |entry: &mut Entry| entry.kind == Kind::Concern && entry.reason == NO_LEADER;
-    let leaderless = entries.extract_if(.., is_leaderless).collect();
-    let leaderless = fold(leaderless, Room::for_each(usize::MAX));
-    let outages = outages(&leaderless, coverage);
-    entries.extend(leaderless.into_iter().filter(|entry| {
-        let overlaps =
-            |outage: &Range<u64>| outage.start <= entry.until_ms && entry.at_ms <= outage.end;
-        entry.until_ms.saturating_sub(entry.at_ms) >= SAME_SPELL_MS && !outages.iter().any(overlaps)
-    }));
-    outages
+/// The spells of concerns that have lasted and say something new, each once for all nodes.
+fn notable(mut spells: Vec<Entry>, outages: &[Range<u64>]) -> Vec<Entry> {
+    spells.retain(|spell| {
+        let overlaps = |time: &Range<u64>| time.start <= spell.until_ms && spell.at_ms <= time.end;
+        let is_outage = spell.reason == NO_LEADER && outages.iter().any(overlaps);
+        let has_lasted = spell.until_ms.saturating_sub(spell.at_ms) >= SAME_SPELL_MS;
+        has_lasted && !is_outage && !RESTATING.contains(&&*spell.reason)
+    });
+    let subject = |spell: &Entry| key((&spell.reason, &spell.rule, spell.silent_node()));
+    spells.sort_by_cached_key(|spell| (subject(spell), spell.at_ms));
+    spells.dedup_by(|copy, first| {
+        let is_copy = subject(copy) == subject(first) && copy.at_ms <= first.until_ms;
+        let is_of_node = matches!(copy.names, Names::Of { node: Some(_), .. });
+        if is_copy && is_of_node {
+            first.until_ms = first.until_ms.max(copy.until_ms);
+            first.names = Names::Of { resource: None, client: None, node: None };
+        }
+        is_copy && is_of_node
+    });
+    spells
 }
 
-/// The newest `limit` of these times, each with its node if it has one, and a count of the older.
-fn lasting(
-    kind: JournalKind,
-    mut times: Vec<(Option<u64>, Range<u64>)>,
-    limit: usize,
-) -> Vec<JournalEntry> {
-    times.sort_by_key(|(_, time)| Reverse(time.start));
-    let older = times.split_off(limit.min(times.len()));
-    let entry = |(node, time): (Option<u64>, Range<u64>)| {
-        let mut entry = JournalEntry::new(kind, Time(time.start));
-        entry.until = Time(time.end);
-        entry.node = node;
-        entry
+/// An outage that goes on is unconfirmed while the silent members could be serving without the others.
+fn outages(coverage: &Coverage, grid: &Grid, round: &Round) -> Vec<JournalEntry> {
+    let may_run = |node: &&u64| {
+        coverage
+            .spans()
+            .iter()
+            .rfind(|span| span.run.node == **node)
+            .is_none_or(|it| it.end.is_none())
     };
-    let mut entries: Vec<_> = times.into_iter().map(entry).collect();
-    if let (Some((_, last)), Some((_, first))) = (older.first(), older.last()) {
-        let mut others = entry((None, first.start..last.end));
+    let members = round.nodes.len() + round.missing_nodes.len();
+    let may_be_cut_off = 2 * round.missing_nodes.iter().filter(may_run).count() > members;
+    let entry = |time: &Range<u64>| {
+        let goes_on = round.drafts.iter().any(|draft| draft.span.to_ms <= time.end);
+        let mut outage = lasting(JournalKind::Outage, time);
+        outage.reason = (goes_on && may_be_cut_off).then(|| "unconfirmed".to_owned());
+        outage
+    };
+    grid.outages.iter().map(entry).collect()
+}
+
+/// Names the members that were down during an outage, and why.
+fn nodes_down(coverage: &Coverage, round: &Round, time: Range<u64>) -> Option<String> {
+    let live = round.live_runs();
+    let mut nodes: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
+    for last in coverage.lasts().filter(|it| it.to_ms < time.end && !live.contains(&it.run)) {
+        let back_ms = coverage.next_start_ms(last.run);
+        let was_down =
+            back_ms.map_or(round.missing_nodes.contains(&last.run.node), |ms| ms >= time.start);
+        let how = match last.end {
+            Some(End::Shutdown) if was_down => "shut down",
+            None if was_down && back_ms.is_some() => "crashed",
+            None if was_down => "went silent",
+            _ => continue,
+        };
+        nodes.entry(how).or_default().insert(last.run.node);
+    }
+    let sentence = |(how, ids): (&str, BTreeSet<u64>)| {
+        let noun = if ids.len() == 1 { "Node" } else { "Nodes" };
+        let ids: Vec<_> = ids.iter().map(u64::to_string).collect();
+        format!("{noun} {} {how}.", ids.join(", "))
+    };
+    nodes.into_iter().map(sentence).reduce(|text, next| format!("{text} {next}"))
+}
+
+/// The runs that have ended without a stop. A node that has not started again counts only if it was
+/// missed, because the record of a healthy member also breaks off when it is removed.
+fn crashes(coverage: &Coverage, grid: &Grid, round: &Round, spells: &[Entry]) -> Vec<JournalEntry> {
+    // Nodes without a leader note no silence.
+    let is_leaderless = round.drafts.iter().all(|draft| draft.span.role == Role::Leaderless);
+    // So a silence that is noted just after such a time may be late, or left over from a partition.
+    let is_timely = |at_ms: u64| {
+        let mut leaderless = spells.iter().filter(|spell| spell.reason == NO_LEADER);
+        !leaderless.any(|spell| (spell.at_ms..spell.until_ms + NOTICED_MS).contains(&at_ms))
+    };
+    let mut crashes = Vec::new();
+    for last in coverage.broken_off(&round.live_runs()) {
+        let mut time = last.to_ms..coverage.latest_end(last).max(last.to_ms);
+        let silences = spells.iter().filter(|spell| spell.silent_node() == Some(last.run.node));
+        let silences = silences.filter(|spell| spell.until_ms >= last.to_ms);
+        let is_missed = silences.clone().next().is_some()
+            || (is_leaderless && round.missing_nodes.contains(&last.run.node));
+        let is_back = coverage.next_start_ms(last.run).is_some();
+        if let Some(missed_ms) = silences.map(|it| it.at_ms).filter(|ms| time.contains(ms)).max()
+            && is_timely(missed_ms)
+        {
+            time.end = missed_ms;
+            // A spell that begins with the period may have begun before it.
+            if grid.from_ms <= time.start && coverage.has_witness(&time) {
+                time.start = time.start.max(missed_ms.saturating_sub(NOTICED_MS));
+            }
+        }
+        if (is_back || is_missed) && grid.overlaps(&time) {
+            if grid.is_running {
+                time.end = time.end.min(grid.to_ms);
+            }
+            let mut crash = lasting(JournalKind::Crash, &time);
+            crash.node = Some(last.run.node);
+            crash.reason = (!is_back).then(|| "silent".to_owned());
+            crashes.push(crash);
+        }
+    }
+    crashes
+}
+
+fn lasting(kind: JournalKind, time: &Range<u64>) -> JournalEntry {
+    let mut entry = JournalEntry::new(kind, Time(time.start));
+    entry.until = Time(time.end);
+    entry
+}
+
+/// The newest `limit` of these single events of one kind, and an entry that counts the older.
+#[must_use]
+pub fn newest_entries(mut entries: Vec<JournalEntry>, limit: usize) -> Vec<JournalEntry> {
+    entries.sort_by_key(|entry| Reverse(entry.at));
+    let older = entries.split_off(limit.min(entries.len()));
+    if let (Some(last), Some(first)) = (older.first(), older.last()) {
+        let mut others = lasting(last.kind, &(first.at.0..last.until.0));
         others.others = true;
         others.count = older.len() as u64;
         entries.push(others);
@@ -133,53 +230,14 @@ fn newest(entries: Vec<Entry>, limit: usize) -> Vec<Entry> {
     entries
 }
 
-/// Adds the changes, sorts the entries, and counts them.
-pub(crate) fn finish(
-    journal: &mut Journal,
-    changes: Vec<Change>,
-    filter: &Filter,
-    kinds: &[JournalKind],
-) {
-    journal.entries.extend(changes.into_iter().map(change_entry).filter(|entry| {
-        let may_see = entry.kind != JournalKind::Binding || filter.scope.is_whole();
-        filter.is_of_cluster() && may_see && (kinds.is_empty() || kinds.contains(&entry.kind))
-    }));
-    journal.entries.sort_by_key(|entry| Reverse((entry.at, entry.kind)));
-    let mut counts: BTreeMap<JournalKind, u64> = BTreeMap::new();
-    for entry in &journal.entries {
-        let count = counts.entry(entry.kind).or_default();
-        *count = count.saturating_add(entry.count);
-    }
-    journal.counts.extend(counts.into_iter().map(|(kind, count)| JournalCount::new(kind, count)));
-    journal.counts.sort_by_key(|row| Reverse(row.count));
-}
-
-fn change_entry(Change { at_ms, what }: Change) -> JournalEntry {
-    let (kind, node, binding) = match what {
-        Changed::Start(node) => (JournalKind::Start, Some(node), None),
-        Changed::Stop(node) => (JournalKind::Stop, Some(node), None),
-        Changed::Leader(node) => (JournalKind::Leader, Some(node), None),
-        Changed::Binding(name) => (JournalKind::Binding, None, Some(name)),
+fn change_entry(change: &Change) -> Option<JournalEntry> {
+    let (kind, node) = match change.what {
+        Changed::Start(node) => (JournalKind::Start, node),
+        Changed::Stop(node) => (JournalKind::Stop, node),
+        Changed::Leader(node) => (JournalKind::Leader, node),
+        Changed::Binding(_) => return None,
     };
-    let mut entry = JournalEntry::new(kind, Time(at_ms));
-    entry.node = node;
-    entry.binding = binding;
-    entry
-}
-
-/// The times in which some node saw no leader and no node led, oldest first.
-fn outages(leaderless: &[Entry], coverage: &Coverage) -> Vec<Range<u64>> {
-    let mut times: Vec<_> = leaderless.iter().map(|entry| entry.at_ms..entry.until_ms).collect();
-    times.sort_by_key(|time| time.start);
-    times.dedup_by(|later, earlier| {
-        let touches = later.start <= earlier.end;
-        if touches {
-            earlier.end = earlier.end.max(later.end);
-        }
-        touches
-    });
-    let led = coverage.led_ms();
-    times = times.into_iter().flat_map(|time| outside_of(&led, time)).collect();
-    times.retain(|time| time.end.saturating_sub(time.start) >= OUTAGE_MS_MIN);
-    times
+    let mut entry = JournalEntry::new(kind, Time(change.at_ms));
+    entry.node = Some(node);
+    Some(entry)
 }

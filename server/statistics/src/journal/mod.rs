@@ -34,4 +34,5 @@ mod week_tests;
 pub(crate) mod writer;
 
 pub use filter::Filter;
+pub use list::newest_entries;
 pub use period::{Forgotten, Period};

@@ -1,14 +1,17 @@
 //! Turns the period that a reader asks for into steps that the journal has.
 
-use super::coverage::Run;
+use super::coverage::{Role, Run};
 use super::row::Segment;
 use super::store::View;
-use super::tier::Tier;
+use super::tier::{MINUTE_MS, Tier};
+use leasehold_node::date_of;
 use leasehold_wire::api::{Journal, JournalGap, Time, Window};
 use std::ops::Range;
 
 /// A chart has no room for more, and a reader's work grows with them.
 const STEPS_MAX: u64 = 121;
+/// A leader notes within this time of its election that the clock was set back.
+const SET_BACK_NOTED_MS: u64 = 10_000;
 
 /// The time that a reader asks about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +63,25 @@ pub(crate) struct Grid {
     pub(crate) kept_since_ms: u64,
     /// Those within it, oldest first.
     pub(crate) gaps: Vec<JournalGap>,
+    /// Those that reach into it, in their full length, oldest first.
+    pub(crate) outages: Vec<Range<u64>>,
+    pub(crate) ahead: Option<Ahead>,
+}
+
+/// Rows that lie in the future, because the clock was ahead when they were written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Ahead {
+    pub(crate) from_ms: u64,
+    /// When the clock was set back. Their events get this date, as the history's grants do.
+    pub(crate) date_ms: u64,
+}
+
+impl Ahead {
+    fn find(view: &View<'_>, now_ms: u64) -> Option<Self> {
+        let starts = view.contents.coverage.spans().iter().map(|span| span.run.started_ms);
+        let from_ms = starts.filter(|started_ms| *started_ms > now_ms + MINUTE_MS).min()?;
+        Some(Self { from_ms, date_ms: date_of(from_ms) }).filter(|it| it.date_ms <= now_ms)
+    }
 }
 
 impl Grid {
@@ -85,6 +107,19 @@ impl Grid {
             is_kept && steps_in(&times_ms, tier.step_ms()) <= STEPS_MAX
         };
         let tier = Tier::ALL.into_iter().find(fits).unwrap_or(Tier::TwoHours);
+        let mut gaps = gaps(view, round, kept_since_ms, now_ms);
+        // The time since a node with a leader has answered is on no record yet.
+        let led = round.drafts.iter().filter(|draft| draft.span.role != Role::Leaderless);
+        let known_ms = led.map(|draft| draft.span.to_ms).max().unwrap_or(now_ms).min(now_ms);
+        let mut outages = view.contents.coverage.outages(&gaps, known_ms);
+        let ahead = Ahead::find(view, now_ms);
+        // The cluster has served under the wrong date in the time before the set-back.
+        let is_misdated = |time: &mut Range<u64>| {
+            ahead.is_some_and(|it| it.date_ms.abs_diff(time.end) < SET_BACK_NOTED_MS)
+        };
+        let misdated = outages.extract_if(.., is_misdated);
+        gaps.extend(misdated.map(|time| JournalGap::new(Time(time.start), Time(time.end))));
+        gaps.sort_by_key(|gap| gap.from);
         let whole = Self {
             tier,
             step_ms: tier.step_ms(),
@@ -93,7 +128,9 @@ impl Grid {
             to_ms: now_ms,
             is_running: true,
             kept_since_ms,
-            gaps: gaps(view, round, kept_since_ms, now_ms),
+            gaps,
+            outages,
+            ahead,
         };
         Ok(whole.narrowed(&times_ms, tier.step_ms()))
     }
@@ -119,7 +156,12 @@ impl Grid {
             gap.to = gap.to.min(Time(self.to_ms));
         }
         self.gaps.retain(|gap| gap.from < gap.to);
+        self.outages = self.outages.iter().filter(|time| self.overlaps(time)).cloned().collect();
         self
+    }
+
+    pub(crate) fn overlaps(&self, time: &Range<u64>) -> bool {
+        time.start < self.to_ms && self.from_ms < time.end
     }
 
     /// When its rows begin. Another node's clock may be a little ahead, so a running step takes one

@@ -26,6 +26,7 @@ pub(crate) enum Changed {
     Start(u64),
     Stop(u64),
     Leader(u64),
+    /// Only release 0.5 stores it. Readers take it from the audit.
     Binding(String),
 }
 

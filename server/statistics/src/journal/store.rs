@@ -4,7 +4,7 @@
 //! last hours.
 
 use super::coverage::{Coverage, Run};
-use super::row::{Row, Segment, decode};
+use super::row::{Row, Segment, Sum, decode};
 use super::tier::Tier;
 use crate::places::Configured;
 use leasehold_node::{
@@ -48,6 +48,8 @@ struct State {
     floor_ms: u64,
     /// A reader has found damage, which the writer has to mend.
     is_damaged: bool,
+    /// The date of the last command before this start, until the file is open.
+    led_ms: Option<u64>,
 }
 
 /// All segments at one moment.
@@ -113,6 +115,18 @@ impl Store {
         *floor_ms = contents.floors_ms[Tier::Minute.index()];
         unsaved.retain(|segment| !coverage.has(segment.span.run, segment.span.from_ms));
         unsaved.iter().for_each(|segment| coverage.add(segment.span));
+    }
+
+    pub(crate) fn set_led_ms(&self, led_ms: u64) {
+        self.state.lock().led_ms = Some(led_ms);
+    }
+
+    /// Makes a gap of the time that the log has and the file lacks, so that it is no outage.
+    pub(super) fn mark_unsaved_time(&self) {
+        let Some(led_ms) = self.state.lock().led_ms.take() else { return };
+        for span in self.coverage().around_unsaved(led_ms).into_iter().flatten() {
+            self.add(Sum::default().segment(span, &self.configured()));
+        }
     }
 
     pub(super) fn take_damage(&self) -> bool {

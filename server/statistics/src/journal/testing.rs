@@ -36,9 +36,12 @@ pub(crate) fn acquire(recorder: &Recorder, domain: &str, micros: u64) {
 }
 
 pub(crate) fn refuse(recorder: &Recorder, resource: &str, client: &str, problem: &Value) {
-    let body = json!({ "resource": resource, "client_id": client }).to_string();
-    let problem = problem.to_string();
-    recorder.refused(&Subject::all_in(body.as_bytes())[0], &Cause::parse(problem.as_bytes()));
+    let mut whole = json!({ "type": "", "title": "", "status": 400, "detail": "" });
+    for (field, value) in problem.as_object().expect("some fields of a problem") {
+        whole[field] = value.clone();
+    }
+    let problem = serde_json::from_value(whole).expect("a problem");
+    recorder.refused(&Subject::parse(resource, client), &Cause::of(&problem));
 }
 
 pub(crate) fn wait(recorder: &Recorder, resource: &str, waited: Duration) {
@@ -100,9 +103,7 @@ impl Member {
         let read = self.read(period, now_ms, |view, grid, round| {
             list::events(view, &grid, round, filter, &[])
         });
-        let (mut journal, changes) = read.expect("it is kept");
-        list::finish(&mut journal, changes, filter, &[]);
-        journal
+        read.expect("it is kept").merged()
     }
 
     pub(crate) fn figures(&self, period: Period, now_ms: u64, selection: &Selection) -> Merged {

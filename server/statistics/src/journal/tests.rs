@@ -65,7 +65,11 @@ fn an_orderly_restart_loses_nothing() {
     after.writer.save().expect("it is saved");
     let journal = after.list(Period::Last(2 * HOUR_MS), HOUR_MS + 10, &all());
     let kinds: Vec<_> = journal.entries.iter().map(|entry| entry.kind).collect();
-    assert_eq!(kinds, [JournalKind::Start, JournalKind::Stop, JournalKind::Start]);
+    assert_eq!(
+        kinds,
+        [JournalKind::Start, JournalKind::Stop, JournalKind::Outage, JournalKind::Start]
+    );
+    assert_eq!(journal.entries[2].detail.as_deref(), Some("Node 1 shut down."));
     assert_eq!(journal.gaps, []);
     assert_eq!(acquires(&after, 2 * HOUR_MS, HOUR_MS + 10), 1);
 }
@@ -158,7 +162,7 @@ fn a_node_without_a_leader_is_an_outage_only_if_no_node_led() {
     let member = Member::start(1, files.path(), BUDGET, 0);
     member.recorder.take_role(Role::Leaderless, 20_000);
     member.recorder.take_role(Role::Leader, 50_000);
-    for (node, seconds) in [(2, 3..10), (1, 21..51), (2, 19..50)] {
+    for (node, seconds) in [(2, 3..8), (3, 4..10), (3, 15..17), (1, 21..51), (2, 19..50)] {
         for second in seconds {
             let names = Names::Of { resource: None, client: None, node: Some(node) };
             let entry = Entry::new(Kind::Concern, names, second * 1_000);
@@ -177,11 +181,9 @@ fn a_node_without_a_leader_is_an_outage_only_if_no_node_led() {
 fn outages_beyond_the_limit_are_counted() {
     let files = dir();
     let member = Member::start(1, files.path(), BUDGET, 0);
-    member.recorder.take_role(Role::Leaderless, 1_000);
-    for second in [10, 12, 20, 22, 30, 32, 40, 42] {
-        let names = Names::Of { resource: None, client: None, node: Some(1) };
-        let entry = Entry::new(Kind::Concern, names, second * 1_000);
-        member.recorder.note(Entry { reason: NO_LEADER.into(), ..entry });
+    for from_ms in [10_000, 20_000, 30_000, 40_000] {
+        member.recorder.take_role(Role::Leaderless, from_ms);
+        member.recorder.take_role(Role::Leader, from_ms + 2_000);
     }
     let journal = member.list(Period::Last(HOUR_MS), 55_000, &Filter::new(Scope::default(), 1));
     let outages = journal.entries.iter().filter(|it| it.kind == JournalKind::Outage);
@@ -218,6 +220,7 @@ fn a_scope_shows_its_own_names_and_counts_alone() {
     let mut disk =
         Entry::new(Kind::Concern, Names::Of { resource: None, client: None, node: None }, 3);
     disk.reason = "fsync_slow".into();
+    disk.until_ms = 9_000;
     member.recorder.note(disk);
     let seen = |part: &str| {
         let journal =

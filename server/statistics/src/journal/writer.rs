@@ -62,6 +62,7 @@ impl Writer {
 
     fn opened(&mut self, contents: Contents) {
         self.store.saved(&contents);
+        self.store.mark_unsaved_time();
         self.contents = Some(contents);
         self.room = 0;
     }

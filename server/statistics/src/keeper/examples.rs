@@ -7,7 +7,9 @@ use crate::journal::period::{Grid, Round};
 use crate::journal::store::View;
 use crate::stale;
 use leasehold_node::JournalFault;
-use leasehold_wire::api::{Code, Refusal, RefusalKind, StaleHolder, StaleHolders, Time};
+use leasehold_wire::api::{
+    Code, JournalKind, Refusal, RefusalKind, StaleHolder, StaleHolders, Time,
+};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -36,6 +38,7 @@ pub(crate) fn refusals(
         _ => false,
     };
     let mut entries = filter.find(view, grid, filter.has_name(), &is_wanted)?.entries;
+    entries.retain(|entry| entry.kind.listed(&entry.reason) != JournalKind::Access);
     entries.retain(|entry| {
         let policy = entry.rule.as_ref().and_then(|rule| rule.policy.as_ref());
         let is_by_policy = only.policy.as_ref().is_none_or(|wanted| policy == Some(wanted));

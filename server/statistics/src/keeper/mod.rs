@@ -6,16 +6,17 @@ mod saver;
 
 pub use examples::RefusalFilter;
 
-use crate::audited;
+use crate::journal::entry::Entry;
 use crate::journal::period::{Grid, Round};
+use crate::journal::row::{Change, Changed};
 use crate::journal::store::{Store, View};
-use crate::journal::{Filter, Forgotten, Period, list, row};
+use crate::journal::{Filter, Forgotten, Period, list};
 use crate::merge::Merged;
 use crate::recorder::Recorder;
-use crate::report::{Question, Selection};
-use leasehold_node::{JournalFault, Node, Topic};
+use crate::report::{Question, Selection, short_step_ms};
+use leasehold_node::{JournalFault, Node, Topic, date_of};
 use leasehold_util::metrics::Maker;
-use leasehold_wire::api::{self, Concern, JournalKind, Refusal, StaleHolders, Time};
+use leasehold_wire::api::{self, Concern, JournalKind, Refusal, StaleHolders, Time, Window};
 use saver::Saver;
 use std::sync::Arc;
 use std::time::Instant;
@@ -47,6 +48,11 @@ impl Keeper {
         recorder: Arc<Recorder>,
         make: Maker<'_>,
     ) -> prometheus::Result<Self> {
+        let led_ms = date_of(node.copy_of_table().at_ms());
+        // Otherwise that command may be from after this start.
+        if node.other_members().is_empty() && !node.is_leading() {
+            store.set_led_ms(led_ms);
+        }
         let saver = Saver::start(&store, node.is_disk_short(), make)?;
         let shared = Arc::new(Shared { store, saver, recorder });
         let source = Arc::clone(&shared);
@@ -81,7 +87,7 @@ impl Keeper {
     }
 
     /// Runs `look` on another thread, with all that the members know of a period.
-    async fn read<T: Send + 'static>(
+    pub(crate) async fn read<T: Send + 'static>(
         &self,
         period: Period,
         look: impl Fn(&View<'_>, Grid, &Round) -> Result<T, JournalFault> + Send + 'static,
@@ -116,14 +122,22 @@ impl Keeper {
         let mut merged = self
             .read(period, move |view, grid, round| Merged::of_rows(view, grid, round, &selected))
             .await?;
-        if let Period::Last(window_ms) = period
+        // A journal that is only minutes old fills any longer window with short steps too.
+        let kept_ms =
+            merged.grid.to_ms.saturating_sub(merged.grid.kept_since_ms).max(Window::MIN_MS);
+        if let Period::Last(asked_ms) = period
+            && let window_ms = if short_step_ms(asked_ms).is_some() { asked_ms } else { kept_ms }
             && let Some(question) = Question::new(window_ms, selection)
             && !merged.has_ended_run
         {
             let step_ms = question.step_ms;
             merged = merged.refined(window_ms, step_ms, self.steps(question).await);
         }
-        audited::mark_bindings(&self.node, &mut merged.changes).await;
+        merged.changes.retain(|change| !matches!(change.what, Changed::Binding(_)));
+        for record in self.node.local_audit(merged.grid.row_times_ms()).await.unwrap_or_default() {
+            let what = record.changed_binding().map(|name| Changed::Binding(name.to_owned()));
+            merged.changes.extend(what.map(|what| Change { at_ms: date_of(record.at_ms), what }));
+        }
         Ok(merged)
     }
 
@@ -133,19 +147,19 @@ impl Keeper {
         filter: Filter,
         kinds: Vec<JournalKind>,
     ) -> Result<api::Journal, Forgotten> {
-        let asked = Arc::new((filter, kinds));
-        let shared = Arc::clone(&asked);
-        let read = self.read(period, move |view, grid, round| {
-            let (mut journal, changes) = list::events(view, &grid, round, &shared.0, &shared.1)?;
-            journal.missing_nodes.clone_from(&round.missing_nodes);
-            Ok((journal, changes, grid.row_times_ms()))
-        });
-        let (mut journal, mut changes, times_ms) = read.await?;
-        audited::mark_bindings(&self.node, &mut changes).await;
-        changes.retain(|change| times_ms.contains(&change.at_ms));
-        row::tidy(&mut changes);
-        list::finish(&mut journal, changes, &asked.0, &asked.1);
-        Ok(journal)
+        self.read(period, move |view, grid, round| {
+            list::events(view, &grid, round, &filter, &kinds)
+        })
+        .await
+    }
+
+    pub(crate) async fn note_if_silent(&self, member: u64) {
+        let recorder = &self.shared.recorder;
+        if self.current().await.missing_nodes.contains(&member) {
+            recorder.note(Entry::of_silence(member, recorder.now_ms()));
+            // It may be the only trace, so it must outlive a crash of this node.
+            recorder.seal_now(None);
+        }
     }
 
     pub(crate) async fn refusals(

@@ -1,5 +1,5 @@
 //! This node's figures and events. Each fact enters through one function: `stage`, `served`,
-//! `refused`, `ended`, `note`, `changed`, `tick`.
+//! `refused`, `ended`, `note`, `seal_now`, `tick`.
 //!
 //! A request adds to the running second under a short lock. The tick moves that second into the
 //! rings and the journal's segment, and readers work on those, so that they do not hold up requests.
@@ -15,12 +15,11 @@ use super::journal::row::Segment;
 use super::journal::store::Store;
 use super::places::{Configured, PAUSE_MS, Places};
 use super::refusal::{Cause, Subject};
-use super::strain::Strain;
 use crate::series::{Operations, Outcome};
 use leasehold_core::command::LeftHow;
 use leasehold_core::{Owner, ResourceName};
 use leasehold_node::{EndedWait, Ending};
-use leasehold_wire::api::{Concern, Stage};
+use leasehold_wire::api::Stage;
 use parking_lot::Mutex;
 use past::Past;
 use std::collections::BTreeMap;
@@ -29,8 +28,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// A shorter wait that ends with a grant is ordinary contention, and is only counted.
-const NOTABLE_WAIT: Duration = Duration::from_secs(1);
 /// So many new entries are folded at once, on a thread that no request waits for.
 const FOLD_FROM: usize = 512;
 /// If that thread falls so far behind, further entries are only counted.
@@ -46,7 +43,6 @@ pub(crate) struct Recorder {
     running: Mutex<Running>,
     service: Mutex<Service>,
     fresh: Mutex<Fresh>,
-    strain: Mutex<Strain>,
     metrics: Operations,
     store: Arc<Store>,
     /// The segments that the members have not been offered.
@@ -84,7 +80,6 @@ impl Recorder {
             running: Mutex::new(Running::new()),
             service: Mutex::default(),
             fresh: Mutex::default(),
-            strain: Mutex::default(),
             metrics,
             store,
             sealed: Mutex::default(),
@@ -111,13 +106,6 @@ impl Recorder {
     pub(crate) fn stage(&self, stage: Stage, took: Duration) {
         self.service.lock().stages[stage as usize].record(took);
         self.metrics.stages[stage as usize].observe(took.as_secs_f64());
-        if stage == Stage::Fsync {
-            self.strain.lock().count_sync(self.clock.steady_ms(), took);
-        }
-    }
-
-    pub(crate) fn concerns(&self) -> Vec<Concern<'static>> {
-        self.strain.lock().concerns(self.clock.steady_ms())
     }
 
     /// Counts a request that was not refused.
@@ -142,14 +130,12 @@ impl Recorder {
 
     /// Counts a refused request.
     pub(crate) fn refused(&self, subject: &Subject, cause: &Cause<'_>) {
-        let reason = cause.classify();
-        self.metrics.count(subject.domain(), Outcome::Refused(reason.0, &reason.1));
-        self.health.sent(subject, cause);
+        self.metrics.count(subject.domain(), Outcome::Refused(cause.kind, cause.shed));
         self.count(subject.domain(), |tally| {
-            *tally.refused.entry(reason.clone()).or_default() += 1;
+            *tally.refused.entry((cause.kind, cause.reason().into())).or_default() += 1;
             tally.requests += 1;
         });
-        self.note(cause.entry(subject, reason, self.now_ms()));
+        self.note(cause.entry(subject, self.now_ms()));
     }
 
     pub(crate) fn ended(&self, resource: &ResourceName, owner: &Owner, ending: Ending<'_>) {
@@ -164,11 +150,6 @@ impl Recorder {
             Ending::Expiry(token, held) => {
                 self.count(Some(resource.domain()), |tally| tally.expired += 1);
                 self.health.expired(resource, &owner.client, held);
-                let subject = Subject {
-                    resource: Some(resource.clone()),
-                    client: Some(owner.client.clone()),
-                };
-                self.strain.lock().count_expiry(self.clock.steady_ms(), subject);
                 self.note(Entry {
                     token: Some(token.0),
                     took_ms: Some(held.as_millis() as u64),
@@ -180,7 +161,7 @@ impl Recorder {
 
     fn note_wait(&self, resource: &ResourceName, owner: &Owner, wait: EndedWait<'_>) {
         let (kind, reason) = match wait.outcome {
-            Ok(_) if wait.waited < NOTABLE_WAIT => return,
+            Ok(_) if wait.waited < EndedWait::NOTABLE => return,
             Ok(_) => (Kind::Wait, ""),
             Err(LeftHow::Cancelled) => (Kind::GaveUp, "cancelled"),
             Err(LeftHow::Disconnected) => (Kind::GaveUp, "disconnected"),

@@ -2,6 +2,7 @@
 
 use super::Recorder;
 use crate::figures::{Domains, Measure, Service, Tally};
+use crate::health::WINDOW_MS;
 use crate::journal::coverage::{End, Role, Run, Span};
 use crate::journal::entry::{Entry, Kind, Names};
 use crate::journal::fold::{Room, fold};
@@ -10,7 +11,9 @@ use crate::journal::tier::{MINUTE_MS, Tier};
 use crate::places::Configured;
 use crate::report::{Question, Report, STEPS_MAX, STEPS_MS};
 use crate::ring::Ring;
+use crate::strain::Strain;
 use leasehold_core::{ClientId, Token};
+use leasehold_wire::api::Stage;
 use std::mem::take;
 
 pub(super) struct Past {
@@ -22,6 +25,8 @@ pub(super) struct Past {
     from_ms: u64,
     /// What it has.
     sum: Sum,
+    /// The entries of the last sealed segments, so that no live concern needs the file.
+    sealed_entries: Vec<Entry>,
     end: Option<End>,
 }
 
@@ -34,6 +39,7 @@ impl Past {
             role: Role::Leaderless,
             from_ms: now_ms,
             sum: Sum::default(),
+            sealed_entries: Vec::new(),
             end: None,
         }
     }
@@ -94,16 +100,13 @@ impl Recorder {
         }
     }
 
-    /// Notes a change of the cluster. A change of leader is sealed at once: another may follow.
-    pub(crate) fn changed(&self, what: Changed) {
+    /// Seals the segment without waiting for the end of its minute, with a change if there is one.
+    pub(crate) fn seal_now(&self, change: Option<Changed>) {
         let past = &mut *self.past.lock();
         let now_ms = self.now_ms();
         self.flush(past, now_ms);
-        let is_election = matches!(what, Changed::Leader(_));
-        past.sum.changes.push(Change { at_ms: now_ms, what });
-        if is_election {
-            self.seal(past, now_ms);
-        }
+        past.sum.changes.extend(change.map(|what| Change { at_ms: now_ms, what }));
+        self.seal(past, now_ms);
     }
 
     /// Starts a second, with the numbers of locks and waiters if this node knows them.
@@ -130,14 +133,8 @@ impl Recorder {
 
     /// Adds what happened since the last flush to the steps in which that flush lay.
     fn flush(&self, past: &mut Past, now_ms: u64) {
-        let steady_ms = self.clock.steady_ms();
         let service = take(&mut *self.service.lock());
         let domains = self.running.lock().drain(now_ms, self.configured());
-        let releases = domains
-            .tallies
-            .values()
-            .map(|it| it.timings[Measure::Release as usize].percentiles().count);
-        self.strain.lock().count_releases(steady_ms, releases.sum());
         for (ring, step_ms) in past.rings.iter_mut().zip(STEPS_MS) {
             let step = ring.advance(past.flushed_ms / step_ms);
             step.0.merge(&domains, Tally::merge);
@@ -159,7 +156,8 @@ impl Recorder {
     fn seal(&self, past: &mut Past, now_ms: u64) {
         let segment = past.segment(now_ms, &self.configured());
         past.from_ms = segment.span.to_ms;
-        past.sum = Sum::default();
+        past.sealed_entries.retain(|entry| entry.until_ms + WINDOW_MS > now_ms);
+        past.sealed_entries.extend(take(&mut past.sum).entries);
         self.store.add(segment.clone());
         self.sealed.lock().push(segment);
         self.has_sealed.notify_one();
@@ -190,6 +188,26 @@ impl Recorder {
         self.flush(&mut past, self.clock.at(steady_ms));
         let steps = past.rings[ring].newest_first();
         Some(Report::of(question, past.flushed_ms, steps, &self.configured()))
+    }
+
+    /// Shows `look` what this process has recorded in the last [`WINDOW_MS`].
+    pub(crate) fn recent<T>(&self, steady_ms: u64, look: impl FnOnce(Strain<'_>) -> T) -> T {
+        /// The ring whose whole steps span that time.
+        const RING: usize = 1;
+        let past = &mut *self.past.lock();
+        let now_ms = self.clock.at(steady_ms);
+        self.flush(past, now_ms);
+        let mut strain = Strain::default();
+        let entries = past.sealed_entries.iter().chain(&past.sum.entries);
+        strain.entries.extend(entries.filter(|entry| entry.until_ms + WINDOW_MS > now_ms));
+        for (domains, service) in past.rings[RING].newest_first().take(STEPS_MAX - 1) {
+            strain.syncs.merge(&service.stages[Stage::Fsync as usize]);
+            for tally in domains.tallies.values() {
+                strain.expired += tally.expired;
+                strain.released += tally.timings[Measure::Release as usize].count();
+            }
+        }
+        look(strain)
     }
 
     /// The ended grants of the refusals since `from_ms` that have no client.

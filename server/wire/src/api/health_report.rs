@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct HealthReport {
-    /// How far back the counts reach at most.
+    /// How far back the counts reach. A flood at its start counts with its whole minute.
     pub window_ms: u64,
-    /// The members that did not report. What they counted is missing.
+    /// The members that did not report. Their last minute is missing.
     pub missing_nodes: Vec<u64>,
-    /// More names were in trouble than a node keeps, so rows may be missing and counts too low.
+    /// Some refusals were counted without their names, so rows may be missing and counts too low.
     pub capped: bool,
     /// The requests that policies denied.
     pub denied: u64,

@@ -4,6 +4,7 @@ use crate::api::schema;
 use crate::api::time::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 
 /// The notable events of a period.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -17,7 +18,11 @@ pub struct Journal {
     pub kept_since: Time,
     /// The events, newest first. Those of a flood share one entry.
     pub entries: Vec<JournalEntry>,
-    /// The sums of the entries, most frequent first.
+    /// The events of the kinds `member`, `action` and `access`, newest first. They are apart because
+    /// release 0.5 cannot read these kinds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<JournalEntry>,
+    /// The sums of `entries`, most frequent first.
     pub counts: Vec<JournalCount>,
     /// Some events were counted without their names, and may match the filters or the scope.
     pub capped: bool,
@@ -39,11 +44,28 @@ impl Journal {
             to,
             kept_since,
             entries: Vec::new(),
+            actions: Vec::new(),
             counts: Vec::new(),
             capped: false,
             gaps: Vec::new(),
             missing_nodes: Vec::new(),
         }
+    }
+
+    /// Moves the actions among the entries, and counts all of them, worst kind first.
+    #[must_use]
+    pub fn merged(mut self) -> Self {
+        self.entries.append(&mut self.actions);
+        self.entries.sort_by_key(|entry| Reverse((entry.at, entry.kind)));
+        self.counts.clear();
+        for entry in &self.entries {
+            match self.counts.iter_mut().find(|row| row.kind == entry.kind) {
+                Some(row) => row.count = row.count.saturating_add(entry.count),
+                None => self.counts.push(JournalCount::new(entry.kind, entry.count)),
+            }
+        }
+        self.counts.sort_by_key(|row| row.kind.rank());
+        self
     }
 }
 
@@ -51,13 +73,15 @@ words! {
     /// What an entry of the journal tells of.
     #[non_exhaustive]
     JournalKind {
-        /// No node led, so nothing was granted, renewed or released.
+        /// No node led, so nothing was granted, renewed or released. With the reason `unconfirmed`, the
+        /// node that answers may only be cut off from the others.
         Outage = "outage",
         /// A node started.
         Start = "start",
         /// A node shut down.
         Stop = "stop",
-        /// A node ended without shutting down, between `at` and `until`. It is listed once the node is back.
+        /// A node ended without shutting down, at some moment between `at` and `until`. With the
+        /// reason `silent` it has not been heard of since, and may only be cut off.
         Crash = "crash",
         /// A node became the leader.
         Leader = "leader",
@@ -81,6 +105,40 @@ words! {
         Shed = "shed",
         /// A request was refused for another reason, for example because the lock was held.
         Refusal = "refusal",
+        /// A member was added, promoted or removed.
+        Member = "member",
+        /// An operator did something else that the audit records.
+        Action = "action",
+        /// A credential was missing, not valid, or did not permit a request for a lock or a lease. The
+        /// reason is `unauthenticated`, `not_permitted` or `out_of_scope`.
+        Access = "access",
+    }
+}
+
+impl JournalKind {
+    /// Its place when the worst comes first: what hit everybody, then some, then nobody.
+    #[must_use]
+    pub const fn rank(self) -> u8 {
+        match self {
+            Self::Outage => 0,
+            Self::Crash => 1,
+            Self::Shed => 2,
+            Self::StaleHolder => 3,
+            Self::Expiry => 4,
+            Self::Denial => 5,
+            Self::Access => 6,
+            Self::Timeout => 7,
+            Self::Wait => 8,
+            Self::GaveUp => 9,
+            Self::Member => 10,
+            Self::Action => 11,
+            Self::Concern => 12,
+            Self::Refusal => 13,
+            Self::Binding => 14,
+            Self::Leader => 15,
+            Self::Stop => 16,
+            Self::Start => 17,
+        }
     }
 }
 
@@ -100,11 +158,12 @@ pub struct JournalEntry {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub others: bool,
     /// A refusal's reason as in `/v1/refusals`, a concern's code, what a stale holder tried
-    /// (`renewal`, `release`, `fence_check`), or how a waiter gave up (`cancelled`,
-    /// `disconnected`, `lease_ended`).
+    /// (`renewal`, `release`, `fence_check`), how a waiter gave up (`cancelled`,
+    /// `disconnected`, `lease_ended`), or an action as in `/v1/audit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The words of the policy, the problem or the concern.
+    /// The words of the policy, the problem, the concern or the operator. Of an outage, the nodes
+    /// that were down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
     /// The node that it is about.
@@ -135,7 +194,8 @@ pub struct JournalEntry {
     /// The whole wait; of several, the longest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waited_ms: Option<u64>,
-    /// The client that held the lock when the wait ended, or the request was refused.
+    /// The client that held the lock longest during the wait. Of a timeout or a refusal, the client
+    /// that held it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behind: Option<String>,
     /// How long the grant was held before it expired; of several, the longest.
@@ -144,6 +204,15 @@ pub struct JournalEntry {
     /// How long after its end the grant was last used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub late_ms: Option<u64>,
+    /// Who acted, or whose credential was refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub principal: Option<String>,
+    /// What an operator acted on, as in `/v1/audit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// The result of an action as in `/v1/audit`, unless it is `done`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<String>,
 }
 
 impl JournalEntry {
@@ -170,6 +239,9 @@ impl JournalEntry {
             behind: None,
             held_ms: None,
             late_ms: None,
+            principal: None,
+            target: None,
+            result: None,
         }
     }
 }

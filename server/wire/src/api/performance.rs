@@ -122,42 +122,48 @@ impl Window {
         self.lost_ms.get(step).is_none_or(|ms| *ms == 0)
     }
 
-    /// The sum of the steps that are whole. Followers count refusals also in the others, so only such
-    /// sums can be compared.
+    /// The sum of the steps that are whole. A share of such sums disagrees with the full counts.
     pub fn whole_sum(&self, counts: &[u64]) -> u64 {
         let whole = counts.iter().enumerate().filter(|(step, _)| self.is_whole(*step));
         whole.fold(0, |sum, (_, count)| sum.saturating_add(*count))
     }
 
-    /// The rate of `count` served requests in the time that is not lost.
+    /// The rate of `count` requests in the recorded time.
     #[must_use]
     pub fn per_second(&self, count: u64) -> f64 {
-        let covered_ms = self.to.0.saturating_sub(self.from.0).saturating_sub(self.lost_total_ms());
-        count as f64 * 1e3 / covered_ms.max(1) as f64
+        count as f64 * 1e3 / self.recorded_ms().max(1) as f64
     }
 
-    /// The mean rate of the steps that are whole, if there is one.
+    /// The rate of all `counts` in the recorded time, if there is any.
     #[must_use]
     pub fn mean(&self, counts: &[u64]) -> Option<f64> {
-        let covered_ms = self.whole_sum(&self.spans().collect::<Vec<_>>());
-        (covered_ms > 0).then(|| self.whole_sum(counts) as f64 * 1e3 / covered_ms as f64)
+        let sum = counts.iter().copied().fold(0, u64::saturating_add);
+        (self.recorded_ms() > 0).then(|| self.per_second(sum))
     }
 
-    /// The rate in each step that is whole. The last step has none until it has run for a second.
+    /// The rate in the recorded time of each step. With less than a second of record, it is that of
+    /// [`Self::rates_at_least`].
     pub fn rates(&self, counts: impl IntoIterator<Item = u64>) -> Vec<Option<f64>> {
-        let rate = |(step, (ms, count))| {
-            (ms >= 1_000 && self.is_whole(step)).then(|| count as f64 * 1e3 / ms as f64)
+        let rate = |(step, (ms, count)): (usize, (u64, u64))| {
+            let recorded_ms = ms.saturating_sub(self.lost_ms.get(step).copied().unwrap_or(0));
+            let ms = if recorded_ms < 1_000 && count > 0 { ms } else { recorded_ms };
+            (ms >= 1_000).then(|| count as f64 * 1e3 / ms as f64)
         };
         self.spans().zip(counts).enumerate().map(rate).collect()
     }
 
-    /// Like [`Self::rates`], but an incomplete step that counted something has its lower bound.
+    /// The rate over the full length of each step. It suits refusals, which followers count also
+    /// while the leader's record is lost. An incomplete step that counted nothing has none.
     pub fn rates_at_least(&self, counts: impl IntoIterator<Item = u64>) -> Vec<Option<f64>> {
         let rate = |(step, (ms, count))| {
             let is_known = count > 0 || self.is_whole(step);
             (ms >= 1_000 && is_known).then(|| count as f64 * 1e3 / ms as f64)
         };
         self.spans().zip(counts).enumerate().map(rate).collect()
+    }
+
+    fn recorded_ms(&self) -> u64 {
+        self.to.0.saturating_sub(self.from.0).saturating_sub(self.lost_total_ms())
     }
 
     fn spans(&self) -> impl Iterator<Item = u64> {

@@ -123,7 +123,7 @@ fn check_elections(demo: &Demo) {
         let elections = changes.filter(|change| change["kind"] == "election");
         elections.skip_while(|election| election["name"] != "2").count() >= 2
     });
-    assert!(demo.lines.iter().any(|line| line.contains("/ui/performance#changes")));
+    assert!(demo.lines.iter().any(|line| line.contains("/ui/journal")));
 }
 
 /// Every payment was made under its worker's grant, and none has erased another.

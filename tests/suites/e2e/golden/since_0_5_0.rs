@@ -53,6 +53,10 @@ fn the_journal_keeps_its_entries_and_figures() {
         start_two_hours_after_recording(&mut server, &clock, &dir);
         let admin_secret = secret_of("deputy", &dir);
         assert_answers(&server, Some(admin_secret.as_str()), &dir.join(JOURNAL));
+
+        let path = format!("/v1/journal?kind=outage&window_ms={}", HOUR_S * 1_000);
+        let journal = client_as("deputy", &server, &dir).get(&path).ok();
+        assert_eq!(journal["counts"][0]["kind"], "outage", "no node has run since: {journal}");
     }
 }
 

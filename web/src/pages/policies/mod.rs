@@ -13,10 +13,9 @@ mod versions;
 pub(super) use changes::{bind, mode, rollback, unbind};
 pub(super) use editor::editor;
 pub(super) use testing::{backtest, test};
-pub(super) use versions::{delete, upload};
+pub(super) use versions::{delete, upload, upload_page};
 
 use super::prelude::*;
-use super::shedding;
 
 /// The service keeps no more bindings than this, and fewer policies.
 const CATALOG_MAX: usize = 1_024;
@@ -42,20 +41,15 @@ struct PolicyPage<'a> {
     cx: &'a Context<'a>,
     policy: api::Policy,
     bindings: Block<Vec<api::Binding>>,
-    refusals: Block<Vec<api::Refusal>>,
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("name")?;
-    let (policy, mut bindings, refusals) = join!(
-        cx.get(policy_path(name)).send(),
-        all_bindings(cx),
-        shedding::recent(cx, "policy", name)
-    );
+    let (policy, mut bindings) = join!(cx.get(policy_path(name)).send(), all_bindings(cx));
     if let Ok(bindings) = &mut bindings {
         bindings.retain(|binding| binding.current.policy == name);
     }
-    cx.page(PolicyPage { cx, policy: policy?, bindings, refusals })
+    cx.page(PolicyPage { cx, policy: policy?, bindings })
 }
 
 #[derive(Template)]
@@ -68,23 +62,19 @@ struct BindingPage<'a> {
     defaults: Vec<api::SettingHelp>,
     /// How to take a newer built-in policy.
     update: Option<String>,
-    refusals: Block<Vec<api::Refusal>>,
 }
 
 pub(super) async fn binding(cx: &Context<'_>) -> Reply {
     let binding: api::Binding = cx.get(binding_path(cx.required("name")?)).send().await?;
     let rule = &binding.current;
-    let (refusals, version) = join!(
-        shedding::recent(cx, "binding", &binding.name),
-        subject::find_version(cx, &rule.policy, Some(rule.version))
-    );
+    let version = subject::find_version(cx, &rule.policy, Some(rule.version)).await;
     let policy = version.as_ref().ok().map(|(policy, _)| policy);
     let update =
         policy.and_then(|policy| leasehold_builtin_policies::update_of(policy, rule.version));
     let mut defaults = version.map(|(_, version)| version.about.settings).unwrap_or_default();
     defaults.retain(|setting| !rule.settings.contains_key(&setting.key));
     let rules = rules::Rules::of(rule);
-    cx.page(BindingPage { cx, binding, rules, defaults, update, refusals })
+    cx.page(BindingPage { cx, binding, rules, defaults, update })
 }
 
 fn verdicts(counts: &api::VerdictCounts) -> [(&'static str, u64); 5] {

@@ -8,7 +8,7 @@ use crate::pages::prelude::*;
 
 /// The figures of the load that a test can set, with their labels.
 const LOAD: [(&str, &str); 8] = [
-    ("queue_depth", "Waiters for the resource"),
+    ("queue_depth", "Waiters for the lock"),
     ("raft_lag", "Entries not applied"),
     ("client_held", "Locks the client holds"),
     ("client_queued", "Locks the client waits for"),

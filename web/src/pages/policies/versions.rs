@@ -29,7 +29,10 @@ pub(crate) async fn upload(cx: &Context<'_>) -> Reply {
         let call = cx.post(path).pass(&["reason"]);
         call.bytes("application/wasm", file.bytes.clone()).send().await
     };
-    let uploaded = cx.attempt(upload).await;
+    upload_page(cx, cx.attempt(upload).await)
+}
+
+pub(crate) fn upload_page(cx: &Context<'_>, uploaded: Option<api::PolicyUploaded>) -> Reply {
     cx.page(Upload { cx, uploaded, rejected: cx.failure().and_then(failed_check) })
 }
 

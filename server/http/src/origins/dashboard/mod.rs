@@ -1,6 +1,6 @@
 //! The pages of `leasehold-web`, and the calls of the API that they make.
 
-use crate::answer::{Answer, Answered};
+use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::door::{self, Arrival, Origin};
 use crate::request::{Request, credentials, head};
@@ -13,7 +13,8 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream;
 use leasehold_access::{Browser, Caller, Denied, Onward};
 use leasehold_web as web;
-use leasehold_wire::api::{Problem, Time};
+use leasehold_wire::api::Time;
+use std::sync::OnceLock;
 
 /// Calls the API with the role and the address of the browser, within the trace of its page.
 pub(crate) struct Visitor<'a> {
@@ -22,7 +23,7 @@ pub(crate) struct Visitor<'a> {
     trace: TraceContext,
     browser: Browser,
     /// The last problem that kept the visitor out.
-    denial: parking_lot::Mutex<Option<Bytes>>,
+    denial: parking_lot::Mutex<Option<Denied>>,
 }
 
 /// Answers a browser.
@@ -47,8 +48,8 @@ pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a
             return Ok(Answer::of_parts(302, &[("location", "ui/")], Bytes::new()));
         }
         let web::Response { status, headers, body } = web::respond(asked, &visitor).await;
-        let denial = visitor.denial.lock().take().filter(|_| status >= 400);
-        let answer = Answer { denial, ..Answer::of_parts(status, &headers, body) };
+        let problem = visitor.denial.lock().take().filter(|_| status >= 400);
+        let answer = Answer { problem, ..Answer::of_parts(status, &headers, body) };
         let is_page =
             answer.header(&CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
         let may_set_cookie = is_page && answer.header(&SET_COOKIE).is_none();
@@ -60,8 +61,8 @@ pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a
 }
 
 /// Turns the answer with a problem into a page. Its status and other headers stay.
-pub(super) fn show_problem(app: &App, path: &str, answer: Answer) -> Answer {
-    let Ok(problem) = serde_json::from_slice::<Problem<'_>>(answer.whole()) else { return answer };
+pub(super) fn show_problem(app: &App, path: &str, mut answer: Answer) -> Answer {
+    let Some(problem) = answer.problem.take() else { return answer };
     let page = web::refusal(path, &problem, cluster_name(app), Time(app.node.wall_clock_ms()));
     let mut page = Answer::of_parts(answer.status.as_u16(), &page.headers, page.body);
     let mut others = answer.headers;
@@ -74,7 +75,16 @@ impl web::Api for Visitor<'_> {
     fn call(&self, request: web::Request) -> LocalBoxFuture<'_, web::Response> {
         Box::pin(async move {
             let since = std::time::Instant::now();
-            let answer = self.enter(&request).await.unwrap_or_else(|error| {
+            let answered = self.enter(&request).await;
+            // A page also reads what its visitor may not see, and leaves that out.
+            let is_own = request.method != "GET" || request.path == "/v1/whoami";
+            if is_own
+                && let Some(problem) = answer::problem_of(&answered)
+                && matches!(problem.status, 401 | 403)
+            {
+                *self.denial.lock() = Some(Box::new(problem.clone()));
+            }
+            let answer = answered.unwrap_or_else(|error| {
                 door::refusal(
                     self.app,
                     error,
@@ -84,11 +94,6 @@ impl web::Api for Visitor<'_> {
                     since,
                 )
             });
-            // A page also reads what its visitor may not see, and leaves that out.
-            let is_own = request.method != "GET" || request.path == "/v1/whoami";
-            if is_own && matches!(answer.status.as_u16(), 401 | 403) {
-                *self.denial.lock() = Some(Bytes::copy_from_slice(answer.whole()));
-            }
             web::Response {
                 status: answer.status.as_u16(),
                 headers: answer.headers.iter().map(|(name, value)| to_text(name, value)).collect(),
@@ -142,8 +147,7 @@ impl web::SingleSignOn for Visitor<'_> {
 
 impl<'a> Visitor<'a> {
     fn step(&self, step: Result<Onward, Denied>) -> web::SignInStep {
-        *self.denial.lock() =
-            step.as_ref().err().map(|why| serde_json::json!(why).to_string().into());
+        *self.denial.lock() = step.as_ref().err().cloned();
         let Onward { to, cookies, .. } = step?;
         Ok((to, cookies))
     }
@@ -168,6 +172,7 @@ impl<'a> Visitor<'a> {
             head: &head,
             segments: &found.segments,
             trace: self.trace,
+            asked: &OnceLock::new(),
         };
         let chunks = &mut stream::iter([Ok(body.clone())]);
         door::enter(self.app, arrival, chunks, |_| true, door::no_pages).await

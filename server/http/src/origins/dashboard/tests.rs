@@ -8,7 +8,7 @@ use actix_web::body::MessageBody as _;
 use actix_web::test::TestRequest;
 use leasehold_access::{Caller, Identity};
 use leasehold_node::Failure;
-use leasehold_wire::api::Code;
+use leasehold_wire::api::{Code, Problem};
 use serde_json::Value;
 use web::Api as _;
 

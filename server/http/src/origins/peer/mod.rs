@@ -15,7 +15,7 @@ use leasehold_access::Caller;
 use leasehold_convert::ApiError;
 use leasehold_node::{AnswerForwarded, Call, Failure, Forwarded, ForwardedAnswer};
 use std::net::SocketAddr;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 /// The node's callback. It is weak, because the application owns the node, which owns this.
@@ -73,7 +73,9 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     let (origin, trace) = (Origin::Peer { caller: &caller, call, body }, span.context);
     let answered = match row {
         Ok(row) => {
-            let arrival = Arrival { origin, row, head: &head, segments: &found.segments, trace };
+            let asked = &OnceLock::new();
+            let arrival =
+                Arrival { origin, row, head: &head, segments: &found.segments, trace, asked };
             let chunks = &mut stream::empty();
             let complete = |request: &Request<'_>| {
                 span.describe(request);

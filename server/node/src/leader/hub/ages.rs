@@ -1,6 +1,7 @@
 //! Times tickets and grants on the monotonic clock, and counts their events. Only metrics and the
 //! prediction of waits read it.
 
+use super::blockers::Blockers;
 use crate::metrics::{EndedWait, Ending, LockEvents};
 use crate::runtime;
 use crate::runtime::dates::date_of;
@@ -57,6 +58,7 @@ impl Ages {
         table: &LockTable,
         events: &[Event],
         handed: Instant,
+        blockers: &Blockers,
         metrics: &LockEvents,
     ) {
         let now = runtime::now();
@@ -66,8 +68,6 @@ impl Ages {
             _ => None,
         });
         let handed_over: BTreeSet<_> = handed_over.collect();
-        // A grant to a waiter follows the end of the grant that it waited for.
-        let mut last_ended: Option<&Grant> = None;
         for event in events {
             match &event.kind {
                 EventKind::Queued { ticket, .. } => {
@@ -80,7 +80,8 @@ impl Ages {
                     let waited = self.tickets.remove(ticket).map(age);
                     metrics.end_wait(Some(*how), waited);
                     if !self.standbys.remove(ticket) {
-                        let behind = table.holders(resource).next().map(|it| &it.owner.client);
+                        let behind =
+                            waited.and_then(|it| blockers.longest(table, resource, it, None));
                         let ended = |waited| EndedWait { waited, outcome: Err(*how), behind };
                         metrics.endings.record(
                             resource,
@@ -97,8 +98,10 @@ impl Ages {
                     metrics.end_wait(None, waited);
                     metrics.handover.observe(age(handed).as_secs_f64());
                     if !self.standbys.remove(&ticket) {
-                        let before = last_ended.filter(|it| it.resource == grant.resource);
-                        let behind = before.map(|it| &it.owner.client);
+                        let notable = waited.filter(|it| *it >= EndedWait::NOTABLE);
+                        let behind = notable.and_then(|it| {
+                            blockers.longest(table, &grant.resource, it, Some(grant.token))
+                        });
                         let ended = |waited| EndedWait { waited, outcome: Ok(grant.token), behind };
                         let ending = waited.map(ended).map(Ending::Wait);
                         metrics.endings.record(&grant.resource, &grant.owner, ending);
@@ -106,7 +109,6 @@ impl Ages {
                 }
                 EventKind::Ended(record) => {
                     let grant = &record.grant;
-                    last_ended = Some(grant);
                     let began = self.grants.remove(&grant.token).or_else(|| self.inherited(grant));
                     metrics.end_grant(record.how, began.map(age));
                     let ending = match record.how {

@@ -32,6 +32,8 @@ impl Sink for Hub {
             check_now_and_then(index, table);
         }
         self.groups.record(&applied.events);
+        let mut blockers = self.blockers.lock();
+        blockers.record(index, table, &applied.events);
         let mut memory = self.memory();
         let own =
             if batch.proposer == self.proposer { memory.batches.remove(&batch.seq) } else { None };
@@ -57,7 +59,7 @@ impl Sink for Hub {
         };
         step.run(batch, outcomes, replies);
         called.into_iter().for_each(|ticket| memory.wake_for_call(ticket));
-        memory.ages.record(table, &events, handed, &self.events);
+        memory.ages.record(table, &events, handed, &blockers, &self.events);
         let sooner = memory.due.next() != before;
         drop(memory);
         if proposed_here {

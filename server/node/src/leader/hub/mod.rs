@@ -5,6 +5,7 @@
 
 pub(crate) mod ages;
 pub(crate) mod applied;
+mod blockers;
 pub(crate) mod cell;
 pub(crate) mod clock;
 pub(crate) mod due;
@@ -16,6 +17,7 @@ use crate::metrics::{LockEvents, Metrics, Stages};
 use crate::runtime;
 use crate::runtime::held::Guard;
 use ages::{Ages, Oldest};
+use blockers::Blockers;
 use cell::{Acquirer, ReplyTo};
 use clock::LeaseClock;
 use due::{Due, DueList};
@@ -42,6 +44,8 @@ pub(crate) struct Hub {
     /// A random id of this process, stored in every batch that it proposes.
     pub(crate) proposer: u64,
     memory: Mutex<Memory>,
+    /// It outlasts the terms. Locked before `memory`.
+    blockers: Mutex<Blockers>,
     pub(crate) groups: Arc<Groups>,
     /// Wakes the lease timer when something is due earlier.
     pub(crate) changed: Notify,
@@ -99,6 +103,7 @@ impl Hub {
         Arc::new(Self {
             proposer: runtime::random() as u64,
             memory: Mutex::default(),
+            blockers: Mutex::default(),
             groups: Arc::default(),
             changed: Notify::new(),
             leaving: AtomicBool::new(false),

@@ -7,9 +7,11 @@ use super::History;
 use super::read::unreadable;
 use crate::change::Change;
 use crate::codec;
+use crate::runtime::dates::date_of;
 use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::outcome::AuditRecord;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Changes that stay in memory after they are in the file.
@@ -178,6 +180,41 @@ impl History {
         found.dedup_by_key(|audited| audited.revision);
         found.truncate(limit);
         Ok(found)
+    }
+
+    /// The newest audit records of these dates. The others cost only a binary search. Blocks.
+    pub(crate) fn audit_of(
+        &self,
+        dates_ms: &Range<u64>,
+        limit: usize,
+    ) -> Result<Vec<Audited>, StorageFault> {
+        /// Most periods have fewer records.
+        const PAGE: usize = 64;
+        let mut before = self.audit_boundary(dates_ms.end)?;
+        let mut found = Vec::new();
+        loop {
+            let mut page = self.audit(Some(before), PAGE.min(limit - found.len()))?;
+            page.retain(|audited| date_of(audited.at_ms) >= dates_ms.start);
+            let Some(oldest) = page.last() else { return Ok(found) };
+            before = oldest.revision;
+            found.append(&mut page);
+        }
+    }
+
+    /// A revision below which lie exactly the audit records from before a date.
+    fn audit_boundary(&self, date_ms: u64) -> Result<u64, StorageFault> {
+        let mut low = 0;
+        let mut high = u64::MAX;
+        // The first probe settles it for a period that ends now.
+        let mut probe = high;
+        while low < high {
+            match self.audit(Some(probe), 1)?.pop() {
+                Some(newest) if date_of(newest.at_ms) >= date_ms => high = newest.revision,
+                _ => low = probe,
+            }
+            probe = low + high.saturating_sub(low).div_ceil(2);
+        }
+        Ok(low)
     }
 
     fn read_audits(&self, before: u64, limit: usize) -> Result<Vec<Audited>, AnyError> {

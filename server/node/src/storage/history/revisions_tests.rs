@@ -156,6 +156,12 @@ fn the_newest_audit_records_are_kept_and_paged() {
     assert_eq!(page(Some(23), 8), [22, 21, 20, 19, 18, 17, 16, 15]);
     history.flush(25).expect("nothing failed");
     assert_eq!(page(Some(20), 100), [19, 18, 17, 16], "the newest {KEEP_AUDITS} are kept");
+    for (dates_ms, limit, expected) in
+        [(18..21, 9, &[20, 19, 18][..]), (0..99, 2, &[25, 24]), (0..16, 9, &[]), (26..99, 9, &[])]
+    {
+        let found = history.audit_of(&dates_ms, limit).expect("readable");
+        assert_eq!(found.iter().map(|audit| audit.at_ms).collect::<Vec<_>>(), expected);
+    }
     let audit = history.audit(None, 1).expect("readable").remove(0);
     assert_eq!((&*audit.record, audit.at_ms), (&*record, 25));
 }

@@ -1,0 +1,142 @@
+//! The operators' actions in `/v1/journal`. Only the audit records them.
+
+use super::audit;
+use crate::app::App;
+use leasehold_access::{Caller, Permission};
+use leasehold_convert::to_wire;
+use leasehold_core::command::{Action, ClusterChange};
+use leasehold_core::outcome::AuditResult;
+use leasehold_core::search::lower_case;
+use leasehold_node::{AuditEntry, Failure, Node};
+use leasehold_statistics::{Filter, newest_entries};
+use leasehold_wire::api::{Journal, JournalEntry, JournalKind, Window};
+use std::collections::BTreeSet;
+
+/// The audit's clock may be ahead of the journal's by less than this.
+const AHEAD_MS: u64 = 2_000;
+/// A change of the cluster that began in a period has its result within this time.
+const RESULT_MS: u64 = 600_000;
+/// For a caller with a scope, each revoked lease takes a search of the history.
+const REVOCATIONS_MAX: usize = 64;
+const KINDS: [JournalKind; 3] = [JournalKind::Binding, JournalKind::Member, JournalKind::Action];
+
+/// Adds the actions of the journal's period that are asked for, and that the caller may see.
+pub(super) async fn add(
+    app: &App,
+    caller: &Caller,
+    journal: &mut Journal,
+    filter: &Filter,
+    kinds: &[JournalKind],
+) -> Result<(), Failure> {
+    let is_wanted = |kind: &JournalKind| kinds.is_empty() || kinds.contains(kind);
+    // No action names a client.
+    if filter.client.is_some() || !KINDS.iter().any(is_wanted) {
+        return Ok(());
+    }
+    let is_running = app.statistics.now().0 < journal.to.0 + AHEAD_MS;
+    let to_ms = journal.to.0 + if is_running { AHEAD_MS } else { 0 };
+    let mut records = app.node.local_audit(journal.from.0..to_ms + RESULT_MS).await?;
+    journal.capped |= records.len() >= Node::LOCAL_AUDIT_MAX;
+    drop_completed_beginnings(&mut records);
+    records.retain(|record| {
+        let entry = entry(record, false);
+        entry.at.0 < to_ms && is_wanted(&entry.kind) && matches(filter, &entry)
+    });
+    let mut readable = BTreeSet::new();
+    if caller.may(Permission::Operate).is_ok() {
+        if !caller.read_scope.is_whole() {
+            journal.capped |= drop_old_revocations(&mut records);
+        }
+        let shown = audit::shown(app, caller, records.clone()).await?;
+        readable.extend(shown.iter().map(|record| record.revision));
+    }
+
+    let mut entries = Vec::new();
+    for record in &records {
+        let is_readable = readable.contains(&record.revision);
+        let entry = entry(record, is_readable);
+        // Other routes show these to a viewer too.
+        let is_public = entry.kind == JournalKind::Member
+            || (entry.kind == JournalKind::Binding && caller.read_scope.is_whole());
+        if is_readable || is_public {
+            entries.push(entry);
+        }
+    }
+    for kind in KINDS {
+        let of_kind = entries.extract_if(.., |entry| entry.kind == kind).collect();
+        journal.entries.extend(newest_entries(of_kind, filter.limit.max(Window::CHANGES_MAX)));
+    }
+    Ok(())
+}
+
+/// A change of the cluster has a record for its beginning, and a later one for its result.
+fn drop_completed_beginnings(newest_first: &mut Vec<AuditEntry>) {
+    let mut completed = Vec::new();
+    newest_first.retain(|entry| {
+        let Action::ChangeCluster { change, .. } = entry.record.order.action else { return true };
+        if entry.record.result != AuditResult::Begun {
+            completed.push(change);
+            return true;
+        }
+        let result = completed.iter().rposition(|later| *later == change);
+        result.map(|index| completed.remove(index)).is_none()
+    });
+}
+
+/// Returns whether there were too many.
+fn drop_old_revocations(newest_first: &mut Vec<AuditEntry>) -> bool {
+    let mut count = 0;
+    newest_first.retain(|entry| {
+        let is_revocation = matches!(entry.record.order.action, Action::RevokeLease { .. });
+        count += usize::from(is_revocation);
+        !is_revocation || count <= REVOCATIONS_MAX
+    });
+    count > REVOCATIONS_MAX
+}
+
+/// Only a caller that may read the record learns who acted, and why.
+fn entry(audited: &AuditEntry, is_readable: bool) -> JournalEntry {
+    let record = to_wire::history::audit_record(audited);
+    let result = audited.record.result;
+    let mut entry = JournalEntry::new(JournalKind::Action, record.happened_at);
+    entry.reason = Some(record.action.into_owned());
+    entry.token = record.token;
+    entry.result = (result != AuditResult::Done).then(|| record.result.into_owned());
+    if is_readable {
+        entry.target = Some(record.target.into_owned());
+        entry.principal = Some(record.principal.into_owned());
+        entry.detail = Some(record.reason.into_owned()).filter(|words| !words.is_empty());
+    }
+    if let Some(name) = audited.changed_binding() {
+        entry.kind = JournalKind::Binding;
+        entry.binding = Some(name.to_owned());
+    }
+    match &audited.record.order.action {
+        Action::ForceRelease { resource, .. } => {
+            entry.domain = Some(resource.domain().to_owned());
+            entry.resource = Some(resource.to_string());
+        }
+        Action::SetDomain { domain, .. } => entry.domain = Some(domain.to_string()),
+        Action::ChangeCluster {
+            change:
+                ClusterChange::Add { node }
+                | ClusterChange::Promote { node }
+                | ClusterChange::Remove { node },
+            ..
+        } if result != AuditResult::Refused => {
+            entry.kind = JournalKind::Member;
+            entry.node = Some(*node);
+        }
+        _ => {}
+    }
+    entry
+}
+
+fn matches(filter: &Filter, entry: &JournalEntry) -> bool {
+    let resource = entry.resource.as_deref();
+    let has_text =
+        |text: &str| resource.is_some_and(|it| lower_case(it).contains(&*lower_case(text)));
+    filter.domain.as_deref().is_none_or(|asked| entry.domain.as_deref() == Some(asked))
+        && filter.resource.as_ref().is_none_or(|asked| resource == Some(asked.as_str()))
+        && filter.search.as_deref().is_none_or(has_text)
+}

@@ -1,0 +1,118 @@
+//! What a request for locks or leases has asked for, as far as the record of its refusal needs it.
+//!
+//! A handler notes it from what it has parsed. Where no handler has got that far, as on a follower,
+//! it is read from the body once the request is refused.
+
+use leasehold_core::row::ELECTION;
+use leasehold_core::{ClientId, ResourceName};
+use leasehold_statistics::{Cause, Subject};
+use leasehold_wire::api::parse::without_bom;
+use leasehold_wire::api::{Batch, Code, KeepAliveMany, Problem};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use std::collections::BTreeMap;
+
+pub(crate) enum Asked {
+    One(Subject, Patience),
+    /// The operations of a batch, or the leases of a keep-alive.
+    Many(Vec<Subject>),
+}
+
+/// What tells that an acquire will be sent again, however long it takes.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Patience {
+    pub(crate) keep_place: bool,
+    pub(crate) is_candidacy: bool,
+}
+
+/// The body of any request for locks or leases.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct AnyBody<Operation: Default = IgnoredAny> {
+    resource: String,
+    client_id: String,
+    keep_place: Lenient<bool>,
+    metadata: Lenient<BTreeMap<String, String>>,
+    operations: Vec<Operation>,
+    lease_ids: Vec<IgnoredAny>,
+}
+
+/// A field whose mistake must not hide the names beside it.
+#[derive(Default)]
+struct Lenient<T>(T);
+
+impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for Lenient<T> {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = <&serde_json::value::RawValue>::deserialize(deserializer)?;
+        Ok(Self(serde_json::from_str(text.get()).unwrap_or_default()))
+    }
+}
+
+impl Asked {
+    /// One operation that does not wait.
+    pub(crate) fn one(resource: Option<&ResourceName>, client: Option<&ClientId>) -> Self {
+        Self::One(Subject::new(resource, client), Patience::default())
+    }
+
+    /// Reads a body that may be invalid. It has at least one subject.
+    pub(crate) fn read(body: &[u8]) -> Self {
+        let subject = |body: &AnyBody| Subject::parse(&body.resource, &body.client_id);
+        let bytes = without_bom(body);
+        // This only counts the operations, so that too many take no memory.
+        let body: AnyBody = serde_json::from_slice(bytes).unwrap_or_default();
+        if (1..=Batch::OPERATIONS_MAX).contains(&body.operations.len())
+            && let Ok(batch) = serde_json::from_slice::<AnyBody<AnyBody>>(bytes)
+        {
+            return Self::Many(batch.operations.iter().map(subject).collect());
+        }
+        if !body.lease_ids.is_empty() {
+            let leases = body.lease_ids.len().min(KeepAliveMany::LEASES_MAX);
+            return Self::Many(vec![subject(&body); leases]);
+        }
+        let is_candidacy = body.metadata.0.get(ELECTION).is_some_and(|value| value == "true");
+        Self::One(subject(&body), Patience { keep_place: body.keep_place.0, is_candidacy })
+    }
+
+    pub(crate) fn subjects(&self) -> &[Subject] {
+        match self {
+            Self::One(subject, _) => std::slice::from_ref(subject),
+            Self::Many(subjects) => subjects,
+        }
+    }
+
+    /// Classifies a problem. `None` for an ordinary step of a long wait: the end of one part, the end
+    /// that its client has asked for, or a standby that finds no room behind the others.
+    pub(crate) fn refused_by<'a>(&self, problem: &'a Problem<'a>) -> Option<Cause<'a>> {
+        let cause = Cause::of(problem);
+        let Self::One(_, patience) = self else { return Some(cause) };
+        let is_part_of_waiting = match problem.code {
+            Code::WaitTimeout => patience.keep_place && problem.policy.is_none(),
+            Code::NotFound => problem.reason.as_deref() == Some("not_waiting"),
+            _ => patience.is_candidacy && cause.is_full_queue(),
+        };
+        (!is_part_of_waiting).then_some(cause)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn locks(body: &str) -> Vec<String> {
+        let name = |it: &Subject| it.resource.as_ref().map_or("-", |it| it.as_str()).to_owned();
+        Asked::read(body.as_bytes()).subjects().iter().map(name).collect()
+    }
+
+    #[test]
+    fn a_refused_body_counts_for_each_of_its_operations() {
+        assert_eq!(locks("\u{feff}{\"resource\":\"a\\/b\"}"), ["a/b"]);
+        assert_eq!(locks(r#"{"metadata":{"run":7},"keep_place":1,"resource":"a"}"#), ["a"]);
+        assert_eq!(locks(r#"{"operations":[{"resource":"a"},{"resource":"\n"}]}"#), ["a", "-"]);
+        assert_eq!(locks(r#"{"lease_ids":["1","2"]}"#), ["-", "-"]);
+        let oversized = json!({ "operations": vec![json!({}); 100_000] }).to_string();
+        for body in ["", "{", r#"{"resource":1}"#, r#"{"operations":[1]}"#, &oversized] {
+            assert_eq!(locks(body), ["-"]);
+        }
+    }
+}

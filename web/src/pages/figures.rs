@@ -1,0 +1,169 @@
+//! The latency, refusals and outages of a period, and the tiles that sum them up.
+
+use super::period::Period;
+use super::prelude::*;
+use crate::format::Unit;
+use api::{Journal, Performance, RefusalKind, Refusals, Stage, Time, Window};
+use std::ops::Range;
+
+/// The most that the API lists.
+const OUTAGES_READ: usize = 1_000;
+
+/// The figures of the page's domain, or of all.
+pub(super) struct Figures {
+    pub(super) performance: Performance,
+    pub(super) refusals: Refusals,
+    /// Has only the outages and the gaps.
+    pub(super) journal: Journal,
+    /// The parts of the outages that the charts cover.
+    pub(super) outages: Vec<Range<Time>>,
+    /// Some of the domain's requests may be counted among those of other domains.
+    pub(super) is_crowded_out: bool,
+}
+
+pub(super) struct Tile {
+    pub(super) id: &'static str,
+    pub(super) label: &'static str,
+    pub(super) value: String,
+    pub(super) tone: &'static str,
+    pub(super) note: String,
+    pub(super) href: String,
+}
+
+impl Figures {
+    /// Only a wrong query fails the whole page.
+    pub(super) async fn read(cx: &Context<'_>, period: Period) -> Result<Block<Self>, Failure> {
+        match Self::fetch(cx, period).await {
+            Err(failure) if failure.status == 400 => Err(failure),
+            figures => Ok(figures),
+        }
+    }
+
+    async fn fetch(cx: &Context<'_>, period: Period) -> Block<Self> {
+        let domain = cx.domain();
+        let stage = Stage::WORDS.iter().copied().find(|stage| *stage == cx.value("chart"));
+        let get = |path| period.get(cx, path).query("domain", domain);
+        let (performance, refusals, journal) = join!(
+            get("/v1/performance").query("stage", stage.unwrap_or_default()).send::<Performance>(),
+            get("/v1/refusals").query("limit", 1).send::<Refusals>(),
+            get("/v1/journal").query("kind", "outage").query("limit", OUTAGES_READ).send(),
+        );
+        let performance = performance?;
+        let journal: Journal = journal?;
+        let outages = outages_within(&journal, &performance.window);
+        let is_crowded = performance.window.domains_capped && !domain.is_empty();
+        let is_crowded_out = is_crowded && !has_settings(cx, domain).await;
+        Ok(Self { performance, refusals: refusals?, journal, outages, is_crowded_out })
+    }
+
+    /// Whether the period has too few steps to show a course, and gets no more.
+    pub(super) fn is_too_short(&self, period: &Period) -> bool {
+        const STEPS_MIN: usize = 3;
+        matches!(period, Period::Between(_, Some(_))) && self.performance.window.steps < STEPS_MIN
+    }
+
+    /// The part of all requests that so many refusals are.
+    pub(super) fn share(&self, count: &u64) -> String {
+        format::percent(*count as f64 / self.refusals.requests.max(*count) as f64)
+    }
+
+    pub(super) fn tiles(&self, cx: &Context<'_>, period: &Period) -> [Tile; 6] {
+        let page = |name| period.link(cx, name).with("domain", cx.domain());
+        let performance = page("performance");
+        let refused = |kind, id, label| self.refusal_tile(kind, id, label, &performance);
+        [
+            self.acquire_tile(&performance),
+            self.wait_tile(&performance),
+            refused(RefusalKind::Shed, "shed", "Shed"),
+            refused(RefusalKind::Policy, "denied", "Denied by policy"),
+            refused(RefusalKind::Unavailable, "unavailable", "Unavailable"),
+            self.outage_tile(&page("journal")),
+        ]
+    }
+
+    fn acquire_tile(&self, performance: &Link) -> Tile {
+        let total = self.performance.acquire.total;
+        let grants = format::count(total.count, "grant");
+        let note = match total.p50_us {
+            Some(us) => format!("P50 {} · {grants}", format::micros(us)),
+            None => grants,
+        };
+        Tile {
+            id: "p99",
+            label: "Acquire P99",
+            value: latency(total.p99_us),
+            tone: "",
+            note,
+            href: performance.to_string(),
+        }
+    }
+
+    fn wait_tile(&self, performance: &Link) -> Tile {
+        let total = self.performance.wait.total;
+        Tile {
+            id: "wait",
+            label: "Wait P99",
+            value: latency(total.p99_us),
+            tone: "",
+            note: format!("{} ended", format::count(total.count, "wait")),
+            href: performance.with("chart", "wait").to_string(),
+        }
+    }
+
+    /// Its value is a count, because a few refusals vanish in a rate.
+    fn refusal_tile(
+        &self,
+        kind: RefusalKind,
+        id: &'static str,
+        label: &'static str,
+        performance: &Link,
+    ) -> Tile {
+        let reasons = self.refusals.reasons.iter().filter(|reason| reason.kind == kind);
+        let count: u64 = reasons.map(|reason| reason.count).sum();
+        let share = format!("{} of requests", self.share(&count));
+        let note = match (kind, self.refusals.window.mean(&[count])) {
+            (RefusalKind::Shed, Some(rate)) => format!("{share} · {}", Unit::PerSecond.show(rate)),
+            _ => share,
+        };
+        Tile {
+            id,
+            label,
+            value: format::number(count),
+            tone: if count > 0 { "warn" } else { "" },
+            note,
+            href: format!("{performance}#refused"),
+        }
+    }
+
+    fn outage_tile(&self, journal: &Link) -> Tile {
+        let outages = &self.outages;
+        let total_ms = outages.iter().map(|it| it.end.0 - it.start.0).sum();
+        let mut note = format::count(outages.len() as u64, "outage");
+        if self.journal.entries.iter().any(|it| it.reason.as_deref() == Some("unconfirmed")) {
+            note.push_str(", as this node sees it");
+        }
+        Tile {
+            id: "outage",
+            label: "Downtime",
+            value: if outages.is_empty() { "None".to_owned() } else { format::duration(total_ms) },
+            tone: if outages.is_empty() { "" } else { "bad" },
+            note,
+            href: journal.with("kind", "outage").to_string(),
+        }
+    }
+}
+
+fn outages_within(journal: &Journal, window: &Window) -> Vec<Range<Time>> {
+    let listed = journal.entries.iter().filter(|outage| !outage.others);
+    let clipped = listed.map(|outage| outage.at.max(window.from)..outage.until.min(window.to));
+    clipped.filter(|times| !times.is_empty()).collect()
+}
+
+fn latency(us: Option<u64>) -> String {
+    us.map_or_else(|| "–".to_owned(), format::micros)
+}
+
+/// A domain with settings keeps its own figures among many others.
+async fn has_settings(cx: &Context<'_>, domain: &str) -> bool {
+    cx.get("/v1/domains").query("domain", domain).send::<api::Domain<'_>>().await.is_ok()
+}
