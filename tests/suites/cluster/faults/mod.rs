@@ -11,6 +11,7 @@ mod frozen;
 mod killed;
 mod load;
 mod members;
+mod oracle;
 mod partitions;
 mod rules;
 mod scene;

@@ -1,0 +1,188 @@
+//! The jobs of a night. Each request goes into the log. A job gives up at an answer that it has not
+//! planned for, as in an election.
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use leasehold_harness::{Client, Cluster, Random, Value, ask, json, with, within};
+
+use super::log::{Action, Call, Log, Outcome, Span, Wait, now_ms};
+use super::{STRANGER, last_word};
+use crate::PATIENCE;
+
+/// So many waiters fill a queue.
+pub(super) const QUEUE_MAX: u64 = 3;
+/// The pause between the attempts of a job. It keeps the nodes nearly idle.
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
+/// It outlasts a queue on a busy machine.
+const TTL_MS: u64 = 30_000;
+/// A probe may be granted without an answer, and must not block its lock for long.
+const PROBE_TTL_MS: u64 = 3_000;
+/// The journal lists the waits of a second or more.
+const LONG_HOLD_MS: u64 = 1_200;
+/// More than the journal lists of one job in a minute.
+const FLOOD_MIN: u64 = 35;
+const ACQUIRE: &str = "/v1/acquire-lock";
+
+#[derive(Default)]
+pub(super) struct Callers(Mutex<Log>);
+
+/// The jobs of one lock. Each request goes to a random node.
+pub(super) struct Jobs<'a> {
+    pub(super) callers: &'a Callers,
+    pub(super) cluster: &'a Cluster,
+    pub(super) lock: &'static str,
+    pub(super) random: Random,
+}
+
+/// A request whose outcome is unknown until its answer is read.
+struct Pending {
+    connection: Client,
+    index: usize,
+}
+
+struct Answered {
+    call: Call,
+    body: Value,
+}
+
+impl Callers {
+    pub(super) fn log(&self) -> MutexGuard<'_, Log> {
+        self.0.lock().expect("no test thread panicked")
+    }
+}
+
+impl Jobs<'_> {
+    /// Takes the lock and releases it. Returns the acquire.
+    pub(super) fn probe(&mut self) -> Option<Call> {
+        let body = with(self.request("probe"), json!({"ttl_ms": PROBE_TTL_MS}));
+        let answered = self.call(ACQUIRE, &body)?;
+        if answered.call.outcome == Outcome::Granted {
+            self.release(&answered);
+        }
+        Some(answered.call)
+    }
+
+    /// Fills the queue and floods it. Then one holder is slow, but never the one before the last.
+    pub(super) fn queue(&mut self) -> Option<()> {
+        let mut holder = self.hold("first");
+        let began_ms = now_ms();
+        let mut waiters = Vec::new();
+        for length in 1..=QUEUE_MAX {
+            waiters.push(self.enqueue(length)?);
+        }
+        for _ in 0..FLOOD_MIN + self.random.below(FLOOD_MIN) {
+            let body = with(self.request("flood"), json!({"wait_ms": TTL_MS}));
+            self.call(ACQUIRE, &body).filter(|it| it.call.outcome == Outcome::Shed)?;
+        }
+        let body = self.request("hasty");
+        self.call(ACQUIRE, &body)?;
+
+        let slow_turn = self.random.below(QUEUE_MAX - 1);
+        let held_ms = LONG_HOLD_MS + Span::since(began_ms).ms();
+        let mut culprit = String::new();
+        for (turn, waiter) in (0..).zip(waiters) {
+            if turn == slow_turn {
+                culprit.clone_from(&holder.call.client);
+                std::thread::sleep(Duration::from_millis(held_ms));
+            }
+            self.release(&holder)?;
+            holder = self.finish(waiter).filter(|it| it.call.outcome == Outcome::Granted)?;
+        }
+        let has_caused_most = 2 * held_ms > holder.call.time.ms();
+        if has_caused_most {
+            self.callers.log().waits.push(Wait { call: holder.call.clone(), culprit, held_ms });
+        }
+        self.release(&holder)
+    }
+
+    /// An operator ends the grant of a stuck job.
+    pub(super) fn get_stuck(&mut self) -> Option<()> {
+        let token = self.hold("stuck").body["token"].take();
+        let order = json!({"resource": self.lock, "token": token, "reason": "r", "when": "now"});
+        let began_ms = now_ms();
+        let answer = self.connect().1.try_post("/v1/lock/force-release", &order).ok()?;
+        let time = Span::since(began_ms);
+        let action = Action { name: "force_release_now", lock: Some(self.lock), time };
+        (answer.status == 200).then(|| self.callers.log().actions.push(action))
+    }
+
+    /// Asks with each of these known secrets, then with a wrong one and with none.
+    pub(super) fn fail_to_enter(&mut self, secrets: &[String]) -> Option<()> {
+        let known = secrets.iter().map(|secret| (Some(secret.as_str()), self.request("nightly")));
+        let mut attempts: Vec<_> = known.collect();
+        let made_up = ask(&format!("{STRANGER}/{STRANGER}"), STRANGER, TTL_MS);
+        attempts.extend([(Some(STRANGER), made_up), (None, self.request(STRANGER))]);
+        for (secret, body) in attempts {
+            let (node, connection) = self.connect();
+            self.finish(self.begin(node, connection.bearing(secret), ACQUIRE, &body)?)?;
+        }
+        Some(())
+    }
+
+    /// An acquire by a new client.
+    fn request(&mut self, job: &str) -> Value {
+        let run = self.random.below(u32::MAX.into());
+        ask(self.lock, &format!("{job}-{}-{run}", last_word(self.lock)), TTL_MS)
+    }
+
+    fn hold(&mut self, job: &str) -> Answered {
+        within(PATIENCE, "the lock is granted", || {
+            std::thread::sleep(PAUSE);
+            let body = self.request(job);
+            self.call(ACQUIRE, &body).filter(|it| it.call.outcome == Outcome::Granted)
+        })
+    }
+
+    fn enqueue(&mut self, length: u64) -> Option<Pending> {
+        let body = with(self.request("waiter"), json!({"wait_ms": 2 * TTL_MS}));
+        let (node, connection) = self.connect();
+        let mut waiter = self.begin(node, connection, ACQUIRE, &body)?;
+        let path = format!("/v1/lock?resource={}", self.lock);
+        let is_queued = within(PATIENCE, "the waiter is queued or answered", || {
+            let is_queued = self.cluster.client(node).get(&path).json()["queue_length"] == length;
+            (is_queued || waiter.connection.has_answer()).then_some(is_queued)
+        });
+        is_queued.then_some(waiter)
+    }
+
+    fn release(&mut self, grant: &Answered) -> Option<()> {
+        let body = json!({"resource": self.lock, "token": grant.body["token"]});
+        (self.call("/v1/release-lock", &body)?.call.outcome == Outcome::Released).then_some(())
+    }
+
+    fn connect(&mut self) -> (u64, Client) {
+        let node = self.random.pick(&self.cluster.up());
+        (node, self.cluster.client(node))
+    }
+
+    fn call(&mut self, path: &str, body: &Value) -> Option<Answered> {
+        let (node, connection) = self.connect();
+        self.finish(self.begin(node, connection, path, body)?)
+    }
+
+    fn begin(
+        &self,
+        node: u64,
+        mut connection: Client,
+        path: &str,
+        body: &Value,
+    ) -> Option<Pending> {
+        let client = body["client_id"].as_str().unwrap_or_default().to_owned();
+        let time = Span::since(now_ms());
+        let mut log = self.callers.log();
+        let index = log.calls.len();
+        log.calls.push(Call { node, lock: self.lock, client, time, outcome: Outcome::Unknown });
+        connection.try_begin(path, body).ok()?;
+        Some(Pending { connection, index })
+    }
+
+    fn finish(&self, mut pending: Pending) -> Option<Answered> {
+        let answer = pending.connection.read().ok()?;
+        let mut log = self.callers.log();
+        let call = &mut log.calls[pending.index];
+        call.time.to = now_ms();
+        call.outcome = Outcome::of(&answer);
+        Some(Answered { call: call.clone(), body: answer.json() })
+    }
+}
