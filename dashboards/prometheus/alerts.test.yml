@@ -320,6 +320,31 @@ tests:
           - { labels: '{alertname="LeaseholdDiskLow", job="leasehold", instance="a"}', value: 1 }
       - { eval_time: 10m, expr: *firing }
 
+  - name: critical concerns page, and warnings wait
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_attention{job="leasehold", instance="a", code="commit_stalled", severity="critical"}', values: 1x14 0x4 }
+      - { series: 'leasehold_attention{job="leasehold", instance="a", code="other_cluster", severity="critical"}', values: 1x14 0x4 }
+      - { series: 'leasehold_attention{job="leasehold", instance="a", code="certificate_expires", severity="critical"}', values: 1x14 0x4 }
+      - { series: 'leasehold_attention{job="leasehold", instance="a", code="issuer_unreachable", severity="warning"}', values: 1x14 0x4 }
+    promql_expr_test:
+      - { eval_time: 1m, expr: *firing }
+      - eval_time: 2m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="commit_stalled"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="other_cluster"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="certificate_expires"}', value: 1 }
+      - eval_time: 10m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="commit_stalled"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="other_cluster"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="certificate_expires"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttention", job="leasehold", instance="a", code="issuer_unreachable"}', value: 1 }
+      - { eval_time: 15m, expr: *firing }
+
   - name: storage has seen a higher token
     interval: 1m
     input_series:
@@ -551,15 +576,13 @@ tests:
       - { series: 'leasehold_leading{job="leasehold", instance="a"}', values: 0x9 1x14 }
       - { series: 'leasehold_leading{job="leasehold", instance="b"}', values: 1x9 0x14 }
     promql_expr_test:
-      - { eval_time: 9m, expr: *firing }
-      - eval_time: 14m
+      - eval_time: 9m
         expr: *firing
         exp_samples:
-          - { labels: '{alertname="LeaseholdNeedsAttention", job="leasehold", instance="a", code="policy_not_compiled"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="policy_not_compiled"}', value: 1 }
       - eval_time: 15m
         expr: *firing
         exp_samples:
-          - { labels: '{alertname="LeaseholdNeedsAttention", job="leasehold", instance="a", code="policy_not_compiled"}', value: 1 }
           - { labels: '{alertname="LeaseholdPolicyDown", job="leasehold", code="policy_not_compiled"}', value: 1 }
       - { eval_time: 20m, expr: *firing }
 

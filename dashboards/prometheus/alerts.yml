@@ -196,11 +196,29 @@ groups:
           description: Acquires are refused unless a majority of the voters has space.
           runbook_url: docs/runbooks.md#leaseholddiskfull
 
-      # What no other alert covers, such as a policy that only a follower cannot compile.
+      # Every critical concern, except those for which another alert pages.
+      - alert: LeaseholdNeedsAttentionNow
+        expr: |
+          max by (job, namespace, instance, pod, code) (
+            leasehold_attention{severity="critical", code!~"no_leader|duplicate_node|storage_full|policy_quarantined|.+_max|.+_max_bytes|tokens"}
+            unless (
+              leasehold_attention{code=~"policy_not_compiled|policy_unreadable"}
+              and on (job, namespace, instance, pod) leasehold_leading == 1
+            )
+          ) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Node {{ or $labels.pod $labels.instance }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} reports {{ $labels.code }}.
+          description: Run `leasehold attention` against that node for the details.
+          runbook_url: docs/runbooks.md#leaseholdneedsattentionnow
+
+      # The warnings that no other alert covers.
       - alert: LeaseholdNeedsAttention
         expr: |
           max by (job, namespace, instance, pod, code) (leasehold_attention{
-            code=~"commit_stalled|leader_unreachable|other_cluster|cluster_of_one|learners_waiting|dns_failing|round_trip_long|tokens_behind|on_hold|clock_jumped|stamps_ahead|backups_outrun|history_truncated|previous_dropped|journal_unsaved|handler_panicked|.+_refused|policy_not_compiled|policy_unreadable|node_open|reload_failed|issuer_unreachable|auth_overridden|credential_expires|team_quota|certificate_expires"
+            severity!="critical",
+            code=~"cluster_of_one|learners_waiting|dns_failing|round_trip_long|tokens_behind|on_hold|clock_jumped|stamps_ahead|backups_outrun|history_truncated|previous_dropped|journal_unsaved|handler_panicked|.+_refused|policy_not_compiled|node_open|reload_failed|issuer_unreachable|auth_overridden|credential_expires|team_quota|certificate_expires|certificate_names_lost"
           }) == 1
         for: 10m
         labels: { severity: warning }

@@ -124,7 +124,7 @@ test("alerts and runbooks match one to one", () => {
   const runbooks = page("runbooks.md").split("\n## ").slice(1);
   assert.equal(runbooks.length, alerts.length);
   for (const [index, { alert, labels, annotations }] of alerts.entries()) {
-    const form = `^${alert}\n\n${labels.severity}\\. .+Look:.+Fix:`;
+    const form = `^${alert}\n\n${labels.severity}\\. .+Look:.+Fix \\(`;
     assert.match(runbooks[index], new RegExp(form, "is"));
     assert.equal(annotations.runbook_url, `docs/runbooks.md#${alert.toLowerCase()}`);
   }
@@ -149,13 +149,37 @@ test("rules and runbooks name only metrics and label values that exist", () => {
   assert.deepEqual(new Set(findAll(queries, /(\w+:\w+:\w+)/g)), new Set(recorded));
 });
 
-test("every code of attention leads to an alert", () => {
+test("every warning of attention leads to an alert", () => {
   // Alerts derive these from the metrics behind them, so that an operator can move the threshold.
   const derived =
-    "storage_full|fsync_slow|shedding|old_waiter|expiries|policy_failing|members_unreachable|.+_max.*|tokens";
+    "fsync_slow|shedding|old_waiter|expiries|policy_failing|members_unreachable|.+_max.*|tokens";
   const covered = new RegExp(`^(${[derived, ...findAll(queries, /code=~?"(.*?)"/g)].join("|")})$`);
-  const cells = findAll(page("metrics.md"), /^\|([^|]+)\| (?:critical|warning)/gm);
+  const cells = findAll(page("metrics.md"), /^\|([^|]+)\| (?:critical[^|]*)?warning/gm);
   const codes = findAll(cells.join(), /`(\w+)`/g);
-  assert(codes.includes("no_leader"));
+  assert(codes.includes("on_hold"));
   for (const code of codes) assert.match(code, covered);
+});
+
+test("every critical concern pages, and only once", () => {
+  const cells = findAll(page("metrics.md"), /^\|([^|]+)\| (?:warning[^|]*)?critical/gm);
+  const codes = findAll(cells.join(), /`(\w+)`/g);
+  assert(codes.includes("commit_stalled") && codes.includes("certificate_expires"));
+  const node = 'job="leasehold", instance="a"';
+  const evaluations = `leasehold_policy_evaluations_total{${node}, mode="enforce", verdict="failed"}`;
+  const pages = 'count(ALERTS{alertstate="firing", severity="critical"})';
+  /** What a node with this concern exports. @param {string} code */
+  const exported = (code) => ({
+    [`leasehold_attention{${node}, code="${code}", severity="critical"}`]: "1x9",
+    [`leasehold_leading{${node}}`]: code === "no_leader" ? "0x9" : "1x9",
+    [`leasehold_storage_full{${node}}`]: code === "storage_full" ? "1x9" : "0x9",
+    [`leasehold_bound_used{${node}}`]: /_max|^tokens$/.test(code) ? "1x9" : "0x9",
+    [`leasehold_bound_max{${node}}`]: "1x9",
+    [evaluations]: code === "policy_quarantined" ? "0+1x9" : "0x9",
+  });
+  const each = codes.map((code) => ({
+    name: code,
+    input_series: Object.entries(exported(code)).map(([series, values]) => ({ series, values })),
+    promql_expr_test: [{ expr: pages, eval_time: "8m", exp_samples: [{ labels: "{}", value: 1 }] }],
+  }));
+  runScenarios(each, { withRules: true });
 });
