@@ -22,6 +22,9 @@ jobs:
       - run: git config --system safe.directory '*'
       - run: apt-get update && apt-get install -y --no-install-recommends dpkg-dev gh python3
       - run: server/packaging/build --version "$GITHUB_REF_NAME"
+        env:
+          # Link-time optimisation needs 7.9 GiB, which only the runners of public repositories have.
+          CARGO_PROFILE_DIST_LTO: ${{ github.event.repository.private && 'off' || 'fat' }}
       - run: gh release create --draft --verify-tag "$GITHUB_REF_NAME" target/packages/*
         env:
           GH_TOKEN: ${{ github.token }}

@@ -74,6 +74,10 @@ class Files(Case):
         checked = run("sha256sum", "-c", "SHA256SUMS", cwd=PACKAGES).splitlines()
         self.assertEqual((len(checked), len(list(PACKAGES.iterdir()))), (5, 6))
 
+    def test_no_file_has_a_name_that_github_would_change(self):
+        for path in PACKAGES.iterdir():
+            self.assertRegex(path.name, r"^[\w.+-]+$")
+
     def test_the_sources_name_the_version_of_the_workspace(self):
         version = tomllib.loads((TOP / "Cargo.toml").read_text())["workspace"]["package"]["version"]
         chart = (TOP / "server/packaging/chart/Chart.yaml").read_text()
