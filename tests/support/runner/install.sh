@@ -129,6 +129,10 @@ install_tool() {
         actionlint) conda_tool "$1" actionlint actionlint ;;
         Node.js) conda_tool "$1" node node npm npx ;;
         Go) conda_tool "$1" go go gofmt golangci-lint ;;
+        etcd)
+            # Without cgo, as its releases are built.
+            CGO_ENABLED=0 go -C tests/benchmarks/etcd build -o "$tools/bin/etcd" go.etcd.io/etcd/server/v3
+            ;;
         "Rust for Wasm") conda_tool "$1" rust-wasm ;;
         MySQL) conda_tool "$1" mysql ;;
         MongoDB) conda_tool "$1" mongodb ;;
@@ -143,6 +147,7 @@ installer_of() {
     case "$1" in
         "Python tools") echo Python ;;
         "npm packages") echo Node.js ;;
+        etcd) echo Go ;;
         *) echo "Python tools" ;;
     esac
 }

@@ -31,7 +31,6 @@ declare -A PACKAGES=(
     [packaging tools]="dpkg-dev lintian systemd adduser umoci skopeo"
     [nspawn]="systemd-container debootstrap"
     [Valgrind]=valgrind
-    [etcd]=etcd-server
     [ZooKeeper]=zookeeper
     [protoc]=protobuf-compiler
 )
@@ -51,7 +50,7 @@ declare -A CONDA_PACKAGES=(
 )
 
 # All that is installed without root, each after what it is installed with.
-TOOLS=("Rust linters" "Python tools" nextest actionlint Helm Node.js "npm packages" Go "Rust for Wasm" MySQL MongoDB MinIO)
+TOOLS=("Rust linters" "Python tools" nextest actionlint Helm Node.js "npm packages" Go etcd "Rust for Wasm" MySQL MongoDB MinIO)
 
 # What nobody can install, and why it may be missing.
 declare -A PRIVILEGES=(
@@ -90,6 +89,7 @@ recipe() {
     case "$1" in
         "Python tools") cat tests/support/runner/requirements.txt plugins/clients/python/tests/requirements.txt ;;
         "npm packages") cat tests/package-lock.json ;;
+        etcd) cat tests/benchmarks/etcd/go.mod ;;
         *) echo "${CONDA_PACKAGES[$1]}" ;;
     esac
     # Installed tools contain their own path.
@@ -103,7 +103,7 @@ is_installed() {
 probe() {
     case "$1" in
         Python) python3 -c 'import ensurepip, tomllib' ;;
-        curl | jq | sqlite3 | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | etcd | protoc | Valgrind) on_path "${1,,}" ;;
+        curl | jq | sqlite3 | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | protoc | Valgrind) on_path "${1,,}" ;;
         iproute2) on_path ip ;;
         nftables) on_path nft ;;
         e2fsprogs) on_path mke2fs ;;
@@ -122,7 +122,7 @@ probe() {
         nspawn) on_path systemd-nspawn debootstrap ;;
         ZooKeeper) [ -f /usr/share/java/zookeeper.jar ] ;;
         "Rust linters") cargo fmt --version && cargo clippy --version ;;
-        "Python tools" | nextest | actionlint | Helm | Node.js | Go | MySQL | MongoDB | MinIO) is_installed "$1" ;;
+        "Python tools" | nextest | actionlint | Helm | Node.js | Go | etcd | MySQL | MongoDB | MinIO) is_installed "$1" ;;
         "npm packages") is_installed "$1" && [ -d tests/node_modules ] ;;
         "Rust for Wasm")
             [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] || is_installed "$1"
