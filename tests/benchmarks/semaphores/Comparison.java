@@ -4,7 +4,9 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Objects;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.ToDoubleFunction;
+import java.util.stream.Stream;
 import leasehold.Client;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
@@ -13,8 +15,8 @@ import org.apache.curator.retry.RetryOneTime;
 import org.apache.zookeeper.Version;
 
 /**
- * Measures both semaphores in turn: Comparison LEASEHOLD_URLS ZOOKEEPER_ADDRESS SECONDS PAIRS. On
- * each side the workers share one client, as those of an application do.
+ * Measures both semaphores in turn: Comparison LEASEHOLD_URLS ZOOKEEPER_ADDRESS SECONDS PAIRS.
+ * Leasehold's workers share one client. Curator's get the number of clients that wins a trial.
  */
 final class Comparison {
   /** A worker that waits this long is stuck, and fails the run. */
@@ -24,6 +26,15 @@ final class Comparison {
    * ZooKeeper's servers are JVMs, and reach their speed only once they have compiled their code.
    */
   private static final int WARM_UP_RUNS = 3;
+
+  /** From one that all workers share to one for each. */
+  private static final List<Integer> CONNECTIONS = List.of(1, 8, Pool.WORKERS);
+
+  /** The better run counts, so that one stall cannot decide the trial. */
+  private static final int TRIAL_ROUNDS = 2;
+
+  /** Enough for several turns of each worker. */
+  private static final Duration TRIAL_LENGTH = Duration.ofSeconds(2);
 
   /** Turns a second. */
   private record Pair(double leasehold, double curator) {
@@ -39,16 +50,44 @@ final class Comparison {
     Duration length = Duration.ofSeconds(Long.parseLong(arguments[2]));
     int pairs = Integer.parseInt(arguments[3]);
     printSetting(length);
-    try (Client locks = Client.builder().servers(arguments[0]).build();
-        CuratorFramework zookeeper = connect(arguments[1])) {
+    List<CuratorFramework> clients =
+        Stream.generate(() -> connect(arguments[1])).limit(Pool.WORKERS).toList();
+    try (Client locks = Client.builder().servers(arguments[0]).build()) {
       Pool leasehold = new Pool("Leasehold", () -> semaphore(locks));
-      Pool curator = new Pool("Curator", () -> semaphore(zookeeper));
-      for (Pool pool : List.of(leasehold, curator)) {
+      for (Pool pool : List.of(leasehold, curator(clients))) {
         pool.turnsPerSecond(length.multipliedBy(WARM_UP_RUNS));
-        pool.checkThatItFills();
       }
+      Pool curator = fastestCurator(clients);
+      leasehold.checkThatItFills();
+      curator.checkThatItFills();
       compare(leasehold, curator, length, pairs);
+    } finally {
+      clients.forEach(CuratorFramework::close);
     }
+  }
+
+  private static Pool fastestCurator(List<CuratorFramework> clients) throws Exception {
+    int best = 0;
+    double bestRate = 0;
+    for (int round = 0; round < TRIAL_ROUNDS; round++) {
+      for (int connections : CONNECTIONS) {
+        double rate = curator(clients.subList(0, connections)).turnsPerSecond(TRIAL_LENGTH);
+        System.out.printf("  trial: %5.0f turns a second, connections: %d%n", rate, connections);
+        if (rate > bestRate) {
+          best = connections;
+          bestRate = rate;
+        }
+      }
+    }
+    System.out.printf("Curator's connections: %d%n", best);
+    return curator(clients.subList(0, best));
+  }
+
+  /** Spreads the workers evenly over the clients. */
+  private static Pool curator(List<CuratorFramework> clients) {
+    var next = new AtomicInteger();
+    return new Pool(
+        "Curator", () -> semaphore(clients.get(next.getAndIncrement() % clients.size())));
   }
 
   private static CuratorFramework connect(String address) {
