@@ -1,4 +1,5 @@
-# As prometheus.yml, for the three nodes of docs/security.md. Put ca.pem and prometheus.secret beside it.
+# As prometheus.yml, for nodes with TLS and authentication.
+# Fill in your targets, and put ca.pem and prometheus.secret beside it.
 
 global:
   scrape_interval: 15s
