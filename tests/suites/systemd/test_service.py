@@ -4,27 +4,45 @@ import json
 import re
 import shutil
 import tempfile
+import textwrap
 import unittest
 from pathlib import Path
 
 from machine import SCRATCH, Machine, until
 
-MANUAL = Path(__file__).resolve().parents[3] / "docs/install.md"
+MANUAL = Path(__file__).resolve().parents[3] / "docs"
 SETTINGS = "etc/leasehold/leasehold.toml"
 # Shorter than the unit's, so that a test outlasts it several times.
 WATCHDOG_S = 5
 
 
-def manual(heading: str, text: str) -> str:
-    """The first block of commands below a heading that contains the text."""
-    section = MANUAL.read_text().split(f"# {heading}\n")[1]
-    blocks: list[str] = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
-    return next(block for block in blocks if text in block)
+def manual(page: str, heading: str) -> list[str]:
+    """The blocks of commands between a heading and the next."""
+    below = (MANUAL / page).read_text().split(f"# {heading}\n")[1]
+    blocks = re.findall(r"(?s)```sh\n(.*?)```", below.split("\n##")[0])
+    return [textwrap.dedent(block) for block in blocks]
 
 
-FOUND = manual("Three machines", "cluster init")
+def runbook(alert: str) -> list[str]:
+    """The commands of a runbook that need root."""
+    below = (MANUAL / "runbooks.md").read_text().split(f"## {alert}\n")[1]
+    return re.findall(r"`(sudo .*?)`", below.split("\n##")[0])
+
+
+# A procedure that gains a block of commands fails here, until a test runs that block.
+GENERATE, INSTALL_AND_START, FOUND = manual("install.md", "Three machines")
+CREATE_JOB_SECRET, CONFIGURE_JOB, ENABLE_BACKUPS = manual("install.md", "Back up every night")
+CREATE_CREDENTIALS, _ = manual("security.md", "Two teams and a person on call")
+RENEW, INSTALL_CERTIFICATE, CHECK_CERTIFICATE = manual("security.md", "Renew the certificate")
+SET_DATA_ASIDE, START_REPLACEMENT, REPLACE = manual("cluster.md", "Replace a node")
+RESTORE, START_RESTORED, PROMOTE = manual("backup.md", "Restore")
+(RECOVER,) = manual("backup.md", "Recover from one node")
+
 AS_ADMIN = "".join(re.findall(r"export .*\n", FOUND))
-RESTORE = manual("Restore", "leasehold restore")
+# The opening of the runbooks ends with the credential for emergencies.
+IN_EMERGENCY = "".join(
+    f"{line}\n" for line in re.findall(r"export [^`\n]*", (MANUAL / "runbooks.md").read_text())
+)
 
 
 class Case(unittest.TestCase):
@@ -136,6 +154,28 @@ class OneMachine(Case):
         self.machine.sh("leasehold cluster lift-hold --reason test")
         self.assertGreater(self.token(self.machine), before)
 
+    def test_the_runbook_starts_a_stopped_node(self) -> None:
+        look, fix = runbook("LeaseholdNodeDown")
+        self.start()
+        self.machine.sh("sudo systemctl stop leasehold")
+        until("the journal shows the stop", lambda: "Stopped" in self.machine.sh(look))
+        self.machine.sh(fix)
+        self.machine.until_status("is ready")
+
+    def test_a_failed_backup_is_listed_and_runs_as_soon_as_it_is_corrected(self) -> None:
+        look, fix = runbook("LeaseholdBackupOld")
+        self.start()
+        file = self.machine.root / "etc/leasehold/backup.env"
+        correct = file.read_text()
+        file.write_text(correct + "LEASEHOLD_SERVER=http://127.0.0.1:7079\n")
+        self.machine.sh(fix, fails=True)
+        self.assertIn("leasehold-backup", self.machine.sh("systemctl --failed"))
+        until("the journal has the cause", lambda: ":7079" in self.machine.sh(look))
+
+        file.write_text(correct)
+        self.machine.sh(fix)
+        self.assertIn(".backup", self.machine.sh("sudo ls /var/lib/leasehold-backups"))
+
     def test_recover_works_under_sudo(self) -> None:
         self.start()
         before = self.token(self.machine)
@@ -150,11 +190,11 @@ class ThreeMachines(Case):
     def setUp(self) -> None:
         super().setUp()
         self.machines = self.boot(3)
-        self.machines[0].sh(manual("Three machines", "generate"))
+        self.machines[0].sh(GENERATE)
         self.configure()
 
     def configure(self) -> None:
-        install_secrets = manual("Three machines", "sudo install").splitlines()[0]
+        install_secrets = INSTALL_AND_START.splitlines()[0]
         for machine in self.machines:
             file = machine.root / SETTINGS
             settings = re.sub(r"(?m)^#(?!token_floor)(?=\w)", "", file.read_text())
@@ -163,10 +203,20 @@ class ThreeMachines(Case):
 
     def start(self) -> None:
         for machine in self.machines:
-            machine.sh(manual("Restore", "systemctl enable"))
+            machine.sh(INSTALL_AND_START)
 
     def admin(self, script: str) -> str:
         return self.machines[0].sh(AS_ADMIN + script)
+
+    def on_call(self, script: str) -> str:
+        return self.machines[0].sh(IN_EMERGENCY + script)
+
+    def set_up_backups(self) -> None:
+        first = self.machines[0]
+        self.on_call(CREATE_JOB_SECRET)
+        first.sh(CONFIGURE_JOB)
+        first.sh("sudo mount -t tmpfs backups /var/lib/leasehold-backups")
+        first.sh(ENABLE_BACKUPS)
 
     def until_all_are_ready(self) -> None:
         for machine in self.machines:
@@ -176,6 +226,7 @@ class ThreeMachines(Case):
         self.start()
         self.admin("leasehold cluster init")
         self.until_all_are_ready()
+        self.admin(CREATE_CREDENTIALS)
 
     def test_the_status_right_after_founding_shows_three_fit_voters(self) -> None:
         self.start()
@@ -211,34 +262,66 @@ class ThreeMachines(Case):
     def test_a_replacement_is_reported_until_it_has_its_vote(self) -> None:
         self.found()
         last = self.machines[2]
-        last.sh(manual("Restore", "systemctl stop"))
-        self.start()
+        last.sh(SET_DATA_ASIDE)
+        last.sh(START_REPLACEMENT)
         last.until_status("waiting for promotion to voter")
         own = last.sh(AS_ADMIN + "leasehold health --server http://127.0.0.1:7070", fails=True)
         self.assertIn("waits for promotion to voter", own)
         self.assertIn("locks-3.internal:7070 is not ready", self.admin("leasehold health"))
         self.assertIn("learners_waiting", self.admin("leasehold attention --output json"))
-        self.admin("leasehold cluster replace")
+        self.assertIn("3 of 3 voters", self.on_call(REPLACE))
         self.until_all_are_ready()
         self.assertNotIn("learners_waiting", self.admin("leasehold attention --output json"))
 
+    def test_the_renewal_of_the_manual_works_without_the_old_certificate(self) -> None:
+        self.found()
+        self.machines[0].sh("rm node.pem node.key")
+        self.machines[0].sh(RENEW)
+        for machine in self.machines:
+            machine.sh(INSTALL_CERTIFICATE)
+            machine.until_logged("reloaded files=")
+            self.assertNotRegex(self.on_call(CHECK_CERTIFICATE), "not ready|certificate|reload")
+
+    def restore(self, script: str) -> None:
+        """Goes through the manual's restore, in which `script` makes the first node's data."""
+        self.machines[0].sh(script)
+        self.assertEqual(self.machines[0].sh("sudo find /var/lib/leasehold ! -user leasehold"), "")
+        for machine in self.machines:
+            machine.sh(START_RESTORED)
+        for machine in self.machines[1:]:
+            machine.until_status("waiting for promotion to voter")
+        for node in json.loads(self.on_call("leasehold cluster status --output json"))["nodes"]:
+            if not node["voter"]:
+                self.on_call(PROMOTE.replace("ID", str(node["id"])))
+        self.until_all_are_ready()
+        self.on_call("leasehold cluster lift-hold --reason test")
+
     def test_the_restore_of_the_manual_works_on_new_machines(self) -> None:
         self.found()
+        self.set_up_backups()
+        self.admin("sudo sh -c 'cp /var/lib/leasehold-backups/*.backup monday.backup'")
         before = self.token(self.machines[0], AS_ADMIN)
-        self.admin("leasehold backup monday.backup")
         for machine in self.machines:
             machine.destroy()
         self.machines = self.boot(3)
         self.configure()
 
-        self.machines[0].sh(RESTORE)
-        self.assertEqual(self.machines[0].sh("sudo find /var/lib/leasehold ! -user leasehold"), "")
-        self.start()
-        for machine in self.machines[1:]:
-            machine.until_status("waiting for promotion to voter")
-        for node in json.loads(self.admin("leasehold cluster status --output json"))["nodes"]:
-            if not node["voter"]:
-                self.admin(manual("Restore", "promote").replace("ID", str(node["id"])))
-        self.until_all_are_ready()
-        self.admin("leasehold cluster lift-hold --reason test")
+        self.restore(RESTORE)
         self.assertGreater(self.token(self.machines[2], AS_ADMIN), before)
+        self.set_up_backups()
+        self.machines[0].sh("systemctl is-active leasehold-backup.timer")
+
+    def test_a_recovery_and_then_a_restore_work_on_the_same_machines(self) -> None:
+        self.found()
+        self.on_call("leasehold backup monday.backup")
+        tokens = [self.token(self.machines[0], AS_ADMIN)]
+        for machine in self.machines[1:]:
+            machine.sh(SET_DATA_ASIDE)
+        self.restore(RECOVER)
+        tokens.append(self.token(self.machines[0], AS_ADMIN))
+
+        for machine in self.machines:
+            machine.sh(SET_DATA_ASIDE)
+        self.restore(RESTORE)
+        tokens.append(self.token(self.machines[0], AS_ADMIN))
+        self.assertEqual(tokens, sorted(set(tokens)))

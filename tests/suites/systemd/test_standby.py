@@ -5,7 +5,7 @@ import re
 from machine import Machine, until
 from test_service import MANUAL, Case
 
-(UNIT,) = re.findall(r"```ini\n(.*?)```", MANUAL.with_name("exec.md").read_text(), re.DOTALL)
+(UNIT,) = re.findall(r"```ini\n(.*?)```", (MANUAL / "exec.md").read_text(), re.DOTALL)
 # It logs its token and its signals, and runs for as long as its log exists.
 SCHEDULER = """#!/bin/sh
 trap 'echo reload >>$LOG' HUP
