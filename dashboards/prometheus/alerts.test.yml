@@ -333,15 +333,15 @@ tests:
       - eval_time: 2m
         expr: *firing
         exp_samples:
-          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="commit_stalled"}', value: 1 }
-          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="other_cluster"}', value: 1 }
-          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="certificate_expires"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", code="commit_stalled"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", code="other_cluster"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", code="certificate_expires"}', value: 1 }
       - eval_time: 10m
         expr: *firing
         exp_samples:
-          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="commit_stalled"}', value: 1 }
-          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="other_cluster"}', value: 1 }
-          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="certificate_expires"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", code="commit_stalled"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", code="other_cluster"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", code="certificate_expires"}', value: 1 }
           - { labels: '{alertname="LeaseholdNeedsAttention", job="leasehold", instance="a", code="issuer_unreachable"}', value: 1 }
       - { eval_time: 15m, expr: *firing }
 
@@ -579,7 +579,7 @@ tests:
       - eval_time: 9m
         expr: *firing
         exp_samples:
-          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", instance="a", code="policy_not_compiled"}', value: 1 }
+          - { labels: '{alertname="LeaseholdNeedsAttentionNow", job="leasehold", code="policy_not_compiled"}', value: 1 }
       - eval_time: 15m
         expr: *firing
         exp_samples:

@@ -199,18 +199,18 @@ groups:
       # Every critical concern, except those for which another alert pages.
       - alert: LeaseholdNeedsAttentionNow
         expr: |
-          max by (job, namespace, instance, pod, code) (
+          max by (job, namespace, code) (
             leasehold_attention{severity="critical", code!~"no_leader|duplicate_node|storage_full|policy_quarantined|.+_max|.+_max_bytes|tokens"}
-            unless (
-              leasehold_attention{code=~"policy_not_compiled|policy_unreadable"}
+            unless on (job, namespace, code) (
+              leasehold_attention{code=~"policy_not_compiled|policy_unreadable", severity="critical"} == 1
               and on (job, namespace, instance, pod) leasehold_leading == 1
             )
           ) == 1
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: Node {{ or $labels.pod $labels.instance }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} reports {{ $labels.code }}.
-          description: Run `leasehold attention` against that node for the details.
+          summary: A node of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} reports {{ $labels.code }}.
+          description: Run `leasehold attention` for the node and the details.
           runbook_url: docs/runbooks.md#leaseholdneedsattentionnow
 
       # The warnings that no other alert covers.

@@ -140,7 +140,8 @@ test("rules and runbooks name only metrics and label values that exist", () => {
     for (const [, label, values] of matchers.matchAll(/(\w+)[=!~]+"(.*?)"/g)) {
       if (label === "job" || label === "le") continue;
       for (const value of values.split("|")) {
-        if (label === "code") assert(new RegExp(`\`${value}\``).test(catalogue), value);
+        const isListedApart = label === "code" || label === "mode";
+        if (isListedApart) assert(new RegExp(`\`${value}\``).test(catalogue), value);
         else assert.match(row, new RegExp(`\`${label}\`.* ${value}\\b`));
       }
     }
@@ -165,11 +166,13 @@ test("every critical concern pages, and only once", () => {
   const codes = findAll(cells.join(), /`(\w+)`/g);
   assert(codes.includes("commit_stalled") && codes.includes("certificate_expires"));
   const node = 'job="leasehold", instance="a"';
+  const follower = 'job="leasehold", instance="b"';
   const evaluations = `leasehold_policy_evaluations_total{${node}, mode="enforce", verdict="failed"}`;
   const pages = 'count(ALERTS{alertstate="firing", severity="critical"})';
-  /** What a node with this concern exports. @param {string} code */
+  /** What a cluster with this concern exports. @param {string} code */
   const exported = (code) => ({
     [`leasehold_attention{${node}, code="${code}", severity="critical"}`]: "1x9",
+    [`leasehold_attention{${follower}, code="${code}", severity="critical"}`]: "1x9",
     [`leasehold_leading{${node}}`]: code === "no_leader" ? "0x9" : "1x9",
     [`leasehold_storage_full{${node}}`]: code === "storage_full" ? "1x9" : "0x9",
     [`leasehold_bound_used{${node}}`]: /_max|^tokens$/.test(code) ? "1x9" : "0x9",
