@@ -17,6 +17,8 @@
 
 pub(crate) mod clock;
 pub(crate) mod coverage;
+#[cfg(test)]
+mod coverage_tests;
 pub(crate) mod entry;
 pub(crate) mod filter;
 pub(crate) mod fold;

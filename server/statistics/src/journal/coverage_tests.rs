@@ -1,0 +1,113 @@
+//! Gaps and outages of small records.
+
+use super::coverage::{Coverage, End, Role, Run, Span};
+
+/// All times are in seconds.
+fn span(node: u64, started: u64, from: u64, to: u64, role: Role) -> Span {
+    let run = Run { node, started_ms: started * 1_000 };
+    Span { run, from_ms: from * 1_000, to_ms: to * 1_000, role, end: None }
+}
+
+fn of(spans: &[Span]) -> Coverage {
+    let mut coverage = Coverage::default();
+    spans.iter().for_each(|span| coverage.add(*span));
+    coverage
+}
+
+/// The run of the last span is live.
+fn gaps(spans: &[Span]) -> Vec<(u64, u64, Option<u64>, bool)> {
+    let gaps = of(spans).gaps(&[spans[spans.len() - 1].run], 900_000);
+    gaps.iter().map(|it| (it.from.0 / 1_000, it.to.0 / 1_000, it.node, it.leader)).collect()
+}
+
+fn outages(spans: &[Span]) -> Vec<(u64, u64)> {
+    let gaps = of(spans).gaps(&[spans[spans.len() - 1].run], 900_000);
+    let outages = of(spans).outages(&gaps, 900_000);
+    outages.iter().map(|time| (time.start / 1_000, time.end / 1_000)).collect()
+}
+
+#[test]
+fn a_crash_loses_its_minute_or_less() {
+    let crashed = span(1, 0, 0, 120, Role::Leader);
+    let follows = span(2, 0, 0, 135, Role::FollowerOf(1));
+    let leads = span(2, 0, 135, 900, Role::Leader);
+    assert_eq!(gaps(&[crashed, follows, leads]), [(120, 135, Some(1), true)]);
+
+    let crashed = Span { role: Role::FollowerOf(2), ..crashed };
+    let leads = span(2, 0, 0, 900, Role::Leader);
+    assert_eq!(gaps(&[crashed, leads]), [(120, 183, Some(1), false)]);
+}
+
+#[test]
+fn a_leader_that_crashes_before_its_role_is_saved_is_known_by_its_followers() {
+    let crashed = span(2, 0, 0, 120, Role::FollowerOf(1));
+    let led = span(1, 0, 0, 120, Role::Leader);
+    let follows = span(1, 0, 120, 122, Role::FollowerOf(2));
+    let leads = span(1, 0, 122, 900, Role::Leader);
+    assert_eq!(gaps(&[crashed, led, follows, leads]), [(120, 183, Some(2), true)]);
+}
+
+#[test]
+fn the_time_that_a_clock_skips_is_unknown() {
+    let behind = Span { end: Some(End::ClockSet), ..span(1, 0, 0, 2, Role::Leaderless) };
+    let right = span(1, 600, 600, 900, Role::Leader);
+    assert_eq!(gaps(&[behind, right]), [(2, 600, None, true)]);
+    assert_eq!(outages(&[Span { role: Role::Leader, ..behind }, right]), []);
+}
+
+#[test]
+fn the_time_under_a_leader_without_a_record_is_unknown() {
+    let stopped = Span { end: Some(End::Shutdown), ..span(3, 0, 0, 400, Role::FollowerOf(1)) };
+    let follows = span(2, 0, 0, 600, Role::FollowerOf(1));
+    let leads = span(2, 0, 600, 900, Role::Leader);
+    assert_eq!(gaps(&[stopped, follows, leads]), [(0, 600, Some(1), true)]);
+    assert_eq!(gaps(&[Span { role: Role::Leaderless, ..follows }, leads]), []);
+}
+
+#[test]
+fn the_time_in_which_no_node_ran_is_an_outage_and_an_unrecorded_time_is_none() {
+    let stopped = |span| Span { end: Some(End::Shutdown), ..span };
+    let first = span(1, 0, 0, 120, Role::Leader);
+    let second = span(1, 600, 600, 900, Role::Leader);
+    assert_eq!(gaps(&[first, second]), [(120, 183, Some(1), true)]);
+    assert_eq!(outages(&[first, second]), [(183, 600)]);
+    assert_eq!(outages(&[first, span(2, 0, 130, 600, Role::Leaderless), second]), [(130, 600)]);
+    assert_eq!(outages(&[stopped(first), second]), [(120, 600)]);
+
+    assert_eq!(outages(&[first, Span { run: first.run, ..second }]), []);
+    assert_eq!(outages(&[stopped(Span { role: Role::FollowerOf(2), ..first }), second]), []);
+    assert_eq!(outages(&[Span { role: Role::Leaderless, ..first }, second]), []);
+}
+
+#[test]
+fn a_follower_that_was_cut_off_in_the_last_minute_of_its_leader_proves_no_outage() {
+    let crashed = span(1, 0, 0, 120, Role::Leader);
+    let alone = span(2, 0, 130, 140, Role::Leaderless);
+    let back = span(2, 0, 140, 141, Role::FollowerOf(1));
+    assert_eq!(outages(&[crashed, alone, back, span(1, 150, 150, 900, Role::Leader)]), []);
+    let restarted = span(1, 135, 140, 900, Role::Leader);
+    assert_eq!(outages(&[crashed, alone, back, restarted]), [(130, 140)]);
+}
+
+#[test]
+fn an_outage_begins_only_after_the_last_command() {
+    let first = span(1, 0, 0, 120, Role::Leader);
+    let second = span(1, 600, 600, 900, Role::Leader);
+    let [from, to] = of(&[first, second]).around_unsaved(400_000).expect("it is unsaved");
+    assert_eq!(outages(&[first, from, to, second]), [(423, 600)]);
+    assert_eq!(of(&[first, from, to, second]).around_unsaved(400_000), None);
+    assert_eq!(of(&[first, second]).around_unsaved(150_000), None);
+}
+
+#[test]
+fn a_member_gets_only_what_it_lacks() {
+    let minute = |number: u64| span(1, 0, number * 60, number * 60 + 60, Role::Leader);
+    let whole = of(&[minute(2), minute(0), minute(1)]);
+    let mut part = of(&[minute(0), minute(2)]);
+    assert_eq!(whole.spans().len(), 1);
+    assert_eq!(whole.first_missing_in(&part), Some(60_000));
+    assert_eq!(part.first_missing_in(&whole), None);
+    assert_eq!([0, 60_000, 120_000].map(|at| part.has(minute(0).run, at)), [true, false, true]);
+    part.forget(120_000);
+    assert_eq!(whole.first_missing_in(&part), None);
+}
