@@ -61,6 +61,7 @@ impl Concern {
             | "auth_overridden"
             | "credential_expires"
             | "reload_failed"
+            | "certificate_names_lost"
             | "issuer_unreachable"
             | "certificate_expires" => page("Access", link("access")),
             code if code.starts_with("policy_") => page("Policies", link("policies")),

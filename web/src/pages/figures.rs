@@ -67,6 +67,12 @@ impl Figures {
         format::percent(*count as f64 / self.refusals.requests.max(*count) as f64)
     }
 
+    /// The rate in the recorded time. A window's first step may begin before the journal does.
+    pub(super) fn rate(&self, window: &Window, count: u64) -> Option<f64> {
+        let from = window.from.max(self.journal.kept_since);
+        Window { from, ..window.clone() }.mean(&[count])
+    }
+
     pub(super) fn tiles(&self, cx: &Context<'_>, period: &Period) -> [Tile; 6] {
         let page = |name| period.link(cx, name).with("domain", cx.domain());
         let performance = page("performance");
@@ -121,7 +127,7 @@ impl Figures {
         let reasons = self.refusals.reasons.iter().filter(|reason| reason.kind == kind);
         let count: u64 = reasons.map(|reason| reason.count).sum();
         let share = format!("{} of requests", self.share(&count));
-        let note = match (kind, self.refusals.window.mean(&[count])) {
+        let note = match (kind, self.rate(&self.refusals.window, count)) {
             (RefusalKind::Shed, Some(rate)) => format!("{share} · {}", Unit::PerSecond.show(rate)),
             _ => share,
         };

@@ -16,7 +16,31 @@ pub(super) struct Holders<'a> {
     /// Those with the oldest waiters, then those held longest, then elections.
     pub(super) locks: Vec<LockSummary<'a>>,
     /// The waiters in elections, who wait for as long as they run.
-    pub(super) standbys: u64,
+    standbys: u64,
+    /// Whether there are no other locks.
+    is_complete: bool,
+}
+
+impl<'a> Holders<'a> {
+    fn complete(mut locks: Vec<LockSummary<'a>>) -> Self {
+        locks.sort_by_key(|lock| {
+            let token = lock.holders.first().map(|it| it.token);
+            (lock.election, lock.queue_length == 0, lock.waiting_since, token)
+        });
+        let standbys = queued(locks.iter().filter(|lock| lock.election));
+        Self { locks, standbys, is_complete: true }
+    }
+
+    /// Prefers the list, because `stats` is from another moment.
+    pub(super) fn lock_count(&self, stats: &api::Stats<'_>) -> u64 {
+        if self.is_complete { self.locks.len() as u64 } else { stats.locks }
+    }
+
+    /// Prefers the list too, and leaves out the standbys.
+    pub(super) fn waiter_count(&self, stats: &api::Stats<'_>) -> u64 {
+        let all = if self.is_complete { queued(self.locks.iter()) } else { stats.waiters };
+        all.saturating_sub(self.standbys)
+    }
 }
 
 /// An empty `domain` means all.
@@ -26,6 +50,10 @@ pub(super) async fn read<'a>(cx: &Context<'_>, domain: &str) -> Block<Holders<'a
     let contended = || all().query("state", "contended").query("limit", ROWS - 1);
     let (any, queues) = join!(all().send::<Locks<'a>>(), contended().send::<Locks<'a>>());
     let mut any = any?;
+    // Unless it can fill its page, the search for the oldest reads every grant of the cluster.
+    if any.next_cursor.is_none() {
+        return Ok(Holders::complete(any.items));
+    }
     let queues = queues?;
 
     // Sorting reads every contended lock, and so does a search for elections.
@@ -35,29 +63,27 @@ pub(super) async fn read<'a>(cx: &Context<'_>, domain: &str) -> Block<Holders<'a
         let call = contended().query("kind", "election").query("limit", ELECTIONS_READ);
         if is_few { items(call.send().await) } else { Vec::new() }
     };
-    // Unless it can fill its page, the search for the oldest reads every grant of the cluster.
-    let has_more = any.next_cursor.is_some();
-    let oldest = async {
-        let call = all().query("kind", "lock").query("sort", "oldest");
-        if has_more { items(call.send().await) } else { Vec::new() }
-    };
     let (awaited, oldest, elections) = join!(
         contended().query("kind", "lock").query("sort", order).send::<Locks<'a>>(),
-        oldest,
+        all().query("kind", "lock").query("sort", "oldest").send::<Locks<'a>>(),
         elections,
     );
-    let standbys = elections.iter().map(|lock| lock.queue_length as u64).sum();
+    let standbys = queued(elections.iter());
 
     any.items.sort_by_key(|lock| (lock.election, lock.holders.first().map(|it| it.token)));
     // A leader of release 0.4.0 knows no kinds.
-    let candidates = [awaited.unwrap_or(queues).items, oldest, any.items];
+    let candidates = [awaited.unwrap_or(queues).items, items(oldest), any.items];
     let mut locks: Vec<LockSummary<'a>> = Vec::new();
     for lock in candidates.into_iter().flatten() {
         if locks.len() < ROWS && locks.iter().all(|listed| listed.resource != lock.resource) {
             locks.push(lock);
         }
     }
-    Ok(Holders { locks, standbys })
+    Ok(Holders { locks, standbys, is_complete: false })
+}
+
+fn queued<'a, 'b: 'a>(locks: impl Iterator<Item = &'a LockSummary<'b>>) -> u64 {
+    locks.map(|lock| lock.queue_length as u64).sum()
 }
 
 fn items(page: Block<Locks<'_>>) -> Vec<LockSummary<'_>> {

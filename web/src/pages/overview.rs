@@ -85,8 +85,11 @@ impl Overview<'_> {
         self.cx.stats.as_ref().is_ok_and(|stats| stats.last_token == 0 && stats.leader.is_some())
     }
 
+    fn locks(&self, stats: &api::Stats<'_>) -> String {
+        format::number(self.holders.as_ref().map_or(stats.locks, |it| it.lock_count(stats)))
+    }
+
     fn waiters(&self, stats: &api::Stats<'_>) -> String {
-        let standbys = self.holders.as_ref().map_or(0, |holders| holders.standbys);
-        format::number(stats.waiters.saturating_sub(standbys))
+        format::number(self.holders.as_ref().map_or(stats.waiters, |it| it.waiter_count(stats)))
     }
 }

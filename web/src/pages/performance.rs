@@ -151,8 +151,9 @@ impl Page<'_> {
         self.stages.iter().filter_map(|row| row.total.p99_us).max().unwrap_or(1)
     }
 
-    fn rate(window: &Window, timing: &Percentiles) -> String {
-        Unit::PerSecond.show(window.per_second(timing.count))
+    fn rate(figures: &Figures, timing: &Percentiles) -> String {
+        let rate = figures.rate(&figures.performance.window, timing.count);
+        Unit::PerSecond.show(rate.unwrap_or_default())
     }
 
     fn latency(&self, figures: &Figures) -> String {

@@ -20,6 +20,8 @@ fn api(call: &Request, coverage: Option<&Coverage>) -> Response {
         body["activity"]["refused"] = refused;
         body["activity"]["p99_us"] = Value::Null;
         body["coverage"] = json!(coverage);
+    } else if call.path == "/v1/bindings" {
+        body["items"][0]["coverage"] = json!(coverage);
     }
     answer(&body)
 }
@@ -49,6 +51,18 @@ fn counts_pass_for_complete_only_if_the_leader_says_so() {
     let warns = |page: String| page.contains("may be incomplete");
     assert_eq!(pages(None).map(warns), [true; 4]);
     assert_eq!(pages(Some(&Coverage::default())).map(warns), [false; 4]);
+}
+
+#[test]
+fn a_gap_gets_one_quiet_line_except_before_enforcing() {
+    let gaps = vec![CoverageGap::new("silent", "Node 2 is silent.")];
+    let partial = Coverage::new(None, gaps, 0);
+    let is_boxed = |page: String| page.contains("callout warn\"><p>These counts");
+    assert_eq!(pages(Some(&partial)).map(is_boxed), [false, true, false, false]);
+    for (coverage, lines) in [(partial, 1), (Coverage::default(), 0)] {
+        let list = visit(get("policies"), |call| api(call, Some(&coverage))).body;
+        assert_eq!(list.matches("may be incomplete").count(), lines);
+    }
 }
 
 #[test]

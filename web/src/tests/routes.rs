@@ -248,7 +248,7 @@ fn without_a_leader_only_reads_from_the_leader_are_hurried() {
     };
     let mut calls = visit(get(""), leaderless).calls;
     calls.retain(|call| find(&call.headers, "leasehold-timeout-ms") == Some("250"));
-    assert_eq!(calls.iter().map(|call| &call.path).collect::<Vec<_>>(), ["/v1/locks"; 4]);
+    assert_eq!(calls.iter().map(|call| &call.path).collect::<Vec<_>>(), ["/v1/locks"; 2]);
 }
 
 /// Has `total` locks, and gives at most `size` at a time.

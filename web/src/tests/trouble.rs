@@ -5,18 +5,19 @@ use crate::{Request, Response};
 use leasehold_wire::api::Code;
 use serde_json::{Value, json};
 
-/// A cluster in which a policy sheds the domain `pay`, and a crash has cost some statistics.
+/// A young cluster in which a policy sheds the domain `pay`, and a crash has cost some statistics.
 fn troubled(call: &Request) -> Response {
     let mut body: Value = serde_json::from_slice(&sample(call, "pay", 0).body).expect("JSON");
     match call.path.as_str() {
         "/v1/refusals" => {
             let shed = json!({"domain": "pay", "kind": "shed", "reason": "policy", "count": 100, "points": [100]});
             body["requests"] = json!(113);
-            body["window"]["from"] = json!("2026-05-04T02:59:00.000Z");
+            body["window"]["from"] = json!("2026-05-04T02:58:00.000Z");
             body["window"]["lost_ms"] = json!([10_000]);
             body["reasons"] = json!([shed]);
             body["domains"] = json!([shed]);
         }
+        "/v1/journal" => body["kept_since"] = json!("2026-05-04T02:59:00.000Z"),
         "/v1/grants/search" => body["items"][0]["resource"] = json!("backup/nightly-eu"),
         _ => {}
     }
@@ -42,6 +43,27 @@ fn a_share_and_a_rate_agree_with_their_count_beside_a_crash() {
     for page in ["", "performance", "shedding", "domain?domain=pay"] {
         assert_shows(page, &[], &["Shed: 100", "88.5% of requests · 2.00/s"]);
         assert_eq!(visit(get(page), troubled).body.matches("statistics are missing").count(), 1);
+    }
+}
+
+#[test]
+fn the_tiles_count_the_listed_locks_unless_there_are_more() {
+    let cases = [(None, ["Locks: 1", "Waiters: 1"]), (Some("more"), ["Locks: 7", "Waiters: 9"])];
+    for (cursor, tiles) in cases {
+        let seen = visit(get(""), |call| {
+            let mut body: Value = serde_json::from_slice(&troubled(call).body).expect("JSON");
+            if call.path == "/v1/stats" {
+                body["locks"] = json!(7);
+                body["waiters"] = json!(9);
+            } else if call.query.contains("kind=election") {
+                body["items"] = json!([]);
+            } else if call.path == "/v1/locks" {
+                body["items"][0]["election"] = json!(false);
+                body["next_cursor"] = json!(cursor);
+            }
+            answer(&body)
+        });
+        assert!(tiles.iter().all(|tile| seen.body.contains(tile)), "{}", seen.body);
     }
 }
 

@@ -113,6 +113,11 @@ async fn builtin_policies(cx: &Context<'_>) -> Vec<api::Policy> {
     cx.get("/v1/ready-policies").all(CATALOG_MAX).await.unwrap_or_default()
 }
 
+/// Whether the counts of any of them lack a part.
+fn has_gaps(bindings: &[api::Binding]) -> bool {
+    bindings.iter().filter_map(|it| it.coverage.as_ref()).any(|it| !it.gaps.is_empty())
+}
+
 /// What is probably wrong with the patterns of a binding.
 fn doubts(rule: &api::BindingRevision) -> impl Iterator<Item = String> {
     let patterns = [&rule.pattern].into_iter().chain(&rule.except);

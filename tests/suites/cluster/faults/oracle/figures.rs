@@ -3,11 +3,12 @@
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
+use leasehold_client::wire::api::Time;
 use leasehold_harness::{Response, Value};
 
 use super::STRANGER;
 use super::log::Outcome::{self, Denied, Granted, Held, NoLeader, Released, Shed, Unknown};
-use super::log::{Call, Log, Span, count, items, now_ms};
+use super::log::{Call, Log, Span, count, items, now_ms, text};
 use super::reader::{Reading, number, words};
 
 /// Each with its kind in the API and in the metrics.
@@ -123,9 +124,11 @@ fn judge_tiles(reading: &mut Reading<'_>, page: &str, html: &str, refusals: &Val
         }
         if let Some(rate) = number(&words, "/s") {
             let window = Span::of(&refusals["window"]);
+            let kept_since = Time::parse(text(&reading.journal["kept_since"])).expect("a time");
+            let from = window.from.max(kept_since.0);
             let lost_ms: u64 = items(&refusals["window"]["lost_ms"]).iter().map(count).sum();
             // The period has grown since the API answered, and a gap may have grown with it.
-            let rate_at = |ms: u64| refused * 1e3 / ms.saturating_sub(window.from + lost_ms) as f64;
+            let rate_at = |ms: u64| refused * 1e3 / ms.saturating_sub(from + lost_ms) as f64;
             reading.compare(
                 &what("rate"),
                 Some(rate),
