@@ -21,8 +21,8 @@ impl Access {
         let mut all = Vec::new();
         for why in failures.into_iter().flatten() {
             let message = format!(
-                "A changed certificate, key or credential file could not be loaded, and the next \
-                 start would fail. {why}."
+                "A changed certificate, key or credential file could not be loaded. The previous \
+                 one stays in use only until the node stops. {why}."
             );
             all.push(warning("reload_failed", message));
         }
@@ -41,6 +41,7 @@ impl Access {
                 .with_label_values::<&str>(&[])
                 .set((tls.validity.end / 1_000) as i64);
             all.extend(tls.concern());
+            all.extend(tls.lost_names());
         }
         all
     }

@@ -96,12 +96,13 @@ impl Access {
         let make = Maker(registry);
         let denied = make.counters(
             "leasehold_access_denied_total",
-            "Requests that got 401 or 403, and failed TLS handshakes, by reason.",
+            "Requests that got 401 or 403, and failed TLS handshakes.",
             &["reason"],
         )?;
         let straggled = make.counters(
             "leasehold_access_transitional_total",
-            "Requests that only --auth transitional lets in, by what they lack: credential or tls.",
+            "Requests that only --auth transitional lets in, by what they lack: credential or \
+             tls; on first use.",
             &["lacks"],
         )?;
         if settings.auth != AuthMode::Off || settings.tls.is_some() {
@@ -124,7 +125,7 @@ impl Access {
             next_sign_out: tokio::time::Instant::now().into(),
             certificate_end: make.gauges(
                 "leasehold_tls_certificate_expiry_timestamp_seconds",
-                "When the certificate of the API expires.",
+                "Earliest expiry in the API's certificate chain, if the node has one.",
                 &[],
             )?,
             settings: settings.clone(),

@@ -1,11 +1,14 @@
 //! The certificate of the listeners, and those of clients.
 
+mod names;
+
 use crate::caller::{Denied, unauthenticated};
 use crate::x509::{self, Link};
 use leasehold_util::reload::Reloaded;
 use leasehold_util::tls::{self, Stream};
 use leasehold_util::{file, pem, secret};
 use leasehold_wire::api::{Concern, Severity, Time};
+use names::Names;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -39,6 +42,7 @@ pub struct Tls {
     /// The one that expires first comes first.
     links: Vec<Link>,
     chain: Chain,
+    names: Names,
     /// Why some clients refuse the chain, though not all.
     flaw: Option<String>,
     /// When the whole chain is valid, in milliseconds.
@@ -54,9 +58,14 @@ impl Tls {
     ) -> Result<Arc<Reloaded<Self>>, String> {
         let paths = [&certificate, &key].into_iter().chain(&client_ca).cloned().collect();
         let in_force = RefCell::new(None);
+        let names_in_force = RefCell::new(None::<Names>);
         Reloaded::start(paths, move || {
-            let tls = Self::load(&certificate, &key, client_ca.as_deref())?;
+            let mut tls = Self::load(&certificate, &key, client_ca.as_deref())?;
             tls.check_flaw(in_force.borrow().as_ref())?;
+            if let Some(old) = names_in_force.borrow().as_ref() {
+                tls.names.take_over_from(old).map_err(|why| file::wrong(&certificate, why))?;
+            }
+            names_in_force.replace(Some(tls.names.clone()));
             in_force.replace(Some((tls.chain.clone(), tls.flaw.clone())));
             Ok(tls)
         })
@@ -74,6 +83,7 @@ impl Tls {
         let chain = pair.cert.clone();
         let (links, flaw) = x509::check_server_chain(&pair.cert, now_ms())
             .map_err(|why| file::wrong(certificate, why))?;
+        let names = Names::of(&x509::parse(&chain[0])?);
         let start = links.iter().map(|link| link.validity.start).max().unwrap_or_default();
         let validity = start..links[0].validity.end;
         let mut client_cas = Vec::new();
@@ -89,7 +99,8 @@ impl Tls {
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(pair)));
         let certificate = certificate.to_owned();
-        Ok(Self { config: Arc::new(config), client_cas, certificate, links, chain, flaw, validity })
+        let config = Arc::new(config);
+        Ok(Self { config, client_cas, certificate, links, chain, names, flaw, validity })
     }
 
     /// A node starts with a flaw, since its clients may not mind. But a new chain must bring no new one.
@@ -115,6 +126,19 @@ impl Tls {
 
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {
         self.links.iter().find_map(|link| self.concern_for(link))
+    }
+
+    pub(crate) fn lost_names(&self) -> Option<Concern<'static>> {
+        let count = self.names.lost.len() as u64;
+        (count > 0).then(|| {
+            let message = format!(
+                "The certificate in {} no longer covers {}, so new connections to those names \
+                 fail. Have it issued with them, or restart the node if they are no longer used.",
+                self.certificate.display(),
+                self.names.lost.join(", ")
+            );
+            Concern::new(Severity::Warning, "certificate_names_lost", message, count, 0)
+        })
     }
 
     fn concern_for(&self, link: &Link) -> Option<Concern<'static>> {
@@ -185,6 +209,11 @@ impl Channel {
         let certificate = chain.and_then(|chain| ClientCertificate::read(chain, &files, version));
         let channel = Channel { is_tls: stream.tls().is_some(), certificate };
         Ok((stream, channel))
+    }
+
+    /// Whether the connection is encrypted.
+    pub fn is_tls(&self) -> bool {
+        self.is_tls
     }
 
     /// Whether the client has shown a certificate.

@@ -108,6 +108,15 @@ pub(crate) fn host_names(certificate: &TbsCertificate) -> Vec<String> {
     alternative_names(certificate).into_iter().flatten().filter_map(as_host).collect()
 }
 
+/// The URI names of a server, such as its SPIFFE id.
+pub(crate) fn uris(certificate: &TbsCertificate) -> Vec<String> {
+    let as_uri = |name: GeneralName| match name {
+        GeneralName::UniformResourceIdentifier(uri) => Some(uri.to_string()),
+        _ => None,
+    };
+    alternative_names(certificate).into_iter().flatten().filter_map(as_uri).collect()
+}
+
 fn address(octets: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()

@@ -27,7 +27,8 @@ const CERTIFICATES: &str = "\
 Writes a CA (ca.pem, ca.key) and a certificate for the nodes (node.pem, node.key) to DIR. The
 certificate is valid for a year, and also covers localhost. Running the command again reuses the CA
 and renews the node certificate, or with --client creates only a client certificate. A renewal keeps
-the names in node.pem, and --host adds to them. To drop a name, delete node.pem first.
+the names in node.pem, and --host adds to them. Without node.pem, it needs every name in --host: to
+drop a name, delete that file first.
 
 Example:
   leasehold generate certificates tls --host locks.internal";
@@ -136,7 +137,7 @@ fn man_pages(whole: Command, dir: &Path) -> Result<(), Failure> {
 fn certificates(dir: &Path, hosts: Vec<String>, client: Option<&str>) -> Result<(), Failure> {
     let names = match client {
         Some(name) => vec![name.to_owned()],
-        None => node_names(hosts, &dir.join("node.pem"))?,
+        None => node_names(hosts, dir)?,
     };
     if let Some(name) = names.iter().find(|name| {
         rustls::pki_types::ServerName::try_from(name.trim_start_matches("*.")).is_err()
@@ -176,13 +177,20 @@ fn certificates(dir: &Path, hosts: Vec<String>, client: Option<&str>) -> Result<
     Ok(())
 }
 
-/// Clients may use any name of the `previous` certificate, so the new one has them all.
-fn node_names(mut names: Vec<String>, previous: &Path) -> Result<Vec<String>, Failure> {
+/// Clients may use any name of the previous certificate, so the new one has them all.
+fn node_names(mut names: Vec<String>, dir: &Path) -> Result<Vec<String>, Failure> {
+    let previous = dir.join("node.pem");
+    let is_renewal = dir.join("ca.key").exists();
     if previous.exists() {
         let cure = "The certificate's host names cannot be reused: remove the file, \
                     and give each name with --host";
-        let kept = Tls::host_names(previous);
+        let kept = Tls::host_names(&previous);
         names.extend(kept.map_err(|why| Failure::Usage(format!("{why}. {cure}")))?);
+    } else if is_renewal && names.is_empty() {
+        let why = "the CA exists but this file does not, so the names to renew are unknown: copy \
+                   the file from a node, or give each name with --host (--host localhost if \
+                   there is no other)";
+        return Err(Failure::Usage(file::wrong(&previous, why)));
     }
     names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
     let mut seen = HashSet::new();

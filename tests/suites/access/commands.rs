@@ -49,6 +49,19 @@ fn a_renewed_certificate_keeps_its_names() {
 }
 
 #[test]
+fn a_certificate_whose_names_are_unknown_is_not_renewed() {
+    let files = Files::new();
+    let key = files.read("tls/node.key");
+    fs::remove_file(files.path("tls/node.pem")).expect("the first run needed no --host");
+    files.fails("generate certificates tls", 64, &["tls/node.pem", "--host localhost"]);
+    assert_eq!(files.read("tls/node.key"), key);
+    files.ok("generate certificates tls --client worker");
+    files.ok("generate certificates tls --host localhost");
+    files.ok("generate certificates tls");
+    assert_eq!(host_names(&files.path("tls/node.pem")), ["localhost", "127.0.0.1", "::1"]);
+}
+
+#[test]
 fn the_admins_secret_is_replaced_on_request_and_stays_readable_for_the_node() {
     let files = Files::new();
     let server = files.node().start();

@@ -111,6 +111,51 @@ fn a_new_certificate_is_used_without_a_restart_and_a_bad_one_is_not() {
     });
 }
 
+#[test]
+fn a_reload_reports_lost_names_and_only_a_restart_drops_them_all() {
+    let files = Files::new();
+    // One file for both, so that the node never sees a key without its certificate.
+    let install = |hosts: &str| {
+        std::fs::remove_file(files.path("tls/node.pem")).expect("it is there");
+        files.ok(&format!("generate certificates tls --host {hosts}"));
+        files.write("both", [files.read("tls/node.key"), files.read("tls/node.pem")].join("\n"));
+    };
+    let attention = |server: &Server| {
+        let line = format!("attention -o json --server {} --server-ca tls/ca.pem", url(server));
+        text(&files.run(leasehold_bin(), &line).stdout)
+    };
+    install("a.example,b.example");
+    let builder = Server::builder(leasehold_bin()).flag("--tls-cert", files.flag("both"));
+    let mut server = builder.start();
+
+    install("localhost");
+    eventually("it is refused", || {
+        attention(&server).contains("none of the names a.example, b.example,")
+    });
+    install("a.example");
+    eventually("it is loaded", || attention(&server).contains("no longer covers b.example,"));
+    install("moved.example");
+    eventually("it is refused", || attention(&server).contains("none of the names a.example, so"));
+
+    server.stop_and_restart();
+    let said = attention(&server);
+    assert!(said.contains("items") && !said.contains("certificate"), "{said}");
+}
+
+#[test]
+fn a_node_that_joins_by_https_is_advised_only_flags_that_it_has() {
+    let files = Files::new();
+    let member = secured(&files, Server::builder(leasehold_bin())).start();
+    let joiner = Server::builder(leasehold_bin())
+        .flag("--node-id", 2)
+        .flag("--peer-listen", free_ports(1)[0])
+        .flag("--join", url(&member))
+        .begin();
+    eventually("it has asked", || joiner.read_log().contains("has not joined a cluster yet"));
+    let log = joiner.read_log();
+    assert!(log.contains("member's peer address") && !log.contains("--server-ca"), "{log}");
+}
+
 #[tokio::test]
 async fn a_client_certificate_proves_a_credential_while_its_authority_is_trusted() {
     let files = Files::new();

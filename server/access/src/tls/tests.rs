@@ -172,3 +172,58 @@ fn a_certificate_without_names_never_replaces_one_with_names() {
     let replaced = nameless.check_flaw(Some(&(good.chain, good.flaw)));
     assert!(replaced.is_err_and(|why| why.contains("subjectAltName")));
 }
+
+fn names_of(words: &str) -> Names {
+    let as_name = |word: &str| match word.parse() {
+        Ok(address) => SanType::IpAddress(address),
+        Err(_) if word.contains("://") => SanType::URI(word.try_into().expect("ASCII")),
+        Err(_) => SanType::DnsName(word.try_into().expect("ASCII")),
+    };
+    let mut leaf = params("leaf", -1..9);
+    leaf.subject_alt_names = words.split(' ').map(as_name).collect();
+    serving(&[&issue(leaf, None)]).expect("a start takes any names").names
+}
+
+#[test]
+fn a_reload_is_refused_if_it_keeps_no_name_beyond_loopback() {
+    for (old, new) in [
+        ("a.example localhost 127.0.0.1 ::1", "localhost 127.0.0.1 ::1"),
+        ("10.0.0.1", "10.0.0.2"),
+        ("a.locks.example", "*.example"),
+        ("*.locks.example", "locks.example"),
+        ("a.example spiffe://example/a", "b.example spiffe://example/b"),
+    ] {
+        assert!(names_of(new).take_over_from(&names_of(old)).is_err(), "{old} to {new}");
+    }
+}
+
+#[test]
+fn any_other_reload_is_accepted_and_notes_the_names_that_it_loses() {
+    for (old, new, lost) in [
+        ("localhost ::1", "localhost ::1", ""),
+        ("localhost a.localhost 127.0.0.2", "a.example", ""),
+        ("a.example localhost", "a.example", ""),
+        ("A.Example", "a.example b.example", ""),
+        ("a.example b.example", "*.example", ""),
+        ("*.example", "*.example", ""),
+        ("*.example", "a.example", "*.example"),
+        ("a.example fd00::1", "fd00:0::1", "a.example"),
+        ("a.example spiffe://example/a", "b.example spiffe://example/a", "a.example"),
+        ("spiffe://example/a", "a.example", "spiffe://example/a"),
+    ] {
+        let mut names = names_of(new);
+        assert_eq!(names.take_over_from(&names_of(old)), Ok(()), "{old} to {new}");
+        assert_eq!(names.lost.join(" "), lost, "{old} to {new}");
+    }
+}
+
+#[test]
+fn a_name_stays_lost_until_a_reload_brings_it_back() {
+    let mut in_force = names_of("a b");
+    for (new, lost) in [("a", "b"), ("a c", "b"), ("a b c", "")] {
+        let mut names = names_of(new);
+        names.take_over_from(&in_force).expect("one name is kept");
+        assert_eq!(names.lost.join(" "), lost);
+        in_force = names;
+    }
+}

@@ -146,7 +146,7 @@ fn grants_paused(seen: &Seen<'_>) -> Option<Concern<'static>> {
         let message = format!(
             "The service was restored from a backup, or may have lost the end of its Raft log. It \
              grants nothing for {} at most, until all earlier leases must have expired. If all \
-             holders have stopped, an operator can end the grant pause early.",
+             holders have stopped, an admin can end the grant pause early.",
             roughly(seen.pause_ms)
         );
         Concern::new(Severity::Warning, "on_hold", message, seen.pause_ms, 0)
@@ -260,7 +260,7 @@ fn old_waiter(seen: &Seen<'_>) -> Option<Concern<'static>> {
         let (resource, client) = seen.oldest_waiter;
         let message = format!(
             "`{client}` has waited for `{resource}` for {}. If that is normal, as for a standby \
-             worker, set `--long-waits` on the domain.",
+             worker, run `leasehold domains set DOMAIN --keep --long-waits`.",
             roughly(seen.oldest_waiter_ms)
         );
         let about = About {

@@ -45,6 +45,7 @@ const WARNING: &[&str] = &[
     "policy_failing",
     "node_open",
     "reload_failed",
+    "certificate_names_lost",
     "auth_overridden",
     "credential_expires",
 ];

@@ -1,0 +1,64 @@
+//! The names of a node's certificate, and those that a reload takes away.
+//!
+//! Open connections outlive a certificate, so a lost name fails only later, with each new one.
+
+use crate::x509;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use x509_cert::TbsCertificate;
+
+#[derive(Debug, Clone)]
+pub(super) struct Names {
+    /// DNS names in lower case, and IP addresses.
+    hosts: Vec<String>,
+    uris: Vec<String>,
+    /// What an earlier certificate of this process covered, and this one does not.
+    pub(super) lost: Vec<String>,
+}
+
+impl Names {
+    pub(super) fn of(leaf: &TbsCertificate) -> Self {
+        let hosts = x509::host_names(leaf).iter().map(|host| host.to_ascii_lowercase()).collect();
+        Self { hosts, uris: x509::uris(leaf), lost: Vec::new() }
+    }
+
+    /// Notes which of the `old` names are lost. Fails if no other machine could connect as before.
+    pub(super) fn take_over_from(&mut self, old: &Self) -> Result<(), String> {
+        // `generate` always adds loopback names, and a public CA never issues them.
+        let mut remote = old.hosts.clone();
+        remote.retain(|host| !is_loopback(host));
+        // A wildcard may be narrowed to the names that are in use.
+        let overlaps = |was: &str| self.hosts.iter().any(|is| covers(is, was) || covers(was, is));
+        let keeps_host = remote.iter().any(|host| overlaps(host));
+        let keeps_uri = old.uris.iter().any(|uri| self.uris.contains(uri));
+        if !remote.is_empty() && !keeps_host && !keeps_uri {
+            return Err(format!(
+                "the new certificate has none of the names {}, so clients could not connect; \
+                 have it issued with them, or restart the node if they are no longer used",
+                remote.join(", ")
+            ));
+        }
+        let earlier: BTreeSet<_> = remote.iter().chain(&old.uris).chain(&old.lost).collect();
+        self.lost = earlier.into_iter().filter(|name| !self.has(name)).cloned().collect();
+        Ok(())
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.hosts.iter().chain(&self.uris).any(|own| covers(own, name))
+    }
+}
+
+/// A wildcard stands for exactly one label.
+fn covers(pattern: &str, name: &str) -> bool {
+    match (pattern.strip_prefix("*."), name.split_once('.')) {
+        (Some(domain), Some((_, parent))) => domain == parent,
+        _ => pattern == name,
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    match host.parse::<IpAddr>() {
+        Ok(address) => address.is_loopback(),
+        Err(_) => host.rsplit('.').next() == Some("localhost"),
+    }
+}
