@@ -6,11 +6,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 words! {
-    /// What a caller may do. Each role includes the ones before it.
+    /// The permission level of a caller. Each role includes the ones before it.
     Role {
         /// Reads locks and their history.
         Viewer = "viewer",
-        /// Takes, renews and frees locks.
+        /// Acquires, renews and releases locks.
         Client = "client",
         /// Ends the grants of others, and binds policies.
         Operator = "operator",
@@ -20,13 +20,14 @@ words! {
 }
 
 words! {
-    /// Whether a node asks for credentials.
+    /// The authentication mode of a node.
     #[derive(Default)]
     AuthMode {
-        /// Everybody may do everything, and credentials are ignored.
+        /// Authentication is off: every request is allowed, and credentials are ignored.
         #[default]
         Off = "off",
-        /// Credentials count, and a caller without one may do everything but manage them.
+        /// Credentials are checked, and a caller without one may do everything but manage
+        /// credentials.
         Transitional = "transitional",
         /// A caller without a credential may do nothing.
         Required = "required",
@@ -34,37 +35,40 @@ words! {
 }
 
 words! {
-    /// How a caller proves that a credential is its own.
+    /// The authentication method of a credential.
     CredentialKind {
-        /// It sends a secret as a bearer token.
+        /// A secret, sent as a bearer token.
         Secret = "secret",
-        /// It sends a JWT from the nodes' issuer, with the `subject`.
+        /// A JWT from a configured issuer that matches the credential's `subject` or `claims`.
         Jwt = "jwt",
-        /// It shows a client certificate with the `subject` as a DNS or URI name, or else as its common name.
+        /// A client certificate with the `subject` as a DNS or URI name, or else as its common
+        /// name.
         Certificate = "certificate",
     }
 }
 
-/// `POST /v1/credentials`. Without a proof and without `replace`, the answer has a new secret.
+/// A request to create or replace a credential. The response has a new secret unless `jwt_subject`,
+/// `claims`, `certificate_name`, `sha256` or `replace` is given.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct CreateCredential {
-    /// Its role.
+    /// The role of the credential.
     pub role: Role,
-    /// The prefixes (ending in a slash) or resources that it may use. Default: all. An admin has
-    /// none.
+    /// The prefixes (ending in a slash) or resources that the credential may use. Default: all. An
+    /// admin has none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = CreateCredential::SCOPES_MAX))]
     pub scopes: Vec<String>,
-    /// Further prefixes or resources that it may read and check tokens for.
+    /// Further prefixes or resources that the credential may read and check tokens for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = CreateCredential::SCOPES_MAX))]
     pub read_scopes: Vec<String>,
-    /// The identity that owns its locks. Default: the subject, or else the credential's id.
+    /// The identity that owns the locks acquired with this credential. Default: the subject, or
+    /// else the credential's id.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub principal: Option<String>,
-    /// How long it is valid. Default: until it is revoked.
+    /// The lifetime of the credential, in milliseconds. Default: until it is revoked.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 3_155_760_000_000_u64))]
     pub expires_in_ms: Option<u64>,
@@ -84,11 +88,13 @@ pub struct CreateCredential {
     /// The name or the URL of the issuer of `jwt_subject` or `claims`. Default: the only one.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
-    /// Makes it a rule for every JWT that matches all of these, each written `NAME=VALUE`.
+    /// The claims that a JWT must all match to authenticate as this credential, each as
+    /// `NAME=VALUE`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = CreateCredential::CLAIMS_MAX))]
     pub claims: Vec<String>,
-    /// The id of a credential that gets this role, scope and expiry in one step. It keeps its proof.
+    /// The id of an existing credential that gets this role, scope and expiry in one step. Its
+    /// secret or subject stays the same.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub replace: Option<String>,
     /// Confirms that a replacement without `scopes` is to be for all resources.
@@ -141,36 +147,38 @@ impl Shape<'_> for CreateCredential {
     ];
 }
 
-/// One item of `GET /v1/credentials`.
+/// A stored credential, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Credential {
-    /// Names it in the audit and in a revocation. It is not a secret.
+    /// The id of the credential, used in the audit log and to revoke it. It is not a secret.
     pub id: String,
-    /// The identity that owns its locks.
+    /// The identity that owns the locks acquired with this credential.
     pub principal: String,
-    /// Its role.
+    /// The role of the credential.
     pub role: Role,
-    /// The prefixes or resources that it may use; empty for all.
+    /// The prefixes or resources that the credential may use; empty for all.
     pub scopes: Vec<String>,
-    /// Further prefixes or resources that it may read.
+    /// Further prefixes or resources that the credential may read.
     pub read_scopes: Vec<String>,
     /// The authentication method.
     pub kind: CredentialKind,
-    /// What a JWT or a certificate must name.
+    /// The JWT subject or certificate name that authenticates as this credential. Absent for a
+    /// secret, and for a credential with `claims`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// When it was made.
+    /// The time when the credential was created.
     pub created_at: Time,
-    /// By which principal.
+    /// The principal that created the credential.
     pub created_by: String,
-    /// When it ends.
+    /// The time when the credential expires. Absent if it is valid until revoked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
-    /// The `iss` of the JWTs.
+    /// The issuer (`iss`) of the credential's JWTs, if the credential names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
-    /// The conditions of a rule, each written `NAME=VALUE`.
+    /// The claims that a JWT must match, each as `NAME=VALUE`. Absent if the credential requires
+    /// none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<String>,
 }
@@ -209,14 +217,14 @@ impl Credential {
     }
 }
 
-/// The answer of `POST /v1/credentials`.
+/// The result of creating or replacing a credential.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct CredentialCreated {
-    /// What was made.
+    /// The stored credential.
     #[serde(flatten)]
     pub credential: Credential,
-    /// The new secret. The service keeps only its hash.
+    /// The new secret, if the service generated one. The service keeps only its hash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
 }
@@ -229,45 +237,46 @@ impl CredentialCreated {
     }
 }
 
-/// `DELETE /v1/credentials/{id}`
+/// The result of revoking a credential.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CredentialRevoked {
-    /// Its id.
+    /// The id of the revoked credential.
     pub id: String,
-    /// The members that have not confirmed it. They follow when they reach the leader, and stop
-    /// honouring all credentials if they do not.
+    /// The ids of the members that have not confirmed the revocation. They apply it when they reach
+    /// the leader, and stop honouring stored credentials if they cannot reach it.
     pub missing_nodes: Vec<u64>,
 }
 
-/// `GET /v1/whoami`
+/// The identity and permissions of the caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Caller {
-    /// `anonymous` without a credential.
+    /// The caller's authenticated identity, or `anonymous` without a credential.
     pub principal: String,
-    /// Its role.
+    /// The caller's role.
     pub role: Role,
-    /// The prefixes or resources that it may use; empty for all.
+    /// The prefixes or resources that the caller may use; empty for all.
     pub scopes: Vec<String>,
-    /// Further prefixes or resources that it may read.
+    /// Further prefixes or resources that the caller may read.
     pub read_scopes: Vec<String>,
-    /// The id of its credential; absent for an anonymous caller.
+    /// The id of the caller's credential. Absent for an anonymous caller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credential: Option<String>,
-    /// When the credential, or the JWT, certificate or session that proves it, ends.
+    /// The time when the caller's credential, JWT, certificate or session expires, if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
-    /// The mode of the node that answers.
+    /// The authentication mode of the responding node.
     pub auth: AuthMode,
-    /// Whether that node allows anonymous access from other machines.
+    /// Whether the responding node allows anonymous access from other machines.
     pub open: bool,
-    /// Its `--cluster-name`.
+    /// The `--cluster-name` of the responding node, if set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_name: Option<String>,
-    /// The `iss` of the JWTs.
+    /// The issuer (`iss`) of the credential's JWTs, if the credential names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
-    /// The conditions of a rule, each written `NAME=VALUE`.
+    /// The claims that a JWT must match, each as `NAME=VALUE`. Absent if the credential requires
+    /// none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<String>,
 }
@@ -298,48 +307,49 @@ impl Caller {
     }
 }
 
-/// `GET /v1/access`: the last hour of all nodes, newest first. A node forgets it when it restarts.
+/// The denied and unsecured requests of the last hour on all nodes, newest first. A node forgets
+/// its part when it restarts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Access {
     /// The requests that got 401 or 403, and the failed TLS handshakes.
     pub denials: Vec<Denial>,
-    /// In the mode `transitional`, who would be denied in the mode `required`.
+    /// The sources that the mode `transitional` admits and the mode `required` would deny.
     pub stragglers: Vec<Straggler>,
-    /// The members that did not report.
+    /// The ids of the members that did not report.
     pub missing_nodes: Vec<u64>,
 }
 
-/// The denials of one source in one minute on one node.
+/// The denied requests from one source address in one minute on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Denial {
-    /// The first of them.
+    /// The time of the first denial.
     pub at: Time,
-    /// The node.
+    /// The id of the node that denied the requests.
     pub node: u64,
-    /// An IP address, or `others` beyond the sources that a node tells apart.
+    /// The client's IP address, or `others` once the node tracks too many addresses.
     pub source: String,
-    /// How many there were.
+    /// The number of denials.
     pub count: u64,
-    /// The cause of the first, for programs.
+    /// The machine-readable cause of the first denial.
     pub reason: String,
-    /// The same for people.
+    /// The human-readable cause of the first denial.
     pub detail: String,
 }
 
-/// A source that still comes without a credential, or without TLS.
+/// A source address that still sends requests without a credential or without TLS.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Straggler {
-    /// Its last such request.
+    /// The time of the last request without a credential or without TLS.
     pub at: Time,
-    /// The node.
+    /// The id of the node that received the requests.
     pub node: u64,
-    /// An IP address, or `others`.
+    /// The client's IP address, or `others` once the node tracks too many addresses.
     pub source: String,
-    /// Its requests without a credential.
+    /// The number of requests without a credential.
     pub anonymous: u64,
-    /// Its requests without TLS, on a node that has a certificate.
+    /// The number of requests without TLS, on a node that has a certificate.
     pub plain: u64,
-    /// The `User-Agent` of the last.
+    /// The `User-Agent` header of the last request without a credential or without TLS.
     pub user_agent: String,
 }
 

@@ -10,13 +10,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// What is asked for, in a batch or alone.
+/// A request to acquire a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(transform = schema::basis, transform = schema::permits_are_shared)]
 #[non_exhaustive]
 pub struct Acquire<'a> {
-    /// What to lock: 1 to 512 bytes.
+    /// The name of the resource to lock: 1 to 512 bytes.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::resource")]
     pub resource: Cow<'a, str>,
@@ -24,44 +24,48 @@ pub struct Acquire<'a> {
     #[serde(borrow)]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Cow<'a, str>,
-    /// Opens a lease for this grant alone, with this time to live. Either this or `lease_id`.
+    /// The time to live of a new lease for this grant alone, in milliseconds. Give either `ttl_ms`
+    /// or `lease_id`.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_ms")]
     pub ttl_ms: Option<u64>,
-    /// Attaches the grant to a lease that was opened before.
+    /// The id of an open lease to attach the grant to. Give either `ttl_ms` or `lease_id`.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::hex_id")]
     pub lease_id: Option<Cow<'a, str>>,
-    /// The mode; exclusive by default.
+    /// The lock mode. Default: `exclusive`.
     #[serde(default, skip_serializing_if = "Mode::is_exclusive")]
     pub mode: Mode,
-    /// How long to wait in the queue, in milliseconds; 0 tries once.
+    /// The longest time to wait in the queue, in milliseconds. The default, 0, tries once.
     #[serde(default, skip_serializing_if = "is_zero")]
     #[schemars(range(max = 60_000))]
     pub wait_ms: u64,
-    /// Makes the request safe to repeat: 1 to 128 bytes.
+    /// An idempotency key, which makes the request safe to retry: 1 to 128 bytes.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::request_id")]
     pub request_id: Option<Cow<'a, str>>,
-    /// The grant passes on unless a renewal or release arrives within this many milliseconds.
+    /// The time in which the client must confirm the grant with a renewal or release, in
+    /// milliseconds. Otherwise the lock passes to the next waiter.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_ms")]
     pub claim_ms: Option<u64>,
-    /// Keep the place in line for a while when the wait ends without a grant.
+    /// Whether to keep the queue position for a while when the wait ends without a grant, so that a
+    /// retry with the same `request_id` resumes it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_place: bool,
-    /// What the client holds already, so that deadlocks can be detected.
+    /// The grants that the client already holds, declared for deadlock detection.
     #[serde(borrow, default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub holding: Vec<Holding<'a>>,
-    /// String pairs to attach.
+    /// Key-value strings to attach to the grant.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
-    /// Refuse at once, with `shed`, if the recent holds of the lock say that `wait_ms` is too
-    /// short. It has no effect with `keep_place`.
+    /// Whether to refuse at once, with `shed`, if the lock's recent hold times predict a wait
+    /// longer than `wait_ms`. It has no effect with `keep_place`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shed_early: bool,
-    /// Makes a shared lock a semaphore: it is granted only while fewer than this many hold it.
+    /// The number of permits, which makes a shared lock a semaphore: the request is granted only
+    /// while the lock has fewer holders than this.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "u64", range(min = 1, max = crate::api::PERMITS_MAX))]
     pub permits: Option<u64>,
@@ -119,11 +123,11 @@ pub(crate) const HOLDING_FIELDS: &[Field] =
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Holding<'a> {
-    /// The resource held.
+    /// The name of the lock.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::resource")]
     pub resource: Cow<'a, str>,
-    /// The token of that grant.
+    /// The fencing token of the grant.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
 }
@@ -132,38 +136,41 @@ pub struct Holding<'a> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Grant<'a> {
-    /// The locked resource.
+    /// The name of the lock.
     pub resource: Cow<'a, str>,
     /// The fencing token, which storage compares. It strictly increases per resource.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
-    /// The lease that the grant is attached to. Whoever knows it can end it.
+    /// The id of the lease that the grant is attached to. Keep it private: it is used to end the
+    /// lease.
     pub lease_id: HexId,
-    /// The id of the holder.
+    /// The client id of the holder.
     pub client_id: Cow<'a, str>,
-    /// Exclusive or shared.
+    /// The lock mode: exclusive or shared.
     pub mode: Mode,
     /// The time to live of the lease, in milliseconds.
     pub ttl_ms: u64,
-    /// Milliseconds until the service may end it, by the service's clock.
+    /// The time until the lease may expire, in milliseconds on the service's clock.
     pub expires_in_ms: u64,
-    /// Milliseconds for which the client may act, counted from the sending of this request.
-    /// It includes the wait in line, so never count it from the answer.
+    /// The time for which the client may use the lock, in milliseconds from when it sent this
+    /// request. It includes the wait in the queue, so never count it from the response.
     pub valid_for_ms: u64,
-    /// What was left of `valid_for_ms` when the answer was made. Counted from the sending of the
-    /// request it is always safe; counted from the answer, take off the time the answer travelled.
+    /// The part of `valid_for_ms` that was left when the response was made, in milliseconds.
+    /// Counting it from when the request was sent is always safe. To count it from the response,
+    /// subtract the response's time in transit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_ms: Option<u64>,
-    /// When it was granted.
+    /// The time when the lock was granted.
     pub granted_at: Time,
-    /// How long this request waited.
+    /// The time that this request waited in the queue, in milliseconds.
     pub waited_ms: u64,
-    /// What the policies said.
+    /// The policies' verdicts on the acquire request. Empty if no policy evaluated it.
     pub policies: Vec<PolicyVerdict<'a>>,
-    /// Of a semaphore: a number below `permits` that no other holder has at the same time.
+    /// The semaphore slot: a number below `permits` that no other holder has at the same time.
+    /// Absent unless the request gave `permits`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slot: Option<u16>,
-    /// The `permits` of its request.
+    /// The number of semaphore permits that the acquire request gave, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permits: Option<u16>,
 }
@@ -198,16 +205,16 @@ impl<'a> Grant<'a> {
     }
 }
 
-/// What one policy said about a request.
+/// The verdict of one policy on a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyVerdict<'a> {
     /// The policy's name.
     pub name: Cow<'a, str>,
-    /// The version that was asked.
+    /// The version of the policy that evaluated the request.
     pub version: Cow<'a, str>,
-    /// `allow`, `adjust`, ...
+    /// The policy's verdict, such as `allow` or `adjust`.
     pub verdict: Cow<'a, str>,
-    /// What the policy noted for operators; absent in the answer to an acquire.
+    /// The policy's notes for operators. Absent in the response to an acquire.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<Cow<'a, str>>,
 }

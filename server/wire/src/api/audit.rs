@@ -9,26 +9,27 @@ use std::borrow::Cow;
 /// One administrative action in the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditRecord<'a> {
-    /// Its revision. Opaque.
+    /// The revision at which the action was recorded. Opaque.
     pub revision: Cow<'a, str>,
-    /// When, by the wall clock of the leader of that time.
+    /// The time of the action, by the leader's wall clock.
     pub happened_at: Time,
-    /// Who did it.
+    /// The principal that performed the action.
     pub principal: Cow<'a, str>,
     /// The address that the request came from.
     pub source: Cow<'a, str>,
-    /// What was done: `force_release_now`, `force_release_drain`, `set_domain`, `add_node`, ...
+    /// The kind of action, such as `force_release_now`, `force_release_drain`, `set_domain` or
+    /// `add_node`.
     pub action: Cow<'a, str>,
-    /// To what: a resource, a domain or a node.
+    /// The object of the action, such as a lock, a domain or a node.
     pub target: Cow<'a, str>,
-    /// To which grant.
+    /// The fencing token of the affected grant. Absent if the action concerns no grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::token")]
     pub token: Option<u64>,
-    /// Why, in the words of whoever did it.
+    /// The reason that the operator gave.
     pub reason: Cow<'a, str>,
-    /// `done`, or why nothing was: `not_live` (the token held nothing there), `no_lease`,
-    /// `version_differs`, `full`. Of a change of the cluster, which is not decided where this is
-    /// recorded: `begun`, and a second record `done` or `refused`.
+    /// The outcome of the action: `done`, or the reason why it had no effect: `not_live` (the token
+    /// did not hold the lock), `no_lease`, `version_differs`, `full`. A cluster change has two
+    /// records: `begun`, and then `done` or `refused`.
     pub result: Cow<'a, str>,
 }

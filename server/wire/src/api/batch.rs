@@ -12,12 +12,12 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Operations, done in order, each with its own outcome.
+/// A batch of operations, which run in order and succeed or fail independently.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Batch<'a> {
-    /// At most 256.
+    /// The operations to run, at most 256.
     #[serde(borrow)]
     #[schemars(length(max = 256))]
     pub operations: Vec<RawOperation<'a>>,
@@ -287,7 +287,7 @@ pub(crate) fn not_taken(name: &'static str, verb: &str) -> Invalid {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct BatchResults<'a> {
-    /// In the order of the operations.
+    /// The results, in the order of the operations.
     pub results: Vec<BatchResult<'a>>,
 }
 
@@ -303,19 +303,19 @@ impl<'a> BatchResults<'a> {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct BatchResult<'a> {
-    /// The status that the operation would have had on its own.
+    /// The HTTP status that the operation would have had as a request of its own.
     #[schemars(range(min = 200, max = 599))]
     pub status: u16,
-    /// An acquire was granted.
+    /// The grant. Present only for a successful acquire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grant: Option<Grant<'a>>,
-    /// A renewal was done.
+    /// The new validity of the lease. Present only for a successful renewal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed: Option<Renewed<'a>>,
-    /// A release was done.
+    /// The result of the release. Present only for a successful release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub released: Option<Released>,
-    /// The operation changed nothing.
+    /// The error. Present only if the operation failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<Box<Problem<'a>>>,
 }

@@ -10,59 +10,60 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 words! {
-    /// What a policy is bound for.
+    /// The stage in which a binding's policy runs.
     #[derive(Default)]
     BindingRole {
-        /// May this client have this lock on these terms? Runs first.
+        /// Decides whether the client may have the lock on these terms. Runs first.
         #[default]
         Validation = "validation",
-        /// Admission: can the request be served under the current load?
+        /// Decides whether the request can be served under the current load.
         Admission = "admission",
     }
 }
 
 words! {
-    /// What an acquire gets when the policy gives no answer.
+    /// The outcome of an acquire when the policy fails to return a verdict.
     #[derive(Default)]
     OnFailure {
-        /// 503 `policy_unavailable`.
+        /// The request is refused with 503 `policy_unavailable`.
         #[default]
         Closed = "closed",
-        /// It is allowed.
+        /// The request is allowed.
         Open = "open",
-        /// 429 `shed`.
+        /// The request is refused with 429 `shed`.
         Shed = "shed",
     }
 }
 
 words! {
-    /// Whether the verdicts of a binding count.
+    /// The enforcement mode of a binding.
     #[derive(Default)]
     BindingMode {
-        /// The policy is asked and its verdicts are counted, but they change no answer.
+        /// The policy runs and its verdicts are recorded, but they affect no request.
         #[default]
         Shadow = "shadow",
-        /// Its verdicts decide.
+        /// The policy's verdicts are enforced.
         Enforce = "enforce",
-        /// It is not asked.
+        /// The policy does not run.
         Off = "off",
     }
 }
 
 words! {
-    /// Which locks a policy is told of in `client_held` and `client_queued`.
+    /// The set of locks that a policy's inputs `client_held` and `client_queued` count.
     #[derive(Default)]
     CountBy {
-        /// The client's, in the whole service.
+        /// The client's locks in the whole service.
         #[default]
         Service = "service",
-        /// The client's, among the resources of the binding.
+        /// The client's locks among the resources of the binding.
         Client = "client",
-        /// The principal's, among the resources of the binding. Anonymous callers are one principal.
+        /// The principal's locks among the resources of the binding. Anonymous callers are one
+        /// principal.
         Principal = "principal",
-        /// Everybody's in the domain of the request, among the resources of the binding.
+        /// All locks in the request's domain, among the resources of the binding.
         Domain = "domain",
-        /// Everybody's, among the resources of the binding.
+        /// All locks among the resources of the binding.
         Pattern = "pattern",
     }
 }
@@ -75,50 +76,52 @@ impl CountBy {
     }
 }
 
-/// `PUT /v1/bindings/{name}`: replaces the whole binding.
+/// A request to create or replace a binding, which applies a policy to a set of resources.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct SetBinding {
-    /// Which resources: a name, or a pattern such as `payments/**` or `*/nightly`. A segment has
-    /// at most one `*`, and at most one segment is `**`.
+    /// The resources that the binding applies to: a name, or a pattern such as `payments/**` or
+    /// `*/nightly`. A segment has at most one `*`, and at most one segment is `**`.
     #[schemars(schema_with = "schema::resource")]
     pub pattern: String,
     /// The name of the policy.
     #[schemars(schema_with = "schema::policy_name")]
     pub policy: String,
-    /// Its version; default: the one that is newest now.
+    /// The version of the policy. Default: the newest at the time of this request.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::serial")]
     pub version: Option<u64>,
     /// The settings of the policy: at most 32 keys and 4096 bytes.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub settings: Settings,
-    /// Bindings of one role run from the lowest order to the highest; default: 0.
+    /// The position among the bindings of the same role; the lowest runs first. Default: 0.
     #[serde(default)]
     #[schemars(range(max = u32::MAX))]
     pub order: u32,
-    /// Default: `validation`.
+    /// The stage in which the policy runs. Default: `validation`.
     #[serde(default)]
     pub role: BindingRole,
-    /// Default: `closed`.
+    /// The outcome of an acquire when the policy fails to return a verdict. Default: `closed`.
     #[serde(default)]
     pub on_failure: OnFailure,
-    /// Default: a new binding starts in `shadow`, and one that exists keeps its mode.
+    /// The enforcement mode. Default: `shadow` for a new binding, and unchanged for an existing
+    /// one.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub mode: Option<BindingMode>,
     /// Whether renewals are evaluated too. A policy that fails never blocks one.
     #[serde(default)]
     pub on_renew: bool,
-    /// At most 16 patterns of resources that it excludes; default: as the binding has them.
+    /// The patterns of resources to exclude, at most 16. Default: unchanged.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Vec<String>", length(max = 16))]
     pub except: Option<Vec<String>>,
-    /// Default: as the binding has it, or else `service`.
+    /// The set of locks that the policy's inputs `client_held` and `client_queued` count. Default:
+    /// unchanged, or `service` for a new binding.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub count_by: Option<CountBy>,
-    /// Whether a waiter is evaluated again at its turn, if the verdict can have changed. Default: as the
-    /// binding has it, or else true.
+    /// Whether a waiter is evaluated again at its turn, if the verdict can have changed. Default:
+    /// unchanged, or true for a new binding.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "bool")]
     pub on_turn: Option<bool>,
@@ -150,50 +153,56 @@ impl Shape<'_> for SetBinding {
     ];
 }
 
-/// `GET /v1/bindings/{name}`, or one item of `GET /v1/bindings`.
+/// A binding, which applies a policy to a set of resources.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Binding {
-    /// Its name.
+    /// The name of the binding.
     pub name: String,
-    /// The current revision.
+    /// The current revision of the binding.
     #[serde(flatten)]
     pub current: BindingRevision,
     /// The earlier revisions that are kept, newest first; absent in a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<BindingRevision>,
-    /// What it has done; absent in the mode `off`, and in the answer to a change.
+    /// The statistics of the current revision. Absent in the mode `off`, and in the response to a
+    /// change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub activity: Option<BindingActivity>,
-    /// What its patterns match; only in the answer to a change.
+    /// The numbers of requests, locks and waiters that the binding matches. Present only in the
+    /// response to a change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub matches: Option<BindingMatches>,
-    /// The caller may not change it; only in a list.
+    /// Whether the caller is forbidden to change the binding. Present only in a list.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
-    /// What `activity` covers. Absent without `activity`, and from a leader of release 0.3.0.
+    /// The period that `activity` covers, and its gaps. Absent without `activity`, and from a
+    /// leader of release 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,
-    /// What the last earlier revision that refused anybody has done, as after a rollback. Absent in a
-    /// list, and in the answer to a change.
+    /// The statistics of the last earlier revision that refused a request, useful after a rollback.
+    /// Absent in a list, and in the response to a change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_activity: Option<EarlierActivity>,
-    /// What it says about those who hold or wait now; only in the answer to a change in the mode `enforce`.
+    /// The policy's verdicts on the current holders and waiters. Present only in the response to a
+    /// change in the mode `enforce`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub present: Option<Present>,
 }
 
-/// What an earlier revision of a binding has done, on the members that have not restarted since.
+/// The statistics of an earlier revision of a binding, from the members that have not restarted
+/// since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct EarlierActivity {
-    /// Which revision.
+    /// The number of the earlier revision.
     pub revision: u64,
-    /// The requests that it evaluated, by verdict.
+    /// The numbers of evaluated requests, by verdict.
     pub verdicts: VerdictCounts,
-    /// Whom it refused or failed on, newest first and without notes; in shadow mode, whom it would have.
+    /// The requests that the policy refused or failed on, newest first and without notes. In shadow
+    /// mode, those that it would have refused.
     pub refused: Vec<RefusedRequest>,
-    /// How many more requests were refused than the rows of `refused` hold.
+    /// The number of refused requests that `refused` leaves out.
     pub more_refused: u64,
 }
 
@@ -235,73 +244,76 @@ impl Binding {
     }
 }
 
-/// How much a binding covers on the leader.
+/// The numbers of requests, locks and waiters that a binding matches on the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BindingMatches {
-    /// The recorded requests that it matches.
+    /// The number of recorded requests that the binding matches.
     pub requests: u64,
-    /// The held locks that it matches.
+    /// The number of held locks that the binding matches.
     pub locks: u64,
-    /// The waiters that it matches. Once it is enforced, it evaluates them too.
+    /// The number of waiters that the binding matches. Once it is enforced, it evaluates them too.
     #[serde(default)]
     pub waiters: u64,
 }
 
-/// What the current revision of a binding has done, on all members together.
+/// The statistics of a binding's current revision, summed over all members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BindingActivity {
-    /// The requests that it evaluated, by verdict.
+    /// The numbers of evaluated requests, by verdict.
     pub verdicts: VerdictCounts,
-    /// The 99th percentile of the time of a call on the leader, in microseconds; absent before its first.
+    /// The 99th percentile of the policy's run time on the leader, in microseconds. Absent before
+    /// its first call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p99_us: Option<u64>,
-    /// Whether the leader can run it.
+    /// The state of the policy on the leader.
     pub state: PolicyState,
-    /// Why not, for people.
+    /// The human-readable reason why the leader cannot run the policy, if it cannot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
-    /// Whom it refused or failed on, newest first; in shadow mode, whom it would have. Absent
-    /// in a list.
+    /// The requests that the policy refused or failed on, newest first. In shadow mode, those that
+    /// it would have refused. Absent in a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<RefusedRequest>,
 }
 
-/// A binding as one change left it.
+/// The configuration of a binding at one revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct BindingRevision {
-    /// Rises with every change, and is the `ETag`: send it back in `If-Match`.
+    /// The revision number, which rises with every change. It is the `ETag` to send in `If-Match`.
     pub revision: u64,
-    /// Which resources.
+    /// The name or pattern of the resources that the binding applies to.
     pub pattern: String,
-    /// Which of them it excludes.
+    /// The patterns of resources that the binding excludes. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub except: Vec<String>,
     /// The name of the policy.
     pub policy: String,
-    /// Its version.
+    /// The version of the policy.
     pub version: u64,
-    /// Its settings.
+    /// The settings of the policy.
     pub settings: Settings,
-    /// Bindings of one role run from the lowest order to the highest.
+    /// The position among the bindings of the same role; the lowest runs first.
     pub order: u32,
-    /// What the policy is bound for.
+    /// The stage in which a binding's policy runs.
     pub role: BindingRole,
-    /// What an acquire gets when the policy gives no answer.
+    /// The outcome of an acquire when the policy fails to return a verdict.
     pub on_failure: OnFailure,
-    /// Whether its verdicts count.
+    /// The enforcement mode of a binding.
     pub mode: BindingMode,
     /// Whether renewals are evaluated too.
     pub on_renew: bool,
-    /// Which locks the policy is told of; absent: `service`.
+    /// The set of locks that the policy's inputs `client_held` and `client_queued` count. Absent if
+    /// it is `service`.
     #[serde(default, skip_serializing_if = "CountBy::is_service")]
     pub count_by: CountBy,
-    /// Whether a waiter is evaluated again at its turn, if the verdict can have changed; absent: true.
+    /// Whether a waiter is evaluated again at its turn, if the verdict can have changed. Absent if
+    /// true.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub on_turn: bool,
-    /// When the change was made.
+    /// The time when this revision was created.
     pub changed_at: Time,
-    /// By whom.
+    /// The principal that created this revision.
     pub changed_by: String,
 }
 
@@ -356,11 +368,11 @@ impl From<BindingRevision> for SetBinding {
     }
 }
 
-/// `POST /v1/bindings/{name}/rollback`: makes a new revision that equals an earlier one.
+/// A request to roll a binding back, by creating a new revision that equals an earlier one.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rollback {
-    /// Which one; default: the one before the current one.
+    /// The revision to go back to. Default: the one before the current revision.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::serial")]
     pub revision: Option<u64>,
@@ -370,11 +382,11 @@ impl Shape<'_> for Rollback {
     const FIELDS: &'static [Field] = &[Field::optional("revision", Kind::Count)];
 }
 
-/// `DELETE /v1/bindings/{name}`
+/// The result of deleting a binding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BindingDeleted {
-    /// Its name.
+    /// The name of the binding.
     pub name: String,
-    /// Always true: a binding that does not exist is an error.
+    /// Whether the binding was deleted. Always true: an unknown binding is an error.
     pub deleted: bool,
 }

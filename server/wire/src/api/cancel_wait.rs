@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Which request waits no more.
+/// The queued acquire to cancel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CancelWait<'a> {
@@ -14,7 +14,7 @@ pub struct CancelWait<'a> {
     #[serde(borrow)]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Cow<'a, str>,
-    /// The id that it gave its request.
+    /// The `request_id` of the queued acquire.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::request_id")]
     pub request_id: Cow<'a, str>,
@@ -25,9 +25,9 @@ impl<'a> Shape<'a> for CancelWait<'a> {
         &[Field::required("client_id", Kind::Text), Field::required("request_id", Kind::Text)];
 }
 
-/// The result.
+/// The result of cancelling a queued acquire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WaitCancelled {
-    /// Whether such a request was queued.
+    /// Whether the acquire was queued, and is now cancelled.
     pub cancelled: bool,
 }

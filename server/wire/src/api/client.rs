@@ -6,27 +6,27 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// What one client has.
+/// A summary of one client's leases, grants and waits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClientSummary<'a> {
-    /// Its client id.
+    /// The id of the client.
     pub client_id: Cow<'a, str>,
-    /// Its authenticated identity.
+    /// The client's authenticated identity.
     pub principal: Cow<'a, str>,
-    /// How many leases it has.
+    /// The number of the client's leases.
     pub leases: u64,
-    /// How many grants.
+    /// The number of the client's grants.
     pub grants: u64,
-    /// How many queued requests.
+    /// The number of the client's queued requests.
     pub waiting: u64,
-    /// The IP address of one lease: of its first 16, the one renewed or opened last. The list of
-    /// leases has them all.
+    /// The client's IP address, taken from the most recently renewed or opened of its first 16
+    /// leases. `GET /v1/leases` lists all addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Cow<'a, str>>,
-    /// The last renewal of that lease.
+    /// The time of the last renewal of the lease that `address` is taken from, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed_at: Option<Time>,
-    /// What the client attached to that lease.
+    /// The metadata of the lease that `address` is taken from, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
 }

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// `POST /v1/cluster/reopen`
+/// A request to allow anonymous access again, once the members restart with a weaker `--auth`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -25,22 +25,22 @@ impl<'a> Shape<'a> for Reopen<'a> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ClusterAccess {
-    /// Every member requires credentials, whatever its `--auth` says.
+    /// Whether every member requires credentials, regardless of its `--auth`.
     pub closed: bool,
-    /// The members that have reported. One of release 0.3.0 does not.
+    /// The authentication settings of each member that reported. Members of release 0.3.0 do not.
     pub members: Vec<MemberAccess>,
 }
 
-/// The settings of one member.
+/// The authentication settings of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct MemberAccess {
-    /// Its node id.
+    /// The id of the node.
     pub id: u64,
-    /// Its `--auth`.
+    /// The member's `--auth` setting.
     pub auth: AuthMode,
-    /// The last eight digits of each key in its `--cluster-key-file`, or `none`. It presents the
-    /// first.
+    /// The last eight digits of each key in the member's `--cluster-key-file`, or `none`. The
+    /// member presents the first key to its peers.
     pub cluster_keys: Vec<String>,
 }
 

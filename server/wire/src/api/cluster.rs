@@ -6,22 +6,22 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// `GET /v1/cluster`: the cluster as the answering node sees it.
+/// The status of the cluster, as the responding node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Cluster<'a> {
-    /// Its id: 32 hexadecimal digits. Absent before it is bootstrapped.
+    /// The id of the cluster: 32 hexadecimal digits. Absent before it is bootstrapped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<Cow<'a, str>>,
-    /// The node that leads, by what the nodes that answered say; null if none does.
+    /// The id of the leader, according to the nodes that responded; null if there is none.
     pub leader: Option<u64>,
-    /// The newest term that one of them knows.
+    /// The highest Raft term among the nodes that responded.
     pub term: u64,
-    /// The node that answers.
+    /// The id of the responding node.
     pub this_node: u64,
-    /// All members, by id.
+    /// The members of the cluster, sorted by id.
     pub nodes: Vec<ClusterNode<'a>>,
-    /// What each member that answered measures of the network.
+    /// The network measurements of each member that responded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub network: Vec<MemberNetwork>,
     /// The authentication settings.
@@ -33,7 +33,8 @@ pub struct Cluster<'a> {
     /// The command version in use. It rises to the highest that every member supports and allows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command_version: Option<u16>,
-    /// For how long nothing is granted, at most. Absent unless grants are paused.
+    /// The longest remaining time of the grant pause, in milliseconds. Absent unless grants are
+    /// paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grant_pause_ms: Option<u64>,
 }
@@ -64,70 +65,72 @@ impl<'a> Cluster<'a> {
     }
 }
 
-/// One member. What only the node itself knows is absent if it did not answer.
+/// A member of the cluster. The fields that only the node itself knows are absent if it did not
+/// respond.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ClusterNode<'a> {
-    /// Its id.
+    /// The id of the node.
     pub id: u64,
     /// The address that other members use.
     pub peer_addr: Cow<'a, str>,
     /// The address that clients use.
     pub http_addr: Cow<'a, str>,
-    /// What it does.
+    /// The Raft role of a member, or `unreachable`.
     pub role: NodeRole,
-    /// Whether it counts for a majority, also while it is unreachable.
+    /// Whether the node is a voter, and so counts towards the quorum size even while unreachable.
     pub voter: bool,
-    /// Its newest log entry.
+    /// The index of the node's newest log entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_index: Option<u64>,
-    /// The newest log entry that it knows to be committed.
+    /// The index of the newest log entry that the node knows to be committed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub committed_index: Option<u64>,
-    /// Its newest applied log entry.
+    /// The index of the newest log entry that the node has applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_index: Option<u64>,
-    /// The newest log entry that its snapshot covers.
+    /// The index of the newest log entry in the node's snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_index: Option<u64>,
-    /// The newest change that it has applied. Opaque.
+    /// The revision of the newest change that the node has applied. Opaque.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Cow<'a, str>>,
-    /// The version of its binary.
+    /// The version of the node's binary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<Cow<'a, str>>,
-    /// The commit that it is built from.
+    /// The Git commit that the node's binary was built from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<Cow<'a, str>>,
-    /// The highest command version that it applies.
+    /// The highest command version that the node supports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands_version: Option<u16>,
-    /// Its `--command-version-max`, above which the cluster does not go.
+    /// The node's `--command-version-max`, which caps the cluster's command version. Absent if
+    /// unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command_version_max: Option<u16>,
-    /// Its Raft timing, `lan` or `wan`, which has to be the same on each node.
+    /// The node's Raft timing profile, `lan` or `wan`. It must be the same on every node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft_profile: Option<Cow<'a, str>>,
-    /// How long it has been running.
+    /// The time since the node started, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uptime_ms: Option<u64>,
-    /// Free space on the disk of its data.
+    /// The free space on the node's data disk, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_free_bytes: Option<u64>,
-    /// Whether only the reserve is left of it.
+    /// Whether the node's data disk has only its reserve left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage_full: Option<bool>,
-    /// How far its wall clock is ahead of that of the answering node, roughly. Nothing counts on
-    /// it.
+    /// The approximate lead of the node's wall clock over that of the responding node, in
+    /// milliseconds. It is for information only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
-    /// What it waits for before it serves; absent once it does.
+    /// The condition that the node waits for before it serves requests. Absent once it serves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<Cow<'a, str>>,
-    /// Why it did not answer.
+    /// The reason why the node did not respond. Absent if it responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreachable: Option<Cow<'a, str>>,
-    /// Why it could not help to form a quorum, although it is reachable.
+    /// The reason why a reachable node could not help to form a quorum. Absent if it could.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfit: Option<Cow<'a, str>>,
 }
@@ -178,12 +181,13 @@ impl<'a> ClusterNode<'a> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct MemberNetwork {
-    /// The member's id.
+    /// The id of the node.
     pub id: u64,
-    /// Its round trip to the nearest quorum, in microseconds. Absent while none answers.
+    /// The member's round-trip time to the nearest quorum, in microseconds. Absent while no quorum
+    /// responds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub round_trip_us: Option<u64>,
-    /// What is wrong, in sentences for an operator.
+    /// Human-readable warnings about the network.
     pub warnings: Vec<String>,
 }
 
@@ -195,17 +199,17 @@ impl MemberNetwork {
     }
 }
 
-/// What a member does.
+/// The Raft role of a member, or `unreachable`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeRole {
-    /// It leads.
+    /// The node is the leader.
     Leader,
-    /// It follows and votes.
+    /// The node replicates the log and votes.
     Follower,
-    /// It follows without a vote.
+    /// The node replicates the log without a vote.
     Learner,
-    /// It did not answer in time.
+    /// The node did not respond in time.
     Unreachable,
 }
 
@@ -222,14 +226,14 @@ impl NodeRole {
     }
 }
 
-/// `POST /v1/cluster/add`: a node becomes a learner.
+/// A request to add a node to the cluster as a learner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddNode<'a> {
-    /// Its id, which no node of this cluster had before.
+    /// The id of the new node. No node of this cluster may have had it before.
     #[schemars(schema_with = "schema::node_id")]
     pub id: u64,
-    /// Where it answers other members: `HOST:PORT`.
+    /// The address at which other members reach the node: `HOST:PORT`.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::peer_addr")]
     pub peer_addr: Cow<'a, str>,
@@ -247,12 +251,11 @@ impl<'a> Shape<'a> for AddNode<'a> {
     ];
 }
 
-/// `POST /v1/cluster/promote` and `/v1/cluster/remove`: a learner gets a vote; a node stops being a
-/// member.
+/// A request to promote a learner to a voter, or to remove a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeNode<'a> {
-    /// Which node.
+    /// The id of the node to promote or remove.
     #[schemars(schema_with = "schema::node_id")]
     pub id: u64,
     /// The reason, for the audit log: 1 to 512 bytes.
@@ -266,12 +269,12 @@ impl<'a> Shape<'a> for ChangeNode<'a> {
         &[Field::required("id", Kind::Count), Field::optional("reason", Kind::Text)];
 }
 
-/// What a change of the members did.
+/// The result of a membership change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeChanged {
-    /// Which node.
+    /// The id of the node.
     pub id: u64,
-    /// What it is from now on.
+    /// The node's membership status after the change.
     pub standing: NodeStanding,
 }
 
@@ -286,22 +289,23 @@ impl Shape<'_> for Empty {
     const NESTED: bool = true;
 }
 
-/// The answer of `POST /v1/cluster/found`.
+/// The result of bootstrapping a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterFounded {
-    /// The ids of its members.
+    /// The ids of the new cluster's members.
     pub voters: Vec<u64>,
 }
 
-/// The answer of `POST /v1/cluster/confirm-move`.
+/// The result of confirming that the cluster has moved to new addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct MoveConfirmed {
-    /// The members that were found at new addresses.
+    /// The ids of the members that were found at new addresses.
     pub moved: Vec<u64>,
-    /// The members that were not found.
+    /// The ids of the members that were not found.
     pub missing: Vec<u64>,
-    /// The old addresses that gave no answer at all, each with the cause. An original may run there.
+    /// The old addresses that gave no response, each with the cause. The original node may still
+    /// run there.
     pub unverified: Vec<String>,
 }
 
@@ -313,10 +317,10 @@ impl MoveConfirmed {
     }
 }
 
-/// The answer of `POST /v1/backup/saved`.
+/// The result of reporting a saved backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupSaved {
-    /// The node whose metric has the time.
+    /// The id of the node that recorded the time of the backup in its metrics.
     pub node: u64,
 }
 
@@ -324,19 +328,19 @@ pub struct BackupSaved {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeStanding {
-    /// It is a member without a vote.
+    /// The node is a member without a vote.
     Learner,
-    /// It is a member with a vote.
+    /// The node is a member with a vote.
     Voter,
-    /// It is not a member.
+    /// The node is not a member.
     Removed,
 }
 
-/// `POST /v1/cluster/transfer`: another node leads.
+/// A request to transfer leadership to another node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferLeadership<'a> {
-    /// Which one; default: the voter that has caught up furthest.
+    /// The id of the new leader. Default: the voter whose log is most up to date.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::node_id")]
     pub to: Option<u64>,
@@ -351,18 +355,18 @@ impl<'a> Shape<'a> for TransferLeadership<'a> {
         &[Field::optional("to", Kind::Count), Field::optional("reason", Kind::Text)];
 }
 
-/// Who leads after a transfer.
+/// The result of a leadership transfer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeadershipTransferred {
-    /// The node that leads.
+    /// The id of the leader after the transfer.
     pub leader: u64,
 }
 
-/// `POST /v1/cluster/lift-hold`: ends a grant pause early.
+/// A request to end a grant pause early.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LiftHold<'a> {
-    /// Why that is safe, for the audit: 1 to 512 bytes.
+    /// The reason why ending the pause is safe, for the audit log: 1 to 512 bytes.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::reason")]
     pub reason: Cow<'a, str>,
@@ -375,16 +379,17 @@ impl<'a> Shape<'a> for LiftHold<'a> {
 /// The result of ending a grant pause.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HoldLifted {
-    /// False if grants were not paused.
+    /// Whether a grant pause was ended; false if grants were not paused.
     pub lifted: bool,
 }
 
-/// `POST /v1/cluster/token-jump`: whether tokens jump after a cold start.
+/// A request to turn the token jump on or off.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct SetTokenJump<'a> {
-    /// With `true`, tokens soon need more than 32 bits.
+    /// Whether fencing tokens jump ahead after a cold start. If true, they soon need more than 32
+    /// bits.
     pub enabled: bool,
     /// The reason, for the audit log: 1 to 512 bytes.
     #[serde(default, borrow, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
@@ -405,11 +410,11 @@ impl<'a> Shape<'a> for SetTokenJump<'a> {
         &[Field::required("enabled", Kind::Flag), Field::optional("reason", Kind::Text)];
 }
 
-/// The token jump after a change.
+/// The token jump setting after a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct TokenJump {
-    /// Whether tokens jump after a cold start.
+    /// Whether fencing tokens jump ahead after a cold start.
     pub enabled: bool,
 }
 

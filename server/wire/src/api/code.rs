@@ -6,7 +6,7 @@ use std::fmt;
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $variant:ident = $code:literal, $title:literal;)+) => {
-        /// What went wrong, for programs.
+        /// The machine-readable error code.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
         pub enum Code {
             $($(#[$doc])* #[serde(rename = $code)] $variant,)+
@@ -40,43 +40,43 @@ macro_rules! codes {
 codes! {
     /// The request cannot be understood; `field` and `allowed` say why.
     InvalidRequest = "invalid_request", "The request is not valid";
-    /// No credential, or one that is not known.
+    /// The credential is missing or not valid.
     Unauthenticated = "unauthenticated", "No valid credential";
     /// The caller may not do this.
     Forbidden = "forbidden", "Not permitted";
-    /// A policy said no.
+    /// A policy denied the request.
     PolicyDenied = "policy_denied", "A policy denied the request";
-    /// There is nothing at this address, or no such thing.
+    /// The route or the requested object does not exist.
     NotFound = "not_found", "Not found";
     /// The route does not take this method.
     MethodNotAllowed = "method_not_allowed", "Method not allowed";
-    /// The caller accepts none of the types that the route has.
+    /// The `Accept` header allows none of the route's content types.
     NotAcceptable = "not_acceptable", "Not acceptable";
-    /// The request did not arrive, or could not be begun, in the time that it had.
+    /// The request did not arrive, or could not be started, before its deadline.
     RequestTimeout = "request_timeout", "The request took too long";
-    /// Somebody else holds the lock, or is queued for it.
+    /// Another client holds the lock, or is queued for it.
     Held = "held", "The lock is held";
-    /// The wait is over without a grant.
+    /// The wait timed out without a grant.
     WaitTimeout = "wait_timeout", "The wait for the lock timed out";
-    /// The grant is somebody else's, or never was.
+    /// The grant belongs to another client, or never existed.
     NotHolder = "not_holder", "The caller is not the holder";
-    /// The wait would never end.
+    /// The wait would cause a deadlock.
     WouldDeadlock = "would_deadlock", "The wait would deadlock";
-    /// The request does not fit the present state.
+    /// The request conflicts with the current state.
     Conflict = "conflict", "The request conflicts with the current state";
     /// The grant has ended.
     GrantEnded = "grant_ended", "The grant has ended";
     /// The lease has ended.
     LeaseEnded = "lease_ended", "The lease has ended";
-    /// What the change was conditional on is not so.
+    /// The precondition of the change, such as `If-Match`, does not hold.
     PreconditionFailed = "precondition_failed", "Precondition failed";
-    /// The change must be conditional.
+    /// The change needs a precondition, such as `If-Match`.
     PreconditionRequired = "precondition_required", "Precondition required";
     /// The body is larger than the route takes.
     TooLarge = "too_large", "The body is too large";
     /// The body's content type is not one that the route reads.
     UnsupportedMediaType = "unsupported_media_type", "Unsupported media type";
-    /// The head of the request is too large.
+    /// The request headers are too large.
     HeadersTooLarge = "headers_too_large", "The headers are too large";
     /// The policy cannot be accepted.
     InvalidPolicy = "invalid_policy", "The policy is not valid";
@@ -86,13 +86,13 @@ codes! {
     Shed = "shed", "Refused because of load, a quota or a policy";
     /// A fault of the service itself.
     Internal = "internal", "Internal error";
-    /// The whole node has too much to do.
+    /// The whole node is overloaded.
     Overloaded = "overloaded", "Overloaded";
-    /// Nobody leads the cluster at the moment.
+    /// The cluster has no leader at the moment.
     NoLeader = "no_leader", "No leader";
     /// The node has not applied its log yet.
     NotReady = "not_ready", "Not ready";
-    /// A policy could not be asked.
+    /// A policy could not be evaluated.
     PolicyUnavailable = "policy_unavailable", "A policy could not be evaluated";
     /// The disk has only its reserve left.
     StorageFull = "storage_full", "The storage is full";

@@ -5,24 +5,26 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// `GET /v1/domains`, or one item of it.
+/// The settings of a domain: the resources whose names share the part before the first `/`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Domain<'a> {
-    /// Its name: the part before the first `/` of a resource, or `default`.
+    /// The name of the domain: the part before the first `/` of a resource, or `default`.
     pub domain: Cow<'a, str>,
     /// The limit on waiters per resource; absent if the service's limit applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue_max: Option<u64>,
-    /// Changes with every change, and is the `ETag`: send it back in `If-Match`. Opaque.
+    /// The version of the domain's settings. It is the `ETag` to send in `If-Match`. Opaque.
     pub version: Cow<'a, str>,
-    /// Its weight among the domains under overload; absent where that is 1.
+    /// The domain's weight in sharing capacity under overload. Absent if it is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub share: Option<u64>,
-    /// Its latency rises less while another domain floods, at that domain's cost.
+    /// Whether the domain's latency gets extra protection while another domain floods the service,
+    /// at that domain's cost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict_latency: bool,
-    /// Long waits are normal here, and raise no alert.
+    /// Whether long waits are normal in this domain, as for standby workers, and so raise no
+    /// concern or alert.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub long_waits: bool,
 }
@@ -42,16 +44,16 @@ impl<'a> Domain<'a> {
     }
 }
 
-/// `DELETE /v1/domains?domain=`
+/// The result of resetting a domain to the default settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DomainReset<'a> {
-    /// Its name.
+    /// The name of the domain.
     pub domain: Cow<'a, str>,
-    /// Always true: a domain without settings is an error.
+    /// Whether the domain was reset. Always true: a domain without settings is an error.
     pub reset: bool,
 }
 
-/// `PUT /v1/domains?domain=`: replaces all settings of the domain.
+/// A request to replace all settings of a domain. An omitted field returns to its default.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -60,15 +62,17 @@ pub struct SetDomain {
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 4_294_967_295_u64))]
     pub queue_max: Option<u64>,
-    /// Its weight among the domains while the Raft log is overloaded; default: 1.
+    /// The domain's weight in sharing capacity while the Raft log is overloaded. Default: 1.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000))]
     pub share: Option<u64>,
-    /// Keeps its latency during a flood within 1.2 times the usual instead of twice. The flood then
-    /// gets about an eighth of the log instead of a third.
+    /// Whether to keep the domain's latency within 1.2 times the usual, instead of twice, while
+    /// another domain floods the service. The flood then gets about an eighth of the log instead of
+    /// a third.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict_latency: bool,
-    /// Long waits are normal here, as those of standby workers. They raise no concern and no alert.
+    /// Whether long waits are normal in this domain, as for standby workers, and so raise no
+    /// concern or alert.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub long_waits: bool,
 }

@@ -12,59 +12,63 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// One change. Which of the optional fields are there follows from `event`.
+/// A change of the service's state. The kind in `event` determines which optional fields are
+/// present.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Event<'a> {
-    /// Its revision. Opaque: give it back as `from`.
+    /// The revision of the change. Opaque: pass it as `from` to resume the stream.
     pub revision: Cow<'a, str>,
-    /// What kind of change it is.
+    /// The kind of change.
     pub event: EventKind,
-    /// When it happened, by the wall clock of the leader of that time.
+    /// The time of the change, by the leader's wall clock.
     pub happened_at: Time,
-    /// The resource that it is about.
+    /// The name of the lock, if the event names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resource: Option<Cow<'a, str>>,
     /// The domain whose settings changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<Cow<'a, str>>,
-    /// The id of the client that it is about.
+    /// The id of the client, if the event names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<Cow<'a, str>>,
-    /// The token of the grant that it is about.
+    /// The fencing token of the grant, if the event concerns one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::token")]
     pub token: Option<u64>,
-    /// Exclusive or shared.
+    /// The lock mode, in an event about a grant and in `queued`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<Mode>,
-    /// The priority of the place in line.
+    /// The priority of the request. Present only in `queued`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
     /// The time to live of the lease, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// When the grant that ended was granted.
+    /// The time when the lock was granted, in an event that ends a grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub granted_at: Option<Time>,
-    /// Why the waiter left the queue, or how the lease ended.
+    /// The reason why the waiter left the queue, or why the lease ended. Present only in `left` and
+    /// `lease_ended`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub how: Option<Cow<'a, str>>,
-    /// Who did it, where an operator did.
+    /// The operator's principal. Present only in `audited`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Cow<'a, str>>,
-    /// What was done, where an operator did it.
+    /// The operator's action, as in `/v1/audit`. Present only in `audited` and `policy_changed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub action: Option<Cow<'a, str>>,
-    /// Why an operator did it.
+    /// The reason that the operator gave. Present only in `audited`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Cow<'a, str>>,
-    /// What came of what an operator did: `done`, or why nothing was.
+    /// The outcome of the operator's action: `done`, or the reason why it had no effect. Present
+    /// only in `audited`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Cow<'a, str>>,
-    /// The policy or binding that changed.
+    /// The policy or binding that changed. Present only in `policy_changed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Cow<'a, str>>,
-    /// What the policies said about the grant, if any evaluated it.
+    /// The policies' verdicts on the acquire request. Present only in `granted`, if a policy
+    /// evaluated the request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<PolicyVerdict<'a>>,
 }
@@ -98,11 +102,11 @@ impl<'a> Event<'a> {
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $variant:ident = $word:literal;)+) => {
-        /// The kinds of changes. A reader skips those that it does not know.
+        /// The kind of an event. Clients should skip kinds that they do not know.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
         pub enum EventKind {
             $($(#[$doc])* #[serde(rename = $word)] $variant,)+
-            /// One of a newer service.
+            /// A kind that a newer release added.
             #[serde(other, rename = "other")]
             Other,
         }
@@ -125,31 +129,32 @@ kinds! {
     LeaseOpened = "lease_opened";
     /// The TTL of a lease changed.
     LeaseChanged = "lease_changed";
-    /// A lease with very much on it ends in several steps, and this was one of them.
+    /// A lease with very many grants or waiters completed one of the several steps in which it
+    /// ends.
     LeaseEnding = "lease_ending";
     /// A lease for many grants ended.
     LeaseEnded = "lease_ended";
-    /// Somebody is queued.
+    /// A request joined the queue.
     Queued = "queued";
-    /// Somebody left the line without a grant.
+    /// A request left the queue without a grant.
     Left = "left";
     /// A lock was granted.
     Granted = "granted";
-    /// Its holder released it.
+    /// The holder released the lock.
     Released = "released";
-    /// Its deadline passed.
+    /// The grant expired.
     Expired = "expired";
-    /// An operator ended it.
+    /// An operator force-released the lock.
     Forced = "forced";
-    /// Its lease was ended by an operator.
+    /// An operator revoked the grant's lease.
     Revoked = "revoked";
-    /// Nobody claimed it within the window.
+    /// The client did not confirm the grant within `claim_ms`.
     PassedOn = "passed_on";
-    /// A restore or recovery ended it.
+    /// A restore or recovery ended the grant.
     Restored = "restored";
-    /// An operator is force-releasing it: it is not renewed any more.
+    /// An operator is force-releasing the grant, so it can no longer be renewed.
     Draining = "draining";
-    /// An operator did something, or tried to; the audit has more of it.
+    /// An operator performed or attempted an action. The audit log has the details.
     Audited = "audited";
     /// The limits of the service changed.
     LimitsChanged = "limits_changed";

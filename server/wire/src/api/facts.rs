@@ -4,24 +4,24 @@ use crate::api::parse::{Field, Kind, Shape, given};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a policy can learn beyond the request and the load. What is left out is empty or 0.
+/// Additional inputs of a policy, beyond the request and the load. Omitted fields are empty or 0.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct PolicyFacts {
     /// The locks that the caller declares it holds.
     pub holding: Vec<String>,
-    /// The newest grant of the resource that has ended.
+    /// The resource's most recently ended grant, if one is known.
     #[serde(deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "PreviousGrant")]
     pub previous: Option<PreviousGrant>,
-    /// How long the request has been in the queue, in milliseconds.
+    /// The time that the request has spent in the queue, in milliseconds.
     #[schemars(range(max = u64::MAX))]
     pub waited_ms: u64,
-    /// In a renewal, how long ago the lock was granted, in milliseconds.
+    /// The age of the grant that is being renewed, in milliseconds; 0 for an acquire.
     #[schemars(range(max = u64::MAX))]
     pub held_ms: u64,
-    /// The limit of a semaphore.
+    /// The number of semaphore permits that the request gives, if any.
     #[serde(deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "u16")]
     pub permits: Option<u16>,
@@ -38,14 +38,14 @@ impl Shape<'_> for PolicyFacts {
     ];
 }
 
-/// How and when a grant ended. It does not name the holder, who may be of another team.
+/// The end of an earlier grant. It does not name the holder, who may be of another team.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct PreviousGrant {
-    /// How it ended.
+    /// The reason why the grant ended.
     pub how: crate::api::EndedHow,
-    /// When it ended, in milliseconds since 1970.
+    /// The time when the grant ended, in milliseconds since 1970.
     #[schemars(range(max = u64::MAX))]
     pub ended_ms: u64,
 }

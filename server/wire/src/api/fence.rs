@@ -9,15 +9,15 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Which token is asked about.
+/// A request to check whether a fencing token is current.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FenceCheck<'a> {
-    /// The resource that is written to.
+    /// The name of the lock that protects the write.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::resource")]
     pub resource: Cow<'a, str>,
-    /// The token that the writer showed.
+    /// The fencing token that the writer presented.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
 }
@@ -27,10 +27,10 @@ impl<'a> Shape<'a> for FenceCheck<'a> {
         &[Field::required("resource", Kind::Text), Field::required("token", Kind::Count)];
 }
 
-/// The answer, as of a moment after the question arrived.
+/// The result of a fencing token check, as of a moment after the request arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FenceChecked {
-    /// It is the token of a live exclusive grant.
+    /// Whether the token belongs to a live exclusive grant of the resource.
     pub current: bool,
     /// The highest exclusive token of the resource; null if it is not known any more, and where a
     /// higher one may have been lost, as before a restore.

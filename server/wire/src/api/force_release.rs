@@ -6,22 +6,23 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Which grant ends, why, and when the next client is let in.
+/// A request to take a lock away from its holder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ForceRelease<'a> {
-    /// The resource held.
+    /// The name of the lock.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::resource")]
     pub resource: Cow<'a, str>,
-    /// The token that the operator saw. If another one holds by now, nothing happens.
+    /// The fencing token of the grant to end. If that grant has already ended, no other is
+    /// affected.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
     /// The reason, for the audit log: 1 to 512 bytes.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::reason")]
     pub reason: Cow<'a, str>,
-    /// When the grant ends; by default at its deadline.
+    /// The moment at which the grant ends. Default: `drain`, at its deadline.
     #[serde(default)]
     pub when: ForceWhen,
 }
@@ -40,24 +41,26 @@ impl<'a> Shape<'a> for ForceRelease<'a> {
     ];
 }
 
-/// When the next client is let in.
+/// The moment at which a force-released grant ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ForceWhen {
-    /// At the deadline: the grant is not renewed any more, and nobody overlaps.
+    /// The grant can no longer be renewed and ends at its deadline, so holders never overlap.
     #[default]
     Drain,
-    /// At once. The holder may still believe that it holds: only fencing stops it.
+    /// The grant ends at once. The holder may still believe that it holds the lock: only fencing
+    /// stops it.
     Now,
 }
 
-/// The result.
+/// The result of a force-release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ForceReleased {
     /// Whether the grant has ended; if not, it ends at its deadline.
     pub ended: bool,
-    /// Milliseconds until the deadline; 0 if it has ended.
+    /// The time until the grant's deadline, in milliseconds; 0 if it has ended.
     pub expires_in_ms: u64,
-    /// Whether the old holder may still believe that it holds, although another may by now.
+    /// Whether the old holder may still believe that it holds the lock while another client gets
+    /// it.
     pub overlap: bool,
 }

@@ -3,11 +3,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The health check passed. A failed check returns an error instead.
+/// The result of a passed health check. A failed check returns an error instead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Health {
-    /// Always `ok`.
+    /// The health of the node. Always `ok`.
     pub status: HealthStatus,
     /// The id of the node's cluster. Absent until the node serves.
     #[serde(default, skip_serializing_if = "Option::is_none")]

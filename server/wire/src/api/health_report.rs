@@ -8,15 +8,17 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct HealthReport {
-    /// How far back the counts reach. A flood at its start counts with its whole minute.
+    /// The length of the period that the counts cover, in milliseconds. A flood of events at its
+    /// start is counted for that whole minute.
     pub window_ms: u64,
-    /// The members that did not report. Their last minute is missing.
+    /// The ids of the members that did not report. Their last minute is missing.
     pub missing_nodes: Vec<u64>,
-    /// Some refusals were counted without their names, so rows may be missing and counts too low.
+    /// Whether some refusals were counted without their lock or client, so that rows may be missing
+    /// and counts too low.
     pub capped: bool,
-    /// The requests that policies denied.
+    /// The number of requests that policies denied.
     pub denied: u64,
-    /// The requests that were shed.
+    /// The number of requests that were shed.
     pub shed: u64,
     /// The clients that policies denied.
     pub denials: Vec<DeniedClient>,
@@ -32,33 +34,33 @@ pub struct HealthReport {
     pub most_refused: Vec<RefusedLock>,
 }
 
-/// The denials of one client.
+/// The policy denials of one client.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct DeniedClient {
-    /// The client.
+    /// The id of the client.
     pub client_id: String,
-    /// How often it was denied.
+    /// The number of the client's requests that policies denied.
     pub count: u64,
-    /// The lock of its last denial.
+    /// The lock that the client's last denied request asked for, if known.
     pub resource: Option<String>,
-    /// The binding of its last denial.
+    /// The binding that last denied a request of the client, if known.
     pub binding: Option<String>,
 }
 
-/// The shedding in one domain.
+/// The load shedding in one domain.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ShedDomain {
-    /// The domain.
+    /// The name of the domain.
     pub domain: String,
-    /// The requests that were shed.
+    /// The number of requests that were shed.
     pub shed: u64,
     /// Whether the domain gets no grant at all: its last requests were all shed.
     pub whole: bool,
-    /// The reason for the last of them, as in `/v1/refusals`.
+    /// The reason why the last request was shed, as in `/v1/refusals`.
     pub reason: String,
-    /// The binding that shed the last of them, if one did.
+    /// The binding that shed the last request, if one did.
     pub binding: Option<String>,
 }
 
@@ -66,17 +68,17 @@ pub struct ShedDomain {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct LongHolder {
-    /// The lock.
+    /// The name of the lock.
     pub resource: String,
-    /// Its holder.
+    /// The client id of the holder.
     pub client_id: String,
-    /// The grant's token.
+    /// The fencing token of the grant.
     pub token: u64,
-    /// The grant's age.
+    /// The time since the lock was granted, in milliseconds.
     pub held_ms: u64,
-    /// The waiters in the lock's queue.
+    /// The number of waiters in the lock's queue.
     pub waiters: u64,
-    /// The acquires that were refused because the lock was held.
+    /// The number of acquires that were refused because the lock was held.
     pub refused: u64,
 }
 
@@ -84,14 +86,14 @@ pub struct LongHolder {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RefusedLock {
-    /// The lock.
+    /// The name of the lock.
     pub resource: String,
-    /// The sum of `held`, `denied` and `shed`.
+    /// The number of refused requests: the sum of `held`, `denied` and `shed`.
     pub refused: u64,
-    /// The refusals because another client held it.
+    /// The number of acquires that were refused because the lock was held.
     pub held: u64,
-    /// The denials by policies.
+    /// The number of requests that policies denied.
     pub denied: u64,
-    /// The requests that were shed.
+    /// The number of requests that were shed.
     pub shed: u64,
 }

@@ -9,60 +9,65 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// A grant from its request to its end.
+/// The record of a live or ended grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct GrantRecord<'a> {
-    /// What is or was held.
+    /// The name of the lock.
     pub resource: Cow<'a, str>,
-    /// Its token.
+    /// The fencing token of the grant.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
-    /// The id of the holder.
+    /// The client id of the holder.
     pub client_id: Cow<'a, str>,
     /// The holder's authenticated identity.
     pub principal: Cow<'a, str>,
-    /// Exclusive or shared.
+    /// The lock mode: exclusive or shared.
     pub mode: Mode,
-    /// Whether it is live or has ended.
+    /// The state of a grant: live or ended.
     pub state: GrantState,
-    /// When it was asked for.
+    /// The time when the lock was requested.
     pub asked_at: Time,
-    /// When it was granted.
+    /// The time when the lock was granted.
     pub granted_at: Time,
-    /// When it ended.
+    /// The time when the grant ended. Absent while it is live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Time>,
-    /// How it ended.
+    /// The reason why the grant ended. Absent while it is live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub how: Option<EndedHow>,
-    /// Milliseconds until its lease may end, if it is live.
+    /// The time until the grant's lease may expire, in milliseconds. Absent once the grant has
+    /// ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in_ms: Option<u64>,
-    /// Whether it was valid at the time that the request asks about (`at`), with a `token`.
+    /// Whether the grant was valid at the time `at`. Present only if the query gives `at` and
+    /// `token`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid: Option<bool>,
-    /// What the policies said.
+    /// The policies' verdicts on the acquire request. Empty if no policy evaluated it.
     pub policies: Vec<PolicyVerdict<'a>>,
-    /// What the client attached.
+    /// The metadata of the acquire request, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
-    /// What the client attached to its lease.
+    /// The metadata of the holder's lease, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_metadata: Option<Metadata<'a>>,
     /// The IP address that the request came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Cow<'a, str>>,
-    /// The last renewal; absent if the leader, now or at its end, had received none.
+    /// The time of the last renewal. Absent if the leader (for an ended grant, the leader at its
+    /// end) had received none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed_at: Option<Time>,
-    /// The operator who forced or revoked it, while the audit has that.
+    /// The operator who force-released or revoked the grant. Absent otherwise, and once the audit
+    /// record is dropped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_by: Option<EndedBy<'a>>,
-    /// Of a semaphore: a number below `permits` that no other holder has at the same time.
+    /// The semaphore slot: a number below `permits` that no other holder has at the same time.
+    /// Absent unless the request gave `permits`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slot: Option<u16>,
-    /// The `permits` of its request.
+    /// The number of semaphore permits that the acquire request gave, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permits: Option<u16>,
 }
@@ -103,54 +108,54 @@ impl<'a> GrantRecord<'a> {
     }
 }
 
-/// The answer of `GET /v1/grants/search`.
+/// The result of a search in the grant history.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct GrantMatches<'a> {
     /// The last ended grant of each resource and client that matches, the highest token first.
     pub items: Vec<GrantRecord<'a>>,
-    /// More match than `limit`.
+    /// Whether more grants match than `limit` allows.
     pub more: bool,
-    /// The time for a search ran out, so older names may be missing.
+    /// Whether the search timed out, so that older matches may be missing.
     pub timed_out: bool,
 }
 
 /// The operator who ended a grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EndedBy<'a> {
-    /// Who.
+    /// The operator's authenticated identity.
     pub principal: Cow<'a, str>,
-    /// From which address.
+    /// The address that the operator's request came from.
     pub source: Cow<'a, str>,
-    /// Why.
+    /// The reason that the operator gave.
     pub reason: Cow<'a, str>,
 }
 
-/// Whether a grant is still held.
+/// The state of a grant: live or ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum GrantState {
-    /// It is held.
+    /// The grant is still held.
     Live,
-    /// It is over.
+    /// The grant has ended.
     Ended,
 }
 
-/// How a grant ended.
+/// The reason why the grant ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EndedHow {
-    /// Its holder released it.
+    /// The holder released the lock.
     Released,
-    /// Its deadline passed.
+    /// The grant expired.
     Expired,
-    /// An operator ended it.
+    /// An operator force-released the lock.
     Forced,
-    /// Its lease was ended by an operator.
+    /// An operator revoked the grant's lease.
     Revoked,
-    /// Nobody claimed it within the window.
+    /// The client did not confirm the grant within `claim_ms`.
     PassedOn,
-    /// A restore or recovery ended it.
+    /// A restore or recovery ended the grant.
     Restored,
     /// The wait was cancelled.
     Cancelled,

@@ -7,7 +7,7 @@ use serde::ser::{Serialize, Serializer};
 use std::borrow::Cow;
 use std::fmt;
 
-/// 128 bits, written as 32 hexadecimal digits. Opaque to clients.
+/// An opaque id of 128 bits, written as 32 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct HexId(pub u128);
 

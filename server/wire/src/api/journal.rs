@@ -14,21 +14,22 @@ pub struct Journal {
     pub from: Time,
     /// The end of the period, rounded up to a step, and not in the future.
     pub to: Time,
-    /// The journal knows nothing before this time.
+    /// The earliest time that the journal covers.
     pub kept_since: Time,
-    /// The events, newest first. Those of a flood share one entry.
+    /// The events, newest first. A flood of similar events shares one entry.
     pub entries: Vec<JournalEntry>,
     /// The events of the kinds `member`, `action` and `access`, newest first. They are apart because
     /// release 0.5 cannot read these kinds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<JournalEntry>,
-    /// The sums of `entries`, most frequent first.
+    /// The numbers of events in `entries` by kind, most frequent first.
     pub counts: Vec<JournalCount>,
-    /// Some events were counted without their names, and may match the filters or the scope.
+    /// Whether some events were counted without their lock or client, and so may match the filters
+    /// or the scope without being listed.
     pub capped: bool,
-    /// The times for which the record is incomplete, oldest first.
+    /// The periods for which the journal is incomplete, oldest first.
     pub gaps: Vec<JournalGap>,
-    /// The members that do not answer now.
+    /// The ids of the members that do not respond now.
     pub missing_nodes: Vec<u64>,
 }
 
@@ -70,11 +71,11 @@ impl Journal {
 }
 
 words! {
-    /// What an entry of the journal tells of.
+    /// The kind of a journal event.
     #[non_exhaustive]
     JournalKind {
-        /// No node led, so nothing was granted, renewed or released. With the reason `unconfirmed`, the
-        /// node that answers may only be cut off from the others.
+        /// The cluster had no leader, so nothing was granted, renewed or released. With the reason
+        /// `unconfirmed`, the node that answers may only be cut off from the others.
         Outage = "outage",
         /// A node started.
         Start = "start",
@@ -87,7 +88,7 @@ words! {
         Leader = "leader",
         /// A binding was changed or deleted.
         Binding = "binding",
-        /// `/v1/attention` listed a concern.
+        /// A concern was listed by `/v1/attention`.
         Concern = "concern",
         /// A client used a grant after its end.
         StaleHolder = "stale_holder",
@@ -99,7 +100,7 @@ words! {
         Timeout = "timeout",
         /// A waiter cancelled, hung up or lost its lease.
         GaveUp = "gave_up",
-        /// A policy denied a request, or could not be asked.
+        /// A policy denied a request, or could not be evaluated.
         Denial = "denial",
         /// A request was shed.
         Shed = "shed",
@@ -142,19 +143,20 @@ impl JournalKind {
     }
 }
 
-/// One event, or several alike.
+/// A journal entry: one event, or several similar events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct JournalEntry {
-    /// What happened.
+    /// The kind of a journal event.
     pub kind: JournalKind,
-    /// When it first happened, or began.
+    /// The time when the event began or first occurred.
     pub at: Time,
-    /// When it last happened, or was last seen.
+    /// The time when the event last occurred or was last seen.
     pub until: Time,
-    /// How often it happened.
+    /// The number of events in this entry.
     pub count: u64,
-    /// It counts the events of its kind, reason and domain that have no entry of their own.
+    /// Whether this entry sums up the events of its kind, reason and domain that have no entry of
+    /// their own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub others: bool,
     /// A refusal's reason as in `/v1/refusals`, a concern's code, what a stale holder tried
@@ -162,52 +164,54 @@ pub struct JournalEntry {
     /// `disconnected`, `lease_ended`), or an action as in `/v1/audit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The words of the policy, the problem, the concern or the operator. Of an outage, the nodes
-    /// that were down.
+    /// The message of the policy, the error, the concern or the operator, if any. For an outage,
+    /// the nodes that were down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
-    /// The node that it is about.
+    /// The id of the node, if the event concerns one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<u64>,
-    /// The domain.
+    /// The name of the domain, if the event concerns one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
-    /// The lock.
+    /// The name of the lock, if the event concerns one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resource: Option<String>,
-    /// The client.
+    /// The id of the client, if the event concerns one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
-    /// The grant. Of several events, it is that of one.
+    /// The fencing token of the grant, if the event concerns one. For several events, the token of
+    /// one of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::token")]
     pub token: Option<u64>,
-    /// The binding that refused, or that changed.
+    /// The binding that refused the request or was changed, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<String>,
-    /// The policy that refused.
+    /// The name of the policy that refused the request, if one did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
-    /// Its version.
+    /// The version of the policy that refused the request, if one did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The whole wait; of several, the longest.
+    /// The total time in the queue, in milliseconds. For several events, the longest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waited_ms: Option<u64>,
-    /// The client that held the lock longest during the wait. Of a timeout or a refusal, the client
-    /// that held it then.
+    /// The client that held the lock longest during the wait. For a timeout or a refusal, the
+    /// client that held it at that moment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behind: Option<String>,
-    /// How long the grant was held before it expired; of several, the longest.
+    /// The time for which an expired grant was held, in milliseconds. For several events, the
+    /// longest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_ms: Option<u64>,
-    /// How long after its end the grant was last used.
+    /// The time from the end of a grant to its last use by a stale holder, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub late_ms: Option<u64>,
-    /// Who acted, or whose credential was refused.
+    /// The principal that acted, or whose credential was refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<String>,
-    /// What an operator acted on, as in `/v1/audit`.
+    /// The object of an operator's action, as in `/v1/audit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// The result of an action as in `/v1/audit`, unless it is `done`.
@@ -246,13 +250,13 @@ impl JournalEntry {
     }
 }
 
-/// The events of one kind.
+/// The count of the journal's events of one kind.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct JournalCount {
-    /// The kind.
+    /// The kind of a journal event.
     pub kind: JournalKind,
-    /// How many there were.
+    /// The number of events of this kind.
     pub count: u64,
 }
 
@@ -264,18 +268,19 @@ impl JournalCount {
     }
 }
 
-/// A time whose record is lost, usually the last minute before a crash.
+/// A period that is missing from the journal, usually the last minute before a crash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct JournalGap {
-    /// Its start.
+    /// The start of the missing period.
     pub from: Time,
-    /// Its end.
+    /// The end of the missing period.
     pub to: Time,
-    /// The node whose record is lost. Absent if that of every node is.
+    /// The id of the node whose record is lost. Absent if the records of all nodes are lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<u64>,
-    /// The leader's record is lost. Otherwise only the refusals that a follower sent are.
+    /// Whether the leader's record is lost. If false, only the refusals that a follower sent are
+    /// lost.
     pub leader: bool,
 }
 

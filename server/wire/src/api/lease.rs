@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// `POST /v1/leases`
+/// A request to open a lease, which lets many locks share one TTL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OpenLease<'a> {
@@ -20,10 +20,10 @@ pub struct OpenLease<'a> {
     #[serde(borrow)]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Cow<'a, str>,
-    /// The time to live, in milliseconds.
+    /// The time to live of the lease, in milliseconds.
     #[schemars(schema_with = "schema::duration_ms")]
     pub ttl_ms: u64,
-    /// String pairs to attach.
+    /// Key-value strings to attach to the lease.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
 }
@@ -36,30 +36,33 @@ impl<'a> Shape<'a> for OpenLease<'a> {
     ];
 }
 
-/// A lease that is open.
+/// A newly opened lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaseOpened<'a> {
-    /// Its id. Whoever knows it can use and end it.
+    /// The id of the lease. Keep it private: it is used to acquire locks on the lease and to end
+    /// it.
     pub lease_id: HexId,
-    /// The id of its client.
+    /// The id of the client that owns the lease.
     pub client_id: Cow<'a, str>,
-    /// Its time to live, in milliseconds.
+    /// The time to live of the lease, in milliseconds.
     pub ttl_ms: u64,
-    /// Milliseconds until the service may end it, by the service's clock.
+    /// The time until the lease may expire, in milliseconds on the service's clock.
     pub expires_in_ms: u64,
-    /// Milliseconds for which the client may act, counted from the sending of this request.
+    /// The time for which the client may rely on the lease, in milliseconds from when it sent this
+    /// request.
     pub valid_for_ms: u64,
-    /// What was left of `valid_for_ms` when the answer was made. Counted from the sending of the
-    /// request it is always safe; counted from the answer, take off the time the answer travelled.
+    /// The part of `valid_for_ms` that was left when the response was made, in milliseconds.
+    /// Counting it from when the request was sent is always safe. To count it from the response,
+    /// subtract the response's time in transit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_ms: Option<u64>,
 }
 
-/// `POST /v1/leases/{id}/keep-alive`; the body may be left out.
+/// A request to renew a lease. The body is optional.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KeepAlive<'a> {
-    /// The id of the client. If given, it must match.
+    /// The id of the client. If given, it must be that of the lease's owner.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Option<Cow<'a, str>>,
@@ -69,15 +72,15 @@ impl<'a> Shape<'a> for KeepAlive<'a> {
     const FIELDS: &'static [Field] = &[Field::optional("client_id", Kind::Text)];
 }
 
-/// `POST /v1/leases/keep-alive`
+/// A request to renew several leases.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KeepAliveMany<'a> {
-    /// At most 1,000.
+    /// The ids of the leases to renew, at most 1,000.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::lease_ids")]
     pub lease_ids: Vec<Cow<'a, str>>,
-    /// The id of the client. If given, it must match.
+    /// The id of the client. If given, it must be that of the lease's owner.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Option<Cow<'a, str>>,
@@ -93,29 +96,33 @@ impl<'a> Shape<'a> for KeepAliveMany<'a> {
         &[Field::required("lease_ids", Kind::Texts), Field::optional("client_id", Kind::Text)];
 }
 
-/// The result of one lease: either the two durations or a code.
+/// The result of renewing one lease: its new validity, or an error code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct KeptAlive<'a> {
     /// The lease's id.
     pub lease_id: HexId,
-    /// Milliseconds until the service may end it, by the service's clock.
+    /// The time until the lease may expire, in milliseconds on the service's clock. Absent if the
+    /// renewal failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in_ms: Option<u64>,
-    /// Milliseconds for which the client may act, counted from the sending of this request.
+    /// The time for which the client may rely on the lease, in milliseconds from when it sent this
+    /// request. Absent if the renewal failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_for_ms: Option<u64>,
-    /// Why it was not renewed.
+    /// The error code. Absent if the lease was renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<Code>,
-    /// Grants of the lease that ended without the client's doing.
+    /// The lease's grants that ended without the client releasing them. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended_grants: Vec<EndedGrant<'a>>,
-    /// Grants of the lease that an operator is draining: this renewal does not keep them.
+    /// The lease's grants that an operator is force-releasing, which this renewal does not extend.
+    /// Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub draining_grants: Vec<DrainingGrant<'a>>,
-    /// What was left of `valid_for_ms` when the answer was made. Counted from the sending of the
-    /// request it is always safe; counted from the answer, take off the time the answer travelled.
+    /// The part of `valid_for_ms` that was left when the response was made, in milliseconds.
+    /// Counting it from when the request was sent is always safe. To count it from the response,
+    /// subtract the response's time in transit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_ms: Option<u64>,
     /// The tokens of all grants on the lease. The keep-alive of one lease lists them for two TTLs after
@@ -145,53 +152,55 @@ impl KeptAlive<'_> {
 /// One result per lease, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KeptAliveMany<'a> {
-    /// In the order of the request.
+    /// The results, in the order of `lease_ids`.
     pub results: Vec<KeptAlive<'a>>,
 }
 
-/// `DELETE /v1/leases/{id}`
+/// The result of ending a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaseEnded {
-    /// Always true: a lease that does not exist is an error.
+    /// Whether the lease was ended. Always true: an unknown lease is an error.
     pub ended: bool,
 }
 
-/// `GET /v1/leases/{id}`, and an item of `GET /v1/leases`.
+/// A live lease, with the grants and queued requests that share its TTL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Lease<'a> {
-    /// Its id.
+    /// The id of the lease.
     pub lease_id: HexId,
-    /// The id of its client.
+    /// The id of the client that owns the lease.
     pub client_id: Cow<'a, str>,
-    /// Its time to live, in milliseconds.
+    /// The time to live of the lease, in milliseconds.
     pub ttl_ms: u64,
-    /// When it was opened.
+    /// The time when the lease was opened.
     pub opened_at: Time,
-    /// It was opened for one grant, and ends with it.
+    /// Whether the lease was opened for a single grant, and ends with it.
     pub single: bool,
-    /// Milliseconds until its earliest possible end, without a further renewal.
+    /// The time until the earliest possible end of the lease without another renewal, in
+    /// milliseconds.
     pub earliest_end_in_ms: u64,
-    /// Milliseconds until its latest possible end, without a further renewal or change of leader.
-    /// Of a lease that only waits for its lock, both are as if its client left now.
+    /// The time until the latest possible end of the lease without another renewal or a change of
+    /// leader, in milliseconds. For a lease that only waits for its lock, this and
+    /// `earliest_end_in_ms` assume that the client disconnects now.
     pub latest_end_in_ms: u64,
-    /// How many grants are attached to it.
+    /// The number of grants on the lease.
     pub grants_total: usize,
-    /// How many tickets are attached to it.
+    /// The number of queued requests on the lease.
     pub waiting_total: usize,
-    /// The grants, at most 1,000; left out in a page.
+    /// The grants on the lease, at most 1,000. Absent in a list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grants: Option<Vec<LeaseGrant<'a>>>,
-    /// The resources that it waits for, at most 1,000; left out in a page.
+    /// The locks that the lease's queued requests wait for, at most 1,000. Absent in a list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<Vec<Cow<'a, str>>>,
     /// The IP address that the request came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Cow<'a, str>>,
-    /// The last renewal; absent if the present leader has received none.
+    /// The time of the last renewal. Absent if the current leader has received none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed_at: Option<Time>,
-    /// What the client attached.
+    /// The metadata that the client attached, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
     /// The client's authenticated identity. Absent if that is anonymous.
@@ -231,13 +240,13 @@ impl<'a> Lease<'a> {
 /// A grant that is attached to a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaseGrant<'a> {
-    /// The locked resource.
+    /// The name of the lock.
     pub resource: Cow<'a, str>,
-    /// The token of the grant.
+    /// The fencing token of the grant.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
-    /// Exclusive or shared.
+    /// The lock mode: exclusive or shared.
     pub mode: Mode,
-    /// When it was granted.
+    /// The time when the lock was granted.
     pub granted_at: Time,
 }

@@ -9,13 +9,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Whether somebody holds it.
+/// The state of a lock: free or held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LockState {
-    /// Nobody.
+    /// The lock has no holder.
     Free,
-    /// One or several.
+    /// The lock has one or more holders.
     Held,
 }
 
@@ -25,37 +25,40 @@ impl LockState {
     }
 }
 
-/// One lock with its queue.
+/// A lock, with its holders and its queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Lock<'a> {
-    /// Its name.
+    /// The name of the lock.
     pub resource: Cow<'a, str>,
-    /// Whether somebody holds it.
+    /// The state of a lock: free or held.
     pub state: LockState,
-    /// Who holds it.
+    /// The holders of the lock.
     pub holders: Vec<Holder<'a>>,
     /// The waiters, in queue order.
     pub queue: Vec<Waiter<'a>>,
-    /// How many wait in the queue; more than `queue` lists if it is long.
+    /// The number of waiters, including those of a long queue that `queue` leaves out.
     pub queue_length: usize,
-    /// The newest token that is still known.
+    /// The highest fencing token among the holders, or else the last one in the lock's history.
+    /// Absent if none is known.
     pub last_token: Option<u64>,
-    /// How long a new exclusive request would wait. Only the leader knows this, and only after the
-    /// lock has had waiters.
+    /// The predicted wait of a new exclusive request, in milliseconds. Only the leader knows this,
+    /// and only after the lock has had waiters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub predicted_wait_ms: Option<u64>,
-    /// The recent hold time that the prediction rests on.
+    /// The lock's typical recent hold time, in milliseconds: the basis of `predicted_wait_ms`.
+    /// Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub typical_hold_ms: Option<u64>,
     /// The `principal` of each of `holders`, in their order, for programs of release 0.4.0. Absent
     /// if all are anonymous.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holder_principals: Vec<String>,
-    /// Present while a holder has a permit.
+    /// The semaphore's permits and slots. Absent unless a holder has a permit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub semaphore: Option<Semaphore>,
-    /// Its holder is an elected leader, and its waiters are standbys.
+    /// Whether the lock is used for leader election: its holder leads, and its waiters are
+    /// standbys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub election: bool,
 }
@@ -80,31 +83,32 @@ impl<'a> Lock<'a> {
     }
 }
 
-/// One lock in a page.
+/// A summary of one lock in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct LockSummary<'a> {
-    /// Its name.
+    /// The name of the lock.
     pub resource: Cow<'a, str>,
-    /// Whether somebody holds it.
+    /// The state of a lock: free or held.
     pub state: LockState,
-    /// At most eight of those who hold it.
+    /// The holders of the lock, at most eight.
     pub holders: Vec<Holder<'a>>,
-    /// How many hold it.
+    /// The total number of the lock's holders.
     pub holders_total: usize,
-    /// How many wait in the queue.
+    /// The number of waiters in the lock's queue.
     pub queue_length: usize,
-    /// Since when the oldest of them waits.
+    /// The time when the oldest waiter joined the queue. Absent without waiters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_since: Option<Time>,
     /// The `principal` of each of `holders`, in their order, for programs of release 0.4.0. Absent
     /// if all are anonymous.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holder_principals: Vec<String>,
-    /// Present while a holder has a permit.
+    /// The semaphore's permits and slots. Absent unless a holder has a permit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub semaphore: Option<Semaphore>,
-    /// Its holder is an elected leader, and its waiters are standbys.
+    /// Whether the lock is used for leader election: its holder leads, and its waiters are
+    /// standbys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub election: bool,
 }
@@ -127,36 +131,36 @@ impl<'a> LockSummary<'a> {
     }
 }
 
-/// Who holds a lock, as anybody may see it: the lease's id is not in it.
+/// A holder of a lock. The id of its lease is not disclosed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Holder<'a> {
     /// The id of the client.
     pub client_id: Cow<'a, str>,
-    /// The token of the grant.
+    /// The fencing token of the grant.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
-    /// Exclusive or shared.
+    /// The lock mode: exclusive or shared.
     pub mode: Mode,
-    /// Since when.
+    /// The time when the lock was granted.
     pub granted_at: Time,
-    /// Milliseconds until its lease may end; absent where the answer came from elsewhere than
-    /// the lease clock.
+    /// The time until the holder's lease may expire, in milliseconds. Absent if the response was
+    /// made without the leader's lease clock, as in a stale read on a follower.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in_ms: Option<u64>,
-    /// An operator is force-releasing it: it is not renewed any more.
+    /// Whether an operator is force-releasing the grant, so that it can no longer be renewed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
-    /// What the client attached; left out in pages of locks.
+    /// The metadata of the acquire request, if any. Absent in a list of locks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
-    /// What the client attached to its lease.
+    /// The metadata of the holder's lease, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_metadata: Option<Metadata<'a>>,
     /// The IP address that the request came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Cow<'a, str>>,
-    /// The last renewal; absent if the present leader has received none.
+    /// The time of the last renewal. Absent if the current leader has received none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed_at: Option<Time>,
     /// The client's authenticated identity. Absent if that is anonymous, and from a leader of
@@ -198,28 +202,29 @@ pub struct Waiter<'a> {
     pub position: usize,
     /// The id of the client.
     pub client_id: Cow<'a, str>,
-    /// Exclusive or shared.
+    /// The lock mode: exclusive or shared.
     pub mode: Mode,
-    /// Higher goes first.
+    /// The priority in the queue; a higher one is served first.
     pub priority: u8,
-    /// How long it has waited.
+    /// The time spent in the queue so far, in milliseconds.
     pub waiting_ms: u64,
-    /// Whether a live request waits; if not, the place is kept for a while.
+    /// Whether the waiter has an open request. If not, its queue position is kept for a while.
     pub attached: bool,
-    /// Its turn has come, and the lock is reserved for it while its policies evaluate it again.
+    /// Whether the waiter's turn has come, and the lock is reserved while policies evaluate it
+    /// again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub called: bool,
     /// The IP address that the request came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Cow<'a, str>>,
-    /// What the client attached.
+    /// The metadata of the acquire request, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
     /// The client's authenticated identity. Absent if that is anonymous, and from a leader of
     /// release 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Cow<'a, str>>,
-    /// The `permits` of its request, if it waits for a semaphore.
+    /// The number of semaphore permits that the acquire request gave, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permits: Option<u16>,
 }

@@ -13,7 +13,7 @@ pub const BYTES_MAX: usize = 4096;
 
 pub(crate) const ALLOWED: &str = "at most 16 entries and 4096 bytes in all";
 
-/// String pairs, in the order in which they came. A repeated name is an error.
+/// Key-value strings, in the order given. A repeated key is an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Metadata<'a>(pub Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
@@ -64,7 +64,7 @@ impl JsonSchema for Metadata<'_> {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
             "type": "object",
-            "description": format!("String pairs, {ALLOWED}."),
+            "description": format!("Key-value strings: {ALLOWED}."),
             "additionalProperties": { "type": "string", "maxLength": BYTES_MAX },
             "maxProperties": ENTRIES_MAX,
         })

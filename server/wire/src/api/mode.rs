@@ -3,11 +3,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How a lock is held.
+/// The lock mode: exclusive or shared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
-    /// One holder, whose token fences.
+    /// A single holder, whose token can fence writes.
     #[default]
     Exclusive,
     /// Many holders and no exclusive one.

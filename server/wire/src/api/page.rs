@@ -8,12 +8,12 @@ use std::borrow::Cow;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "{T}Page")]
 pub struct Page<'a, T> {
-    /// The items.
+    /// The items on this page.
     pub items: Vec<T>,
-    /// Give it back as `cursor` to get the next page; absent on the last one. Opaque.
+    /// The opaque cursor to pass as `cursor` for the next page. Absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_cursor: Option<Cow<'a, str>>,
-    /// How many there are in all, where that is known.
+    /// The number of items on all pages. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total: Option<u64>,
 }

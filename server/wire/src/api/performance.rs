@@ -7,71 +7,76 @@ use serde::{Deserialize, Serialize};
 /// Latency and load in a window of time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Performance {
-    /// The time and the nodes that the statistics cover.
+    /// The period and the nodes that the statistics cover.
     pub window: Window,
-    /// Granted acquires, from receipt to answer, without their wait.
+    /// The latency of granted acquires, from receipt to response, without time in the queue.
     pub acquire: Timing,
-    /// Releases that were not refused, from receipt to answer.
+    /// The latency of successful releases, from receipt to response.
     pub release: Timing,
-    /// Renewals and keep-alives that were not refused, from receipt to answer.
+    /// The latency of successful renewals and keep-alives, from receipt to response.
     pub renew: Timing,
-    /// Whole waits, each when it leaves its queue. A wait in parts counts once, and that of a
-    /// standby in an election not at all.
+    /// The time spent in lock queues, recorded when a waiter leaves its queue. A wait that spans
+    /// several requests counts once. Standbys in an election are not counted.
     pub wait: Timing,
-    /// The stages, in the order of a request. They always cover all domains.
+    /// The latency of each processing stage, in the order of processing. It always covers all
+    /// domains.
     pub stages: Vec<StageTiming>,
-    /// All domains with requests, most acquires first.
+    /// The latency of each domain with requests, most acquires first.
     pub domains: Vec<DomainTiming>,
-    /// The most locks held or waited for in each step, over all domains; `null` if not known.
+    /// The peak number of locks held or waited for in each time step, over all domains; `null` if
+    /// unknown.
     pub locks: Vec<Option<u64>>,
-    /// The most waiters in each step, over all domains and without standbys; `null` if not known.
+    /// The peak number of waiters in each time step, over all domains and without standbys; `null`
+    /// if unknown.
     pub waiters: Vec<Option<u64>>,
-    /// The grants that expired in each step.
+    /// The number of grants that expired in each time step.
     #[serde(default)]
     pub expired: Vec<u64>,
 }
 
-/// Equal steps of time, oldest first. They reach back at most to the start of the journal.
+/// A period, divided into equal time steps, oldest first. They reach back at most to the start of
+/// the journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Window {
     /// The start of the first step.
     pub from: Time,
     /// The end of the last step, or the present if that step is still running.
     pub to: Time,
-    /// The length of a step.
+    /// The length of a time step, in milliseconds.
     pub step_ms: u64,
     /// The number of steps.
     pub steps: usize,
-    /// The members that reported.
+    /// The ids of the members that reported.
     pub nodes: Vec<u64>,
-    /// The members that did not report. Their last minute may be missing.
+    /// The ids of the members that did not report. Their last minute may be missing.
     pub missing_nodes: Vec<u64>,
-    /// More than 32 domains had requests. Some are counted among the others, wholly or in part.
+    /// Whether more than 32 domains had requests, so that some are counted, wholly or in part, in
+    /// the row without a domain.
     #[serde(default)]
     pub domains_capped: bool,
-    /// For each step, how long a node led whose statistics are gone. What it served is not counted.
-    /// Absent if nothing is lost.
+    /// The time in each step for which the leader's statistics are lost, in milliseconds. Requests
+    /// served in that time are not counted. Absent if nothing is lost.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_ms: Vec<u64>,
-    /// What happened to the cluster in the window, oldest first.
+    /// The node starts, elections and binding changes in the period, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<Change>,
 }
 
-/// An event that explains a turn in the statistics.
+/// A change in the cluster that may explain a shift in the statistics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "WindowChange")]
 pub struct Change {
-    /// When it happened, to about a second.
+    /// The time of the change, accurate to about a second.
     pub at: Time,
-    /// What happened.
+    /// The kind of change.
     pub kind: ChangeKind,
     /// The id of the node, or the name of the binding.
     pub name: String,
 }
 
 words! {
-    /// What happened to the cluster.
+    /// The kind of a change in the cluster.
     ChangeKind {
         /// A node started.
         Start = "start",
@@ -176,28 +181,29 @@ impl Window {
 pub struct Percentiles {
     /// The number of samples.
     pub count: u64,
-    /// The median.
+    /// The median, in microseconds. Absent without samples.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p50_us: Option<u64>,
-    /// The 99th percentile.
+    /// The 99th percentile, in microseconds. Absent without samples.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p99_us: Option<u64>,
-    /// The 99.9th percentile.
+    /// The 99.9th percentile, in microseconds. Absent without samples.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p999_us: Option<u64>,
 }
 
-/// One kind of duration. Each operation of a batch counts, with the duration of the batch.
+/// The latency percentiles of one kind of operation. Each operation of a batch counts, with the
+/// duration of the batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Timing {
-    /// The whole window.
+    /// The percentiles over the whole period.
     pub total: Percentiles,
-    /// Each step.
+    /// The percentiles of each time step.
     pub points: Vec<Percentiles>,
 }
 
 words! {
-    /// A part of the work on a request. Stages overlap, so they do not add up.
+    /// A stage in the processing of a request. Stages overlap, so they do not add up.
     Stage {
         /// The policies evaluate one acquire or renewal.
         Policy = "policy",
@@ -221,11 +227,11 @@ impl Stage {
 /// The durations of one stage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StageTiming {
-    /// The stage.
+    /// The processing stage.
     pub stage: Stage,
-    /// The whole window.
+    /// The percentiles over the whole period.
     pub total: Percentiles,
-    /// Each step, if the query's `stage` is this one or `all`.
+    /// The percentiles of each time step, if the query's `stage` is this one or `all`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub points: Vec<Percentiles>,
 }
@@ -233,15 +239,16 @@ pub struct StageTiming {
 /// The durations of one domain in the whole window.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DomainTiming {
-    /// The domain. Absent in the row of all others: domains beyond the bound, and keep-alives.
+    /// The name of the domain. Absent in the row that sums up keep-alives and the domains beyond
+    /// the limit of 32.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
-    /// Granted acquires, without their wait.
+    /// The latency of granted acquires, from receipt to response, without time in the queue.
     pub acquire: Percentiles,
-    /// Releases.
+    /// The latency of successful releases, from receipt to response.
     pub release: Percentiles,
-    /// Renewals.
+    /// The latency of successful renewals, from receipt to response.
     pub renew: Percentiles,
-    /// Waits.
+    /// The time spent in lock queues.
     pub wait: Percentiles,
 }

@@ -21,7 +21,7 @@ pub type Settings = BTreeMap<String, SettingValue>;
     expecting = "a policy setting must be true, false, a whole number, a string or a list of strings"
 )]
 pub enum SettingValue {
-    /// `true` or `false`.
+    /// A boolean.
     Flag(bool),
     /// A whole number.
     Int(#[schemars(range(min = i64::MIN, max = i64::MAX))] i64),
@@ -31,51 +31,51 @@ pub enum SettingValue {
     Texts(Vec<String>),
 }
 
-/// What a policy says about itself.
+/// The policy's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyAbout {
-    /// The name that its author gave it.
+    /// The name that the author gave the policy.
     pub name: String,
-    /// The version that its author gave it.
+    /// The version that the author gave the policy.
     pub version: String,
-    /// What it does.
+    /// A short description of the policy.
     pub summary: String,
-    /// The settings that it reads.
+    /// The settings that the policy reads.
     pub settings: Vec<SettingHelp>,
 }
 
 /// One setting that a policy reads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingHelp {
-    /// Its key.
+    /// The key of the setting.
     pub key: String,
-    /// `flag`, `int`, `text` or `texts`.
+    /// The type of the value: `flag`, `int`, `text` or `texts`.
     pub kind: String,
-    /// Whether a binding must give it.
+    /// Whether a binding must provide the setting.
     pub required: bool,
-    /// Its default value.
+    /// The default value of the setting, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<SettingValue>,
-    /// What it means.
+    /// A description of the setting.
     pub help: String,
 }
 
-/// What a policy finds wrong with one setting.
+/// An error that a policy found in one setting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingProblem {
     /// The key of the setting.
     pub key: String,
-    /// What is wrong.
+    /// The error message.
     pub message: String,
 }
 
-/// All that a policy is told, besides its settings.
+/// The input of a policy, besides its settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PolicyInput {
-    /// What is asked for.
+    /// The request for the policy to evaluate.
     pub request: PolicyRequest,
-    /// How busy things are.
+    /// The load on the resource, the client and the node.
     #[serde(default)]
     pub load: PolicyLoad,
 }
@@ -93,55 +93,55 @@ impl PolicyInput {
 }
 
 words! {
-    /// What a client wants to do.
+    /// The operation that a policy evaluates.
     #[derive(Default)]
     PolicyOperation {
-        /// To get a lock.
+        /// A request to acquire a lock.
         #[default]
         Acquire = "acquire",
-        /// To renew a lock.
+        /// A request to renew a lock.
         Renew = "renew",
     }
 }
 
-/// A request as a policy sees it. A test that leaves a field out gets an empty one or 0, unless
-/// the field says otherwise.
+/// A request as a policy sees it. In a test, an omitted field is empty or 0 unless it names a
+/// default.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PolicyRequest {
     /// The operation; an acquire by default.
     #[serde(default)]
     pub operation: PolicyOperation,
-    /// What is to be locked.
+    /// The name of the requested lock.
     #[schemars(schema_with = "schema::resource")]
     pub resource: String,
-    /// Its domain; default: as it follows from the resource.
+    /// The domain of the resource. Default: derived from the resource's name.
     #[serde(default)]
     pub domain: String,
     /// The id of the client; default: `test`.
     #[serde(default)]
     pub client_id: String,
-    /// Who has authenticated; empty for an anonymous caller.
+    /// The caller's authenticated identity; empty for an anonymous caller.
     #[serde(default)]
     pub principal: String,
-    /// The mode; exclusive by default.
+    /// The lock mode. Default: `exclusive`.
     #[serde(default)]
     pub mode: Mode,
     /// The time to live, in milliseconds; default: 10000.
     #[serde(default)]
     #[schemars(range(max = u64::MAX))]
     pub ttl_ms: u64,
-    /// How long it would wait in the queue, in milliseconds.
+    /// The longest time that the request would wait in the queue, in milliseconds.
     #[serde(default)]
     #[schemars(range(max = u64::MAX))]
     pub wait_ms: u64,
-    /// Its priority in line.
+    /// The priority in the queue; a higher one is served first.
     #[serde(default)]
     pub priority: u8,
-    /// The string pairs that came with it.
+    /// The metadata of the request.
     #[serde(default)]
     pub metadata: Metadata<'static>,
-    /// When it came, in milliseconds since 1970; default: now.
+    /// The time when the request arrived, in milliseconds since 1970. Default: now.
     #[serde(default)]
     #[schemars(range(max = u64::MAX))]
     pub received_ms: u64,
@@ -178,35 +178,37 @@ impl Shape<'_> for PolicyRequest {
     ];
 }
 
-/// How busy the resource, the client and the node are. What is left out is 0.
+/// The load on the resource, the client and the node. Omitted fields are 0.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PolicyLoad {
-    /// How many wait in the queue for the resource.
+    /// The number of waiters in the lock's queue.
     #[schemars(range(max = u32::MAX))]
     pub queue_depth: u32,
-    /// At most four of its holders.
+    /// The holders of the lock, at most four.
     #[schemars(length(max = HOLDERS_MAX))]
     pub resource_holders: Vec<PolicyHolder>,
-    /// How many locks the client holds in the whole service.
+    /// The number of locks that the client holds, or the count that the binding's `count_by`
+    /// selects.
     #[schemars(range(max = u32::MAX))]
     pub client_held: u32,
-    /// For how many it waits.
+    /// The number of the client's queued requests, or the count that the binding's `count_by`
+    /// selects.
     #[schemars(range(max = u32::MAX))]
     pub client_queued: u32,
-    /// How many proposals the node has queued.
+    /// The number of Raft proposals that the node has queued.
     #[schemars(range(max = u32::MAX))]
     pub node_inflight: u32,
-    /// How many it may queue.
+    /// The maximum number of Raft proposals that the node may queue.
     #[schemars(range(max = u32::MAX))]
     pub node_limit: u32,
     /// The median latency of recent acquires, in microseconds.
     #[schemars(range(max = u64::MAX))]
     pub p50_us: u64,
-    /// Their 99th percentile.
+    /// The 99th percentile latency of recent acquires, in microseconds.
     #[schemars(range(max = u64::MAX))]
     pub p99_us: u64,
-    /// Log entries that are not applied yet.
+    /// The number of log entries that are not applied yet.
     #[schemars(range(max = u64::MAX))]
     pub raft_lag: u64,
 }
@@ -229,12 +231,12 @@ impl Shape<'_> for PolicyLoad {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PolicyHolder {
-    /// Its client id.
+    /// The client id of the holder.
     pub client_id: String,
-    /// For how long it has held the lock, in milliseconds.
+    /// The time since the lock was granted, in milliseconds.
     #[schemars(range(max = u64::MAX))]
     pub held_ms: u64,
-    /// What is left of its lease, in milliseconds.
+    /// The remaining time of the holder's lease, in milliseconds.
     #[schemars(range(max = u64::MAX))]
     pub remaining_ms: u64,
 }
@@ -246,45 +248,45 @@ const HOLDER_FIELDS: &[Field] = &[
 ];
 
 words! {
-    /// What a policy decides.
+    /// The decision of a policy.
     #[derive(Default)]
     Verdict {
-        /// The request goes on as it is.
+        /// The request proceeds unchanged.
         #[default]
         Allow = "allow",
-        /// It is refused, with `code` and `reason`.
+        /// The request is refused, with `code` and `reason`.
         Deny = "deny",
-        /// It goes on with another `ttl_ms`, `wait_ms` or `priority`.
+        /// The request proceeds with another `ttl_ms`, `wait_ms` or `priority`.
         Adjust = "adjust",
-        /// It is refused for now, with `retry_after_ms` and `reason`.
+        /// The request is refused for now, with `retry_after_ms` and `reason`.
         Shed = "shed",
     }
 }
 
-/// What a policy answers. Which of the optional fields are there follows from `verdict`.
+/// The result of a policy call. The `verdict` determines which optional fields are present.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyOutcome {
-    /// What it decides.
+    /// The decision of a policy.
     pub verdict: Verdict,
-    /// Why it denies, for programs.
+    /// The machine-readable reason for a denial. Present only with `deny`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
-    /// Why it denies or sheds, for people.
+    /// The human-readable reason for a refusal. Present only with `deny` or `shed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The longest time to live, in milliseconds.
+    /// The cap on the time to live, in milliseconds, if `adjust` sets one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// The longest wait, in milliseconds.
+    /// The cap on the wait, in milliseconds, if `adjust` sets one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_ms: Option<u64>,
-    /// The priority in line.
+    /// The priority in the queue, if `adjust` sets one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
-    /// When to try again, in milliseconds.
+    /// The delay before a retry, in milliseconds. Present only with `shed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u32>,
-    /// Remarks for operators.
+    /// The policy's notes for operators.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }

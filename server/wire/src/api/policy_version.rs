@@ -20,14 +20,14 @@ pub fn is_name(name: &str) -> bool {
         && name.chars().all(|c| plain(c) || "-_.".contains(c))
 }
 
-/// `GET /v1/policies/{name}`, or one item of `GET /v1/policies`.
+/// A policy and its versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Policy {
-    /// The name that it was uploaded under.
+    /// The name that the policy was uploaded under.
     pub name: String,
     /// The versions that are kept, in the order of their last uploads. The last one is the newest.
     pub versions: Vec<PolicyVersion>,
-    /// It is a built-in policy that is not stored yet. Its first binding stores it.
+    /// Whether this is a built-in policy that is not stored yet. Its first binding stores it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ready: bool,
 }
@@ -35,23 +35,23 @@ pub struct Policy {
 /// One version of a policy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyVersion {
-    /// 1, 2 and so on.
+    /// The version number, from 1.
     pub version: u64,
     /// The SHA-256 of the uploaded file, in hexadecimal.
     pub sha256: String,
-    /// The size of that file.
+    /// The size of the uploaded file, in bytes.
     pub bytes: u64,
-    /// Which limits it runs under.
+    /// The set of resource limits that the version runs under.
     pub tier: Tier,
-    /// What it says about itself.
+    /// The policy's description of itself.
     pub about: PolicyAbout,
-    /// When it was uploaded.
+    /// The time when the version was uploaded.
     pub uploaded_at: Time,
-    /// By whom.
+    /// The principal that uploaded the version.
     pub uploaded_by: String,
-    /// The bindings that use it now.
+    /// The names of the bindings that use the version now.
     pub bindings: Vec<String>,
-    /// Its state on each node; only where one policy is asked for.
+    /// The state of the version on each node. Absent in a list of policies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<PolicyOnNode>,
 }
@@ -59,78 +59,79 @@ pub struct PolicyVersion {
 words! {
     /// A set of limits for policies.
     Tier {
-        /// For policies that are compiled to Wasm: Rust, C, AssemblyScript.
+        /// The limits for policies that are compiled to Wasm: Rust, C, AssemblyScript.
         Standard = "standard",
-        /// For those that bring an interpreter: JavaScript, Python. Needs `--large-policies`.
+        /// The limits for policies that include an interpreter: JavaScript, Python. Needs
+        /// `--large-policies`.
         Large = "large",
     }
 }
 
-/// The state of a version on one node.
+/// The state of a policy version on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyOnNode {
     /// The id of the node.
     pub node: u64,
-    /// Whether it can run the version.
+    /// The state of a policy version on one node.
     pub state: PolicyState,
-    /// Why not, for people.
+    /// The human-readable reason why the node cannot run the version, if it cannot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
 }
 
 words! {
-    /// Whether a node can run a version.
+    /// The state of a policy version on one node.
     PolicyState {
-        /// It is compiling the version.
+        /// The node is compiling the version.
         Compiling = "compiling",
-        /// It has compiled the version.
+        /// The node has compiled the version.
         Ready = "ready",
-        /// It could not compile it.
+        /// The node could not compile the version.
         Failed = "failed",
         /// The version kept failing, and is stopped for a while.
         Quarantined = "quarantined",
-        /// The node did not say.
+        /// The node did not report.
         Unknown = "unknown",
     }
 }
 
-/// `POST /v1/policies/{name}/versions`
+/// The result of uploading a policy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyUploaded {
     /// The name of the policy.
     pub name: String,
-    /// The version that has these bytes.
+    /// The version number of the uploaded file.
     pub version: u64,
-    /// False if the same bytes were there already.
+    /// Whether a new version was created; false if the same file was already stored.
     pub created: bool,
     /// The SHA-256 of the uploaded file, in hexadecimal.
     pub sha256: String,
-    /// The size of that file.
+    /// The size of the uploaded file, in bytes.
     pub bytes: u64,
-    /// Which limits it runs under.
+    /// The set of resource limits that the version runs under.
     pub tier: Tier,
-    /// What it says about itself.
+    /// The policy's description of itself.
     pub about: PolicyAbout,
-    /// The checks that it passed, in order.
+    /// The checks that the upload passed, in order.
     pub checks: Vec<PolicyCheck>,
 }
 
 /// One check that an upload passed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyCheck {
-    /// The name of the step.
+    /// The name of the check.
     pub step: String,
-    /// What was measured, for people.
+    /// The human-readable result of the check.
     pub detail: String,
 }
 
-/// `DELETE /v1/policies/{name}/versions/{version}`
+/// The result of deleting a policy version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyDeleted {
     /// The name of the policy.
     pub name: String,
-    /// The version that is gone.
+    /// The number of the deleted version.
     pub version: u64,
-    /// Always true: a version that does not exist is an error.
+    /// Whether the version was deleted. Always true: an unknown version is an error.
     pub deleted: bool,
 }

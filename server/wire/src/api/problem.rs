@@ -8,90 +8,92 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// What went wrong. Which of the optional fields are there follows from `code`.
+/// An error response. The `code` determines which optional fields are present.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Problem<'a> {
-    /// `urn:leasehold:problem:` and the code.
+    /// The URI of the error type: `urn:leasehold:problem:` followed by the code.
     #[serde(rename = "type")]
     pub kind: Cow<'a, str>,
-    /// One short phrase, the same at every occurrence.
+    /// A short summary of the error type, the same at every occurrence.
     pub title: Cow<'a, str>,
-    /// The status of the answer, or of the operation in a batch.
+    /// The HTTP status of the response, or of the operation in a batch.
     #[schemars(range(min = 200, max = 599))]
     pub status: u16,
     /// The machine-readable error code.
     pub code: Code,
-    /// What happened this time, for people.
+    /// A human-readable explanation of this occurrence of the error.
     pub detail: Cow<'a, str>,
-    /// Finds the request in logs; absent in a batch, where it is the same for all.
+    /// The id that identifies the request in logs. Absent for an operation in a batch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace_id: Option<Cow<'a, str>>,
-    /// The field that is wrong.
+    /// The name of the invalid field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field: Option<Cow<'a, str>>,
-    /// What is allowed in it, for people.
+    /// A human-readable description of the values that `field` allows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allowed: Option<Cow<'a, str>>,
-    /// The least that is allowed.
+    /// The lowest allowed value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min: Option<u64>,
-    /// The most that is allowed.
+    /// The highest allowed value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<u64>,
-    /// What was expected: types of content, preconditions.
+    /// The input that the server expects: content types, a precondition or a size limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected: Option<Cow<'a, str>>,
-    /// The policy that refused the request.
+    /// The name of the policy that caused the error, if one did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<Cow<'a, str>>,
-    /// Its version.
+    /// The version of the policy that caused the error, if one did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<Cow<'a, str>>,
-    /// Why, for programs, in the policy's own words.
+    /// The policy's own machine-readable code for the denial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<Cow<'a, str>>,
-    /// Why: the budget that is used up, or the policy's words for people.
+    /// The reason for the refusal: the limit that was reached, or the policy's message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Cow<'a, str>>,
     /// The domain whose budget is used up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<Cow<'a, str>>,
-    /// At most eight of the holders.
+    /// The holders of the lock, at most eight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holders: Option<Vec<Holder<'a>>>,
-    /// How many there are.
+    /// The total number of the lock's holders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holders_total: Option<usize>,
-    /// How many wait in the queue.
+    /// The number of waiters in the lock's queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue_length: Option<usize>,
-    /// How long the client waited, over all requests that kept its place.
+    /// The time that the client waited, in milliseconds, over all requests that kept its queue
+    /// position.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waited_ms: Option<u64>,
-    /// The place in line when the wait ended, from 1.
+    /// The position in the queue when the wait ended, from 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<usize>,
-    /// Who waits for whom, starting with the caller.
+    /// The deadlock cycle, starting with the caller. Present only with `would_deadlock`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cycle: Option<Vec<CycleStep<'a>>>,
-    /// How a grant or lease ended.
+    /// The reason why the grant or lease ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub how: Option<Cow<'a, str>>,
-    /// When it ended.
+    /// The time when the grant or lease ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Time>,
     /// The token of the grant that ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::token")]
     pub token: Option<u64>,
-    /// The present version, where a precondition failed.
+    /// The current version of the object, if a precondition failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current: Option<Cow<'a, str>>,
     /// The request id to use for a retry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_id: Option<Cow<'a, str>>,
-    /// When to try again, beside the header `Retry-After`, which knows only seconds.
+    /// The delay before a retry, in milliseconds. The `Retry-After` header gives it in whole
+    /// seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u64>,
     /// The binding through which `policy` refused the request.
@@ -165,16 +167,16 @@ impl<'a> Problem<'a> {
     }
 }
 
-/// One step of a cycle of waits.
+/// One waiting client in a deadlock cycle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct CycleStep<'a> {
-    /// Who waits.
+    /// The id of the waiting client.
     pub client_id: Cow<'a, str>,
-    /// For what.
+    /// The lock that this client waits for.
     pub resource: Cow<'a, str>,
-    /// The authenticated identity of who waits. Absent if that is anonymous, or if `resource` is
-    /// outside the caller's scope.
+    /// The authenticated identity of the waiting client. Absent if that is anonymous, or if
+    /// `resource` is outside the caller's scope.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Cow<'a, str>>,
 }

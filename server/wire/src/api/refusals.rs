@@ -9,27 +9,27 @@ use serde::{Deserialize, Serialize};
 /// The refusals in a window of time. Each operation of a batch counts as a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refusals {
-    /// The time and the nodes that the statistics cover.
+    /// The period and the nodes that the statistics cover.
     pub window: Window,
-    /// All answered requests to acquire, renew, release, open a lease or cancel a wait.
+    /// The number of answered requests to acquire, renew, release, open a lease or cancel a wait.
     pub requests: u64,
-    /// The same in each step.
+    /// The number of answered requests in each time step, counted like `requests`.
     pub request_points: Vec<u64>,
-    /// The reasons that occurred, most frequent first.
+    /// The refusals by reason, most frequent first.
     pub reasons: Vec<RefusalReason>,
     /// The refusals of all domains by reason, most frequent first.
     pub domains: Vec<DomainRefusals>,
-    /// Examples from the window, newest first. A flood leaves a few, and pushes out no
+    /// A sample of the period's refusals, newest first. A flood adds only a few, and displaces no
     /// others. The filters `resource`, `client_id`, `policy` and `kind` apply only to this list.
     pub recent: Vec<Refusal>,
 }
 
 words! {
-    /// What a refusal means for an operator.
+    /// The category of a refusal.
     RefusalKind {
         /// Load shedding: a bound was reached, or a policy shed the request.
         Shed = "shed",
-        /// A policy denied the request, or could not be asked.
+        /// A policy denied the request, or could not be evaluated.
         Policy = "policy",
         /// Ordinary contention: another client held the lock.
         Contention = "contention",
@@ -43,43 +43,44 @@ words! {
 /// The refusals for one reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RefusalReason {
-    /// Its kind.
+    /// The category of a refusal.
     pub kind: RefusalKind,
-    /// The problem's code. For shedding it is `queue_full`, `client`, `capacity`, `connections`,
-    /// `policy`, `overloaded`, `domain`, `timeout` or `wait`.
+    /// The reason for the refusals: usually the error code. For shedding it is `queue_full`,
+    /// `client`, `capacity`, `connections`, `policy`, `overloaded`, `domain`, `timeout` or `wait`.
     pub reason: String,
-    /// The refusals in the whole window.
+    /// The number of refusals in the whole period.
     pub count: u64,
-    /// The refusals in each step.
+    /// The number of refusals in each time step.
     pub points: Vec<u64>,
 }
 
 /// The refusals of one domain for one reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DomainRefusals {
-    /// The domain. Absent for all others: domains beyond the bound, and requests without one.
+    /// The name of the domain. Absent in the rows that sum up requests without a domain and the
+    /// domains beyond the limit of 32.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
-    /// The reason's kind.
+    /// The category of a refusal.
     pub kind: RefusalKind,
-    /// The reason, as in `reasons`.
+    /// The reason for the refusal: an error code or a cause of load shedding, as in `reasons`.
     pub reason: String,
-    /// The refusals in the whole window.
+    /// The number of refusals in the whole period.
     pub count: u64,
 }
 
 /// One refused request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refusal {
-    /// When it was refused.
+    /// The time of the refusal.
     pub at: Time,
-    /// The reason's kind.
+    /// The category of a refusal.
     pub kind: RefusalKind,
-    /// The reason, as in `reasons`.
+    /// The reason for the refusal: an error code or a cause of load shedding, as in `reasons`.
     pub reason: String,
-    /// The code that the client got.
+    /// The error code that the client received.
     pub code: Code,
-    /// The policy's own words, or else the problem's detail; at most 256 bytes of them.
+    /// The policy's message, or else the error's `detail`, cut to 256 bytes.
     pub detail: String,
     /// The resource, if the request named one and its body was read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -87,10 +88,10 @@ pub struct Refusal {
     /// The client, if the request named one and its body was read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
-    /// The policy that caused the refusal.
+    /// The name of the policy that refused the request, if one did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
-    /// Its version.
+    /// The version of the policy that refused the request, if one did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 }

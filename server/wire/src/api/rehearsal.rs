@@ -8,20 +8,20 @@ use crate::api::time::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/policies/{name}/versions/{version}/test`
+/// A request to run a policy version once on a sample input.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct TestPolicy {
-    /// What is asked for.
+    /// The request for the policy to evaluate.
     pub request: PolicyRequest,
-    /// How busy things are; default: idle.
+    /// The load on the resource, the client and the node. Default: idle.
     #[serde(default)]
     pub load: PolicyLoad,
     /// The settings of the policy.
     #[serde(default)]
     pub settings: Settings,
-    /// What else the policy can learn; default: nothing.
+    /// Additional inputs of the policy. Default: none.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "PolicyFacts")]
     pub facts: Option<PolicyFacts>,
@@ -45,33 +45,34 @@ impl Shape<'_> for TestPolicy {
     ];
 }
 
-/// What came of one call of a policy: either `outcome` or `failure`.
+/// The result of a policy test: either `outcome` or `failure`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyTested {
-    /// What it answered.
+    /// The policy's verdict and its details. Absent if the policy failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<PolicyOutcome>,
-    /// Why it gave no answer, for people.
+    /// The human-readable reason why the policy failed. Absent if it returned a verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// The fuel that its answer cost: about one unit per instruction.
+    /// The Wasm fuel that the call used: about one unit per instruction.
     pub fuel: u64,
-    /// How long the call took, in microseconds.
+    /// The duration of the call, in microseconds.
     pub took_us: u64,
-    /// The time that the policy was told.
+    /// The request time that the policy was given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
 }
 
-/// `POST /v1/policies/{name}/versions/{version}/backtest`
+/// A request to replay recorded requests against a policy version.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Backtest {
-    /// The binding whose place the version would take.
+    /// The name of the binding whose policy the tested version would replace.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::policy_name")]
     pub binding: Option<String>,
-    /// Only requests for these resources; default: those of the binding, or all.
+    /// The pattern of the resources whose requests are replayed. Default: the binding's resources,
+    /// or all.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::resource")]
     pub pattern: Option<String>,
@@ -89,56 +90,59 @@ impl Shape<'_> for Backtest {
     ];
 }
 
-/// What a version would have said to the requests that the leader has recorded.
+/// The result of replaying the leader's recorded requests against a policy version.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Backtested {
-    /// How many recorded requests match the pattern.
+    /// The number of recorded requests that match the pattern.
     pub recorded: u64,
-    /// How many of them it was asked about: fewer if the time ran out.
+    /// The number of replayed requests: fewer than `recorded` if the back-test timed out.
     pub evaluated: u64,
-    /// How many of those it answers differently.
+    /// The number of replayed requests that get a different outcome.
     pub changed: u64,
-    /// How many of those were recorded with parts left out, so that a verdict may differ from a
-    /// live one.
+    /// The number of replayed requests that were recorded incompletely, so that a verdict may
+    /// differ from a live one.
     pub redacted: u64,
-    /// How many were recorded under another `count_by` than the binding has now, so that a quota's
-    /// verdict may differ from a live one.
+    /// The number of requests that were recorded under another `count_by` than the binding has now,
+    /// so that a quota's verdict may differ from a live one.
     #[serde(default)]
     pub counted_otherwise: u64,
-    /// What the binding said at the time, or else a binding of the same policy; `allow` if none
-    /// was bound.
+    /// The counts of the original verdicts of the binding, or else of a binding of the same policy;
+    /// `allow` if none was bound.
     pub before: VerdictCounts,
-    /// What it says.
+    /// The counts of the tested version's verdicts.
     pub after: VerdictCounts,
-    /// Some of the requests that it answers differently.
+    /// A sample of the requests that get a different outcome.
     pub changes: Vec<BacktestChange>,
-    /// Whom it would refuse or fail on, newest first, whatever was said at the time.
+    /// The requests that the tested version would refuse or fail on, newest first, regardless of
+    /// their original verdicts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<RefusedRequest>,
-    /// What the counts cover. Absent from a leader of release 0.3.0.
+    /// The period that the counts cover, and its gaps. Absent from a leader of release 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,
-    /// What it says about those who hold or wait now. Absent from a leader of release 0.5.0.
+    /// The tested version's verdicts on the current holders and waiters. Absent from a leader of
+    /// release 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub present: Option<Present>,
 }
 
-/// What a policy says about the present holders and waiters of its locks, as if each asked now.
+/// A policy's verdicts on the current holders and waiters of its locks, as if each sent its request
+/// now.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Present {
-    /// How many holders it was asked about.
+    /// The number of holders evaluated.
     pub holders: u64,
-    /// How many of them it denies, caps or fails on.
+    /// The number of holders that the policy denies, caps or fails on.
     pub holders_affected: u64,
-    /// How many waiters it was asked about.
+    /// The number of waiters evaluated.
     pub waiters: u64,
-    /// How many of them it denies, caps or fails on.
+    /// The number of waiters that the policy denies, caps or fails on.
     pub waiters_affected: u64,
-    /// Up to 50 of those holders, and then as many of those waiters.
+    /// The affected holders, followed by the affected waiters: at most 50 of each.
     pub affected: Vec<Affected>,
-    /// Why the counts may be incomplete. Empty if they are complete.
+    /// The reasons why the counts may be incomplete. Empty if they are complete.
     pub gaps: Vec<CoverageGap>,
 }
 
@@ -146,22 +150,22 @@ pub struct Present {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Affected {
-    /// Its lock.
+    /// The name of the lock.
     pub resource: String,
-    /// Its client.
+    /// The id of the client.
     pub client_id: String,
-    /// Who had authenticated; absent for an anonymous caller.
+    /// The client's authenticated identity. Absent for an anonymous caller.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub principal: String,
     /// The token of a holder; absent for a waiter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<u64>,
-    /// The TTL of its lease.
+    /// The time to live of the lease, in milliseconds.
     pub ttl_ms: u64,
-    /// What the policy says; absent if it fails.
+    /// The policy's verdict and its details. Absent if the policy failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<PolicyOutcome>,
-    /// Why it fails, for people.
+    /// The human-readable reason why the policy failed. Absent if it returned a verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }
@@ -179,12 +183,13 @@ impl Affected {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Coverage {
-    /// It counts from then until now; absent if a back-test found no request.
+    /// The start of the covered period, which lasts until now. Absent if a back-test found no
+    /// request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
-    /// Why the counts may be incomplete. Empty if they are complete.
+    /// The reasons why the counts may be incomplete. Empty if they are complete.
     pub gaps: Vec<CoverageGap>,
-    /// How many more requests were refused than the rows of `refused` hold; 0 in a list.
+    /// The number of refused requests that `refused` leaves out; 0 in a list of bindings.
     pub more_refused: u64,
 }
 
@@ -200,11 +205,11 @@ impl Coverage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct CoverageGap {
-    /// `restarted`, `silent`, `removed` or `old_release` for a member. A back-test also has
-    /// `nothing_recorded`, `evicted`, `out_of_time`, `other_leader` and `missing_facts`.
-    /// Later releases may add codes.
+    /// The machine-readable reason: `restarted`, `silent`, `removed` or `old_release` for a member.
+    /// A back-test also has `nothing_recorded`, `evicted`, `out_of_time`, `other_leader` and
+    /// `missing_facts`. Later releases may add codes.
     pub code: String,
-    /// A whole sentence, for people.
+    /// A human-readable explanation of the gap.
     pub message: String,
 }
 
@@ -219,37 +224,38 @@ impl CoverageGap {
 /// The requests of one caller that a policy refused, or failed on, for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RefusedRequest {
-    /// When the last one came.
+    /// The time of the last refused request.
     pub at: Time,
-    /// How many there were.
+    /// The number of refused requests.
     pub count: u64,
-    /// What the last one asked for.
+    /// The lock that the last refused request asked for.
     pub resource: String,
-    /// Who asked. Where many clients share the row, `*` stands for the parts that differ.
+    /// The id of the requesting client. Where many clients share the row, `*` stands for the parts
+    /// that differ.
     pub client_id: String,
-    /// Who had authenticated; absent for an anonymous caller.
+    /// The client's authenticated identity. Absent for an anonymous caller.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub principal: String,
-    /// What the policy said; absent if it failed.
+    /// The policy's verdict and its details. Absent if the policy failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<PolicyOutcome>,
-    /// Why it failed, for people.
+    /// The human-readable reason why the policy failed. Absent if it returned a verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }
 
-/// Calls of a policy, by what came of them.
+/// The numbers of policy calls, by verdict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct VerdictCounts {
-    /// Allowed.
+    /// The number of calls that allowed the request.
     pub allow: u64,
-    /// Denied.
+    /// The number of calls that denied the request.
     pub deny: u64,
-    /// Adjusted.
+    /// The number of calls that adjusted the request.
     pub adjust: u64,
-    /// Shed.
+    /// The number of calls that shed the request.
     pub shed: u64,
-    /// Without an answer.
+    /// The number of calls that failed to return a verdict.
     pub failed: u64,
 }
 
@@ -261,22 +267,22 @@ impl VerdictCounts {
     }
 }
 
-/// A recorded request that would have got another answer.
+/// A recorded request that gets a different outcome from the tested version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BacktestChange {
-    /// When it came.
+    /// The time when the request arrived.
     pub at: Time,
-    /// What it asked for.
+    /// The name of the requested lock.
     pub resource: String,
-    /// Who asked.
+    /// The id of the requesting client.
     pub client_id: String,
-    /// What was said at the time; absent if the policy failed.
+    /// The original outcome. Absent if the policy failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<PolicyOutcome>,
-    /// What the version says; absent if it fails.
+    /// The outcome under the tested version. Absent if that version failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<PolicyOutcome>,
-    /// Why it fails, for people.
+    /// The human-readable reason why the policy failed. Absent if it returned a verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }

@@ -6,18 +6,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Which grant to release.
+/// A request to release a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Release<'a> {
-    /// The resource held.
+    /// The name of the lock.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::resource")]
     pub resource: Cow<'a, str>,
-    /// The token of the grant.
+    /// The fencing token of the grant.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
-    /// The id of the holder. If given, it must match.
+    /// The id of the client. If given, it must be that of the holder.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Option<Cow<'a, str>>,
@@ -36,15 +36,15 @@ impl<'a> Shape<'a> for Release<'a> {
 pub struct Released {
     /// Whether this request released the grant.
     pub released: bool,
-    /// Why it did not.
+    /// The reason why nothing was released. Absent if `released` is true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<NotReleased>,
 }
 
-/// Why there was nothing to release.
+/// The reason why there was nothing to release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NotReleased {
-    /// The caller had released it before.
+    /// The caller had already released the grant.
     AlreadyReleased,
 }

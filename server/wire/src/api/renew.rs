@@ -7,22 +7,23 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Which grant to renew.
+/// A request to renew a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Renew<'a> {
-    /// The resource held.
+    /// The name of the lock.
     #[serde(borrow)]
     #[schemars(schema_with = "schema::resource")]
     pub resource: Cow<'a, str>,
-    /// The token of the grant.
+    /// The fencing token of the grant.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
-    /// The id of the holder. If given, it must match.
+    /// The id of the client. If given, it must be that of the holder.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Option<Cow<'a, str>>,
-    /// A new time to live, for a lease that was opened for this grant alone.
+    /// A new time to live, in milliseconds, for a lease that was opened for this grant alone.
+    /// Default: unchanged.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_ms")]
     pub ttl_ms: Option<u64>,
@@ -37,50 +38,53 @@ impl<'a> Shape<'a> for Renew<'a> {
     ];
 }
 
-/// How long the lease of the grant is valid now.
+/// The validity of a grant's lease after a renewal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Renewed<'a> {
-    /// Milliseconds until the service may end it, by the service's clock.
+    /// The time until the lease may expire, in milliseconds on the service's clock.
     pub expires_in_ms: u64,
-    /// Milliseconds for which the client may act, counted from the sending of this request.
+    /// The time for which the client may rely on the lease, in milliseconds from when it sent this
+    /// request.
     pub valid_for_ms: u64,
-    /// Grants of the same lease that ended without the client's doing.
+    /// The lease's grants that ended without the client releasing them. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended_grants: Vec<EndedGrant<'a>>,
-    /// Grants of the same lease that an operator is draining: this renewal does not keep them.
+    /// The lease's grants that an operator is force-releasing, which this renewal does not extend.
+    /// Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub draining_grants: Vec<DrainingGrant<'a>>,
-    /// What was left of `valid_for_ms` when the answer was made. Counted from the sending of the
-    /// request it is always safe; counted from the answer, take off the time the answer travelled.
+    /// The part of `valid_for_ms` that was left when the response was made, in milliseconds.
+    /// Counting it from when the request was sent is always safe. To count it from the response,
+    /// subtract the response's time in transit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_ms: Option<u64>,
 }
 
-/// A grant that is not renewed any more while its lease is.
+/// A grant that an operator is force-releasing. Renewals of its lease no longer extend it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DrainingGrant<'a> {
-    /// The locked resource.
+    /// The name of the lock.
     pub resource: Cow<'a, str>,
-    /// The token of the grant.
+    /// The fencing token of the grant.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
-    /// Milliseconds until the service may end it, by the service's clock.
+    /// The time until the grant may expire, in milliseconds on the service's clock.
     pub expires_in_ms: u64,
-    /// Milliseconds for which the client may act under it, counted from the sending of this
+    /// The time for which the client may use the lock, in milliseconds from when it sent this
     /// request.
     pub valid_for_ms: u64,
 }
 
-/// A grant that ended without its client's doing while its lease lives on.
+/// A grant that ended without its client releasing it, while its lease is still live.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EndedGrant<'a> {
-    /// What was held.
+    /// The name of the lock.
     pub resource: Cow<'a, str>,
-    /// The token of the grant.
+    /// The fencing token of the grant.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
-    /// How it ended: `forced`, `passed_on`, ...
+    /// The reason why the grant ended, such as `forced` or `passed_on`.
     pub how: Cow<'a, str>,
-    /// When it ended.
+    /// The time when the grant ended.
     pub ended_at: Time,
 }

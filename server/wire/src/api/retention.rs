@@ -8,36 +8,38 @@ use serde::{Deserialize, Serialize};
 /// Ends the warning on a list of grants that lacks some which the retention would keep.
 pub const INCOMPLETE: &str = "may be missing from the history";
 
-/// `GET /v1/retention`
+/// The retention limits of the grant history.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Retention {
-    /// How many ended grants the cluster keeps.
+    /// The maximum number of ended grants to keep.
     pub history_max: u64,
-    /// For how long it keeps them.
+    /// The time for which ended grants are kept, in milliseconds.
     pub history_ms: u64,
-    /// The leader's budget, beyond which it drops the oldest early; absent without one.
+    /// The leader's size limit for the history, in bytes, beyond which it drops the oldest grants
+    /// early. Absent without such a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_max_bytes: Option<u64>,
-    /// Grants that ended before this may be missing on the leader; absent if none is.
+    /// The time from which the leader's history is complete. Grants that ended earlier may be
+    /// missing. Absent if none is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub complete_since: Option<Time>,
 }
 
-/// `POST /v1/retention`: a limit that is left out stays as it is.
+/// A request to change the retention of the grant history. An omitted limit stays unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct SetRetention {
-    /// How many ended grants to keep.
+    /// The maximum number of ended grants to keep.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 9_007_199_254_740_991_u64))]
     pub history_max: Option<u64>,
-    /// For how long to keep them.
+    /// The time for which ended grants are kept, in milliseconds.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1_000, max = 9_007_199_254_740_991_u64))]
     pub history_ms: Option<u64>,
-    /// A lower limit deletes ended grants for good, and is refused without this.
+    /// The confirmation that ended grants may be deleted permanently. Required to lower a limit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub delete_history: bool,
     /// The reason, for the audit log.

@@ -257,7 +257,9 @@ pub(crate) fn operation<T: JsonSchema>(
     let mut schema = T::json_schema(generator);
     if let Some(Value::Object(properties)) = schema.get_mut("properties") {
         properties.retain(|name, _| !without.contains(&name.as_str()));
-        properties.insert("op".to_owned(), serde_json::json!({ "const": verb, "type": "string" }));
+        let description = "The kind of operation.";
+        let op = serde_json::json!({ "const": verb, "type": "string", "description": description });
+        properties.insert("op".to_owned(), op);
     }
     if let Some(Value::Array(required)) = schema.get_mut("required") {
         required.insert(0, "op".into());

@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 /// The most permits that a request may name.
 pub const PERMITS_MAX: u16 = 1_024;
 
-/// The permits of a lock.
+/// The permits and slots of a lock that is used as a semaphore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Semaphore {
-    /// The highest `permits` among the requests of its holders.
+    /// The number of permits: the highest `permits` among the holders' requests.
     pub permits: u16,
-    /// How many hold the lock. Shared holders without a permit count too.
+    /// The number of holders. Shared holders without a permit count too.
     pub used: usize,
     /// The slots of the holders that this answer lists.
     pub slots: Vec<Slot>,
@@ -33,16 +33,16 @@ impl Semaphore {
     }
 }
 
-/// A slot that is taken.
+/// An occupied slot of a semaphore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Slot {
-    /// Its number, from 0.
+    /// The number of the slot, from 0.
     pub slot: u16,
-    /// The token of its holder.
+    /// The fencing token of the slot's holder.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
-    /// The `permits` of that holder's request.
+    /// The number of permits that the holder's request gave.
     pub permits: u16,
 }
 

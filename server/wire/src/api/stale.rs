@@ -11,16 +11,18 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct StaleHolders {
-    /// How many match the filters, including those beyond `limit`.
+    /// The number of stale holders that match the filters, including those beyond `limit`.
     pub total: u64,
-    /// A node reached a bound and dropped some that may match, so `total` is a lower bound.
+    /// Whether a node reached its limit and dropped records that may match, so that `total` is a
+    /// lower bound.
     pub capped: bool,
-    /// One for each grant, most recently seen first. If there are more than `limit`, those of the
-    /// most frequent domains, clients and resources are left out.
+    /// The stale holders, one per grant, most recently seen first. If there are more than `limit`,
+    /// those of the most frequent domains, clients and resources are left out.
     pub items: Vec<StaleHolder>,
-    /// The members that did not report.
+    /// The ids of the members that did not report.
     pub missing_nodes: Vec<u64>,
-    /// The members whose record lacks a part of the window: it began later, or they crashed as leader.
+    /// The ids of the members whose record lacks a part of the period, because it began later or
+    /// they crashed as leader.
     pub started_nodes: Vec<u64>,
 }
 
@@ -28,26 +30,27 @@ pub struct StaleHolders {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct StaleHolder {
-    /// What was held.
+    /// The name of the lock.
     pub resource: String,
-    /// The token of the grant.
+    /// The fencing token of the grant.
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
-    /// The client that held it.
+    /// The id of the client that held the grant.
     pub client_id: String,
-    /// How the grant ended.
+    /// The reason why the grant ended.
     pub how: EndedHow,
-    /// When the grant ended.
+    /// The time when the grant ended.
     pub ended_at: Time,
-    /// When it was last used.
+    /// The time when the ended grant was last used.
     pub at: Time,
-    /// Milliseconds from its end to that use, by the service's wall clocks.
+    /// The time from the end of the grant to its last use, in milliseconds by the service's wall
+    /// clocks.
     pub late_ms: u64,
-    /// The late renewals of the grant or of its lease.
+    /// The number of attempts to renew the grant or its lease after the grant ended.
     pub renewals: u64,
-    /// The late releases of the grant or of its lease.
+    /// The number of attempts to release the grant or its lease after the grant ended.
     pub releases: u64,
-    /// The fence checks that its token failed.
+    /// The number of fence checks that the grant's token failed.
     pub fence_checks: u64,
 }
 

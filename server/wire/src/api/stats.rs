@@ -5,82 +5,82 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// The service in numbers.
+/// The service's counts, usage of limits and request latency.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Stats<'a> {
-    /// The node that answers.
+    /// The id of the responding node.
     pub node_id: u64,
-    /// The cluster, as 32 hexadecimal digits. One that was restored has another id.
+    /// The id of the cluster: 32 hexadecimal digits. A restore creates a new id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<Cow<'a, str>>,
-    /// The node that leads, if one does.
+    /// The id of the leader, if there is one.
     pub leader: Option<u64>,
-    /// The version of the answering node.
+    /// The version of the responding node.
     pub version: Cow<'a, str>,
-    /// How long it has been running.
+    /// The time since the responding node started, in milliseconds.
     pub uptime_ms: u64,
-    /// The newest change.
+    /// The revision of the newest change. Opaque.
     pub revision: Cow<'a, str>,
-    /// The newest token.
+    /// The most recently issued fencing token.
     pub last_token: u64,
-    /// Resources that are held or waited for.
+    /// The number of locks that have holders or waiters.
     pub locks: u64,
-    /// Live grants.
+    /// The number of live grants.
     pub grants: u64,
-    /// Queued requests.
+    /// The number of queued requests.
     pub waiters: u64,
-    /// Live leases.
+    /// The number of live leases.
     pub leases: u64,
-    /// Clients that the service has state for.
+    /// The number of clients that the service keeps state for.
     pub clients: u64,
-    /// The oldest change that `watch` can still replay; absent if there is none.
+    /// The revision of the oldest event that `watch` can still replay. Absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_event: Option<Cow<'a, str>>,
-    /// Streams of `watch` that are open on this node.
+    /// The number of open `watch` streams on this node.
     pub watch_streams: u64,
     /// Every limit and its usage.
     pub usage: Vec<Usage<'a>>,
-    /// How long requests took on this node since it started, by route.
+    /// The request latency on this node since it started, by route.
     pub latency: Vec<Latency<'a>>,
 }
 
-/// How long requests of one route took.
+/// The request latency of one route.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Latency<'a> {
-    /// The route.
+    /// The name of the route.
     pub route: Cow<'a, str>,
-    /// How many there were.
+    /// The number of requests.
     pub count: u64,
-    /// The upper end of the histogram bucket that half of them fit in, in milliseconds.
+    /// The median latency in milliseconds, rounded up to a histogram bucket.
     pub p50_ms: f64,
-    /// The same for 99 of 100.
+    /// The 99th percentile latency in milliseconds, rounded up to a histogram bucket.
     pub p99_ms: f64,
 }
 
 /// The problems that need an operator's attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Attention<'a> {
-    /// The worst first; empty if all is well.
+    /// The current concerns, most severe first; empty if there are none.
     pub items: Vec<Concern<'a>>,
 }
 
 /// One problem that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Concern<'a> {
-    /// How bad it is.
+    /// The severity of a concern.
     pub severity: Severity,
-    /// What it is, for programs.
+    /// The machine-readable code of the concern.
     pub code: Cow<'a, str>,
-    /// What it is and what to do, for people.
+    /// A human-readable description of the concern and its remedy.
     pub message: Cow<'a, str>,
-    /// The number that is out of bounds.
+    /// The measured value that raised the concern. Its unit depends on `code`.
     pub value: u64,
-    /// The bound.
+    /// The threshold that `value` is compared with.
     pub threshold: u64,
-    /// What it is about.
+    /// The node, lock, client, domain or binding that a concern refers to.
     #[serde(default, skip_serializing_if = "About::is_nothing")]
     pub about: About,
-    /// A command that tells more, or fixes it.
+    /// A command that shows details or fixes the problem, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
 }
@@ -124,28 +124,28 @@ impl<'a> Concern<'a> {
     }
 }
 
-/// The names in a concern.
+/// The node, lock, client, domain or binding that a concern refers to.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct About {
-    /// The node that reports it.
+    /// The id of the node that reports the concern.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<u64>,
-    /// A lock.
+    /// The name of the affected lock, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resource: Option<String>,
-    /// A client.
+    /// The id of the affected client, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
-    /// A domain.
+    /// The name of the affected domain, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
-    /// A binding.
+    /// The name of the affected binding, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub binding: Option<String>,
 }
 
-/// How bad something is.
+/// The severity of a concern.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -153,26 +153,26 @@ pub struct About {
 pub enum Severity {
     /// Requests are refused or lost now.
     Critical,
-    /// They soon will be.
+    /// Requests may soon be refused or lost.
     Warning,
 }
 
-/// The settings in force on the answering node.
+/// The effective settings of the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Config<'a> {
-    /// In the order of the help. Secrets are left out.
+    /// The settings, in the order of `leasehold serve --help`. Secrets are left out.
     pub settings: Vec<Setting<'a>>,
 }
 
-/// One setting.
+/// One effective setting of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Setting<'a> {
-    /// Its key.
+    /// The key of the setting.
     pub name: Cow<'a, str>,
-    /// Its value, as it would be written.
+    /// The value of the setting, as text.
     pub value: Cow<'a, str>,
-    /// Where the value came from: `default`, a file, a variable, `flag`, or `cluster` where the
-    /// replicated value counts and not this node's own.
+    /// The source of the value: `default`, a file, a variable, `flag`, or `cluster` if the
+    /// replicated value overrides this node's own.
     pub origin: Cow<'a, str>,
 }
 

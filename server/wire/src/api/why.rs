@@ -10,57 +10,57 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Whether a client holds a resource or waits for it, and what blocks it.
+/// An explanation of whether a client holds or waits for a lock, and of what blocks it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Why<'a> {
-    /// The resource.
+    /// The name of the lock.
     pub resource: Cow<'a, str>,
-    /// The client asked about; absent if only a request was named and it is not known.
+    /// The id of the client in question. Absent if the query named only an unknown request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<Cow<'a, str>>,
-    /// The request asked about.
+    /// The id of the request in question, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_id: Option<Cow<'a, str>>,
-    /// Where it stands.
+    /// The state of a client with respect to a lock.
     pub state: WhyState,
-    /// The same as a sentence for people.
+    /// A human-readable explanation of the client's state.
     pub explanation: Cow<'a, str>,
-    /// The code that an exclusive request without a wait would get now, or, where it could not
-    /// even wait in the queue, one with a wait.
+    /// The error code that an exclusive acquire without a wait would get now, if any. If the client
+    /// could not even join the queue, the code for an acquire with a wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<Code>,
-    /// The token, if it holds the lock.
+    /// The client's fencing token. Absent unless it holds the lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::token")]
     pub token: Option<u64>,
-    /// Its place in line, if it waits.
+    /// The client's entry in the queue. Absent unless it waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiter: Option<Waiter<'a>>,
-    /// Those in line before it, nearest to the grant first; at most eight.
+    /// The waiters ahead of the client, from the front of the queue; at most eight.
     pub ahead: Vec<Waiter<'a>>,
-    /// How many wait in the queue before it.
+    /// The total number of waiters ahead of the client.
     pub ahead_total: usize,
-    /// At most eight of those who hold the lock.
+    /// The holders of the lock, at most eight.
     pub holders: Vec<Holder<'a>>,
-    /// How many hold it.
+    /// The total number of the lock's holders.
     pub holders_total: usize,
     /// The limits that apply, and their usage.
     pub limits: Vec<Usage<'a>>,
-    /// Who waits for whom, where a wait for this lock would never end.
+    /// The deadlock cycle, if the client's wait for this lock is or would be part of one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cycle: Option<Vec<CycleStep<'a>>>,
-    /// What the policies said about the request that waits or holds.
+    /// The policies' verdicts on the client's queued or granted request.
     pub policies: Vec<PolicyVerdict<'a>>,
-    /// How much longer it will wait, or how long an exclusive request would, by the recent holds of
-    /// the lock. Absent if there is no wait, or no such history.
+    /// The predicted remaining wait of the client, or of a new exclusive request, in milliseconds.
+    /// Absent if there is no wait, or the lock has no recent hold times to predict from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub predicted_wait_ms: Option<u64>,
     /// The `principal` of each of `holders`, in their order, for programs of release 0.4.0. Absent
     /// if all are anonymous.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holder_principals: Vec<String>,
-    /// Present while a holder has a permit.
+    /// The semaphore's permits and slots. Absent unless a holder has a permit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub semaphore: Option<Semaphore>,
 }
@@ -96,31 +96,32 @@ impl<'a> Why<'a> {
     }
 }
 
-/// Where a client stands with a resource.
+/// The state of a client with respect to a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum WhyState {
-    /// It holds the lock.
+    /// The client holds the lock.
     Holds,
-    /// It is queued, and a live request waits.
+    /// The client is queued, and has an open request.
     Waits,
-    /// Its place in line is kept for a while, but no live request waits: nothing is granted to it.
+    /// The client's queue position is kept for a while, but it has no open request and so gets no
+    /// grant.
     Detached,
-    /// It has no request; the lock is free.
+    /// The client has no request, and the lock is free.
     Free,
-    /// It has no request; it would have to wait in the queue.
+    /// The client has no request, and would have to wait in the queue.
     WouldWait,
-    /// It has no request; it could not even wait in the queue, because a bound is reached.
+    /// The client has no request, and could not join the queue because a limit is reached.
     WouldBeRefused,
 }
 
 /// A limit and its usage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Usage<'a> {
-    /// The setting that bounds it.
+    /// The name of the setting that defines the limit.
     pub name: Cow<'a, str>,
-    /// How much is used.
+    /// The amount in use, in the unit of the setting.
     pub used: u64,
-    /// How much there may be.
+    /// The limit, in the unit of the setting.
     pub max: u64,
 }
