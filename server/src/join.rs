@@ -47,14 +47,7 @@ pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
             if reason.is_some_and(|reason| PERMANENT.contains(&reason)) {
                 return cause;
             }
-            let why = match reason {
-                Some("missing" | "tls") => {
-                    "the member requires authentication: set --join to that member's peer \
-                     address, and give this node the cluster's --cluster-key-file"
-                        .to_owned()
-                }
-                _ => cause.to_string(),
-            };
+            let why = explain(&cause, reason);
             if why != last_logged {
                 tracing::warn!(%why, "this node has not joined a cluster yet; retrying");
             }
@@ -64,6 +57,20 @@ pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
         pause = longest.min(pause * 2);
     }
     std::future::pending().await
+}
+
+/// The client's own advice names flags that `serve` does not have.
+fn explain(cause: &Error, reason: Option<&str>) -> String {
+    let text = cause.to_string();
+    let obstacle = match reason {
+        Some("missing" | "tls") => "the member requires authentication",
+        _ if text.contains("--server-ca") => "this machine does not trust the member's CA",
+        _ => return text,
+    };
+    format!(
+        "{obstacle}: set --join to that member's peer address, and give this node the cluster's \
+         --cluster-key-file"
+    )
 }
 
 async fn ask_once(settings: &Settings, add: &AddNode<'_>) -> Result<(), Error> {
@@ -88,7 +95,9 @@ async fn ask_once(settings: &Settings, add: &AddNode<'_>) -> Result<(), Error> {
     if urls.is_empty() {
         return asked;
     }
-    Client::builder().servers(urls).budget(REQUEST_BUDGET).build()?.add_node(add).await?;
+    let client = Client::builder().servers(urls).budget(REQUEST_BUDGET).build()?;
+    // The caller logs the failure, with advice that fits a node.
+    client.add_node(add).with_subscriber(SILENT.clone()).await?;
     Ok(())
 }
 

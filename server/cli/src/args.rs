@@ -48,7 +48,7 @@ fn mode_parser() -> impl TypedValueParser<Value = Mode> {
 /// The metadata of a lock or a lease.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Metadata {
-    /// Metadata that anyone who can read the lock sees; can be repeated
+    /// Metadata to attach, visible to anyone who can read the lock; can be repeated
     #[arg(long = "metadata", value_name = "NAME=VALUE", value_parser = pair)]
     pub(crate) pairs: Vec<(String, String)>,
 }

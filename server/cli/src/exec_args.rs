@@ -104,11 +104,11 @@ pub(crate) struct Exec {
     /// The name of the lock (1 to 512 bytes); can be repeated for up to 16 locks
     #[arg(long, value_name = "NAME", short = 'r', required = true)]
     pub(crate) resource: Vec<String>,
-    /// The lock expires this long after its last renewal, so others wait this long after a
-    /// crash
+    /// The time to live: the lock expires this long after its last renewal, so others wait this
+    /// long after a crash
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10s")]
     pub(crate) ttl: Duration,
-    /// How long to wait for the lock; 0s tries once. Unreachable servers are retried for
+    /// The maximum time to wait for the lock; 0s tries once. Unreachable servers are retried for
     /// another 15s. With --hold-at-least, the default is 0s
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "60s")]
     pub(crate) wait: Duration,
@@ -126,7 +126,8 @@ pub(crate) struct Exec {
     /// The part of the TTL that is reserved for stopping CMD before the lock expires
     #[arg(long, value_name = "PERCENT", value_parser = share, default_value = "20%")]
     pub(crate) lease_margin: Share,
-    /// Who gets the signals that are sent to exec. A lost lock always stops the whole job
+    /// The target of forwarded signals: CMD's process group, or CMD alone (first). A lost lock
+    /// always stops the whole job
     #[arg(long, value_name = "WHO", value_enum, default_value = "group")]
     pub(crate) forward_to: ForwardTo,
     #[arg(long, value_name = "LABEL")]

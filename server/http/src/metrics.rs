@@ -48,28 +48,24 @@ impl Metrics {
         Ok(Self {
             over_bound: make.counters(
                 "leasehold_http_over_bound_total",
-                "Connections beyond connections_max, and reads refused at answers_max_bytes, by \
-                 bound.",
+                "Refused connections and reads.",
                 &["bound"],
             )?,
             requests: make.counters(
                 "leasehold_http_requests_total",
-                "Requests by route and outcome: ok, the code of the problem, or hung_up if the \
-                 client left before the answer. A series begins at its first request, so alert on \
-                 leasehold_operations_total.",
+                "Requests of this node's clients. The outcome is ok, hung_up or the error code; \
+                 on first use.",
                 &["route", "outcome"],
             )?,
             seconds: make.histograms(
                 "leasehold_http_request_seconds",
-                "Time from the receipt of a request's head to its answer, waits for a lock \
-                 included. leasehold_operation_seconds leaves them out.",
+                "Request duration, including the wait for a lock; on first use.",
                 &["route"],
                 BUCKETS,
             )?,
             forwarded: make.counters_by(
                 "leasehold_http_forwarded_total",
-                "Requests that this node forwarded to the leader, by outcome: answered, not_sent, \
-                 no_answer if the outcome is unknown, or hung_up if the client left first.",
+                "Requests that this node forwarded to the leader.",
                 "outcome",
                 FORWARD_OUTCOMES,
             )?,
@@ -91,8 +87,7 @@ impl Metrics {
             )?,
             forwarded_in: make.counter(
                 "leasehold_http_forwarded_in_total",
-                "Requests that other nodes forwarded to this one. Their outcomes are counted \
-                 where their clients are.",
+                "Requests that other nodes forwarded to this one.",
             )?,
             events: make
                 .counter("leasehold_watch_events_total", "Events that were sent to watchers.")?,
@@ -103,8 +98,7 @@ impl Metrics {
             )?,
             gaps: make.counter(
                 "leasehold_watch_gaps_total",
-                "Gaps that watchers were told of: they came back too late, or fell too far \
-                 behind.",
+                "Gaps reported to watchers that fell too far behind.",
             )?,
         })
     }

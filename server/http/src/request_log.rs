@@ -40,6 +40,8 @@ pub struct SpanRecord {
     pub start: Duration,
     /// Until the head of the answer was ready.
     pub duration: Duration,
+    /// Whether the client used TLS. For a forwarded request, whether this node serves TLS.
+    pub is_tls: bool,
     /// The HTTP method.
     pub method: String,
     /// Without the query.
@@ -96,6 +98,7 @@ impl Spans {
         head: &RequestHead,
         route: Option<&Route>,
         forwarded: bool,
+        is_tls: bool,
     ) -> Span<'_> {
         let parent = head::trace_parent(head);
         let mut context = parent.unwrap_or_else(|| TraceContext::root(self.ratio));
@@ -118,6 +121,7 @@ impl Spans {
                 path: cut(&without_lease_id(head.uri.path())),
                 route: route.map(|route| route.path),
                 forwarded,
+                is_tls,
                 source: head.peer_addr.map(|peer| peer.ip()),
                 outcome: "hung_up",
                 ..SpanRecord::default()

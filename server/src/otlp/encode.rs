@@ -84,7 +84,7 @@ fn span(record: SpanRecord) -> Span {
             ("http.request.method_original", known.is_none().then_some(Value::Text(record.method))),
             ("http.route", record.route.map(text)),
             ("http.response.status_code", record.status.map(integer)),
-            ("url.scheme", Some(text("http"))),
+            ("url.scheme", Some(text(if record.is_tls { "https" } else { "http" }))),
             ("url.path", Some(Value::Text(record.path))),
             ("client.address", record.source.map(text)),
             ("error.type", failed.then(|| text(record.outcome))),

@@ -28,7 +28,7 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 fn counters(registry: &Registry) -> prometheus::Result<IntCounterVec> {
     Maker(registry).counters_by(
         "leasehold_trace_spans_total",
-        "Sampled spans: exported, dropped at a full queue, or failed at the collector",
+        "Sampled spans of traces",
         "outcome",
         ["exported", "dropped", "failed"],
     )

@@ -56,10 +56,14 @@ impl Operations {
         let make = Maker(registry);
         let counts = make.counters(
             "leasehold_operations_total",
-            "Operations on locks and leases, each counted once in the cluster.",
+            "Operations on locks and leases.",
             &["outcome"],
         )?;
-        let shed = make.counters("leasehold_shed_total", "Shed operations.", &["reason"])?;
+        let shed = make.counters(
+            "leasehold_shed_total",
+            "Shed operations. Without a more specific reason, the label is the error code.",
+            &["reason"],
+        )?;
         let seconds = make.histograms(
             "leasehold_operation_seconds",
             "Latency of a successful operation on the leader, without its wait in the queue.",
@@ -68,7 +72,8 @@ impl Operations {
         )?;
         let stages = make.histograms(
             "leasehold_stage_seconds",
-            "Duration of each stage of a write.",
+            "Duration of one stage of a write. Quorum includes fsync. Followers report only \
+             fsync.",
             &["stage"],
             SECONDS,
         )?;
@@ -137,7 +142,7 @@ impl DomainFamilies {
         Ok(Self {
             outcomes: make.counters(
                 "leasehold_domain_operations_total",
-                "Operations by domain. Domains beyond the label limit count as other.",
+                "Operations by domain.",
                 &["domain", "outcome"],
             )?,
             shed: make.counters(

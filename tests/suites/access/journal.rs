@@ -1,8 +1,8 @@
 //! What the journal keeps of refused callers, and who sees it.
 
-use leasehold_harness::{Client, ask, eventually, json};
+use leasehold_harness::{Client, Server, ask, eventually, json};
 
-use crate::{Credential, Files, HOUR_MS};
+use crate::{Credential, Files, HOUR_MS, PATIENCE};
 
 fn failures(client: &mut Client, filter: &str) -> String {
     client.get(&format!("/v1/journal?kind=access&{filter}")).ok().to_string()
@@ -62,4 +62,50 @@ fn the_most_refused_locks_keep_to_the_scope() {
     let health = viewer.at(&server).get("/v1/health").ok();
     assert_eq!(health["most_refused"][0]["held"], 1);
     assert!(!health.to_string().contains("pay/us"), "{health}");
+}
+
+/// The refusals of the domain `pay`, which is what its team's tiles count.
+fn refusals_of_pay(node: &Server) -> u64 {
+    let refusals = node.client().get("/v1/refusals?domain=pay").ok();
+    let reasons = refusals["reasons"].as_array().expect("a list");
+    reasons.iter().filter_map(|reason| reason["count"].as_u64()).sum()
+}
+
+#[test]
+fn a_503_at_the_door_counts_for_the_domain_only_if_the_caller_may_lock_there() {
+    let files = Files::new();
+    let mut cluster = files.nodes().flag("--credential-staleness-max-ms", 2_000).start(3);
+    let left = cluster.follower();
+    let node = cluster.node(left);
+    let wanted = json!({"role": "client", "principal": "late", "expires_in_ms": 1});
+    let expired = Credential::new(node, &wanted);
+    let revoked = Credential::of(node, "client", "gone", "pay/");
+    revoked.revoke(node);
+    let foreign = Credential::of(node, "client", "mailer", "mail/");
+    let viewer = Credential::of(node, "viewer", "reader", "pay/");
+    let job = Credential::of(node, "client", "job", "pay/");
+    let read = |node: &Server| job.at(node).get("/v1/locks?consistency=stale");
+    eventually("the node knows them all", || read(node).status == 200);
+
+    cluster.others(left).into_iter().for_each(|id| cluster.kill9(id));
+    let node = cluster.node_mut(left);
+    let request = ask("pay/run", "job", HOUR_MS);
+    eventually("it is cut off", || read(node).json()["reason"] == "credentials");
+    job.at(node).acquire(&request).problem(503, "no_leader");
+    eventually("it is counted", || refusals_of_pay(node) == 1);
+
+    node.begin_stop();
+    assert!(node.finish_stop(PATIENCE).success());
+    node.begin_restart();
+    let is_waiting = || node.client().get("/readyz").json().to_string().contains("quorum");
+    eventually("it has read its data", is_waiting);
+    node.client().bearing(Some("guess")).acquire(&request).problem(503, "not_ready");
+    for credential in [&expired, &revoked, &foreign, &viewer, &job] {
+        credential.at(node).acquire(&request).problem(503, "not_ready");
+    }
+    cluster.others(left).into_iter().for_each(|id| cluster.restart(id));
+    let node = cluster.node_mut(left);
+    node.ready();
+    eventually("the job is counted again", || refusals_of_pay(node) > 1);
+    assert_eq!(refusals_of_pay(node), 2);
 }

@@ -362,6 +362,28 @@ fn history_and_clients_and_reasons_are_reported() {
 }
 
 #[test]
+fn domains_set_names_what_it_resets_and_keeps_it_on_request() {
+    let server = server();
+    let set = |flags: &str| {
+        let line = format!("domains set d {flags}");
+        let output = leasehold(&server, &line.split(' ').collect::<Vec<_>>());
+        assert!(output.status.success(), "{}", text(&output.stderr));
+        text(&output.stderr)
+    };
+    assert_eq!(set("--keep --share 2 --strict-latency --long-waits"), "");
+    assert_eq!(set("--keep --queue-max 500"), "");
+    assert_eq!(set("--keep"), "");
+    let kept = expect_ok(&server, &["domains", "get", "d"]);
+    assert!(kept.contains("500 waiters per lock, a share of 2, strict latency, long"), "{kept}");
+
+    let said = set("--share 4");
+    assert!(said.contains("with --queue-max 500 --strict-latency --long-waits,"), "{said}");
+    let said = set("--queue-max 9");
+    assert!(said.contains("with --share 4,"), "{said}");
+    assert_eq!(set("--queue-max 8"), "");
+}
+
+#[test]
 fn operators_see_and_change_what_is_theirs() {
     let server = server();
     let mut client = server.client();

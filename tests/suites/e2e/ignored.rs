@@ -27,6 +27,20 @@ fn a_field_in_the_query_of_a_post_is_refused() {
 }
 
 #[test]
+fn a_lease_is_not_revoked_under_the_id_of_another_client() {
+    let server = server();
+    let mut client = server.client();
+    for query in ["reason=x&client_id=a", "reason=x"] {
+        let lease = format!("/v1/leases/{}", client.open_lease("a", 60_000));
+        let mistaken = format!("{lease}?reason=x&client_id=b");
+        client.call("DELETE", &mistaken, &[], b"").problem(403, "forbidden");
+        client.get(&lease).ok();
+        client.call("DELETE", &format!("{lease}?{query}"), &[], b"").ok();
+        client.get(&lease).problem(410, "lease_ended");
+    }
+}
+
+#[test]
 fn queries_headers_and_bodies_without_effect_are_named() {
     let server = server();
     let mut client = server.client();
@@ -36,8 +50,6 @@ fn queries_headers_and_bodies_without_effect_are_named() {
     for query in ["domain=ab&prefix=a", "domain=a&prefix=a/b", "domain=default&prefix=b"] {
         assert_eq!(client.get(&format!("/v1/locks?{query}")).header("leasehold-warning"), None);
     }
-    let end = format!("/v1/leases/{}?client_id=b&reason=x", client.open_lease("a", 60_000));
-    warns(&client.call("DELETE", &end, &[], b""), 200, "`client_id` is ignored");
     let lease = br#"{"client_id":"a","ttl_ms":60000}"#;
     for name in [
         "idempotency-key",

@@ -206,10 +206,10 @@ pub struct Test {
     #[arg(long, value_name = "FILE", group = "input")]
     #[arg(conflicts_with_all = ["set", "rule", "message", "message_expression", "max_ttl", "load", "facts", "at"])]
     pub cases: Option<PathBuf>,
-    /// With a .toml file: the .wasm file of a policy that it names; can be repeated
+    /// The .wasm file of a policy that the .toml file names; can be repeated
     #[arg(long, value_name = "POLICY[@VERSION]=FILE")]
     pub module: Vec<String>,
-    /// With a .toml file: test its bindings in shadow mode as if they were enforced
+    /// Test the shadow bindings of a .toml file as if they were enforced
     #[arg(long)]
     pub enforce: bool,
 }
@@ -226,7 +226,7 @@ pub struct Bench {
     /// What the policy sees besides the request.
     #[command(flatten)]
     pub context: Context,
-    /// How many evaluations to time
+    /// The number of evaluations to time
     #[arg(long, value_name = "N", default_value = "10000")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub calls: u32,
@@ -319,16 +319,16 @@ pub(super) struct Bind {
     /// The phase in which the policy runs; validation comes first [initially: validation]
     #[arg(long, value_name = "validation|admission")]
     pub(super) role: Option<BindingRole>,
-    /// Among bindings with the same --role, the lowest number runs first [initially: 0]
+    /// The position among bindings with the same --role; the lowest runs first [initially: 0]
     #[arg(long, value_name = "N")]
     pub(super) order: Option<u32>,
-    /// If the policy fails: refuse the request, allow it, or tell the client to retry later
-    /// [initially: closed]
+    /// The action if the policy fails: refuse the request, allow it, or tell the client to retry
+    /// later [initially: closed]
     #[arg(long, value_name = "closed|open|shed")]
     pub(super) on_failure: Option<OnFailure>,
-    /// Which locks count toward a quota. `service` counts all locks of the client. The other
-    /// values count locks that match the pattern: per client, per principal, per domain or in
-    /// total [initially: service]
+    /// The locks that count toward a quota. `service` counts all locks of the client. The other
+    /// values count locks that match the pattern: per client, per principal, per domain or in total
+    /// [initially: service]
     #[arg(long, value_name = "WHAT", value_parser = count_by_parser())]
     pub(super) count_by: Option<CountBy>,
     /// Evaluate renewals too [initially: false]

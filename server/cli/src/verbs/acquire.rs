@@ -25,14 +25,14 @@ Examples:
 pub(crate) struct Args {
     /// The name of the lock
     resource: String,
-    /// The lock expires this long after its last renewal
+    /// The time to live: the lock expires this long after its last renewal
     #[arg(long, value_name = "TIME")]
     #[arg(value_parser = duration, default_value = "10s", conflicts_with = "lease")]
     ttl: Duration,
     /// Attach the lock to this lease from `leases open`, and use its TTL
     #[arg(long, value_name = "ID")]
     lease: Option<String>,
-    /// How long to wait for the lock; 0s tries once
+    /// The maximum time to wait for the lock; 0s tries once
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "0s")]
     pub(super) wait: Duration,
     #[command(flatten)]
@@ -48,7 +48,7 @@ pub(crate) struct Args {
     /// Pass the lock to the next waiter unless you renew or release it within this time
     #[arg(long, value_name = "TIME", value_parser = duration)]
     claim: Option<Duration>,
-    /// If the wait times out, briefly keep your place in the queue for a retry
+    /// Keep your place in the queue briefly after the wait times out, for a retry
     #[arg(long, requires = "request_id")]
     keep_place: bool,
     /// Fail immediately if the predicted wait is longer than --wait (25s at most)

@@ -13,11 +13,10 @@ Examples:
   leasehold cluster status
   leasehold cluster transfer --reason 'kernel update'
 
-To replace node 3 after a permanent failure, start a new machine with an unused node ID:
-  leasehold serve --node-id 4 --peer-listen 10.0.0.4:7171 \\
-    --join http://10.0.0.1:7070
+To replace a lost node with --node-id auto, start an empty one at the same address, and then run:
+  leasehold cluster replace
 
-Then make it a voter in place of node 3:
+With fixed ids, start the new node with an unused --node-id and with --join, and name both nodes:
   leasehold cluster replace 3 --by 4";
 
 const INIT: &str = "\
@@ -71,14 +70,14 @@ pub(crate) enum Action {
     /// Bootstrap a new cluster from empty nodes
     #[command(alias = "found", after_help = INIT)]
     Init {
-        /// How long to wait for all nodes to start, and then to become ready
+        /// The maximum time to wait for all nodes to start, and then to become ready
         #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1m")]
         wait: Duration,
     },
     /// Confirm that all nodes have moved to new addresses
     #[command(after_help = CONFIRM_MOVE)]
     ConfirmMove {
-        /// How long to wait for all nodes to start
+        /// The maximum time to wait for all nodes to start
         #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1m")]
         wait: Duration,
     },
@@ -99,7 +98,7 @@ pub(crate) enum Action {
         /// The ID of the learner
         #[arg(value_parser = node_id())]
         node: u64,
-        /// How long to wait for the learner to join and catch up
+        /// The maximum time to wait for the learner to join and catch up
         #[arg(long, value_name = "TIME", value_parser = duration, default_value = "0s")]
         wait: Duration,
         #[command(flatten)]
@@ -138,7 +137,7 @@ pub(crate) enum Action {
     /// Switch the jump of fencing tokens after a cold start on or off
     #[command(after_help = TOKEN_JUMP)]
     TokenJump {
-        /// Whether tokens jump
+        /// Whether fencing tokens jump after a cold start
         setting: Switch,
         #[command(flatten)]
         reason: args::Reason,
@@ -161,7 +160,7 @@ pub(crate) struct Replace {
     /// The ID of the learner [default: the learner at the voter's address]
     #[arg(long, value_name = "NODE", value_parser = node_id(), requires = "node")]
     pub(super) by: Option<u64>,
-    /// How long to wait for the learner to join and catch up
+    /// The maximum time to wait for the learner to join and catch up
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "2m")]
     pub(super) wait: Duration,
     #[command(flatten)]

@@ -58,14 +58,14 @@ pub(crate) struct Create {
     /// A resource or prefix that the credential may use; can be repeated
     #[arg(long, value_name = "SCOPE")]
     scope: Vec<String>,
-    /// A further resource or prefix where it may only read and check fencing tokens
+    /// A further resource or prefix where the credential may only read and check fencing tokens
     #[arg(long, value_name = "SCOPE")]
     read_scope: Vec<String>,
     /// The identity that owns locks acquired with this credential [default: the subject, or else
     /// the credential's ID]
     #[arg(long, value_name = "NAME")]
     principal: Option<String>,
-    /// How long the credential is valid [default: until it is revoked]
+    /// The lifetime of the credential [default: until it is revoked]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     expires_in: Option<Duration>,
     /// Authenticate with a JWT that has this subject
@@ -86,7 +86,7 @@ pub(crate) struct Create {
     /// Use the secret in this file instead of generating one; only its hash is sent
     #[arg(long, value_name = "FILE", group = "proof")]
     secret_file: Option<PathBuf>,
-    /// With --replace: remove all scopes, so that the credential may use every resource
+    /// Remove all scopes in a --replace, so that the credential may use every resource
     #[arg(long, conflicts_with = "scope")]
     unscoped: bool,
     #[command(flatten)]

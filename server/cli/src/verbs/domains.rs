@@ -4,14 +4,15 @@ use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
-use crate::{args, pages};
+use crate::{args, notice, pages};
 use leasehold_wire::api::{Code, Domain, SetDomain};
 
 const AFTER: &str = "\
 The domain of a lock is the part before the first slash of its name, or `default`.
 
-Example:
-  leasehold domains set payments --queue-max 500 --share 4";
+Examples:
+  leasehold domains set payments --queue-max 500 --share 4
+  leasehold domains set payments --keep --long-waits";
 
 /// Manage the queue limits and overload settings of domains
 #[derive(Debug, clap::Subcommand)]
@@ -28,7 +29,7 @@ pub(crate) enum Action {
     Reset(Reset),
 }
 
-/// Replace all settings of a domain; those that you omit return to their defaults
+/// Configure a domain; without --keep, the settings that you omit return to their defaults
 #[derive(Debug, clap::Args)]
 pub(crate) struct Set {
     /// The name of the domain
@@ -46,6 +47,9 @@ pub(crate) struct Set {
     /// Do not report long waits in this domain as a problem
     #[arg(long)]
     long_waits: bool,
+    /// Change only the settings that you name, and keep the others
+    #[arg(long)]
+    keep: bool,
     /// Fail unless the settings are still at this version [default: the current version]
     #[arg(long, value_name = "VERSION")]
     if_version: Option<String>,
@@ -88,11 +92,40 @@ async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
     settings.share = given.share;
     settings.strict_latency = given.strict_latency;
     settings.long_waits = given.long_waits;
-    let version = version(given, service, domain).await?;
+    let old = match service.client.api().domain(domain).await {
+        Ok(found) => Some(found.value),
+        Err(error) if error.code() == Some(Code::NotFound) => None,
+        Err(error) => return Err(error.into()),
+    };
+    if let Some(old) = old.as_ref().filter(|_| given.keep) {
+        settings.queue_max = given.queue_max.or(old.queue_max);
+        settings.share = given.share.or(old.share);
+        settings.strict_latency |= old.strict_latency;
+        settings.long_waits |= old.long_waits;
+    }
+    let current = old.as_ref().map(|old| &*old.version);
+    let version = given.if_version.as_deref().or(current);
     let reason = given.reason.text();
-    let now =
-        service.client.api().set_domain(domain, &settings, version.as_deref(), reason).await?;
+    let now = service.client.api().set_domain(domain, &settings, version, reason).await?;
+    let omitted = old.as_ref().map(|old| omitted_flags(old, &settings)).unwrap_or_default();
+    if !omitted.is_empty() {
+        notice::warning(&format!(
+            "the settings that you omitted were reset; to restore them, run the command again \
+             with {omitted}, and use --keep to change only what you name"
+        ));
+    }
     service.output.show(&now.value, render)
+}
+
+/// The flags for the `old` settings that `new` resets.
+fn omitted_flags(old: &Domain<'_>, new: &SetDomain) -> String {
+    let flags = [
+        old.queue_max.filter(|_| new.queue_max.is_none()).map(|max| format!("--queue-max {max}")),
+        old.share.filter(|_| new.share.is_none()).map(|share| format!("--share {share}")),
+        (old.strict_latency && !new.strict_latency).then(|| "--strict-latency".to_owned()),
+        (old.long_waits && !new.long_waits).then(|| "--long-waits".to_owned()),
+    ];
+    flags.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
 async fn reset(given: &Reset, service: &Service) -> Result<(), Failure> {
@@ -103,18 +136,6 @@ async fn reset(given: &Reset, service: &Service) -> Result<(), Failure> {
     };
     let done = service.client.reset_domain(domain, &version, given.reason.text()).await?;
     service.output.show(&done.value, |_| "the domain now uses the default settings")
-}
-
-/// The expected version: `--if-version`, or else the current one.
-async fn version(given: &Set, service: &Service, domain: &str) -> Result<Option<String>, Failure> {
-    if let Some(version) = given.if_version.as_deref() {
-        return Ok(Some(version.to_owned()));
-    }
-    match service.client.api().domain(domain).await {
-        Ok(found) => Ok(Some(found.version.clone().into_owned())),
-        Err(error) if error.code() == Some(Code::NotFound) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
 }
 
 fn render(domain: &Domain<'_>) -> String {

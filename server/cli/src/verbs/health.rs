@@ -27,7 +27,7 @@ pub(crate) struct Args {
     /// Check liveness instead of readiness
     #[arg(long)]
     live: bool,
-    /// How long to keep retrying
+    /// The maximum time to keep retrying
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "2s")]
     pub(super) wait: Duration,
 }

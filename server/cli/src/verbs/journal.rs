@@ -19,7 +19,7 @@ Example:
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER)]
 pub(crate) struct Args {
-    /// Show this much time up to now, at most 7d
+    /// The length of the period up to now, at most 7d
     #[arg(long, value_name = "TIME", value_parser = period, default_value = "24h")]
     last: Duration,
     /// Show the period from this time, such as 02:00, '3 h ago' or 2026-01-31T02:00:00Z
@@ -44,7 +44,7 @@ pub(crate) struct Args {
     /// stale_holder, expiry, wait, timeout, gave_up, denial, shed, refusal or access
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     kind: Vec<JournalKind>,
-    /// Name the locks and clients of at most this many events, and count the others
+    /// The maximum number of events shown with their lock and client; the rest are counted
     #[arg(long, value_name = "N", default_value_t = 100)]
     limit: u64,
 }

@@ -57,7 +57,7 @@ pub(crate) struct List {
 /// Open a lease
 #[derive(Debug, clap::Args)]
 pub(crate) struct Open {
-    /// The lease expires this long after its last keep-alive
+    /// The time to live: the lease expires this long after its last keep-alive
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10s")]
     ttl: Duration,
     #[arg(long, value_name = "LABEL")]

@@ -29,11 +29,11 @@ pub(crate) enum Action {
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER, group(ArgGroup::new("limits").multiple(true).required(true)))]
 pub(crate) struct Set {
-    /// How many ended grants to keep
+    /// The number of ended grants to keep
     #[arg(long, value_name = "N", group = "limits")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     max: Option<u64>,
-    /// How long to keep ended grants, such as 30d (m means minutes)
+    /// The retention time of ended grants, such as 30d (m means minutes)
     #[arg(long, value_name = "TIME", group = "limits", value_parser = parse_age)]
     age: Option<Duration>,
     /// Confirm that a lower limit may delete ended grants

@@ -187,7 +187,7 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         Refusal::GrantsPaused { pause_ms } => {
             let detail = "the service was restored from a backup, or may have lost the end of its \
                 Raft log; grants are paused until all earlier leases must have expired, unless an \
-                operator runs `leasehold cluster lift-hold`";
+                admin runs `leasehold cluster lift-hold`";
             Problem::new(503, Code::NotReady, detail).with_retry_after_ms(pause_ms.max(50))
         }
         // The term changed before the command was applied, so it had no effect.
@@ -280,7 +280,7 @@ fn wait_timeout(timeout: &WaitTimeout) -> Problem<'static> {
 
 fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
     let (reason, what, retry_ms) = match bound {
-        Bound::Queue => ("queue_full", "waiters are queued for the resource", Some(SOON_MS)),
+        Bound::Queue => ("queue_full", "waiters are queued for the lock", Some(SOON_MS)),
         Bound::ClientTickets => ("client", "requests of this client are queued", Some(SOON_MS)),
         Bound::LeaseItems => {
             ("capacity", "grants and queued requests are attached to the lease", Some(SOON_MS))

@@ -49,7 +49,7 @@ pub(super) fn wait_refused(refused: &WaitRefused) -> Problem<'static> {
         Some(max) => (
             "queue_full",
             format!(
-                "a limit is reached: {max} waiters are queued for the resource, and the wait \
+                "a limit is reached: {max} waiters are queued for the lock, and the wait \
                  would take about {predicted_ms} ms"
             ),
         ),

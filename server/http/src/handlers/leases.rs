@@ -8,9 +8,9 @@ use crate::request::asked::Asked;
 use crate::request::query::bad_cursor;
 use leasehold_access::{Caller, Denied, Permission};
 use leasehold_convert::{ApiError, from_wire, to_wire};
-use leasehold_core::LeaseId;
+use leasehold_core::{LeaseId, Refusal};
 use leasehold_evaluation::Verdict;
-use leasehold_node::{LeasesFilter, Opened, Renewed};
+use leasehold_node::{Failure, LeasesFilter, Opened, Renewed};
 use leasehold_statistics::{Measure, Subject};
 use leasehold_wire::api::{self, KeptAlive};
 
@@ -165,6 +165,13 @@ fn may_operate(app: &App, caller: &Caller, lease: LeaseId) -> Result<(), Denied>
 async fn revoke(app: &App, request: &Request<'_>, lease: LeaseId, reason: &str) -> Answered {
     may_operate(app, &request.caller, lease)?;
     let operator = request.caller.operator(from_wire::reason(reason)?);
+    let client = request.query()?.client()?;
+    // A lease never changes its client, so this check need not be in the log.
+    if let Some(client) = client
+        && app.node.lease(lease).await?.value.client_id != client.as_str()
+    {
+        return Err(Failure::Refused(Refusal::NotOwner).into());
+    }
     let change = app.node.revoke_lease(request.call, operator, lease);
     let revoked = app.teams.audited(&request.caller, change).await?;
     Ok(Answer::json(&api::LeaseEnded { ended: true }).at(revoked.revision))

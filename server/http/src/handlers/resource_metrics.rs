@@ -36,7 +36,7 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
 fn measure(node: &Node, locks: &[LockSummary]) -> prometheus::Result<Registry> {
     let registry = Registry::new();
     let gauges = |name, help| Maker(&registry).gauges(name, help, &["resource"]);
-    let waiters: GaugeVec = gauges("leasehold_resource_waiters", "Tickets in the queue.")?;
+    let waiters: GaugeVec = gauges("leasehold_resource_waiters", "Waiters in the queue.")?;
     let held = gauges("leasehold_resource_held_seconds", "Age of the oldest grant.")?;
     for lock in locks {
         let label = [lock.resource.as_str()];

@@ -58,7 +58,7 @@ pub(super) fn build<'r>(routes: impl Iterator<Item = &'r Route>) -> Value {
 fn components(schemas: Schemas) -> Map<String, Value> {
     let mut all = schemas.into_components();
     if let Some(mut alias) = all.get("Grant").cloned() {
-        alias["description"] = "The same as `Grant`.".into();
+        alias["description"] = "A deprecated alias of `Grant`.".into();
         alias["deprecated"] = true.into();
         all.insert("Grant2".to_owned(), alias);
     }
@@ -112,8 +112,8 @@ pub(super) fn operation_id(route: &Route) -> String {
 }
 
 fn timeout() -> Parameter {
-    let description = "The caller's remaining timeout. The node starts no work for a request \
-         that has timed out.";
+    let description = "The caller's remaining timeout, in milliseconds. The node starts no work \
+                       for a request that has timed out.";
     let schema = json!({ "type": "integer", "minimum": 1, "maximum": TIMEOUT_MS_MAX });
     Parameter::new(Where::Header, TIMEOUT, description, schema)
 }
@@ -153,7 +153,7 @@ fn good(route: &Route, schemas: &mut Schemas) -> Value {
         headers.insert("Leasehold-Revision".to_owned(), header(always, "string", description));
     }
     if route.answers == AnsweredBy::Either {
-        let description = "How old a stale answer may be, where that is known.";
+        let description = "The maximum age of a stale read, in milliseconds. Absent if unknown.";
         headers.insert("Leasehold-Age-Ms".to_owned(), header(false, "integer", description));
     }
     for (name, always, description) in &about.headers {
@@ -184,7 +184,7 @@ fn bad(route: &Route, status: u16, codes: &[Code], problem: &Value) -> Value {
         "Leasehold-Warning": warning(),
     });
     if status == 429 || status == 503 {
-        let description = "Seconds to wait before a retry.";
+        let description = "The delay before a retry, in seconds.";
         headers["Retry-After"] = header(false, "integer", description);
     }
     if route.answers != AnsweredBy::Here || codes.contains(&Code::NoLeader) {

@@ -105,6 +105,35 @@ fn the_document_holds_together() {
     });
 }
 
+/// Pronouns, question words and prepositions. "Whether" is the usual opening for a boolean.
+const RIDDLE_OPENINGS: &str = "it its they their those these that nobody somebody everybody \
+    what which who whom whose why how when where \
+    at by for from in instead of on only since such to until up with without";
+
+fn opens_like_a_riddle(text: &str) -> bool {
+    let first_word = text.split([' ', '\n', '.', ',', ':', ';', '\'']).next().unwrap_or_default();
+    RIDDLE_OPENINGS.split(' ').any(|opening| first_word.eq_ignore_ascii_case(opening))
+}
+
+/// A generated client shows each description alone, without the fields around it.
+#[test]
+fn a_description_first_says_what_the_thing_is() {
+    assert!(opens_like_a_riddle("For what."));
+    assert!(!opens_like_a_riddle("Format of the log."));
+    let mut riddles = BTreeSet::new();
+    walk(&served(), &mut |map| {
+        let Some(Value::String(text)) = map.get("description") else { return };
+        let enum_values = text.lines().filter_map(|line| line.strip_prefix("- `"));
+        let meanings = enum_values.filter_map(|line| Some(line.split_once("`: ")?.1));
+        for description in meanings.chain([text.as_str()]) {
+            if opens_like_a_riddle(description) {
+                riddles.insert(description.to_owned());
+            }
+        }
+    });
+    assert!(riddles.is_empty(), "start with a noun, or for an operation a verb: {riddles:#?}");
+}
+
 #[test]
 fn a_code_has_one_status() {
     let mut statuses: BTreeMap<Code, u16> = BTreeMap::new();

@@ -16,7 +16,7 @@ use crate::trace_context::TraceId;
 use actix_http::{RequestHead, Response};
 use actix_web::http::{ConnectionType, Version, header};
 use bytes::Bytes;
-use leasehold_access::{Channel, Identity};
+use leasehold_access::{Channel, Identity, Permission};
 use leasehold_wire::api::{Code, Problem};
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -58,7 +58,7 @@ impl Listener {
         let at = index.as_ref().map_or(app.routes.len(), |index| *index);
         let route = app.routes.get(at).map(|row| &row.route);
         let timer = self.metrics[at].timer(received);
-        let mut span = app.spans.begin(received, head, route, false);
+        let mut span = app.spans.begin(received, head, route, false, progress.channel.is_tls());
         let trace = span.context;
         let asked = &OnceLock::new();
         let mut exchange = Exchange {
@@ -96,9 +96,11 @@ impl Listener {
             }
             Err(error) => Err(error),
         };
-        if exchange.body.is_none() && answer::problem_of(&answered).is_some_and(is_denial) {
+        if exchange.body.is_none()
+            && let Some(problem) = answer::problem_of(&answered)
+        {
             // Boxed, so that the future of every other request stays small.
-            Box::pin(exchange.recognize(&progress.channel, &mut payload)).await;
+            Box::pin(exchange.recognize(problem, &progress, &mut payload)).await;
         }
         if exchange.body.is_none() {
             body::discard(&mut payload, &head.headers, app.settings.body_max).await;
@@ -152,7 +154,7 @@ struct Exchange<'a> {
     caller: Option<Arc<Identity>>,
     body: Option<Bytes>,
     asked: &'a OnceLock<Asked>,
-    /// Whose credential the door has turned away.
+    /// Whom the door has turned away before it read the body.
     turned_away: Option<Arc<Identity>>,
     /// When the request was complete. Until then, when its head arrived.
     since: Instant,
@@ -189,17 +191,50 @@ impl Exchange<'_> {
         self.route.is_some_and(Route::is_counted)
     }
 
-    /// Reads the body that the door has left unread, if the failed credential is a known one.
-    async fn recognize(&mut self, channel: &Channel, payload: &mut impl Chunks) {
+    /// Reads the body that the door has left unread, if the refusal may bear the caller's names.
+    async fn recognize(
+        &mut self,
+        problem: &Problem<'_>,
+        progress: &Progress,
+        payload: &mut impl Chunks,
+    ) {
         if !self.is_counted() {
             return;
         }
         let headers = &self.head.headers;
-        self.turned_away = self.app.access.recognize(credentials::bearer(headers), channel);
+        let bearer = credentials::bearer(headers);
+        let is_unavailable =
+            matches!(problem.code, Code::NotReady | Code::ShuttingDown | Code::NoLeader);
+        // A surplus connection is refused to save memory.
+        if is_unavailable && !progress.surplus {
+            self.turned_away = self.entitled(bearer, &progress.channel);
+        } else if is_denial(problem) {
+            self.turned_away = self.app.access.recognize(bearer, &progress.channel);
+        }
         if self.turned_away.is_some() {
             let size_max = self.app.settings.body_max;
-            self.body = body::read(headers, payload, size_max, SHORT_TIMEOUT).await.ok();
+            // A node that is stopping takes only what has arrived.
+            let timeout =
+                if self.app.bounds.is_draining() { Duration::ZERO } else { SHORT_TIMEOUT };
+            self.body = body::read(headers, payload, size_max, timeout).await.ok();
         }
+    }
+
+    /// The caller, if the credentials that this node knew last allow it to take locks.
+    fn entitled(&self, bearer: Option<&str>, channel: &Channel) -> Option<Arc<Identity>> {
+        // Without data, a node cannot know whether its cluster requires credentials.
+        if self.app.node.is_empty() {
+            return None;
+        }
+        let caller = self.app.access.identify(bearer, None, channel).ok()?;
+        let may_be_stale = true;
+        self.app.access.check_valid(&caller, may_be_stale).ok()?;
+        caller.may(Permission::Lock).ok()?;
+        Some(caller.identity)
+    }
+
+    fn sender(&self) -> Option<&Identity> {
+        self.caller.as_deref().or(self.turned_away.as_deref())
     }
 
     fn code_of_failure(&self, answered: &Answered) -> Option<Code> {
@@ -224,7 +259,7 @@ impl Exchange<'_> {
         if self.is_counted()
             && let Some(cause) = self.asked().refused_by(problem)
         {
-            let scope = self.caller.as_ref().map(|caller| &caller.scope);
+            let scope = self.sender().map(|caller| &caller.scope);
             self.app.statistics.refused(self.asked().subjects(), &cause, scope);
         }
         None
@@ -243,8 +278,7 @@ impl Exchange<'_> {
     /// Notes a denial. Of an unknown caller it keeps no names, nor the words, which may quote it.
     fn note_in_journal(&self, denial: &Problem<'_>) {
         let statistics = &self.app.statistics;
-        let caller = self.caller.as_ref().or(self.turned_away.as_ref());
-        let Some(caller) = caller.filter(|caller| caller.credential().is_some()) else {
+        let Some(caller) = self.sender().filter(|caller| caller.credential().is_some()) else {
             let told =
                 Problem::new(denial.status, denial.code, "the caller has no known credential");
             return statistics.kept_out(&[], &told, None);

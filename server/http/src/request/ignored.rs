@@ -131,15 +131,6 @@ pub(crate) fn prefix_outside_domain(head: &RequestHead, _: &Settings) -> Option<
     })
 }
 
-pub(crate) fn client_beside_reason(head: &RequestHead, _: &Settings) -> Option<String> {
-    parameter(head, "client_id").and(parameter(head, "reason"))?;
-    Some(
-        "`client_id` is ignored: a request with `reason` revokes the lease, whichever client owns \
-         it"
-        .into(),
-    )
-}
-
 pub(crate) fn unknown_host(head: &RequestHead, settings: &Settings) -> Option<String> {
     browser::unknown_host(&head.headers, &settings.hosts)
 }

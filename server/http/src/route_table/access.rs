@@ -21,7 +21,7 @@ pub(super) fn rows() -> Vec<Row> {
     let person = Parameter::new(
         Where::Query,
         "principal",
-        "Such as `sso:lead@example.com`.",
+        "The principal to sign out, such as `sso:lead@example.com`.",
         json!({ "type": "string" }),
     );
     vec![
@@ -29,14 +29,18 @@ pub(super) fn rows() -> Vec<Row> {
             .here()
             .scoped()
             .mark(Mark::Diagnosis)
-            .about("Who am I", "The principal, role and scope that this node gives the caller.")
+            .about(
+                "Identify the caller",
+                "Returns the principal, role and scope that this node gives the caller.",
+            )
             .gives::<api::Caller>()
             .to(access::whoami),
         Route::new("GET /v1/credentials", "credentials", Permission::Administer, Class::Read)
             .mark(Mark::Paged)
             .about(
                 "List credentials",
-                "Secrets are not included: the service stores only their hashes.",
+                "Lists the credentials without their secrets: the service stores only their \
+                 hashes.",
             )
             .with([limit(), cursor()])
             .gives::<api::Page<'_, api::Credential>>()
@@ -50,7 +54,8 @@ pub(super) fn rows() -> Vec<Row> {
         .mark(Mark::NotWhileDraining)
         .about(
             "Create a credential",
-            "A new secret is shown only once, in this response. The action is audited.",
+            "Creates or replaces a credential. A new secret is shown only once, in this response. \
+             The action is audited.",
         )
         .takes::<api::CreateCredential>()
         .gives::<api::CredentialCreated>()
@@ -65,8 +70,8 @@ pub(super) fn rows() -> Vec<Row> {
         .mark(Mark::NotWhileDraining)
         .about(
             "Revoke a credential",
-            "Its waits, watches and sessions end. Its principal's grants run to their deadlines. \
-                 The action is audited.",
+            "Revokes a credential, and ends its waits, watches and sessions. Its principal's \
+             grants run to their deadlines. The action is audited.",
         )
         .with([id, reason("The reason, for the audit log.")])
         .gives::<api::CredentialRevoked>()
@@ -81,7 +86,7 @@ pub(super) fn rows() -> Vec<Row> {
         .mark(Mark::NotWhileDraining)
         .about(
             "Stop enforcing authentication cluster-wide",
-            "Each member follows its own `--auth` again. The action is audited.",
+            "Lets each member follow its own `--auth` again. The action is audited.",
         )
         .takes::<api::Reopen<'_>>()
         .gives::<api::ClusterAccess>()
@@ -102,7 +107,8 @@ pub(super) fn rows() -> Vec<Row> {
             .here()
             .about(
                 "List denials, and clients without a credential or TLS",
-                "Summed by source, from the memory of all nodes.",
+                "Returns the denied and unsecured requests of the last hour by source address, \
+                 from the memory of all nodes.",
             )
             .gives::<api::Access>()
             .to(access::visitors),

@@ -13,8 +13,8 @@ pub(super) fn rows() -> Vec<Row> {
             .mark(Mark::Diagnosis)
             .about(
                 "Cluster status",
-                "The answering node asks all others at once; one that does not answer within a \
-                 second is `unreachable`. Needs no leader.",
+                "Returns the status of each member. The responding node asks all others at once; \
+                 one that does not answer within a second is `unreachable`. Needs no leader.",
             )
             .gives::<api::Cluster<'_>>()
             .to(cluster::get),
@@ -28,9 +28,9 @@ pub(super) fn rows() -> Vec<Row> {
         .mark(Mark::BeforeBootstrap)
         .about(
             "Bootstrap a cluster",
-            "For nodes with `--node-id auto`, once. The answering node and all at the addresses \
-                 of its `--join` become voters. Refused unless each of them is reachable and \
-                 empty.",
+            "Creates a cluster from nodes with `--node-id auto`. Call it once. The responding node \
+             and the nodes at the addresses of its `--join` become voters. Refused unless each of \
+             them is reachable and empty.",
         )
         .may_take::<api::Empty>()
         .gives::<api::ClusterFounded>()
@@ -46,9 +46,9 @@ pub(super) fn rows() -> Vec<Row> {
         .mark(Mark::BeforeBootstrap)
         .about(
             "Confirm a move of all nodes",
-            "For nodes with `--node-id auto` that all have new addresses, which their `--join` \
-                 lists. Refused while an original node is reachable at an old address. It cannot \
-                 see one that is stopped or in another network. The action is audited.",
+            "Confirms that all nodes with `--node-id auto` have moved to new addresses, which \
+             their `--join` lists. Refused while an original node is reachable at an old address. \
+             It cannot see one that is stopped or in another network. The action is audited.",
         )
         .may_take::<api::Empty>()
         .gives::<api::MoveConfirmed>()
@@ -58,9 +58,9 @@ pub(super) fn rows() -> Vec<Row> {
             .revised(false)
             .about(
                 "Add a node",
-                "It has to be running at this address, empty, under an id that no node of this \
-                 cluster had before. It becomes a learner: it replicates the log and has no vote \
-                 yet. A node that is a member already stays what it is. The action is audited.",
+                "Adds a node as a learner, which replicates the log without a vote. The node must \
+                 be running at `peer_addr`, without data, under an id that this cluster has never \
+                 used. An existing member is left unchanged. The action is audited.",
             )
             .takes::<api::AddNode<'_>>()
             .gives::<api::NodeChanged>()
@@ -91,9 +91,8 @@ pub(super) fn rows() -> Vec<Row> {
         .revised(false)
         .about(
             "Remove a node",
-            "Any node can be removed, including the leader or an unreachable one, if a majority \
-                 of the remaining voters is reachable. The removed node stops. The action is \
-                 audited.",
+            "Removes a member, even the leader or an unreachable one, if a majority of the \
+             remaining voters is reachable. The removed node stops. The action is audited.",
         )
         .takes::<api::ChangeNode<'_>>()
         .gives::<api::NodeChanged>()
@@ -108,9 +107,9 @@ pub(super) fn rows() -> Vec<Row> {
         .revised(false)
         .about(
             "Transfer leadership",
-            "In-flight requests finish first, so it costs clients less than an election. The body \
-                 may be left out: the voter that has caught up furthest takes over. The action is \
-                 audited.",
+            "Makes another voter the leader. In-flight requests finish first, so it costs clients \
+             less than an election. The body may be left out: the voter that has caught up \
+             furthest takes over. The action is audited.",
         )
         .may_take::<api::TransferLeadership<'_>>()
         .gives::<api::LeadershipTransferred>()
@@ -125,9 +124,10 @@ pub(super) fn rows() -> Vec<Row> {
         .revised(false)
         .about(
             "End a grant pause early",
-            "After a restore, or when the end of the log may be lost, nothing is granted until \
-                 every lock that is not on record has expired. Lift that only if all holders have \
-                 stopped, or a fence guards all that they write. The action is audited.",
+            "Resumes granting locks. After a restore, or when the end of the log may be lost, \
+             nothing is granted until every lock that is not on record has expired. End that pause \
+             only if all holders have stopped, or a fence guards all that they write. The action \
+             is audited.",
         )
         .takes::<api::LiftHold<'_>>()
         .gives::<api::HoldLifted>()
@@ -141,9 +141,10 @@ pub(super) fn rows() -> Vec<Row> {
         .mark(Mark::NotWhileDraining)
         .about(
             "Switch the token jump on or off",
-            "With the jump on, the first leader after a cold start raises the tokens by 1,000 for \
-             each millisecond since the last change. So nodes that return from an old copy of \
-             their data issue no token again. The action is audited.",
+            "Sets whether fencing tokens jump ahead after a cold start. With the jump on, the \
+             first leader after a cold start raises the tokens by 1,000 for each millisecond since \
+             the last change. So nodes that return from an old copy of their data issue no token \
+             again. The action is audited.",
         )
         .takes::<api::SetTokenJump<'_>>()
         .gives::<api::TokenJump>()

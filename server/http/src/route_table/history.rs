@@ -16,7 +16,8 @@ pub(super) fn rows() -> Vec<Row> {
     let last_event_id = Parameter::new(
         Where::Header,
         "Last-Event-ID",
-        "The same as `from`: what an event source sends when it connects again.",
+        "The revision after which to resume, like `from`. An `EventSource` sends it when it \
+         reconnects.",
         json!({ "type": "string" }),
     );
     let exact = json!({ "type": "integer", "minimum": 1, "maximum": schema::EXACT_MAX });
@@ -26,16 +27,16 @@ pub(super) fn rows() -> Vec<Row> {
             .here()
             .about(
                 "Watch changes",
-                "Server-sent events, in order and without holes, of at most one of `resource`, \
-                 `prefix` and `domain`. `id:` is the revision, `event:` the kind, `data:` an \
-                 `Event`. If events are no longer retained, the kind is `gap` and the data a \
-                 `Gap`. A comment comes at least every 15 seconds. With HTTP/1.0 the stream ends \
-                 with its connection.",
+                "Streams changes as server-sent events, in order and without omissions. Filter by \
+                 at most one of `resource`, `prefix` and `domain`. `id:` is the revision, `event:` \
+                 the kind, `data:` an `Event`. If events are no longer retained, the kind is `gap` \
+                 and the data a `Gap`. A comment comes at least every 15 seconds. With HTTP/1.0 \
+                 the stream ends with its connection.",
             )
             .with([
-                resource("Only this resource."),
-                prefix("Only resources whose name starts with this prefix."),
-                domain("Only resources of this domain."),
+                resource("The name of the lock to watch."),
+                prefix("The name prefix of the locks to watch."),
+                domain("The domain to watch."),
                 text(
                     "from",
                     "The revision after which to begin. By default, the stream begins with the \
@@ -57,19 +58,30 @@ pub(super) fn rows() -> Vec<Row> {
                  was `valid` then.",
             )
             .with([
-                resource("Only those of this resource."),
-                prefix("Only those of resources whose name starts with this. It may read the whole history."),
-                query("token", "Only the one with this token.", exact),
+                resource("The name of the lock to filter by."),
+                prefix(
+                    "A prefix that the lock's name must start with. This filter may read the whole \
+                     history.",
+                ),
+                query("token", "The fencing token of the one grant to return.", exact),
                 client_filter(),
                 time(
                     "at",
-                    "Only those that were valid at this time in the past. It needs a time zone.",
+                    "A past time, with a time zone, at which the grants must have been valid.",
                 ),
-                time("from", "Instead of `at`: only those that were valid at this time or later."),
-                time("to", "Instead of `at`: only those that were valid at this time or earlier."),
+                time(
+                    "from",
+                    "The start of a period in which the grants were valid at some time. It cannot \
+                     be combined with `at`.",
+                ),
+                time(
+                    "to",
+                    "The end of a period in which the grants were valid at some time. It cannot be \
+                     combined with `at`.",
+                ),
                 words(
                     "how",
-                    "Only those that ended in this way.",
+                    "The way in which the grants must have ended.",
                     &["released", "expired", "forced", "revoked", "passed_on", "restored"],
                 ),
                 limit(),
@@ -81,8 +93,8 @@ pub(super) fn rows() -> Vec<Row> {
         Route::new("GET /v1/retention", "retention", Permission::Operate, Class::Read)
             .about(
                 "Show the retention",
-                "How much history the cluster keeps, and since when the leader's history is \
-                 complete.",
+                "Returns the retention limits of the grant history, and the time from which the \
+                 leader's history is complete.",
             )
             .gives::<api::Retention>()
             .to(retention::get),
@@ -90,8 +102,9 @@ pub(super) fn rows() -> Vec<Row> {
             .mark(Mark::NotWhileDraining)
             .about(
                 "Change the retention",
-                "Every member deletes the ended grants beyond the new limits for good. The action \
-                 is audited. A repeat changes nothing.",
+                "Changes the retention limits of the grant history. Every member permanently \
+                 deletes the ended grants beyond them. The action is audited. A repeat changes \
+                 nothing.",
             )
             .takes::<api::SetRetention>()
             .gives::<api::Retention>()
@@ -101,12 +114,15 @@ pub(super) fn rows() -> Vec<Row> {
             .mark(Mark::Paged)
             .about(
                 "Search the history by a part of a name",
-                "The last ended grant of each resource and client that matches. The search goes \
-                 from recent names to older ones, and stops after a second. With a scope, it may \
-                 miss a client whose last 16 grants are outside it.",
+                "Returns the last ended grant of each resource and client that matches. The search \
+                 goes from recent names to older ones, and stops after a second. With a scope, it \
+                 may miss a client whose last 16 grants are outside it.",
             )
             .with([
-                name_part("search", "Only names that contain this text, ignoring case."),
+                name_part(
+                    "search",
+                    "Text that the lock's name or the client id must contain, ignoring case.",
+                ),
                 Parameter { description: "The maximum number of grants in the answer.", ..limit() },
             ])
             .gives::<api::GrantMatches<'_>>()

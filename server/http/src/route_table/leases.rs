@@ -3,7 +3,6 @@
 use super::parameters::{client_filter, client_id, consistency, cursor, lease_id, limit, reason};
 use crate::app::Row;
 use crate::handlers::leases;
-use crate::request::ignored;
 use crate::router::{Class, Mark, Route};
 use leasehold_access::Permission;
 use leasehold_wire::api::{self, Code};
@@ -14,7 +13,8 @@ pub(super) fn rows() -> Vec<Row> {
             .scoped()
             .about(
                 "Open a lease",
-                "Acquires can name it, and then one heartbeat keeps all their grants.",
+                "Opens a lease that acquires can name in `lease_id`. One keep-alive then renews \
+                 all their grants.",
             )
             .takes::<api::OpenLease<'_>>()
             .gives::<api::LeaseOpened<'_>>()
@@ -22,7 +22,7 @@ pub(super) fn rows() -> Vec<Row> {
             .to(leases::open),
         Route::new("POST /v1/leases/{id}/keep-alive", "keep-alive", Permission::Lock, Class::Renew)
             .scoped()
-            .about("Renew a lease", "The body may be left out.")
+            .about("Renew a lease", "Renews a lease and its grants. The body is optional.")
             .with([lease_id()])
             .may_take::<api::KeepAlive<'_>>()
             .gives::<api::KeptAlive<'_>>()
@@ -38,14 +38,14 @@ pub(super) fn rows() -> Vec<Row> {
             .scoped()
             .about(
                 "Renew many leases",
-                "Each has an outcome of its own, in the order of the request.",
+                "Renews several leases. Each has its own result, in the order of the request.",
             )
             .takes_bulk::<api::KeepAliveMany<'_>>()
             .gives::<api::KeptAliveMany<'_>>()
             .to(leases::keep_alive_many),
         Route::new("GET /v1/leases/{id}", "lease", Permission::Lock, Class::Read)
             .scoped()
-            .about("Get a lease", "Includes its grants and the resources that it waits for.")
+            .about("Get a lease", "Returns a lease, its grants and the locks that it waits for.")
             .with([lease_id()])
             .gives::<api::Lease<'_>>()
             .fails([(404, Code::NotFound), (410, Code::LeaseEnded)])
@@ -59,7 +59,6 @@ pub(super) fn rows() -> Vec<Row> {
             .to(leases::list),
         Route::new("DELETE /v1/leases/{id}", "end-lease", Permission::Lock, Class::Release)
             .scoped()
-            .warns(ignored::client_beside_reason)
             .about("End a lease", "Releases all its grants and cancels all its waits.")
             .with([
                 lease_id(),

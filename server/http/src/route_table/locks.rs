@@ -19,15 +19,16 @@ pub(super) fn rows() -> Vec<Row> {
             .mark(Mark::Grants)
             .about(
                 "Acquire a lock",
-                "Tries once, or waits in the queue for up to `wait_ms`. Either `ttl_ms` opens a \
-                 lease for this grant alone, or `lease_id` attaches it to one that is open. With \
-                 a `request_id` the request can be repeated: it gets the same grant, never a \
-                 second one.\n\nProxies cut a silent request, often after 50 or 60 seconds. Wait \
-                 in parts: send a `wait_ms` of at most 25000 with a `request_id` and \
-                 `keep_place`, and repeat the request at once after each `wait_timeout`. It keeps \
-                 its place in line. A request that visibly came through a proxy waits for at most \
-                 58 seconds.\n\nUnder overload it is refused at once, with `overloaded` or `shed` \
-                 and a `Retry-After`; nothing was done then.",
+                "Acquires a lock and returns its fencing token. The request tries once, or waits \
+                 in the queue for up to `wait_ms`. Either `ttl_ms` opens a lease for this grant \
+                 alone, or `lease_id` attaches it to one that is open. With a `request_id` the \
+                 request can be repeated: it gets the same grant, never a second one.\n\nProxies \
+                 cut a silent request, often after 50 or 60 seconds. Wait in parts: send a \
+                 `wait_ms` of at most 25000 with a `request_id` and `keep_place`, and repeat the \
+                 request at once after each `wait_timeout`. It keeps its position in the queue. A \
+                 request that visibly came through a proxy waits for at most 58 seconds.\n\nUnder \
+                 overload it is refused at once, with `overloaded` or `shed` and a `Retry-After`; \
+                 nothing was done then.",
             )
             .with([idempotency_key()])
             .takes::<api::Acquire<'_>>()
@@ -53,10 +54,7 @@ pub(super) fn rows() -> Vec<Row> {
             .to(acquire::post),
         Route::new("POST /v1/renew-lock", "renew-lock", Permission::Lock, Class::Renew)
             .scoped()
-            .about(
-                "Renew a lock",
-                "Moves the end of the grant's lease to a full time to live from now.",
-            )
+            .about("Renew a lock", "Extends the grant's lease to a full time to live from now.")
             .takes::<api::Renew<'_>>()
             .gives::<api::Renewed<'_>>()
             .fails([
@@ -69,7 +67,11 @@ pub(super) fn rows() -> Vec<Row> {
             .to(renew::post),
         Route::new("POST /v1/release-lock", "release-lock", Permission::Lock, Class::Release)
             .scoped()
-            .about("Release a lock", "A repeat is safe, and reports the earlier release.")
+            .about(
+                "Release a lock",
+                "Releases a grant, so that the next waiter can get the lock. A retry is safe, and \
+                 reports the earlier release.",
+            )
             .takes::<api::Release<'_>>()
             .gives::<api::Released>()
             .fails([(409, Code::NotHolder), (410, Code::GrantEnded)])
@@ -78,8 +80,7 @@ pub(super) fn rows() -> Vec<Row> {
             .scoped()
             .about(
                 "Cancel a wait",
-                "Ends the wait of a request that was sent with a `request_id`, and gives up its \
-                 place.",
+                "Removes an acquire that was sent with a `request_id` from the lock's queue.",
             )
             .takes::<api::CancelWait<'_>>()
             .gives::<api::WaitCancelled>()
@@ -105,8 +106,8 @@ pub(super) fn rows() -> Vec<Row> {
             .mark(Mark::Grants)
             .about(
                 "Run a batch",
-                "Operations in order, without waits, each with an outcome of its own. If any \
-                 operation is invalid, none is run.",
+                "Runs acquires, renewals and releases in order, without waiting for locks. Each \
+                 has its own result. If any operation is invalid, none is run.",
             )
             .takes_bulk::<api::Batch<'_>>()
             .gives::<api::BatchResults<'_>>()
@@ -114,7 +115,7 @@ pub(super) fn rows() -> Vec<Row> {
         Route::new("GET /v1/lock", "lock", Permission::Read, Class::Read)
             .scoped()
             .about("Get a lock", "Returns the lock's holders and waiters.")
-            .with([resource("Which lock.").required(), consistency()])
+            .with([resource("The name of the lock.").required(), consistency()])
             .gives::<api::Lock<'_>>()
             .to(locks::one),
         Route::new("GET /v1/lock/why", "why", Permission::Read, Class::Read)
@@ -125,9 +126,15 @@ pub(super) fn rows() -> Vec<Row> {
                  client, the request, or both.",
             )
             .with([
-                resource("Which lock.").required(),
-                client_id("Which client."),
-                query("request_id", "Which request.", schema::name(REQUEST_ID_MAX).to_value()),
+                resource("The name of the lock.").required(),
+                client_id(
+                    "The id of the client to explain. Required unless `request_id` is given.",
+                ),
+                query(
+                    "request_id",
+                    "The id of the acquire request to explain.",
+                    schema::name(REQUEST_ID_MAX).to_value(),
+                ),
             ])
             .gives::<api::Why<'_>>()
             .to(why::get),
@@ -137,27 +144,30 @@ pub(super) fn rows() -> Vec<Row> {
             .warns(ignored::prefix_outside_domain)
             .about("List locks", "Lists the locks that are held or waited for, sorted by name.")
             .with([
-                prefix("Only those whose name starts with this prefix."),
-                domain("Only those of this domain: the part before the first `/`."),
+                prefix("A prefix that the lock's name must start with."),
+                domain("The domain to filter by: the part of a lock's name before the first `/`."),
                 client_filter(),
                 words(
                     "state",
-                    "`held`: somebody holds it; `contended`: somebody waits for it.",
+                    "The state to filter by: `held` locks have a holder, and `contended` locks \
+                     have waiters.",
                     &["held", "contended"],
                 ),
                 words(
                     "kind",
-                    "`election`: its holder is an elected leader; `lock`: any other, also a semaphore.",
+                    "The kind to filter by: `election` for locks held by an elected leader, or \
+                     `lock` for all others, including semaphores.",
                     &["election", "lock"],
                 ),
                 name_part(
                     "search",
-                    "Only those whose name contains this, ignoring case. Unlike `prefix`, it may \
-                     have to read every name.",
+                    "Text that the lock's name must contain, ignoring case. Unlike `prefix`, it \
+                     may have to read every name.",
                 ),
                 words(
                     "sort",
-                    "`waiters`: the longest queue first; `waiting`: the oldest waiter first; `oldest`: the longest held first; \
+                    "The sort order, by default `name`. `waiters`: the longest queue first; \
+                     `waiting`: the oldest waiter first; `oldest`: the longest held first; \
                      `newest`: the latest grant first. A lock that changes its place meanwhile may \
                      be missed or repeated.",
                     &["name", "waiters", "waiting", "oldest", "newest"],
@@ -172,9 +182,9 @@ pub(super) fn rows() -> Vec<Row> {
             .scoped()
             .about(
                 "Check a token",
-                "For storage that cannot remember the largest token that it saw. Weaker than a \
-                 check inside the write itself: between the answer and the write the grant may \
-                 end.",
+                "Checks whether a fencing token is current, for storage that cannot remember the \
+                 highest token that it saw. This is weaker than a check inside the write itself: \
+                 between the answer and the write the grant may end.",
             )
             .takes::<api::FenceCheck<'_>>()
             .gives::<api::FenceChecked>()

@@ -26,13 +26,13 @@ const SECTIONS: [Section; 10] = [
     (("Locks", "Acquire, renew, release and inspect locks."), locks::rows),
     (("Leases", "Renew many locks with one request."), leases::rows),
     (("History", "Past grants and live events."), history::rows),
-    (("Periods", "What happened in the last week, and how fast the service was."), periods::rows),
+    (("Periods", "Events, latency and refusals of the last week."), periods::rows),
     (("Operators", "Administer the service."), operators::rows),
     (("Policies", "Upload, test and bind policies."), policies::rows),
     (("Access", "Credentials, roles and scopes."), access::rows),
     (("Cluster", "Manage nodes and leadership."), cluster::rows),
     (("Service", "Information about the service."), service::rows),
-    (("Health", "For load balancers, supervisors and monitoring."), service::health),
+    (("Health", "Probes and metrics for load balancers and monitoring."), service::health),
 ];
 
 /// The router searches from the top, so the verbs lead.

@@ -23,7 +23,7 @@ pub(super) fn rows() -> Vec<Row> {
             )
             .with([
                 client_filter(),
-                name_part("search", "Only those whose id contains this, ignoring case."),
+                name_part("search", "Text that the client id must contain, ignoring case."),
                 limit(),
                 cursor(),
                 consistency(),
@@ -45,7 +45,8 @@ pub(super) fn rows() -> Vec<Row> {
         Route::new("PUT /v1/domains", "set-domain", Permission::Administer, Class::Acquire)
             .about(
                 "Set domain settings",
-                "An omitted setting returns to its default. The action is audited.",
+                "Replaces all settings of a domain. An omitted setting returns to its default. The \
+                 action is audited.",
             )
             .with([
                 domain_name().required(),
@@ -55,7 +56,7 @@ pub(super) fn rows() -> Vec<Row> {
             ])
             .takes::<api::SetDomain>()
             .gives::<api::Domain<'_>>()
-            .header("ETag", true, "The new version.")
+            .header("ETag", true, "The new version of the domain's settings.")
             .fails([
                 (404, Code::NotFound),
                 (412, Code::PreconditionFailed),
@@ -66,7 +67,7 @@ pub(super) fn rows() -> Vec<Row> {
         Route::new("DELETE /v1/domains", "reset-domain", Permission::Administer, Class::Acquire)
             .about(
                 "Reset domain settings",
-                "The domain uses the defaults again. The action is audited.",
+                "Resets all settings of a domain to their defaults. The action is audited.",
             )
             .with([domain_name().required(), reason("The reason, for the audit log."), if_match()])
             .gives::<api::DomainReset<'_>>()
@@ -85,9 +86,9 @@ pub(super) fn rows() -> Vec<Row> {
         .scoped()
         .about(
             "Force release a lock",
-            "`drain` lets it run to its deadline, so that nobody overlaps; `now` lets the next \
-                 client in at once, and then only fencing stops the old holder. The action is \
-                 audited.",
+            "Takes a lock away from its holder. `drain` lets the grant run to its deadline, so \
+             that holders never overlap; `now` lets the next client in at once, and then only \
+             fencing stops the old holder. The action is audited.",
         )
         .takes::<api::ForceRelease<'_>>()
         .gives::<api::ForceReleased>()
@@ -98,8 +99,9 @@ pub(super) fn rows() -> Vec<Row> {
             .revised(true)
             .about(
                 "Download a backup",
-                "Contains every write that any node acknowledged before this request. Checksums \
-                 and an end marker reveal a truncated file. Restore it with `leasehold restore`.",
+                "Returns a backup file with every write that any node acknowledged before this \
+                 request. Checksums and an end marker reveal a truncated file. Restore it with \
+                 `leasehold restore`.",
             )
             .gives_as(Gives::File, binary)
             .fails([(503, Code::Overloaded)])
@@ -108,7 +110,8 @@ pub(super) fn rows() -> Vec<Row> {
             .here()
             .about(
                 "Report a saved backup",
-                "Sets `leasehold_last_backup_timestamp_seconds`. Only the caller knows whether a \
+                "Records that a backup was stored, in the metric \
+                 `leasehold_last_backup_timestamp_seconds`. Only the caller knows whether a \
                  download has reached its disk.",
             )
             .may_take::<api::Empty>()
@@ -117,7 +120,7 @@ pub(super) fn rows() -> Vec<Row> {
         Route::new("GET /v1/audit", "audit", Permission::Operate, Class::Read)
             .scoped()
             .mark(Mark::Paged)
-            .about("List audit records", "Newest first.")
+            .about("List audit records", "Lists administrative actions, newest first.")
             .with([limit(), cursor()])
             .gives::<api::Page<'_, api::AuditRecord<'_>>>()
             .to(audit::list),
@@ -125,7 +128,7 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 fn domain_name() -> Parameter {
-    domain("Which domain.")
+    domain("The name of the domain.")
 }
 
 fn one_or_all(schemas: &mut Schemas) -> Value {

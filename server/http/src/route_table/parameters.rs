@@ -39,7 +39,7 @@ pub(super) fn client_id(description: &'static str) -> Parameter {
 }
 
 pub(super) fn client_filter() -> Parameter {
-    client_id("Only those of this client.")
+    client_id("The client id to filter by.")
 }
 
 pub(super) fn reason(description: &'static str) -> Parameter {
@@ -80,7 +80,8 @@ pub(super) fn cursor() -> Parameter {
 }
 
 pub(super) fn consistency() -> Parameter {
-    let description = "`stale` answers from what this node knows, without asking the leader.";
+    let description = "The read consistency, by default `linearizable`. A `stale` read uses this \
+                       node's own state, without asking the leader.";
     words("consistency", description, &["linearizable", "stale"])
 }
 
@@ -90,8 +91,8 @@ pub(super) fn lease_id() -> Parameter {
 }
 
 pub(super) fn idempotency_key() -> Parameter {
-    let description = "The same as `request_id` in the body, bare or as a quoted string. If both \
-                       are given, they must be equal.";
+    let description = "An idempotency key, like `request_id` in the body, bare or as a quoted \
+                       string. If both are given, they must be equal.";
     let schema = json!({
         "type": "string",
         "minLength": 1,
@@ -120,7 +121,7 @@ pub(super) fn if_none_match() -> Parameter {
     Parameter::new(
         Where::Header,
         "If-None-Match",
-        "`*`: only if there is nothing to replace yet.",
+        "The value `*`, which makes the request fail if the object already exists.",
         // Not a constant: generators do not take those in headers.
         json!({ "type": "string", "pattern": r"^\*$" }),
     )

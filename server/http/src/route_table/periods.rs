@@ -17,24 +17,27 @@ pub(super) fn rows() -> Vec<Row> {
             .scoped()
             .here()
             .about(
-                "What happened in a period",
-                "Outages, changes, concerns, long waits, expiries, stale holders and refusals of the \
-                 last week, from all nodes. With `resource`, `client_id` or `search`, each attempt \
-                 has its own entry. A period before the journal's start gets a problem whose \
-                 `reason` is `forgotten`.",
+                "List the events of a period",
+                "Lists the outages, changes, concerns, long waits, expiries, stale holders and \
+                 refusals of the last week, from all nodes. With `resource`, `client_id` or \
+                 `search`, each attempt has its own entry. A period before the journal's start \
+                 gets a problem whose `reason` is `forgotten`.",
             )
             .with([
                 window(api::Journal::KEPT_MS),
                 from(),
                 to(),
-                domain("Only events of this domain."),
-                resource("Only events of this resource."),
-                client_id("Only events of this client."),
-                name_part("search", "Only events whose resource or client contains this, ignoring case."),
-                query("kind", "Only events of these kinds, separated by commas.", kinds),
+                domain("The domain to filter by."),
+                resource("The name of the lock to filter by."),
+                client_id("The client id to filter by."),
+                name_part(
+                    "search",
+                    "Text that the lock's name or the client id must contain, ignoring case.",
+                ),
+                query("kind", "The kinds of events to list, separated by commas.", kinds),
                 Parameter {
-                    description: "The maximum number of entries that name a lock or a client. Further \
-                                  events are counted in entries with `others`.",
+                    description: "The maximum number of entries that name a lock or a client. \
+                                  Further events are counted in entries with `others`.",
                     ..limit()
                 },
             ])
@@ -46,17 +49,17 @@ pub(super) fn rows() -> Vec<Row> {
             .here()
             .about(
                 "Latency over time",
-                "Percentiles by operation, stage and domain, from the merged histograms of all \
-                 nodes. They may be two seconds old.",
+                "Returns latency percentiles by operation, stage and domain, from the merged \
+                 histograms of all nodes. They may be two seconds old.",
             )
             .with([
                 window(api::Journal::KEPT_MS),
                 from(),
                 to(),
-                domain("Restricts `acquire`, `release`, `renew` and `wait` to this domain."),
+                domain("The domain to filter `acquire`, `release`, `renew` and `wait` by."),
                 query(
                     "stage",
-                    "The stage that comes with its `points`.",
+                    "The processing stage for which to include a time series (`points`), or `all`.",
                     json!({ "type": "string", "enum": stage_words() }),
                 ),
             ])
@@ -68,19 +71,23 @@ pub(super) fn rows() -> Vec<Row> {
             .here()
             .about(
                 "Refusals over time",
-                "Counts by reason and domain, and recent examples, from all nodes. They may be two \
-                 seconds old.",
+                "Returns the numbers of refused requests by reason and domain, and recent \
+                 examples, from all nodes. They may be two seconds old.",
             )
             .with([
                 window(api::Journal::KEPT_MS),
                 from(),
                 to(),
-                domain("Restricts all but `domains` to this domain."),
-                resource("Only examples of this resource."),
-                client_id("Only examples of this client."),
-                text("policy", "Only examples that this policy caused."),
-                text("binding", "Only examples that this binding caused."),
-                words("kind", "Only examples of this kind.", api::RefusalKind::WORDS),
+                domain("The domain to filter by. The list `domains` is not filtered."),
+                resource("The lock to filter the examples in `recent` by."),
+                client_id("The client id to filter the examples in `recent` by."),
+                text("policy", "The policy to filter the examples in `recent` by."),
+                text("binding", "The binding to filter the examples in `recent` by."),
+                words(
+                    "kind",
+                    "The category to filter the examples in `recent` by.",
+                    api::RefusalKind::WORDS,
+                ),
                 Parameter { description: "The maximum number of examples.", ..limit() },
             ])
             .gives::<api::Refusals>()
@@ -91,15 +98,16 @@ pub(super) fn rows() -> Vec<Row> {
             .here()
             .about(
                 "Stale holders",
-                "Late renewals, late releases and failed fence checks, by grant, from all nodes.",
+                "Lists the grants that were used after they had ended: by late renewals, late \
+                 releases or failed fence checks, on any node.",
             )
             .with([
                 window(api::Journal::KEPT_MS),
                 from(),
                 to(),
-                domain("Only those of this domain."),
-                resource("Only those of this resource."),
-                client_id("Only those of this client."),
+                domain("The domain to filter by."),
+                resource("The name of the lock to filter by."),
+                client_id("The client id to filter by."),
                 Parameter { description: "The maximum number of items.", ..limit() },
             ])
             .gives::<api::StaleHolders>()
@@ -109,7 +117,8 @@ pub(super) fn rows() -> Vec<Row> {
             .revised(false)
             .about(
                 "Admission control over time",
-                "The leader's concurrency limit for acquires, and the domains that it throttles.",
+                "Returns the leader's concurrency limit for acquires, and the domains that it \
+                 throttles.",
             )
             .with([window(api::Window::MAX_MS)])
             .gives::<api::Gate>()
@@ -124,15 +133,19 @@ fn window(max_ms: u64) -> Parameter {
         "maximum": max_ms,
         "default": api::Window::DEFAULT_MS,
     });
-    query("window_ms", "How far to look back. It is rounded up to whole steps.", schema)
+    query(
+        "window_ms",
+        "The length of the period up to now, in milliseconds, rounded up to whole time steps.",
+        schema,
+    )
 }
 
 fn from() -> Parameter {
-    let about = "Instead of `window_ms`: the start of the period. It needs a time zone.";
+    let about = "The start of the period, with a time zone. Use it instead of `window_ms`.";
     query("from", about, json!({ "type": "string", "format": "date-time" }))
 }
 
 fn to() -> Parameter {
-    let about = "With `from`: the end of the period. By default, it ends now.";
+    let about = "The end of the period that starts at `from`. Default: now.";
     query("to", about, json!({ "type": "string", "format": "date-time" }))
 }

@@ -33,60 +33,85 @@ pub(super) fn rows() -> Vec<Row> {
         list("GET /v1/policies", "policies", "List policies")
             .gives::<api::Page<'_, api::Policy>>()
             .to(policies::list),
-        list("GET /v1/ready-policies", "ready-policies", "List the built-in policies that are not stored yet")
-            .gives::<api::Page<'_, api::Policy>>()
-            .to(policies::list_builtin),
+        list(
+            "GET /v1/ready-policies",
+            "ready-policies",
+            "List the built-in policies that are not stored yet",
+        )
+        .gives::<api::Page<'_, api::Policy>>()
+        .to(policies::list_builtin),
         one("GET /v1/policies/{name}", "policy", Permission::Read, Class::Read)
             .scoped()
-            .about("Get a policy", "Its versions, and their state on each node. A built-in policy can be read, \
-                 tested and bound without an upload.")
+            .about(
+                "Get a policy",
+                "Returns a policy's versions, and their state on each node. A built-in policy can \
+                 be read, tested and bound without an upload.",
+            )
             .gives::<api::Policy>()
             .to(policies::get),
         change("POST /v1/policies/{name}/versions", "upload-policy", Class::Acquire)
             .about(
                 "Upload a version of a policy",
-                "The body is a component, or a core module with the exports of the policy's WIT \
-                 world: at most 1 MiB, or 32 MiB with `--large-policies`. The same bytes again \
-                 give the same version. It has no effect until it is bound. A refusal names the \
-                 failed check in `reason`.",
+                "Stores a new version of a policy. The body is a Wasm component, or a core module \
+                 with the exports of the policy's WIT world: at most 1 MiB, or 32 MiB with \
+                 `--large-policies`. The same bytes again give the same version. It has no effect \
+                 until it is bound. A refusal names the failed check in `reason`.",
             )
             .takes_as(Body::Wasm, binary)
             .gives::<api::PolicyUploaded>()
             .fails(CALL)
             .to(policies::upload),
-        Route::new("POST /v1/policies", "upload-named-policy", Permission::Administer, Class::Acquire)
-            .about(
-                "Upload a policy under its own name",
-                "The same as an upload of a version, under the name that the policy's `describe` gives.",
-            )
-            .with([reason("The reason, for the audit log.")])
-            .takes_as(Body::Wasm, binary)
-            .gives::<api::PolicyUploaded>()
-            .fails([(409, Code::Conflict), (429, Code::Shed)])
-            .fails(CALL)
-            .to(policies::upload_as_declared),
-        one("GET /v1/policies/{name}/versions/{version}", "download-policy", Permission::Operate, Class::Read)
-            .here()
-            .revised(true)
-            .mark(Mark::Paged)
-            .about("Download a version of a policy", "The file as it was uploaded.")
-            .with([version()])
-            .gives_as(Gives::File, binary)
-            .to(policies::download),
+        Route::new(
+            "POST /v1/policies",
+            "upload-named-policy",
+            Permission::Administer,
+            Class::Acquire,
+        )
+        .about(
+            "Upload a policy under its own name",
+            "Stores a new version of a policy, under the name that the policy's `describe` \
+                 gives.",
+        )
+        .with([reason("The reason, for the audit log.")])
+        .takes_as(Body::Wasm, binary)
+        .gives::<api::PolicyUploaded>()
+        .fails([(409, Code::Conflict), (429, Code::Shed)])
+        .fails(CALL)
+        .to(policies::upload_as_declared),
+        one(
+            "GET /v1/policies/{name}/versions/{version}",
+            "download-policy",
+            Permission::Operate,
+            Class::Read,
+        )
+        .here()
+        .revised(true)
+        .mark(Mark::Paged)
+        .about("Download a version of a policy", "Returns the Wasm file as it was uploaded.")
+        .with([version()])
+        .gives_as(Gives::File, binary)
+        .to(policies::download),
         change("DELETE /v1/policies/{name}/versions/{version}", "delete-policy", Class::Acquire)
-            .about("Delete a version of a policy", "A version cannot be deleted while a binding uses it.")
+            .about(
+                "Delete a version of a policy",
+                "Deletes a policy version, unless a binding uses it.",
+            )
             .with([version()])
             .gives::<api::PolicyDeleted>()
             .to(policies::delete),
         test_route("POST /v1/policies/{name}/versions/{version}/test", "test-policy")
-            .about("Test a policy", "Nothing is locked or recorded.")
+            .about(
+                "Test a policy",
+                "Runs a policy version on a sample request. Nothing is locked or recorded.",
+            )
             .takes::<api::TestPolicy>()
             .gives::<api::PolicyTested>()
             .to(policies::test),
         test_route("POST /v1/policies/{name}/versions/{version}/backtest", "backtest-policy")
             .about(
                 "Back-test a policy",
-                "Shows which of the leader's recent verdicts it would have changed.",
+                "Replays the leader's recent requests against a policy version, and shows which \
+                 verdicts would change.",
             )
             .may_take::<api::Backtest>()
             .gives::<api::Backtested>()
@@ -97,25 +122,30 @@ pub(super) fn rows() -> Vec<Row> {
             .to(bindings::list),
         tagged(one("GET /v1/bindings/{name}", "binding", Permission::Read, Class::Read))
             .scoped()
-            .about("Get a binding", "Includes its earlier revisions and the clients that it has refused.")
+            .about(
+                "Get a binding",
+                "Returns a binding, its earlier revisions and the clients that it has refused.",
+            )
             .to(bindings::get),
         tagged(rebind("PUT /v1/bindings/{name}", "set-binding"))
             .about(
                 "Bind a policy to resources",
-                "The policy checks the settings first. The change applies to the next request, and to those that wait.",
+                "Creates or replaces a binding. The policy checks the settings first. The change \
+                 applies to the next request, and to those that wait.",
             )
             .with([if_none_match()])
             .takes::<api::SetBinding>()
             .fails(CALL)
             .to(bindings::put),
         rebind("DELETE /v1/bindings/{name}", "delete-binding")
-            .about("Delete a binding", "Its earlier revisions are deleted too.")
+            .about("Delete a binding", "Deletes a binding and all its revisions.")
             .gives::<api::BindingDeleted>()
             .to(bindings::delete),
         tagged(rebind("POST /v1/bindings/{name}/rollback", "rollback-binding"))
             .about(
                 "Roll back a binding",
-                "One write that runs no policy, so it also works while the current one fails.",
+                "Restores an earlier revision of a binding. It runs no policy, so it also works \
+                 while the current policy fails.",
             )
             .may_take::<api::Rollback>()
             .to(bindings::rollback),
@@ -126,7 +156,7 @@ fn list(line: &'static str, name: &'static str, summary: &'static str) -> Route 
     Route::new(line, name, Permission::Read, Class::Read)
         .scoped()
         .mark(Mark::Paged)
-        .about(summary, "In the order of their names.")
+        .about(summary, "Returns one page of the list, sorted by name.")
         .with([limit(), cursor()])
 }
 
@@ -134,7 +164,7 @@ fn list(line: &'static str, name: &'static str, summary: &'static str) -> Route 
 fn one(line: &'static str, name: &'static str, permission: Permission, class: Class) -> Route {
     let schema = schema::policy_name(&mut SchemaGenerator::default()).to_value();
     Route::new(line, name, permission, class)
-        .with([Parameter::new(Where::Path, "name", "Its name.", schema)])
+        .with([Parameter::new(Where::Path, "name", "The name of the policy or binding.", schema)])
         .fails([(404, Code::NotFound)])
 }
 
@@ -146,5 +176,5 @@ fn change(line: &'static str, name: &'static str, class: Class) -> Route {
 
 fn version() -> Parameter {
     let schema = schema::serial(&mut SchemaGenerator::default()).to_value();
-    Parameter::new(Where::Path, "version", "Which version.", schema)
+    Parameter::new(Where::Path, "version", "The version number of the policy.", schema)
 }

@@ -21,18 +21,19 @@ pub(super) fn rows() -> Vec<Row> {
             .mark(Mark::Paged)
             .about(
                 "Metrics of single resources",
-                "The longest queues and the oldest grants, in the text format of Prometheus.",
+                "Returns the longest queues and the oldest grants, in the text format of \
+                 Prometheus.",
             )
             .with([query(
                 "limit",
-                "The maximum number of resources of each of the two kinds.",
+                "The maximum number of longest queues, and of oldest grants, to report.",
                 resources,
             )])
             .gives_as(Gives::Text, |_| json!({ "type": "string" }))
             .to(resource_metrics::get),
         Route::new("GET /v1/openapi.json", "openapi", Permission::None, Class::Read)
             .here()
-            .about("OpenAPI document", "The OpenAPI 3.1 document. It needs no credential.")
+            .about("OpenAPI document", "Returns this OpenAPI 3.1 document. It needs no credential.")
             .gives_as(Gives::Json, |_| json!({ "type": "object" }))
             .to(openapi::get),
         Route::new("GET /v1/stats", "stats", Permission::Read, Class::Read)
@@ -40,7 +41,8 @@ pub(super) fn rows() -> Vec<Row> {
             .here()
             .about(
                 "Statistics",
-                "Counts of locks, leases and clients, usage of limits, and request latency.",
+                "Returns counts of locks, leases and clients, usage of limits, and request \
+                 latency.",
             )
             .gives::<api::Stats<'_>>()
             .to(status::stats),
@@ -50,7 +52,7 @@ pub(super) fn rows() -> Vec<Row> {
             .mark(Mark::OnSurplus)
             .mark(Mark::Diagnosis)
             .about(
-                "What needs attention",
+                "List problems that need attention",
                 "Lists current problems, the worst first, from all members that answer within a \
                  second.",
             )
@@ -61,14 +63,14 @@ pub(super) fn rows() -> Vec<Row> {
             .here()
             .about(
                 "Health of locks, clients and domains",
-                "Denials, shedding and the most refused locks of the last five minutes, from all \
-                 nodes, and the longest holders. Probes use `/readyz` instead.",
+                "Returns the denials, shedding and the most refused locks of the last five \
+                 minutes, from all nodes, and the longest holders. Probes use `/readyz` instead.",
             )
             .gives::<api::HealthReport>()
             .to(status::health_report),
         Route::new("GET /v1/config", "config", Permission::Operate, Class::Read)
             .here()
-            .about("Settings in force", "Secrets are left out.")
+            .about("Settings in force", "Returns the responding node's settings, without secrets.")
             .gives::<api::Config<'_>>()
             .to(status::config),
     ]
@@ -78,8 +80,9 @@ pub(super) fn health() -> Vec<Row> {
     let ops = |line, name| Route::new(line, name, Permission::None, Class::Ops).here();
     let probe = |line, name| ops(line, name).gives::<api::Health>().fails([(503, Code::NotReady)]);
     let live = |line, name| {
-        let description = "It fails, with the `reason` `stuck`, while an HTTP worker or a thread \
-                           of the node's runtime has made no progress for 10 seconds.";
+        let description = "Checks that the node is alive. It fails, with the `reason` `stuck`, \
+                           while an HTTP worker or a thread of the node's runtime has made no \
+                           progress for 10 seconds.";
         probe(line, name).mark(Mark::OnSurplus).about("Liveness", description).to(probes::live)
     };
     vec![
@@ -98,7 +101,8 @@ pub(super) fn health() -> Vec<Row> {
             .mark(Mark::OnSurplus)
             .about(
                 "Metrics",
-                "In the text format of Prometheus. At `--ops-listen` it needs no credential.",
+                "Returns the node's metrics in the text format of Prometheus. At `--ops-listen` it \
+                 needs no credential.",
             )
             .gives_as(Gives::Text, |_| json!({ "type": "string" }))
             .to(probes::metrics),

@@ -12,24 +12,26 @@ declare_metrics! {
     #[derive(Debug, Clone)]
     pub(crate) struct LeaderGauges {
         oldest_waiter: GaugeVec = gauges("leasehold_oldest_waiter_age_seconds",
-            "Age of the oldest waiter, or 0; leader only", &[]),
+            "Age of the oldest waiter, or 0. Standbys and domains with long_waits do not count; \
+             leader only", &[]),
         oldest_grant: GaugeVec = gauges("leasehold_oldest_grant_age_seconds",
             "Age of the oldest live grant, or 0; leader only", &[]),
         lag: IntGaugeVec = gauges("leasehold_member_lag_entries",
             "Log entries that a member lacks; leader only", &["member", "node"]),
         limit: GaugeVec = gauges("leasehold_gate_limit",
-            "Concurrency limit: requests that may be queued or in flight; leader only", &[]),
+            "Concurrency limit on acquires and new leases; leader only", &[]),
         in_flight: GaugeVec = gauges("leasehold_gate_in_flight",
-            "Requests that are queued or in flight; leader only", &[]),
+            "Acquires and new leases that are queued or in flight; leader only", &[]),
         gradient: GaugeVec = gauges("leasehold_gate_gradient",
-            "1 while requests queue for no longer than a batch takes, and lower as queueing grows; \
-             leader only", &[]),
+            "Relative speed: 1 while requests wait no longer than one commit, falling towards 0 \
+             as a queue builds; leader only", &[]),
         floods: GaugeVec = gauges("leasehold_gate_domains_held_back",
-            "Domains that ask for more than their share of an overloaded log; leader only", &[]),
+            "Throttled domains, up to 32; leader only", &[]),
         cost: GaugeVec = gauges("leasehold_gate_cost_seconds",
-            "Measured time of a batch, and of each command in it; leader only", &["of"]),
+            "Fixed time of a commit, and the extra time for each command in it; leader only", &["of"]),
         state: IntGaugeVec = gauges("leasehold_gate_state",
-            "1 for the current state of admission control; leader only", &["state"]),
+            "1 for the state of admission control. Stalled means that a commit takes unusually \
+             long; leader only", &["state"]),
     }
 }
 

@@ -144,7 +144,7 @@ fn holder_stuck(streak: &Streak, grant: &OldestGrant) -> Option<Concern<'static>
     }
     let message = format!(
         "`{}` has held `{}` for {} minutes, and {} requests for it were refused, the latest from \
-         `{}`. If that is normal, set `--long-waits` on the domain.",
+         `{}`. If that is normal, run `leasehold domains set DOMAIN --keep --long-waits`.",
         grant.client,
         streak.resource,
         grant.held_ms / MINUTE_MS,

@@ -43,7 +43,7 @@ impl Notes {
     pub(crate) fn new(recorder: Arc<Recorder>, registry: &Registry) -> prometheus::Result<Self> {
         let uses = Maker(registry).counters_by(
             "leasehold_stale_uses_total",
-            "Late renewals, late releases and failed fence checks of grants that had ended.",
+            "Uses of ended grants by stale holders.",
             "kind",
             [StaleUse::Renewal, StaleUse::Release, StaleUse::FenceCheck].map(word),
         )?;

@@ -4,6 +4,7 @@ mod collector;
 
 use std::path::Path;
 
+use leasehold_harness::process::clean_command;
 use leasehold_harness::{
     Builder, Client, Response, Server, Value, ask, eventually, json, leasehold_bin, with, within,
 };
@@ -84,6 +85,26 @@ fn the_leaders_span_is_a_child_of_the_followers() {
         });
         assert_has(span, fields);
     }
+}
+
+#[test]
+fn a_span_has_the_scheme_of_its_connection() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let run = |line: &str| {
+        let mut command = clean_command(leasehold_bin());
+        let output = command.current_dir(&dir).args(line.split(' ')).output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+    };
+    run("generate certificates .");
+    let collector = Collector::start();
+    let server = exporting_to(&collector)
+        .flag("--tls-cert", dir.path().join("node.pem").display())
+        .flag("--tls-key", dir.path().join("node.key").display())
+        .start();
+    run(&format!("whoami --server https://{} --server-ca ca.pem", server.addr()));
+    assert_has(&collector.take(1)[0], json!({"url.scheme": "https"}));
+    server.client().get("/v1/whoami");
+    assert_has(&collector.take(1)[0], json!({"url.scheme": "http"}));
 }
 
 #[test]

@@ -69,7 +69,8 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     crate::forward::await_election(&*app.forwarder, call).await;
     let found = app.find(Serves::Calls, &head);
     let row = found.index.map(|index| &app.routes[index]);
-    let mut span = app.spans.begin(now, &head, row.as_ref().ok().map(|row| &row.route), true);
+    let route = row.as_ref().ok().map(|row| &row.route);
+    let mut span = app.spans.begin(now, &head, route, true, app.settings.access.tls.is_some());
     let (origin, trace) = (Origin::Peer { caller: &caller, call, body }, span.context);
     let answered = match row {
         Ok(row) => {
