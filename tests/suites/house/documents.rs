@@ -150,15 +150,27 @@ fn every_source_file_says_what_it_is_for() {
     }
 }
 
+/// The rows of a document's first table, without its head.
+fn first_table(text: &str) -> Vec<&str> {
+    let rows = text.lines().skip_while(|line| !line.starts_with("| ---")).skip(1);
+    rows.take_while(|line| line.starts_with('|')).collect()
+}
+
 #[test]
 fn each_guarantee_names_tests_that_exist() {
     let sources = all().into_iter().filter(|path| path.extension() == Some("rs".as_ref()));
     let sources: String = sources.map(|path| text(&path)).collect();
-    let page = text(Path::new("docs/guarantees.md"));
-    let cells = page.lines().filter_map(|row| row.strip_suffix("` |")?.rsplit_once("| `"));
-    let tests: Vec<_> = cells.flat_map(|(_, cell)| cell.split("`, `")).collect();
-    assert!(tests.len() > 10, "{tests:?}");
-    for test in tests {
-        assert!(sources.contains(&format!("fn {test}(")), "there is no test {test}");
+    let manual = text(Path::new("docs/guarantees.md"));
+    let list = text(Path::new("tests/guarantees.md"));
+    let promises = first_table(&manual);
+    let rows = first_table(&list);
+    assert!(promises.len() > 10, "{promises:?}");
+    assert_eq!(rows.len(), promises.len(), "each promise needs a row in tests/guarantees.md");
+    for (promise, row) in promises.into_iter().zip(rows) {
+        let (quote, tests) = row.trim_matches(['|', ' ']).split_once(" | ").expect("two cells");
+        assert!(promise.contains(quote), "{quote:?} is no part of {promise}");
+        for test in tests.split('`').skip(1).step_by(2) {
+            assert!(sources.contains(&format!("fn {test}(")), "there is no test {test}");
+        }
     }
 }

@@ -1,54 +1,32 @@
 //! Which series exist: those of the manual, those of earlier releases, and none for a name.
 
-use super::{RESOURCES, await_role, parse, scrape, text};
+use super::{RESOURCES, await_role, parse, reference, scrape, text};
 use crate::nodes;
 use crate::policies::await_ready;
-use leasehold_harness::{Server, ask, eventually, guest, json, leasehold_bin, repository, with};
-use std::collections::{BTreeMap, BTreeSet};
+use leasehold_harness::process::clean_command;
+use leasehold_harness::{Server, ask, eventually, guest, json, leasehold_bin, with};
+use tempfile::TempDir;
 
-/// The type of each family, and the values of each of its labels.
-type Families<'a> = BTreeMap<&'a str, (&'a str, BTreeMap<&'a str, BTreeSet<&'a str>>)>;
-
-/// The manual's tables. A label without values may have any.
-fn documented(manual: &str) -> Families<'_> {
-    fn words(list: &str) -> BTreeSet<&str> {
-        list.split([',', ' ', '`']).filter(|word| !word.is_empty()).collect()
+/// Only a node with TLS and `--auth transitional` exports all metrics of access.
+fn scrape_of_a_node_in_transition() -> String {
+    let dir = TempDir::new().expect("a directory");
+    for what in [["certificates", "."], ["credential", "admin.secret"]] {
+        let mut command = clean_command(leasehold_bin());
+        command.current_dir(dir.path()).arg("generate").args(what);
+        let output = command.output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
     }
-    let (mut families, mut codes) = (Families::new(), BTreeSet::new());
-    for row in manual.lines().filter(|line| line.starts_with("| `")) {
-        match row.trim_matches('|').split('|').map(str::trim).collect::<Vec<_>>()[..] {
-            [name, kind, labels, _] => {
-                let labels = labels.split_terminator("; ").map(|label| {
-                    let (label, values) = label.split_once(':').unwrap_or((label, ""));
-                    (label.trim_matches('`'), words(values))
-                });
-                families.insert(name.trim_matches('`'), (kind, labels.collect()));
-            }
-            [names, _, _] => codes.extend(words(names)),
-            _ => panic!("neither a family nor a code: {row}"),
-        }
-    }
-    families.get_mut("leasehold_attention").expect("a row").1.insert("code", codes);
-    families
-}
-
-fn exported(page: &str) -> Families<'_> {
-    let families = page.split("# TYPE ").skip(1).map(|block| {
-        let mut lines = block.lines().filter(|line| !line.starts_with('#'));
-        let (name, kind) = lines.next().and_then(|line| line.split_once(' ')).expect("a type");
-        let lists = lines.filter_map(|line| Some(line.split_once('{')?.1.rsplit_once('}')?.0));
-        let mut labels = BTreeMap::<_, BTreeSet<_>>::new();
-        for (label, value) in lists.flat_map(|it| it.split(',')).flat_map(|it| it.split_once('=')) {
-            labels.entry(label).or_default().insert(value.trim_matches('"'));
-        }
-        labels.remove("le");
-        (name, (kind, labels))
+    let server = Server::builder(leasehold_bin())
+        .flag("--auth", "transitional")
+        .flag("--admin-credential-file", dir.path().join("admin.secret").display())
+        .flag("--tls-cert", dir.path().join("node.pem").display())
+        .flag("--tls-key", dir.path().join("node.key").display())
+        .start();
+    let mut client = server.client();
+    eventually("the node has read its certificate's expiry", || {
+        scrape(&mut client).contains_key("leasehold_tls_certificate_expiry_timestamp_seconds")
     });
-    families.collect()
-}
-
-fn read(path: &str) -> String {
-    std::fs::read_to_string(repository().join(path)).expect("readable")
+    text(&mut client, "/metrics")
 }
 
 #[test]
@@ -67,24 +45,10 @@ fn a_leader_exports_what_the_manual_lists_and_all_that_was_released() {
     });
     let page = text(&mut client, "/metrics") + &text(&mut client, RESOURCES);
 
-    let manual = read("docs/metrics.md");
-    let (documented, mut exported) = (documented(&manual), exported(&page));
-    // An open node has none of these. The tests of access read them.
-    let of_access =
-        |name: &str| name.starts_with("leasehold_access_") || name.starts_with("leasehold_tls_");
-    for (name, listed) in documented.into_iter().filter(|(name, _)| !of_access(name)) {
-        let mut found = exported.remove(name).unwrap_or_else(|| panic!("{name} is not exported"));
-        for (label, values) in &mut found.1 {
-            if listed.1.get(label).is_some_and(BTreeSet::is_empty) {
-                values.clear();
-            }
-        }
-        assert_eq!(found, listed, "{name}");
-    }
-    assert!(exported.is_empty(), "not in the manual: {exported:?}");
+    reference::check(&(scrape_of_a_node_in_transition() + &page));
 
     let series = parse(&page);
-    for line in read("tests/suites/cluster/metrics/released.txt").lines().skip(1) {
+    for line in include_str!("released.txt").lines().skip(1) {
         let (pattern, values) = line.split_once(' ').unwrap_or((line, ""));
         for released in values.split(' ').map(|value| pattern.replace('*', value)) {
             assert!(series.contains_key(&released), "{released} is gone");

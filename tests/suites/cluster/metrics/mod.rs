@@ -1,6 +1,7 @@
 //! What nodes export to Prometheus.
 
 mod catalogue;
+mod reference;
 mod values;
 
 use leasehold_harness::Client;
