@@ -217,7 +217,7 @@ def the_manual_restores_the_backup_of_the_cron_job() -> None:
     (backup,) = volume_of("leasehold-backup").glob("*.backup")
     kubectl("scale statefulset/leasehold --replicas 0")
     kubectl("delete pvc -l app.kubernetes.io/component=node")
-    restore = manual("yaml", "name: restore").replace("NAME", backup.name).replace("1m", "1s")
+    restore = manual("yaml", "name: restore").replace("NAME", backup.name).replace("TTL", "1s")
     kubectl("apply --warnings-as-errors -f -", input=restore)
     kubectl("wait --for jsonpath={.status.phase}=Succeeded pod/restore --timeout 2m")
     kubectl("delete pod restore")

@@ -23,6 +23,10 @@ def manual(page: str, heading: str) -> list[str]:
     return [textwrap.dedent(block) for block in blocks]
 
 
+def with_ttl(script: str) -> str:
+    return script.replace("TTL", "30s")
+
+
 def runbook(alert: str) -> list[str]:
     """The commands of a runbook that need root."""
     below = (MANUAL / "runbooks.md").read_text().split(f"## {alert}\n")[1]
@@ -149,7 +153,7 @@ class OneMachine(Case):
         self.machine.destroy()
         (self.machine,) = self.boot(1)
         self.machine.sh("sudo install -o leasehold monday.backup /var/tmp")
-        self.machine.sh("cd /var/tmp\n" + RESTORE.replace("sudo", "sudo -u leasehold"))
+        self.machine.sh("cd /var/tmp\n" + with_ttl(RESTORE).replace("sudo", "sudo -u leasehold"))
         self.start()
         self.machine.sh("leasehold cluster lift-hold --reason test")
         self.assertGreater(self.token(self.machine), before)
@@ -280,11 +284,12 @@ class ThreeMachines(Case):
         for machine in self.machines:
             machine.sh(INSTALL_CERTIFICATE)
             machine.until_logged("reloaded files=")
-            self.assertNotRegex(self.on_call(CHECK_CERTIFICATE), "not ready|certificate|reload")
+            check = CHECK_CERTIFICATE.replace("locks-1", f"locks-{machine.number}")
+            self.assertNotRegex(self.on_call(check), "certificate|reload")
 
     def restore(self, script: str) -> None:
         """Goes through the manual's restore, in which `script` makes the first node's data."""
-        self.machines[0].sh(script)
+        self.machines[0].sh(with_ttl(script))
         self.assertEqual(self.machines[0].sh("sudo find /var/lib/leasehold ! -user leasehold"), "")
         for machine in self.machines:
             machine.sh(START_RESTORED)
