@@ -103,7 +103,7 @@ fn a_503_at_the_door_counts_for_the_domain_only_if_the_caller_may_lock_there() {
     for credential in [&expired, &revoked, &foreign, &viewer, &job] {
         credential.at(node).acquire(&request).problem(503, "not_ready");
     }
-    cluster.others(left).into_iter().for_each(|id| cluster.restart(id));
+    cluster.restart_all();
     let node = cluster.node_mut(left);
     node.ready();
     eventually("the job is counted again", || refusals_of_pay(node) > 1);
