@@ -102,7 +102,7 @@ binary=(--leasehold-bin target/dist/leasehold)
 
 # A threshold is the figure of docs/benchmarks.md less the noise, so that a failure means a regression.
 comparisons() {
-    benchmark compare "${binary[@]}" --only renewals,floor,cycles,hot,batch,three \
+    benchmark compare "${binary[@]}" --only renewals,floor,cycles,hot,batch,three,memory \
         --require etcd@1=1.1 --require redis@1=0.55 --at-most floor=2.8 \
         --require etcd@64=3.4 --require zookeeper@64=0.8 --require redis@64=0.5 \
         --require constant@64=0.3 --require hot=2.2 --require hot-zookeeper=1.6 \

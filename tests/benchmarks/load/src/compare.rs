@@ -5,7 +5,9 @@ mod distance;
 mod failover;
 mod field;
 mod floor;
+mod memory;
 mod renewals;
+mod summary;
 mod three;
 
 use std::path::PathBuf;
@@ -15,13 +17,13 @@ use anyhow::ensure;
 use clap::ValueEnum;
 
 use self::field::Field;
-use crate::drive;
-use crate::figures::Figures;
+use crate::drive::{self, Load};
+use crate::peers;
 use crate::requirement::{self, Ratio, Requirement};
 use crate::session::Target;
 
-/// The number of connections wherever `--connections` does not apply.
-const CONNECTIONS: usize = 64;
+/// The number of workers wherever `--connections` does not apply.
+const WORKERS: usize = 64;
 
 /// A part of the comparison, with the names of its ratios.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -40,8 +42,10 @@ enum Part {
     Three,
     /// `30ms@16` and so on, by round trip and workers
     Distance,
-    /// `failover-etcd`, `failover-zookeeper`
+    /// `failover-etcd`, `failover-zookeeper`, `frozen-etcd`
     Failover,
+    /// `memory`
+    Memory,
 }
 
 #[derive(Debug, clap::Args)]
@@ -49,7 +53,8 @@ pub(crate) struct Args {
     /// An optimised build of the server.
     #[arg(long)]
     leasehold_bin: PathBuf,
-    #[arg(long, default_value = "/usr/bin/etcd")]
+    /// The default is the build of tests/benchmarks/etcd.
+    #[arg(long, default_value = "target/tools/bin/etcd")]
     etcd_bin: PathBuf,
     #[arg(long, default_value = "/usr/bin/redis-server")]
     redis_bin: PathBuf,
@@ -65,6 +70,7 @@ pub(crate) struct Args {
     /// All data goes below this directory, so that all sync to the same disk.
     #[arg(long, default_value = "target/load")]
     dir: PathBuf,
+    /// The workers in the part `cycles`. Each has a connection to Leasehold; a peer's may share some.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
     connections: Vec<usize>,
     /// The round trips between the nodes in the part `distance`.
@@ -94,12 +100,15 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     ensure!(!time.is_zero(), "--seconds {}: write a number above 0", args.seconds);
     ensure!(args.rounds > 0, "--rounds 0: write at least 1");
     ensure!(!args.connections.contains(&0), "--connections 0: write at least 1");
-    ensure!(args.leasehold_bin.is_file(), "{} is not a file", args.leasehold_bin.display());
+    for binary in [&args.leasehold_bin, &args.etcd_bin] {
+        ensure!(binary.is_file(), "{} is not a file: see docs/benchmarks.md", binary.display());
+        println!("{}: all settings as they come", peers::version(binary)?);
+    }
     std::fs::create_dir_all(&args.dir)?;
 
     let mut ratios = Vec::new();
     let needs_one_node =
-        |part: &Part| !matches!(part, Part::Three | Part::Distance | Part::Failover);
+        |part: &Part| !matches!(part, Part::Three | Part::Distance | Part::Failover | Part::Memory);
     if args.only.is_empty() || args.only.iter().any(needs_one_node) {
         ratios.extend(one_node(args, time).await?);
         println!();
@@ -115,8 +124,12 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     if args.runs(Part::Failover) {
         ratios.extend(failover::ratios(args).await?);
     }
+    if args.runs(Part::Memory) {
+        ratios.push(memory::ratio(args).await?);
+    }
     println!("\nLeasehold relative to each peer (floor, idle-writes: low is good)");
     requirement::print(&ratios);
+    summary::print(&ratios);
     let reached = requirement::judge(&args.require, &ratios);
     reached.and(requirement::judge_at_most(&args.at_most, &ratios))
 }
@@ -132,8 +145,8 @@ async fn one_node(args: &Args, time: Duration) -> anyhow::Result<Vec<Ratio>> {
         ratios.extend(floor::ratios(&field, &args.dir).await?);
     }
     if args.runs(Part::Cycles) {
-        for &connections in &args.connections {
-            ratios.extend(cycles(&field, connections).await?);
+        for &workers in &args.connections {
+            ratios.extend(cycles(&field, workers).await?);
         }
     }
     if args.runs(Part::Hot) {
@@ -145,35 +158,21 @@ async fn one_node(args: &Args, time: Duration) -> anyhow::Result<Vec<Ratio>> {
     Ok(ratios)
 }
 
-async fn cycles(field: &Field, connections: usize) -> anyhow::Result<Vec<Ratio>> {
-    let title = format!("acquire + release, {connections} connections");
-    let once = async |&target: &_| field.service(target).cycles(connections, field.time).await;
-    let name = |peer: Target| format!("{}@{connections}", peer.name());
-    measure(field, &title, Target::value_variants(), name, once).await
+async fn cycles(field: &Field, workers: usize) -> anyhow::Result<Vec<Ratio>> {
+    let title = format!("acquire + release, {workers} workers");
+    let load = Load::Cycles { workers };
+    let peers = [Target::Etcd, Target::Zookeeper, Target::Redis, Target::Durable, Target::Constant];
+    let peers = peers.map(|peer| (format!("{}@{workers}", peer.name()), peer, load));
+    field.compare(&title, load, &peers).await
 }
 
 /// Redis is absent: without a queue the client that releases takes the lock again.
 async fn hot(field: &Field) -> anyhow::Result<Vec<Ratio>> {
-    let title = format!("one hot lock, {CONNECTIONS} waiters, handovers as cycles");
-    let targets = [Target::Leasehold, Target::Etcd, Target::Zookeeper];
-    let once = async |&target: &_| field.service(target).hot(CONNECTIONS, field.time).await;
-    let name = |peer| if peer == Target::Etcd { "hot" } else { "hot-zookeeper" }.to_owned();
-    measure(field, &title, &targets, name, once).await
-}
-
-/// Measures and prints those of the targets that run. Returns the ratios of the first to the others.
-async fn measure(
-    field: &Field,
-    title: &str,
-    targets: &[Target],
-    name: impl Fn(Target) -> String,
-    once: impl AsyncFnMut(&Target) -> anyhow::Result<Figures>,
-) -> anyhow::Result<Vec<Ratio>> {
-    let targets: Vec<_> = targets.iter().copied().filter(|&target| field.has(target)).collect();
-    let runs = field.alternate(title, &targets, once).await?;
-    for (target, runs) in targets.iter().zip(&runs) {
-        println!("{:<10} {}", target.name(), Figures::middle(runs));
-    }
-    let peers = targets.iter().zip(&runs).skip(1);
-    Ok(peers.map(|(&peer, theirs)| Ratio::of_rates(name(peer), &runs[0], theirs)).collect())
+    let title = format!("one hot lock, {WORKERS} waiters, handovers as cycles");
+    let load = Load::Hot { workers: WORKERS };
+    let peers = [
+        ("hot".to_owned(), Target::Etcd, load),
+        ("hot-zookeeper".to_owned(), Target::Zookeeper, load),
+    ];
+    field.compare(&title, load, &peers).await
 }

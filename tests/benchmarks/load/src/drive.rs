@@ -1,4 +1,4 @@
-//! Closed loops of lock and unlock, with connections spread evenly over the addresses.
+//! Closed loops of lock and unlock, with workers spread evenly over the addresses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,13 +6,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use futures_util::future::try_join_all;
 use leasehold_harness::Server;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::figures::Figures;
 use crate::referee::Referee;
-use crate::session::{Session, Target};
+use crate::session::{Link, Session, Target};
+use crate::style::Style;
 
 /// Caches fill and connections settle before anything counts.
 pub(crate) const WARM_UP: Duration = Duration::from_millis(300);
@@ -27,6 +29,34 @@ const DRAIN: Duration = Duration::from_secs(30);
 /// Linux reports CPU time in ticks.
 const TICK: Duration = Duration::from_millis(10);
 
+/// What the workers do.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Load {
+    /// Each has a lock of its own.
+    Cycles { workers: usize },
+    /// Each takes several locks a request. A cycle is one lock.
+    Batches { workers: usize, locks: usize },
+    /// All want one lock. A cycle is one handover, and includes the wait.
+    Hot { workers: usize },
+}
+
+impl Load {
+    pub(crate) fn workers(self) -> usize {
+        match self {
+            Self::Cycles { workers } | Self::Batches { workers, .. } | Self::Hot { workers } => {
+                workers
+            }
+        }
+    }
+
+    fn locks_a_request(self) -> usize {
+        match self {
+            Self::Batches { locks, .. } => locks,
+            Self::Cycles { .. } | Self::Hot { .. } => 1,
+        }
+    }
+}
+
 /// A running service.
 #[derive(Debug, Clone)]
 pub(crate) struct Service {
@@ -34,65 +64,62 @@ pub(crate) struct Service {
     pub(crate) addrs: Vec<SocketAddr>,
     /// The processes whose CPU time counts.
     pub(crate) pids: Vec<u32>,
+    pub(crate) style: Style,
 }
 
 impl Service {
+    pub(crate) fn new(target: Target, addrs: Vec<SocketAddr>, pids: Vec<u32>) -> Self {
+        Self { target, addrs, pids, style: target.usual_style() }
+    }
+
     pub(crate) fn of(server: &Server) -> Self {
-        Self { target: Target::Leasehold, addrs: vec![server.addr()], pids: vec![server.pid()] }
+        Self::new(Target::Leasehold, vec![server.addr()], vec![server.pid()])
     }
 
-    /// Measures with one resource per connection.
-    pub(crate) async fn cycles(
-        &self,
-        connections: usize,
-        time: Duration,
-    ) -> anyhow::Result<Figures> {
-        self.batches(connections, 1, time).await
+    pub(crate) async fn cycles(&self, workers: usize, time: Duration) -> anyhow::Result<Figures> {
+        self.measure(Load::Cycles { workers }, time).await
     }
 
-    /// Measures with `locks` resources per connection and request. A cycle is one lock.
-    pub(crate) async fn batches(
-        &self,
-        connections: usize,
-        locks: usize,
-        time: Duration,
-    ) -> anyhow::Result<Figures> {
-        let (run, mut clients) = (fresh(), Vec::new());
-        for i in 0..connections {
-            let own = (i * locks..(i + 1) * locks).map(|lock| format!("bench/{run}/{lock}"));
-            let referees = (0..locks).map(|_| Arc::default()).collect();
-            clients.push(self.client(i, own.collect(), referees, false).await?);
+    pub(crate) async fn hot(&self, workers: usize, time: Duration) -> anyhow::Result<Figures> {
+        self.measure(Load::Hot { workers }, time).await
+    }
+
+    pub(crate) async fn measure(&self, load: Load, time: Duration) -> anyhow::Result<Figures> {
+        let workers = self.workers(load).await?;
+        let figures = closed_loops(workers, &self.pids, time).await;
+        let figures = figures.with_context(|| format!("driving {}", self.target.name()))?;
+        Ok(figures.times(load.locks_a_request()))
+    }
+
+    async fn workers(&self, load: Load) -> anyhow::Result<Vec<Checked>> {
+        let mut links = Vec::new();
+        for i in 0..self.style.links(load.workers(), self.addrs.len()) {
+            links.push(Link::open(self.target, self.addrs[i % self.addrs.len()]).await?);
         }
-        Ok(self.run(clients, time).await?.times(locks))
-    }
-
-    /// Measures with all connections on one resource. Each cycle is one handover and includes the
-    /// wait.
-    pub(crate) async fn hot(&self, connections: usize, time: Duration) -> anyhow::Result<Figures> {
-        let (name, referee, mut clients) = (format!("hot/{}", fresh()), Arc::default(), Vec::new());
-        for i in 0..connections {
-            clients
-                .push(self.client(i, vec![name.clone()], vec![Arc::clone(&referee)], true).await?);
+        let run = fresh();
+        let locks = load.locks_a_request();
+        let contended = matches!(load, Load::Hot { .. });
+        let mut opening = Vec::new();
+        for i in 0..load.workers() {
+            let names = if contended {
+                vec![format!("hot/{run}")]
+            } else {
+                (i * locks..(i + 1) * locks).map(|lock| format!("bench/{run}/{lock}")).collect()
+            };
+            let link = links[i % links.len()].clone();
+            opening.push(Session::open(link, self.style.recipe, names, i, contended));
         }
-        self.run(clients, time).await
-    }
+        // All at once, because each of etcd's leases takes a round trip between its members.
+        let sessions = try_join_all(opening).await?;
 
-    async fn client(
-        &self,
-        i: usize,
-        names: Vec<String>,
-        referees: Vec<Arc<Referee>>,
-        contended: bool,
-    ) -> anyhow::Result<Checked> {
-        let addr = self.addrs[i % self.addrs.len()];
-        let session = Session::open(self.target, addr, names, i, contended).await?;
-        let locks = !matches!(self.target, Target::Durable | Target::Constant);
-        Ok(Checked { session, referees: locks.then_some(referees), contended })
-    }
-
-    async fn run(&self, clients: Vec<Checked>, time: Duration) -> anyhow::Result<Figures> {
-        let figures = closed_loops(clients, &self.pids, time).await;
-        figures.with_context(|| format!("driving {}", self.target.name()))
+        let grants_locks = !matches!(self.target, Target::Durable | Target::Constant);
+        let shared = Arc::<Referee>::default();
+        let referee = |_: usize| if contended { Arc::clone(&shared) } else { Arc::default() };
+        let checked = |session| {
+            let referees = grants_locks.then(|| (0..locks).map(referee).collect());
+            Checked { session, referees, contended }
+        };
+        Ok(sessions.into_iter().map(checked).collect())
     }
 }
 
@@ -102,7 +129,7 @@ fn fresh() -> String {
     format!("{}-{}", std::process::id(), RUN.fetch_add(1, Ordering::Relaxed))
 }
 
-/// One connection that repeats an operation.
+/// One worker that repeats an operation.
 pub(crate) trait Writer: Send + 'static {
     /// Runs the operation once and waits for its acknowledgement.
     fn write(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;

@@ -1,12 +1,20 @@
-//! etcd's lock service, transactions and keep-alives, by the `etcd-client` crate.
+//! etcd's lock service, transactions and keep-alives.
 
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, ensure};
 use etcd_client::{
-    Client, Compare, CompareOp, LeaseKeepAliveStream, LeaseKeeper, LockOptions, PutOptions,
-    ResponseHeader, Txn, TxnOp,
+    Client, Compare, CompareOp, LockOptions, PutOptions, ResponseHeader, Txn, TxnOp,
 };
+use hyper::http::uri::PathAndQuery;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tonic::transport::Channel;
+use tonic_prost::ProstCodec;
+
+use crate::style::Recipe;
+
+/// The most operations that etcd takes in one transaction.
+pub(crate) const TRANSACTION_MAX: usize = 128;
 
 /// Longer than a whole comparison, so no keep-alive is needed.
 pub(crate) const TTL_S: i64 = 3_600;
@@ -31,9 +39,10 @@ fn token(header: Option<&ResponseHeader>) -> anyhow::Result<u64> {
     Ok(header.context("an answer without a revision")?.revision().try_into()?)
 }
 
-/// Takes one lock from the lock service, or several in one transaction. Those share a token.
+/// Takes one lock from the lock service, or any number in one transaction. Those share a token.
 pub(crate) struct Etcd {
     client: Client,
+    recipe: Recipe,
     lease: i64,
     names: Vec<String>,
     /// What the lock service wants back on unlock.
@@ -41,15 +50,18 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    pub(crate) async fn open(addr: SocketAddr, names: Vec<String>) -> anyhow::Result<Self> {
-        let mut client = connect(addr).await?;
+    pub(crate) async fn open(
+        mut client: Client,
+        names: Vec<String>,
+        recipe: Recipe,
+    ) -> anyhow::Result<Self> {
         let lease = client.lease_grant(TTL_S, None).await?.id();
-        Ok(Self { client, lease, names, key: Vec::new() })
+        Ok(Self { client, recipe, lease, names, key: Vec::new() })
     }
 
     pub(crate) async fn lock(&mut self) -> anyhow::Result<Vec<u64>> {
         let lease = self.lease;
-        if let [name] = &self.names[..] {
+        if let (Recipe::LockService, [name]) = (self.recipe, &self.names[..]) {
             let options = LockOptions::new().with_lease(lease);
             let locked = self.client.lock(name.as_str(), Some(options)).await?;
             self.key = locked.key().to_vec();
@@ -60,7 +72,7 @@ impl Etcd {
     }
 
     pub(crate) async fn unlock(&mut self, tokens: &[u64]) -> anyhow::Result<()> {
-        if let [_] = tokens {
+        if let (Recipe::LockService, [_]) = (self.recipe, tokens) {
             self.client.unlock(std::mem::take(&mut self.key)).await?;
         } else {
             self.if_created_at(tokens[0].try_into()?, |name| TxnOp::delete(name, None)).await?;
@@ -91,25 +103,53 @@ impl Etcd {
     }
 }
 
-/// Renews leases over one connection. The crate gives each lease a lasting stream of its own.
-pub(crate) struct KeepAlives(Vec<(LeaseKeeper, LeaseKeepAliveStream)>);
+/// Renews leases over one stream, as etcd's own client does. `etcd-client` would open a stream for
+/// each lease, which costs the server more.
+pub(crate) struct KeepAlives {
+    leases: Vec<i64>,
+    requests: UnboundedSender<KeepAlive>,
+    answers: tonic::Streaming<KeptAlive>,
+}
+
+#[derive(prost::Message)]
+struct KeepAlive {
+    #[prost(int64, tag = "1")]
+    lease: i64,
+}
+
+#[derive(prost::Message)]
+struct KeptAlive {
+    #[prost(int64, tag = "3")]
+    ttl_s: i64,
+}
 
 impl KeepAlives {
-    pub(crate) async fn open(addr: SocketAddr, leases: &[i64]) -> anyhow::Result<Self> {
-        let (mut client, mut streams) = (connect(addr).await?, Vec::new());
-        for &lease in leases {
-            streams.push(client.lease_keep_alive(lease).await?);
-        }
-        Ok(Self(streams))
+    pub(crate) async fn connect(addr: SocketAddr) -> anyhow::Result<Channel> {
+        Ok(Channel::from_shared(format!("http://{addr}"))?.connect().await?)
+    }
+
+    pub(crate) async fn open(channel: Channel, leases: &[i64]) -> anyhow::Result<Self> {
+        let (requests, mut unsent) = unbounded_channel();
+        // etcd sends the headers of the stream only with its first answer.
+        requests.send(KeepAlive { lease: leases[0] })?;
+        let stream = futures_util::stream::poll_fn(move |context| unsent.poll_recv(context));
+        let path = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
+        let codec = ProstCodec::<KeepAlive, KeptAlive>::default();
+        let mut grpc = tonic::client::Grpc::new(channel);
+        grpc.ready().await?;
+        let opened = grpc.streaming(tonic::Request::new(stream), path, codec).await?;
+        let mut answers = opened.into_inner();
+        answers.message().await?;
+        Ok(Self { leases: leases.to_vec(), requests, answers })
     }
 
     pub(crate) async fn renew(&mut self) -> anyhow::Result<()> {
-        for (keeper, _) in &mut self.0 {
-            keeper.keep_alive().await?;
+        for &lease in &self.leases {
+            self.requests.send(KeepAlive { lease })?;
         }
-        for (_, answers) in &mut self.0 {
-            let answer = answers.message().await?.context("etcd ended the stream")?;
-            ensure!(answer.ttl() == TTL_S, "etcd lost a lease");
+        for _ in &self.leases {
+            let answer = self.answers.message().await?.context("etcd ended the stream")?;
+            ensure!(answer.ttl_s == TTL_S, "etcd lost a lease");
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 #[derive(Debug, Clone)]
 pub(crate) struct Figures {
     pub(crate) per_second: f64,
+    pub(crate) mean: Duration,
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
     pub(crate) p999: Duration,
@@ -38,6 +39,7 @@ impl Figures {
         };
         Self {
             per_second: count / time.as_secs_f64(),
+            mean: cycles.iter().sum::<Duration>().div_f64(count.max(1.0)),
             p50: at(0.5),
             p99: at(0.99),
             p999: at(0.999),
@@ -66,6 +68,7 @@ impl Figures {
         let cpu: Option<Vec<_>> = runs.iter().map(|run| run.cpu).collect();
         Self {
             per_second: median(runs.iter().map(|run| run.per_second)),
+            mean: duration(|run| run.mean),
             p50: duration(|run| run.p50),
             p99: duration(|run| run.p99),
             p999: duration(|run| run.p999),

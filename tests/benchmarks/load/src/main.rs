@@ -31,6 +31,8 @@ mod referee;
 mod requirement;
 mod session;
 mod storm;
+mod style;
+mod trial;
 mod versus;
 mod watchers;
 mod week;
@@ -133,7 +135,7 @@ struct Drive {
 
 impl Drive {
     fn service(&self) -> Service {
-        Service { target: self.target, addrs: vec![self.addr], pids: self.pid.clone() }
+        Service::new(self.target, vec![self.addr], self.pid.clone())
     }
 }
 

@@ -61,11 +61,11 @@ pub(crate) async fn run(args: &Million) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn name(i: u64) -> String {
+pub(crate) fn name(i: u64) -> String {
     format!("million/lock-{i:07}")
 }
 
-fn fill(addr: SocketAddr, locks: u64) {
+pub(crate) fn fill(addr: SocketAddr, locks: u64) {
     fill_with(addr, locks, |i| (name(i), format!("m{}", i % 1_000)));
 }
 

@@ -67,7 +67,7 @@ impl Peer {
         let child = Command::new(binary)
             .arg("--data-dir")
             .arg(data.path().join("data"))
-            .args(["--name", name, "--logger", "zap", "--log-level", "error"])
+            .args(["--name", name, "--log-level", "error"])
             .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
             .args(["--listen-peer-urls", &peer_url])
             .args(["--initial-advertise-peer-urls", &format!("http://{dialled}")])
@@ -170,7 +170,7 @@ impl Peer {
     }
 
     pub(crate) fn service(&self, target: Target) -> Service {
-        Service { target, addrs: vec![self.addr], pids: vec![self.pid()] }
+        Service::new(target, vec![self.addr], vec![self.pid()])
     }
 
     /// Runs this program's `constant` command in a separate process.

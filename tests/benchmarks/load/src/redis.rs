@@ -5,17 +5,36 @@ use std::net::SocketAddr;
 use anyhow::ensure;
 use redis::aio::MultiplexedConnection;
 use redis::io::tcp::TcpSettings;
-use redis::{AsyncConnectionConfig, Client, IntoConnectionInfo as _, cmd, pipe};
+use redis::{AsyncConnectionConfig, Client, IntoConnectionInfo as _, Value, cmd, pipe};
 
-const LOCK: &str = "if redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', '60000') then \
-                    return redis.call('INCR', KEYS[2]) end return 0";
-const UNLOCK: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then \
-                      return redis.call('DEL', KEYS[1]) end return 0";
+use crate::style::Recipe;
 
-/// Takes several locks in one pipeline.
+/// Longer than any run.
+const TTL_MS: u64 = 60_000;
+/// The key that counts the tokens.
+const COUNTER: &str = "token";
+/// Both scripts take the counter and then the locks, and answer 0 if another client has one.
+const LOCK: &str = "for i = 2, #KEYS do \
+                    if not redis.call('SET', KEYS[i], ARGV[1], 'NX', 'PX', ARGV[2]) then \
+                    return 0 end end return redis.call('INCR', KEYS[1])";
+const UNLOCK: &str = "for i = 2, #KEYS do \
+                      if redis.call('GET', KEYS[i]) ~= ARGV[1] then return 0 end end \
+                      return redis.call('DEL', unpack(KEYS, 2))";
+const TAKEN: &str = "another client has the lock, and Redis has no queue";
+
+/// As the other clients: without Nagle's delay, and patient with a slow sync.
+pub(crate) async fn connect(addr: SocketAddr) -> anyhow::Result<MultiplexedConnection> {
+    let place = format!("redis://{addr}").into_connection_info()?;
+    let redis = Client::open(place.set_tcp_settings(TcpSettings::default().set_nodelay(true)))?;
+    let patient = AsyncConnectionConfig::new().set_response_timeout(None);
+    Ok(redis.get_multiplexed_async_connection_with_config(&patient).await?)
+}
+
+/// Takes its locks in one script or transaction. They share a token.
 #[derive(Debug)]
 pub(crate) struct Redis {
     connection: MultiplexedConnection,
+    recipe: Recipe,
     owner: String,
     names: Vec<String>,
     /// The hashes by which the scripts are called.
@@ -25,35 +44,49 @@ pub(crate) struct Redis {
 
 impl Redis {
     pub(crate) async fn open(
-        addr: SocketAddr,
+        mut connection: MultiplexedConnection,
         names: Vec<String>,
         client: usize,
+        recipe: Recipe,
     ) -> anyhow::Result<Self> {
-        // As the other clients: without Nagle's delay, and patient with a slow sync.
-        let place = format!("redis://{addr}").into_connection_info()?;
-        let redis = Client::open(place.set_tcp_settings(TcpSettings::default().set_nodelay(true)))?;
-        let patient = AsyncConnectionConfig::new().set_response_timeout(None);
-        let mut connection = redis.get_multiplexed_async_connection_with_config(&patient).await?;
         let lock = cmd("SCRIPT").arg("LOAD").arg(LOCK).query_async(&mut connection).await?;
         let unlock = cmd("SCRIPT").arg("LOAD").arg(UNLOCK).query_async(&mut connection).await?;
-        Ok(Self { connection, owner: format!("w{client}"), names, lock, unlock })
+        Ok(Self { connection, recipe, owner: format!("w{client}"), names, lock, unlock })
     }
 
     pub(crate) async fn lock(&self) -> anyhow::Result<Vec<u64>> {
-        self.for_each_name(&self.lock).await
+        let token = match self.recipe {
+            Recipe::Transaction => self.lock_in_transaction().await?,
+            _ => self.call(&self.lock).await?,
+        };
+        Ok(vec![token; self.names.len()])
     }
 
+    /// Always a script, because a transaction cannot compare the owner in one round trip.
     pub(crate) async fn unlock(&self) -> anyhow::Result<()> {
-        self.for_each_name(&self.unlock).await.map(drop)
+        self.call(&self.unlock).await.map(drop)
     }
 
-    async fn for_each_name(&self, script: &str) -> anyhow::Result<Vec<u64>> {
+    async fn lock_in_transaction(&self) -> anyhow::Result<u64> {
         let mut calls = pipe();
+        calls.atomic().cmd("INCR").arg(COUNTER);
         for name in &self.names {
-            calls.cmd("EVALSHA").arg(script).arg(2).arg(name).arg("token").arg(&self.owner);
+            calls.cmd("SET").arg(name).arg(&self.owner).arg("NX").arg("PX").arg(TTL_MS);
         }
-        let answers: Vec<u64> = calls.query_async(&mut self.connection.clone()).await?;
-        ensure!(!answers.contains(&0), "another client has the lock, and Redis has no queue");
-        Ok(answers)
+        let answers: Vec<Value> = calls.query_async(&mut self.connection.clone()).await?;
+        let [Value::Int(token), locks @ ..] = &answers[..] else {
+            anyhow::bail!("an answer without a token")
+        };
+        ensure!(locks.iter().all(|lock| matches!(lock, Value::Okay)), TAKEN);
+        Ok(u64::try_from(*token)?)
+    }
+
+    async fn call(&self, script: &str) -> anyhow::Result<u64> {
+        let mut call = cmd("EVALSHA");
+        call.arg(script).arg(1 + self.names.len()).arg(COUNTER).arg(&self.names);
+        call.arg(&self.owner).arg(TTL_MS);
+        let answer: u64 = call.query_async(&mut self.connection.clone()).await?;
+        ensure!(answer != 0, TAKEN);
+        Ok(answer)
     }
 }

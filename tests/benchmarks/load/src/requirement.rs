@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use anyhow::Context as _;
 
-use crate::figures::{Figures, Spread, ratio};
+use crate::figures::{Figures, Spread, median, ratio};
 
 /// A measured figure with its name.
 #[derive(Debug, Clone)]
@@ -13,16 +13,24 @@ pub(crate) struct Ratio {
     pub(crate) spread: Spread,
     /// The median run of the measured side and of its baseline.
     pub(crate) sides: Option<[Figures; 2]>,
+    /// The same for a figure that is better when low, such as a time.
+    pub(crate) costs: Option<[f64; 2]>,
 }
 
 impl Ratio {
     pub(crate) fn new(name: impl Into<String>, spread: Spread) -> Self {
-        Self { name: name.into(), spread, sides: None }
+        Self { name: name.into(), spread, sides: None, costs: None }
     }
 
     pub(crate) fn of_rates(name: impl Into<String>, ours: &[Figures], theirs: &[Figures]) -> Self {
         let sides = Some([ours, theirs].map(Figures::middle));
         Self { sides, ..Self::new(name, ratio(ours, theirs)) }
+    }
+
+    /// Divides their cost by ours, so that a high ratio is good, as with rates.
+    pub(crate) fn of_costs(name: impl Into<String>, ours: &[f64], theirs: &[f64]) -> Self {
+        let costs = Some([ours, theirs].map(|runs| median(runs.iter().copied())));
+        Self { costs, ..Self::new(name, Spread::of_pairs(theirs, ours, |cost| *cost)) }
     }
 }
 
@@ -33,7 +41,7 @@ pub(crate) fn print(ratios: &[Ratio]) {
     };
     row(["name", "ratio", "range", "cycles a second", "CPU µs a cycle"]);
     row(["---"; 5]);
-    for Ratio { name, spread: Spread { median, least, most }, sides } in ratios {
+    for Ratio { name, spread: Spread { median, least, most }, sides, .. } in ratios {
         let both =
             |pick: fn(&Figures) -> f64| match sides.as_ref().map(|it| it.each_ref().map(pick)) {
                 Some([ours, theirs]) if ours.is_finite() => {
@@ -47,7 +55,7 @@ pub(crate) fn print(ratios: &[Ratio]) {
     }
 }
 
-/// `etcd@64=3`: at 64 connections at least 3 times etcd. `hot=3`: at least 3 times etcd's handovers.
+/// `etcd@64=3`: with 64 workers at least 3 times etcd. `hot=3`: at least 3 times etcd's handovers.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Requirement {
     /// The name of the ratio.

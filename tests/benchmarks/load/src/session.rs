@@ -1,4 +1,4 @@
-//! One client of one lock service, on one connection.
+//! One worker of one lock service, and its connection.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,8 @@ use clap::ValueEnum;
 use crate::etcd::Etcd;
 use crate::leasehold::Leasehold;
 use crate::redis::Redis;
-use crate::zookeeper::ZooKeeper;
+use crate::style::{Recipe, Style};
+use crate::zookeeper::{Pipeline, ZooKeeper};
 
 /// What is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -34,6 +35,43 @@ impl Target {
             Self::Constant => "constant",
         }
     }
+
+    /// How it is used without a trial.
+    pub(crate) fn usual_style(self) -> Style {
+        let recipe = match self {
+            Self::Leasehold | Self::Durable | Self::Constant => Recipe::Http,
+            Self::Etcd => Recipe::LockService,
+            Self::Zookeeper => Recipe::EphemeralNode,
+            Self::Redis => Recipe::Script,
+        };
+        Style { connections: None, recipe }
+    }
+}
+
+/// A connection, which its clones share.
+#[derive(Clone)]
+pub(crate) enum Link {
+    /// HTTP/1.1 carries one request at a time, so each session dials for itself.
+    Http(SocketAddr),
+    #[cfg(feature = "etcd")]
+    Etcd(Box<etcd_client::Client>),
+    ZooKeeper(Pipeline),
+    Redis(redis::aio::MultiplexedConnection),
+}
+
+impl Link {
+    pub(crate) async fn open(target: Target, addr: SocketAddr) -> anyhow::Result<Self> {
+        Ok(match target {
+            // The constant servers get the same requests.
+            Target::Leasehold | Target::Durable | Target::Constant => Self::Http(addr),
+            #[cfg(feature = "etcd")]
+            Target::Etcd => Self::Etcd(Box::new(crate::etcd::connect(addr).await?)),
+            #[cfg(not(feature = "etcd"))]
+            Target::Etcd => bail!(crate::WITHOUT_ETCD),
+            Target::Zookeeper => Self::ZooKeeper(Pipeline::open(addr).await?),
+            Target::Redis => Self::Redis(crate::redis::connect(addr).await?),
+        })
+    }
 }
 
 /// A connected client that locks and unlocks its names, all in one request.
@@ -47,26 +85,21 @@ pub(crate) enum Session {
 
 impl Session {
     pub(crate) async fn open(
-        target: Target,
-        addr: SocketAddr,
+        link: Link,
+        recipe: Recipe,
         names: Vec<String>,
         client: usize,
         contended: bool,
     ) -> anyhow::Result<Self> {
-        Ok(match target {
-            // The constant servers get the same requests.
-            Target::Leasehold | Target::Durable | Target::Constant => {
-                Self::Leasehold(Leasehold::open(addr, names, client).await?)
-            }
+        Ok(match link {
+            Link::Http(addr) => Self::Leasehold(Leasehold::open(addr, names, client).await?),
             #[cfg(feature = "etcd")]
-            Target::Etcd => Self::Etcd(Box::new(Etcd::open(addr, names).await?)),
-            #[cfg(not(feature = "etcd"))]
-            Target::Etcd => bail!(crate::WITHOUT_ETCD),
-            Target::Zookeeper => {
+            Link::Etcd(link) => Self::Etcd(Box::new(Etcd::open(*link, names, recipe).await?)),
+            Link::ZooKeeper(link) => {
                 let [name] = &names[..] else { bail!("ZooKeeper's client takes no batches") };
-                Self::ZooKeeper(ZooKeeper::open(addr, name, contended).await?)
+                Self::ZooKeeper(ZooKeeper::open(link, name, contended).await?)
             }
-            Target::Redis => Self::Redis(Redis::open(addr, names, client).await?),
+            Link::Redis(link) => Self::Redis(Redis::open(link, names, client, recipe).await?),
         })
     }
 

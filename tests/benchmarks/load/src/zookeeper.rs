@@ -1,16 +1,16 @@
 //! A minimal ZooKeeper client. A lock is one ephemeral node, which takes one request. Only a
 //! contended lock pays for the queue of sequential nodes.
 
-use std::net::SocketAddr;
+mod pipeline;
 
 use anyhow::{Context as _, ensure};
 use bytes::{Buf as _, BufMut as _, Bytes};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+
+pub(crate) use self::pipeline::Pipeline;
 
 /// Longer than a whole comparison, so no ping is needed and no expiry disturbs a later run.
 pub(crate) const SESSION_MS: i32 = 3_600_000;
-const FRAME_MAX: u32 = 1 << 20;
 
 const CREATE: i32 = 1;
 const DELETE: i32 = 2;
@@ -24,15 +24,12 @@ const EPHEMERAL_SEQUENTIAL: i32 = 3;
 const NO_NODE: i32 = -101;
 const NODE_EXISTS: i32 = -110;
 
-/// Stands for the request's number in a watch event.
-const EVENT: i32 = -1;
 const ANY_VERSION: i32 = -1;
 const ALL_PERMISSIONS: i32 = 31;
 
 #[derive(Debug)]
 pub(crate) struct ZooKeeper {
-    stream: BufReader<TcpStream>,
-    requests: i32,
+    pipeline: Pipeline,
     path: String,
     queued: bool,
     /// The node to delete on unlock.
@@ -53,21 +50,11 @@ impl Answer {
 }
 
 impl ZooKeeper {
-    pub(crate) async fn open(addr: SocketAddr, name: &str, queued: bool) -> anyhow::Result<Self> {
-        let stream = TcpStream::connect(addr).await?;
-        stream.set_nodelay(true)?;
+    pub(crate) async fn open(pipeline: Pipeline, name: &str, queued: bool) -> anyhow::Result<Self> {
         let path = format!("/{}", name.replace('/', "-"));
-        let stream = BufReader::new(stream);
-        let mut session = Self { stream, requests: 0, own: path.clone(), path, queued };
-        let hello = |out: &mut Vec<u8>| {
-            out.put_bytes(0, 4 + 8); // The protocol's version, the last zxid seen.
-            out.put_i32(SESSION_MS);
-            out.put_bytes(0, 8 + 4 + 1); // A new session, no password, not read-only.
-        };
-        session.send(hello).await?;
-        session.receive().await?;
+        let session = Self { pipeline, own: path.clone(), path, queued };
         if queued {
-            let parent = session.create(session.path.clone(), PERSISTENT).await?;
+            let parent = session.create(&session.path, PERSISTENT).await?;
             if parent.error != NODE_EXISTS {
                 parent.ok()?;
             }
@@ -78,29 +65,41 @@ impl ZooKeeper {
     /// Returns the token: the zxid at which the client's node was created.
     pub(crate) async fn lock(&mut self) -> anyhow::Result<u64> {
         if !self.queued {
-            return Ok(self.create(self.path.clone(), EPHEMERAL).await?.ok()?.zxid);
+            return Ok(self.create(&self.path, EPHEMERAL).await?.ok()?.zxid);
         }
         let prefix = format!("{}/n", self.path);
-        let mut created = self.create(prefix, EPHEMERAL_SEQUENTIAL).await?.ok()?;
+        let mut created = self.create(&prefix, EPHEMERAL_SEQUENTIAL).await?.ok()?;
         self.own = String::from_utf8(take_text(&mut created.body)?.into())?;
         while let Some(ahead) = self.ahead().await? {
-            let watch = self.call(GET_DATA, ahead, |out| out.put_u8(1)).await?;
-            if watch.error != NO_NODE {
-                watch.ok()?;
-                ensure!(self.receive().await?.try_get_i32()? == EVENT, "not a watch event");
-            }
+            self.await_change(ahead).await?;
         }
         Ok(created.zxid)
     }
 
-    pub(crate) async fn unlock(&mut self) -> anyhow::Result<()> {
-        self.call(DELETE, self.own.clone(), |out| out.put_i32(ANY_VERSION)).await?.ok().map(drop)
+    pub(crate) async fn unlock(&self) -> anyhow::Result<()> {
+        let mut delete = request(DELETE, &self.own);
+        delete.put_i32(ANY_VERSION);
+        self.pipeline.call(delete, None).await?.ok().map(drop)
+    }
+
+    /// Returns at once if the node is gone.
+    async fn await_change(&self, path: String) -> anyhow::Result<()> {
+        let mut read = request(GET_DATA, &path);
+        read.put_u8(1); // With a watch.
+        let (watcher, changed) = oneshot::channel();
+        let answer = self.pipeline.call(read, Some((path.into(), watcher))).await?;
+        if answer.error == NO_NODE {
+            return Ok(());
+        }
+        answer.ok()?;
+        changed.await.context("ZooKeeper hung up during a watch")
     }
 
     /// The node just before ours in the queue.
-    async fn ahead(&mut self) -> anyhow::Result<Option<String>> {
-        let children = self.call(GET_CHILDREN, self.path.clone(), |out| out.put_u8(0)).await?;
-        let mut children = children.ok()?.body;
+    async fn ahead(&self) -> anyhow::Result<Option<String>> {
+        let mut list = request(GET_CHILDREN, &self.path);
+        list.put_u8(0); // Without a watch.
+        let mut children = self.pipeline.call(list, None).await?.ok()?.body;
         let (_, own) = self.own.rsplit_once('/').context("a node without a parent")?;
         let mut ahead = None;
         for _ in 0..children.try_get_i32()? {
@@ -109,54 +108,24 @@ impl ZooKeeper {
         Ok(ahead.map(|name| format!("{}/{}", self.path, String::from_utf8_lossy(&name))))
     }
 
-    async fn create(&mut self, path: String, mode: i32) -> anyhow::Result<Answer> {
-        let rest = |out: &mut Vec<u8>| {
-            put_text(out, ""); // No data.
-            out.put_i32(1); // One entry in the access list.
-            out.put_i32(ALL_PERMISSIONS);
-            put_text(out, "world");
-            put_text(out, "anyone");
-            out.put_i32(mode);
-        };
-        self.call(CREATE, path, rest).await
+    async fn create(&self, path: &str, mode: i32) -> anyhow::Result<Answer> {
+        let mut create = request(CREATE, path);
+        put_text(&mut create, ""); // No data.
+        create.put_i32(1); // One entry in the access list.
+        create.put_i32(ALL_PERMISSIONS);
+        put_text(&mut create, "world");
+        put_text(&mut create, "anyone");
+        create.put_i32(mode);
+        self.pipeline.call(create, None).await
     }
+}
 
-    async fn call(
-        &mut self,
-        operation: i32,
-        path: String,
-        rest: impl FnOnce(&mut Vec<u8>),
-    ) -> anyhow::Result<Answer> {
-        self.requests += 1;
-        let number = self.requests;
-        let request = |out: &mut Vec<u8>| {
-            out.put_i32(number);
-            out.put_i32(operation);
-            put_text(out, &path);
-            rest(out);
-        };
-        self.send(request).await?;
-        let mut body = self.receive().await?;
-        ensure!(body.try_get_i32()? == number, "an answer to another request");
-        Ok(Answer { zxid: body.try_get_u64()?, error: body.try_get_i32()?, body })
-    }
-
-    async fn send(&mut self, fill: impl FnOnce(&mut Vec<u8>)) -> anyhow::Result<()> {
-        let mut frame = Vec::with_capacity(128);
-        frame.put_u32(0);
-        fill(&mut frame);
-        let length = frame.len() as u32 - 4;
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        Ok(self.stream.write_all(&frame).await?)
-    }
-
-    async fn receive(&mut self) -> anyhow::Result<Bytes> {
-        let length = self.stream.read_u32().await.context("ZooKeeper hung up")?;
-        ensure!(length <= FRAME_MAX, "an answer of {length} bytes is not from ZooKeeper");
-        let mut frame = vec![0; length as usize];
-        self.stream.read_exact(&mut frame).await?;
-        Ok(frame.into())
-    }
+/// The start of a request, with room for the rest.
+fn request(operation: i32, path: &str) -> Vec<u8> {
+    let mut out = Vec::with_capacity(128);
+    out.put_i32(operation);
+    put_text(&mut out, path);
+    out
 }
 
 fn put_text(out: &mut Vec<u8>, text: &str) {

@@ -1,36 +1,22 @@
-//! Compares `POST /v1/batch` with the peers' single operations, and with their own forms of a
-//! batch: a transaction of etcd and a pipeline of Redis.
+//! Compares `POST /v1/batch` with the peers' single operations, and with their own forms of a batch.
 
-use super::CONNECTIONS;
+use super::WORKERS;
 use super::field::Field;
-use crate::figures::Figures;
+use crate::drive::Load;
+use crate::etcd::TRANSACTION_MAX;
 use crate::requirement::Ratio;
 use crate::session::Target;
 
-/// Connections, and locks a request. etcd takes at most 128 in one transaction.
-const BATCHED: (usize, usize) = (8, 128);
-const SINGLE: (usize, usize) = (CONNECTIONS, 1);
-
-/// The target, its load, and the name of the ratio to it.
-const CONTENDERS: [(Target, (usize, usize), &str); 5] = [
-    (Target::Leasehold, BATCHED, ""),
-    (Target::Etcd, BATCHED, "batch-txn"),
-    (Target::Redis, BATCHED, "batch-pipeline"),
-    (Target::Etcd, SINGLE, "batch-etcd"),
-    (Target::Redis, SINGLE, "batch-redis"),
-];
+const BATCHED: Load = Load::Batches { workers: 8, locks: TRANSACTION_MAX };
+const SINGLE: Load = Load::Cycles { workers: WORKERS };
 
 pub(super) async fn ratios(field: &Field) -> anyhow::Result<Vec<Ratio>> {
     let title = "batches: a cycle is one lock, a latency that of two requests";
-    let contenders: Vec<_> = CONTENDERS.into_iter().filter(|one| field.has(one.0)).collect();
-    let once = async |&(target, (connections, locks), _): &(Target, _, &str)| {
-        field.service(target).batches(connections, locks, field.time).await
-    };
-    let runs = field.alternate(title, &contenders, once).await?;
-    for (&(target, (connections, locks), _), runs) in contenders.iter().zip(&runs) {
-        let (name, figures) = (target.name(), Figures::middle(runs));
-        println!("{name:<10} {figures}   {connections} connections, {locks} a request");
-    }
-    let peers = contenders.iter().zip(&runs).skip(1);
-    Ok(peers.map(|(&(.., name), theirs)| Ratio::of_rates(name, &runs[0], theirs)).collect())
+    let peers = [
+        ("batch-txn".to_owned(), Target::Etcd, BATCHED),
+        ("batch-pipeline".to_owned(), Target::Redis, BATCHED),
+        ("batch-etcd".to_owned(), Target::Etcd, SINGLE),
+        ("batch-redis".to_owned(), Target::Redis, SINGLE),
+    ];
+    field.compare(title, BATCHED, &peers).await
 }

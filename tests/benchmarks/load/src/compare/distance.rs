@@ -5,12 +5,14 @@ use std::time::Duration;
 use leasehold_harness::{Nodes, Relays};
 
 use super::Args;
-use crate::drive::Service;
+use crate::drive::{Load, Service};
 use crate::etcd;
 use crate::figures::{Figures, alternate};
 use crate::peers::Peer;
 use crate::requirement::Ratio;
 use crate::session::Target;
+use crate::style::Style;
+use crate::trial;
 
 const NODES: u64 = 3;
 const WORKERS: [usize; 2] = [16, 64];
@@ -26,20 +28,29 @@ pub(super) async fn ratios(args: &Args, ms: u64, time: Duration) -> anyhow::Resu
     let theirs = Peer::etcd_at(&args.etcd_bin, &args.dir, &their_relays.addresses())?;
     let their_addrs: Vec<_> = theirs.iter().map(|member| member.addr).collect();
 
-    let targets = [Target::Leasehold, Target::Etcd];
+    let at_leader = async |target: Target| {
+        let leader = match target {
+            Target::Leasehold => ours.node(ours.leader()).addr(),
+            _ => etcd::leader(&their_addrs).await?,
+        };
+        anyhow::Ok(Service::new(target, vec![leader], Vec::new()))
+    };
     let mut ratios = Vec::new();
     for workers in WORKERS {
         println!("\nacquire + release, round trip {ms} ms, profile {profile}, {workers} workers");
-        let once = async |&target: &Target| {
-            let leader = match target {
-                Target::Leasehold => ours.node(ours.leader()).addr(),
-                _ => etcd::leader(&their_addrs).await?,
-            };
-            Service { target, addrs: vec![leader], pids: Vec::new() }.cycles(workers, time).await
+        let load = Load::Cycles { workers };
+        let mut contenders = Vec::new();
+        for target in [Target::Leasehold, Target::Etcd] {
+            let best = trial::fastest(at_leader(target).await?, load, time).await?;
+            contenders.push((target, best.style));
+        }
+        let once = async |&(target, style): &(Target, Style)| {
+            let service = Service { style, ..at_leader(target).await? };
+            service.measure(load, time).await
         };
-        let runs = alternate(&targets, args.rounds, once).await?;
-        for (target, runs) in targets.iter().zip(&runs) {
-            println!("{:<10} {}", target.name(), Figures::middle(runs));
+        let runs = alternate(&contenders, args.rounds, once).await?;
+        for ((target, style), runs) in contenders.iter().zip(&runs) {
+            println!("{:<10} {}   {style}", target.name(), Figures::middle(runs));
         }
         ratios.push(Ratio::of_rates(format!("{ms}ms@{workers}"), &runs[0], &runs[1]));
     }

@@ -1,10 +1,10 @@
-//! Compares the time from a SIGKILL of the leader to the next lock, in new clusters of three.
+//! Compares the time from the loss of the leader to the next lock, in new clusters of three.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use leasehold_harness::Nodes;
+use leasehold_harness::{Nodes, process};
 use tokio::task::JoinSet;
 
 use super::Args;
@@ -13,35 +13,58 @@ use crate::etcd;
 use crate::figures::{Spread, alternate};
 use crate::peers::Peer;
 use crate::requirement::Ratio;
-use crate::session::{Session, Target};
+use crate::session::{Link, Session, Target};
 
-const TARGETS: [Target; 3] = [Target::Leasehold, Target::Etcd, Target::Zookeeper];
 /// A new client tries this often, so that no service is judged by the time-outs of its client.
 const TRY_EVERY: Duration = Duration::from_millis(20);
 /// Far more than any failover takes.
 const TRIES_MAX: usize = 1_000;
-/// The load before the kill.
+/// The load before the fault.
 const WARM_UP: Duration = Duration::from_secs(1);
 
+/// What happens to the leader.
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    /// Its connections close, which tells the others at once.
+    Kill,
+    /// It falls silent, as when its machine dies.
+    Freeze,
+}
+
 pub(super) async fn ratios(args: &Args) -> anyhow::Result<Vec<Ratio>> {
-    println!("\nseconds from kill -9 of the leader to the next lock");
-    let runs = alternate(&TARGETS, args.rounds, async |&target| once(args, target).await).await?;
-    for (target, seconds) in TARGETS.iter().zip(&runs) {
+    let mut ratios =
+        after(args, Fault::Kill, &[Target::Leasehold, Target::Etcd, Target::Zookeeper]).await?;
+    // ZooKeeper has no default for how long it bears silence, so it would only show our setting.
+    ratios.extend(after(args, Fault::Freeze, &[Target::Leasehold, Target::Etcd]).await?);
+    Ok(ratios)
+}
+
+async fn after(args: &Args, fault: Fault, targets: &[Target]) -> anyhow::Result<Vec<Ratio>> {
+    let (name, signal) = match fault {
+        Fault::Kill => ("failover", "SIGKILL"),
+        Fault::Freeze => ("frozen", "SIGSTOP"),
+    };
+    println!("\nseconds from a {signal} of the leader to the next lock");
+    let runs = alternate(targets, args.rounds, async |&it| once(args, it, fault).await).await?;
+    for (target, seconds) in targets.iter().zip(&runs) {
         println!("{:<10} {}", target.name(), Spread::of(seconds.iter().copied()));
     }
     let times_sooner = |(peer, theirs): (&Target, &Vec<f64>)| {
-        let pairs = theirs.iter().zip(&runs[0]).map(|(theirs, ours)| theirs / ours);
-        Ratio::new(format!("failover-{}", peer.name()), Spread::of(pairs))
+        Ratio::of_costs(format!("{name}-{}", peer.name()), &runs[0], theirs)
     };
-    Ok(TARGETS.iter().zip(&runs).skip(1).map(times_sooner).collect())
+    Ok(targets.iter().zip(&runs).skip(1).map(times_sooner).collect())
 }
 
-async fn once(args: &Args, target: Target) -> anyhow::Result<f64> {
+async fn once(args: &Args, target: Target, fault: Fault) -> anyhow::Result<f64> {
     if target == Target::Leasehold {
         let mut cluster = Nodes::of(&args.leasehold_bin).all_inside(&args.dir).start(3);
         let leader = cluster.leader();
         let others = cluster.others(leader).iter().map(|id| cluster.node(*id).addr()).collect();
-        return measure(target, others, || cluster.kill9(leader)).await;
+        let inflict = || match fault {
+            Fault::Kill => cluster.kill9(leader),
+            Fault::Freeze => cluster.node(leader).freeze(),
+        };
+        return measure(target, others, inflict).await;
     }
     let mut members = match target {
         Target::Etcd => Peer::etcd(&args.etcd_bin, &args.dir, 3)?,
@@ -53,23 +76,31 @@ async fn once(args: &Args, target: Target) -> anyhow::Result<f64> {
         _ => members.iter().find(|it| it.zookeeper_mode() == "leader").context("none leads")?.addr,
     };
     addrs.retain(|addr| *addr != leader);
-    measure(target, addrs, || members.retain(|member| member.addr != leader)).await
+    let pid = members.iter().find(|it| it.addr == leader).context("none leads")?.pid();
+    let inflict = || match fault {
+        Fault::Kill => members.retain(|member| member.addr != leader),
+        Fault::Freeze => process::freeze(pid),
+    };
+    measure(target, addrs, inflict).await
 }
 
 async fn measure(
     target: Target,
     others: Vec<SocketAddr>,
-    kill: impl FnOnce(),
+    inflict: impl FnOnce(),
 ) -> anyhow::Result<f64> {
-    Service { target, addrs: others.clone(), pids: Vec::new() }.cycles(2, WARM_UP).await?;
-    let killed = Instant::now();
-    kill();
+    let service = Service::new(target, others.clone(), Vec::new());
+    service.cycles(2, WARM_UP).await?;
+    let recipe = service.style.recipe;
+    let lost = Instant::now();
+    inflict();
     let mut tries = JoinSet::new();
     for (nth, addr) in others.into_iter().cycle().take(TRIES_MAX).enumerate() {
         tries.spawn(async move {
             let names = vec![format!("failover/{nth}")];
-            Session::open(target, addr, names, nth, false).await?.lock().await?;
-            anyhow::Ok(killed.elapsed())
+            let link = Link::open(target, addr).await?;
+            Session::open(link, recipe, names, nth, false).await?.lock().await?;
+            anyhow::Ok(lost.elapsed())
         });
         tokio::time::sleep(TRY_EVERY).await;
         let mut ended = std::iter::from_fn(|| tries.try_join_next());
@@ -77,5 +108,5 @@ async fn measure(
             return Ok(took.as_secs_f64());
         }
     }
-    bail!("{} granted no lock after the kill", target.name())
+    bail!("{} granted no lock after the fault", target.name())
 }

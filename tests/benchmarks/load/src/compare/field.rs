@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use leasehold_harness::Server;
 
-use super::{Args, CONNECTIONS, Part};
-use crate::drive::{Service, cpu_time};
-use crate::figures::alternate;
-use crate::peers::{self, Peer};
+use super::{Args, Part, WORKERS};
+use crate::drive::{Load, Service, cpu_time};
+use crate::figures::{Figures, alternate};
+use crate::peers::Peer;
+use crate::requirement::Ratio;
 use crate::session::Target;
+use crate::trial;
 
 /// The servers are quiet when they use no tick of CPU time for this long.
 const QUIET: Duration = Duration::from_millis(30);
@@ -28,9 +30,7 @@ impl Field {
     pub(super) async fn start(args: &Args, time: Duration) -> anyhow::Result<Self> {
         println!("each service syncs to {} before it answers", args.dir.display());
         let leasehold = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
-        println!("{}: all settings as they come", peers::version(&args.leasehold_bin)?);
         let etcd = Peer::etcd(&args.etcd_bin, &args.dir, 1)?.remove(0);
-        println!("{}: all settings as they come", peers::version(&args.etcd_bin)?);
         let mut peers = BTreeMap::from([
             (Target::Etcd, etcd),
             (Target::Durable, Peer::constant(Some(&args.dir))?),
@@ -49,15 +49,15 @@ impl Field {
             let quarter = Duration::from_secs(args.jvm_warm_up.into()) / 4;
             let service = peer.service(Target::Zookeeper);
             if !quarter.is_zero() {
-                service.hot(CONNECTIONS, quarter).await?;
-                service.cycles(CONNECTIONS, 3 * quarter).await?;
+                service.hot(WORKERS, quarter).await?;
+                service.cycles(WORKERS, 3 * quarter).await?;
             }
             peers.insert(Target::Zookeeper, peer);
         }
         Ok(Self { leasehold, time, rounds: args.rounds, peers })
     }
 
-    pub(super) fn has(&self, target: Target) -> bool {
+    fn has(&self, target: Target) -> bool {
         target == Target::Leasehold || self.peers.contains_key(&target)
     }
 
@@ -68,14 +68,42 @@ impl Field {
         }
     }
 
-    /// Prints the title and returns the runs by contender.
-    pub(super) async fn alternate<C, T>(
+    /// Measures Leasehold against those of the peers that run, each at its best. A peer comes with
+    /// the name of its ratio and with its load.
+    pub(super) async fn compare(
         &self,
         title: &str,
+        load: Load,
+        peers: &[(String, Target, Load)],
+    ) -> anyhow::Result<Vec<Ratio>> {
+        self.announce(title);
+        let mut contenders = vec![("leasehold", self.service(Target::Leasehold), load)];
+        for (name, target, load) in peers {
+            if self.has(*target) {
+                let service = trial::fastest(self.service(*target), *load, self.time).await?;
+                contenders.push((name.as_str(), service, *load));
+            }
+        }
+        let once =
+            async |(_, service, load): &(_, Service, Load)| service.measure(*load, self.time).await;
+        let runs = self.alternate(&contenders, once).await?;
+        for ((name, service, _), runs) in contenders.iter().zip(&runs) {
+            println!("{name:<14} {}   {}", Figures::middle(runs), service.style);
+        }
+        let peers = contenders.iter().zip(&runs).skip(1);
+        Ok(peers.map(|((name, ..), theirs)| Ratio::of_rates(*name, &runs[0], theirs)).collect())
+    }
+
+    pub(super) fn announce(&self, title: &str) {
+        println!("\n{title}, median of {} rounds", self.rounds);
+    }
+
+    /// Returns the runs by contender.
+    pub(super) async fn alternate<C, T>(
+        &self,
         contenders: &[C],
         mut measure: impl AsyncFnMut(&C) -> anyhow::Result<T>,
     ) -> anyhow::Result<Vec<Vec<T>>> {
-        println!("\n{title}, median of {} rounds", self.rounds);
         let once = async |contender: &C| {
             self.settle().await?;
             measure(contender).await

@@ -16,7 +16,8 @@ pub(super) async fn ratios(field: &Field, dir: &Path) -> anyhow::Result<Vec<Rati
         Some(target) => field.service(target).cycles(1, field.time).await,
         None => closed_loops(vec![Syncs(PlainLog::open(dir)?)], &[], field.time).await,
     };
-    let runs = field.alternate("the floor of a cycle, 1 connection", &contenders, once).await?;
+    field.announce("the floor of a cycle, 1 connection");
+    let runs = field.alternate(&contenders, once).await?;
     for (contender, runs) in contenders.iter().zip(&runs) {
         println!("{:<10} {}", contender.map_or("two syncs", Target::name), Figures::middle(runs));
     }

@@ -7,20 +7,21 @@ use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use leasehold_harness::{ask_on, json};
 
-use super::CONNECTIONS;
+use super::WORKERS;
 use super::field::Field;
 use crate::connection::Connection;
-use crate::drive::{Writer, closed_loops};
+use crate::drive::{Service, Writer, closed_loops};
 use crate::etcd::{self, KeepAlives, TTL_S};
 use crate::figures::{Figures, Spread};
 use crate::requirement::Ratio;
 use crate::session::Target;
+use crate::style::{Recipe, Style};
+use crate::trial;
 
 const LEASES: usize = 1_024;
-/// The name of the ratio, the connections, and the leases that each renews at once.
+/// The name of the ratio, the workers, and the leases that each renews at once.
 const FORMS: [(&str, usize, usize); 2] =
-    [("renewals", CONNECTIONS, 1), ("renewals-many", 8, LEASES / 8)];
-const TARGETS: [Target; 2] = [Target::Leasehold, Target::Etcd];
+    [("renewals", WORKERS, 1), ("renewals-many", 8, LEASES / 8)];
 /// Several rounds of the leader's chores.
 const IDLE: Duration = Duration::from_secs(3);
 
@@ -34,12 +35,20 @@ pub(super) async fn ratios(field: &Field) -> anyhow::Result<Vec<Ratio>> {
     let syncs = || field.leasehold.client().metric("leasehold_log_sync_seconds_count");
     let syncs_before = syncs();
     let mut ratios = Vec::new();
-    for (name, connections, each) in FORMS {
-        let title = format!("renewals as cycles, {connections} connections, {each} at once");
-        let once = async |&target: &_| leases.renew(field, target, connections, each).await;
-        let runs = field.alternate(&title, &TARGETS, once).await?;
-        for (target, runs) in TARGETS.iter().zip(&runs) {
-            println!("{:<10} {}", target.name(), Figures::middle(runs));
+    for (name, workers, each) in FORMS {
+        field.announce(&format!("renewals as cycles, {workers} workers, {each} at once"));
+        let styles = trial::styles(workers, &[Recipe::KeepAliveStream]);
+        let etcd_in = |style: Style| Service { style, ..field.service(Target::Etcd) };
+        let short = field.time.min(trial::RUN_MAX);
+        let try_out =
+            async |style: &Style| leases.renew(&etcd_in(*style), workers, each, short).await;
+        let style = trial::cheapest(Target::Etcd, &styles, try_out, Figures::server_us).await?;
+
+        let services = [field.service(Target::Leasehold), etcd_in(style)];
+        let once = async |service: &Service| leases.renew(service, workers, each, field.time).await;
+        let runs = field.alternate(&services, once).await?;
+        for (Service { target, style, .. }, runs) in services.iter().zip(&runs) {
+            println!("{:<10} {}   {style}", target.name(), Figures::middle(runs));
         }
         let cheaper = Spread::of_pairs(&runs[1], &runs[0], Figures::server_us);
         ratios.push(Ratio { spread: cheaper, ..Ratio::of_rates(name, &runs[0], &runs[1]) });
@@ -96,32 +105,39 @@ impl Leases {
 
     async fn renew(
         &self,
-        field: &Field,
-        target: Target,
-        connections: usize,
+        service: &Service,
+        workers: usize,
         each: usize,
+        time: Duration,
     ) -> anyhow::Result<Figures> {
-        let service = field.service(target);
-        let (addr, mut renewers) = (service.addrs[0], Vec::new());
-        for (ours, etcd) in self.ours.chunks(each).zip(self.etcd.chunks(each)).take(connections) {
-            renewers.push(if target == Target::Leasehold {
+        let addr = service.addrs[0];
+        let mut renewers = Vec::new();
+        if service.target == Target::Leasehold {
+            for ours in self.ours.chunks(each).take(workers) {
                 let (path, body) = match ours {
                     [one] => (format!("/v1/leases/{one}/keep-alive"), String::new()),
                     _ => ("/v1/leases/keep-alive".into(), json!({"lease_ids": ours}).to_string()),
                 };
                 let connection = Connection::open(addr).await?;
-                Renewer::Leasehold { connection, path, body: body.into(), each }
-            } else {
-                Renewer::Etcd(KeepAlives::open(addr, etcd).await?)
-            });
+                renewers.push(Renewer::Leasehold { connection, path, body: body.into(), each });
+            }
+        } else {
+            let mut links = Vec::new();
+            for _ in 0..service.style.links(workers, 1) {
+                links.push(KeepAlives::connect(addr).await?);
+            }
+            for (leases, link) in self.etcd.chunks(each).take(workers).zip(links.iter().cycle()) {
+                let stream = KeepAlives::open(link.clone(), leases).await?;
+                renewers.push(Renewer::Etcd(Box::new(stream)));
+            }
         }
-        Ok(closed_loops(renewers, &service.pids, field.time).await?.times(each))
+        Ok(closed_loops(renewers, &service.pids, time).await?.times(each))
     }
 }
 
 enum Renewer {
     Leasehold { connection: Connection, path: String, body: Bytes, each: usize },
-    Etcd(KeepAlives),
+    Etcd(Box<KeepAlives>),
 }
 
 impl Writer for Renewer {
@@ -134,7 +150,7 @@ impl Writer for Renewer {
                 ensure!(kept == *each, "a lease was lost: {answer}");
                 Ok(())
             }
-            Self::Etcd(streams) => streams.renew().await,
+            Self::Etcd(stream) => stream.renew().await,
         }
     }
 }

@@ -7,15 +7,18 @@ use std::time::Duration;
 use anyhow::Context as _;
 use leasehold_harness::{Client, Cluster, Nodes};
 
-use super::{Args, CONNECTIONS};
-use crate::drive::{Service, WARM_UP};
+use super::{Args, WORKERS};
+use crate::drive::{Load, Service, WARM_UP};
 use crate::etcd;
 use crate::figures::{Figures, alternate, median};
-use crate::peers::{self, Peer};
+use crate::peers::Peer;
 use crate::requirement::Ratio;
 use crate::session::Target;
+use crate::style::Style;
+use crate::trial;
 
 const NODES: usize = 3;
+const LOAD: Load = Load::Cycles { workers: WORKERS };
 
 /// The nodes to which clients connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,18 +48,22 @@ pub(super) async fn ratios(args: &Args, time: Duration) -> anyhow::Result<Vec<Ra
         leasehold: Nodes::of(&args.leasehold_bin).all_inside(&args.dir).start(NODES as u64),
         etcd: Peer::etcd(&args.etcd_bin, &args.dir, NODES)?,
     };
-    for binary in [&args.leasehold_bin, &args.etcd_bin] {
-        println!("{}: {NODES} nodes with all settings as they come", peers::version(binary)?);
+    println!("{NODES} nodes answer when a majority has synced the entry; CPU time is that of all");
+    println!("\nacquire + release, {WORKERS} workers, median of {} rounds", args.rounds);
+    let mut contenders = Vec::new();
+    for (target, way, words) in CONTENDERS {
+        let best = trial::fastest(clusters.service(target, way).await?, LOAD, time).await?;
+        contenders.push((target, way, best.style, words));
     }
-    println!("both answer when a majority has synced the entry; CPU time is that of all nodes");
-    println!("\nacquire + release, {CONNECTIONS} connections, median of {} rounds", args.rounds);
-    let once = async |&(target, way, _): &_| clusters.measure(target, way, time).await;
+    let once =
+        async |&(target, way, style, _): &_| clusters.measure(target, way, style, time).await;
     let mut runs = Vec::new();
-    let measured = alternate(&CONTENDERS, args.rounds, once).await?;
-    for ((target, _, way), measured) in CONTENDERS.into_iter().zip(measured) {
+    let measured = alternate(&contenders, args.rounds, once).await?;
+    for ((target, _, style, way), measured) in contenders.into_iter().zip(measured) {
         let (figures, syncs): (Vec<_>, Vec<_>) = measured.into_iter().unzip();
         let (name, middle, syncs) = (target.name(), Figures::middle(&figures), median(syncs));
-        println!("{name:<10} {middle}   to {way}, {syncs:.0} syncs a node for 1,000 cycles");
+        println!("{name:<10} {middle}   {style}");
+        println!("{:<10} to {way}, {syncs:.0} syncs a node for 1,000 cycles", "");
         runs.push(figures);
     }
     Ok(vec![
@@ -72,8 +79,19 @@ impl Clusters {
         &self,
         target: Target,
         way: Way,
+        style: Style,
         time: Duration,
     ) -> anyhow::Result<(Figures, f64)> {
+        let service = Service { style, ..self.service(target, way).await? };
+        let all = self.service(target, Way::Spread).await?.addrs;
+        let before = syncs(target, &all)?;
+        let figures = service.measure(LOAD, time).await?;
+        let syncs = syncs(target, &all)?.saturating_sub(before) as f64 / NODES as f64;
+        let cycles = figures.per_second * (WARM_UP + time).as_secs_f64();
+        Ok((figures, 1_000.0 * syncs / cycles))
+    }
+
+    async fn service(&self, target: Target, way: Way) -> anyhow::Result<Service> {
         let (all, pids): (Vec<_>, Vec<_>) = match target {
             Target::Leasehold => {
                 let nodes = self.leasehold.up().into_iter().map(|id| self.leasehold.node(id));
@@ -88,11 +106,7 @@ impl Clusters {
         };
         let wanted = |addr: &_| way == Way::Spread || (*addr == leader) == (way == Way::Leader);
         let addrs = all.iter().copied().filter(wanted).collect();
-        let before = syncs(target, &all)?;
-        let figures = Service { target, addrs, pids }.cycles(CONNECTIONS, time).await?;
-        let syncs = syncs(target, &all)?.saturating_sub(before) as f64 / NODES as f64;
-        let cycles = figures.per_second * (WARM_UP + time).as_secs_f64();
-        Ok((figures, 1_000.0 * syncs / cycles))
+        Ok(Service::new(target, addrs, pids))
     }
 }
 
