@@ -1,4 +1,4 @@
-//! `leasehold generate`: cluster keys, secrets, certificates for development, and man pages.
+//! `leasehold generate`: cluster keys, secrets, certificates, and man pages.
 
 use clap::{ArgMatches, Command, CommandFactory as _, Parser};
 use leasehold_access::Tls;
@@ -54,7 +54,7 @@ enum Generate {
         #[arg(long, requires = "file")]
         replace: bool,
     },
-    /// Generate a CA and TLS certificates for development
+    /// Generate a private CA and TLS certificates, or renew them
     #[command(after_help = CERTIFICATES)]
     Certificates {
         /// Directory to write the files to
@@ -148,7 +148,14 @@ fn certificates(dir: &Path, hosts: Vec<String>, client: Option<&str>) -> Result<
         )));
     }
     std::fs::create_dir_all(dir).map_err(|error| failed(dir, error))?;
+    let is_new_ca = !dir.join("ca.key").exists();
     let issuer = development_ca(dir)?;
+    if is_new_ca {
+        complain(
+            "created a new CA, which no client trusts yet; to renew a certificate, name the \
+             directory that has your ca.key",
+        );
+    }
     let mut params = parameters(
         &names[0],
         365 * DAY,

@@ -285,12 +285,14 @@ fn render(report: &Restored) -> String {
          {held}\n{}{}\
          \n\
          This is for one node only: each restore or recovery makes a cluster of its own.\n\
-         Start this node with its usual settings, but with --peer-listen instead of --peers:\n  \
+         With --node-id auto, change no setting: start this node, then the others on empty data \
+         directories, and run `leasehold cluster promote ID --wait 5m` for each.\n\
+         With fixed ids, start this node with its usual settings, but with --peer-listen instead of --peers:\n  \
          leasehold serve --data-dir {dir} --node-id {node} --peer-listen THIS_HOST:7171\n\
          Start each other node on an empty data directory, and make it a voter:\n  \
          leasehold serve --node-id ID --peer-listen ITS_HOST:7171 --join http://THIS_HOST:7070\n  \
          leasehold cluster promote ID --wait 5m\n\
-         Nodes with --node-id auto keep all their settings. With a cluster key, --join takes THIS_HOST:7171.",
+         With a cluster key, --join takes THIS_HOST:7171.",
         old_files.unwrap_or_default(),
         user.unwrap_or_default()
     )
