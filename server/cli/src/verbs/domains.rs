@@ -97,7 +97,9 @@ async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
         Err(error) if error.code() == Some(Code::NotFound) => None,
         Err(error) => return Err(error.into()),
     };
-    if let Some(old) = old.as_ref().filter(|_| given.keep) {
+    if given.keep
+        && let Some(old) = &old
+    {
         settings.queue_max = given.queue_max.or(old.queue_max);
         settings.share = given.share.or(old.share);
         settings.strict_latency |= old.strict_latency;
@@ -119,9 +121,13 @@ async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
 
 /// The flags for the `old` settings that `new` resets.
 fn omitted_flags(old: &Domain<'_>, new: &SetDomain) -> String {
+    let omitted = |flag: &str, was: Option<u64>, is: Option<u64>| match (was, is) {
+        (Some(value), None) => Some(format!("{flag} {value}")),
+        _ => None,
+    };
     let flags = [
-        old.queue_max.filter(|_| new.queue_max.is_none()).map(|max| format!("--queue-max {max}")),
-        old.share.filter(|_| new.share.is_none()).map(|share| format!("--share {share}")),
+        omitted("--queue-max", old.queue_max, new.queue_max),
+        omitted("--share", old.share, new.share),
         (old.strict_latency && !new.strict_latency).then(|| "--strict-latency".to_owned()),
         (old.long_waits && !new.long_waits).then(|| "--long-waits".to_owned()),
     ];
