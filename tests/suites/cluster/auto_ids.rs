@@ -1,6 +1,7 @@
 //! Nodes with `--node-id auto`: they are bootstrapped on command, and an emptied one joins as a learner.
 
-use std::process::Output;
+use std::io::{BufRead, BufReader};
+use std::process::{Output, Stdio};
 
 use leasehold_harness::process::{clean_command, client_of, text};
 use leasehold_harness::{Files, Server, Value, ask, free_ports, json, leasehold_bin, within};
@@ -10,6 +11,7 @@ use crate::PATIENCE;
 
 struct Pods {
     nodes: Vec<Server>,
+    first_addresses: Vec<String>,
     _key: TempDir,
 }
 
@@ -29,7 +31,7 @@ impl Pods {
                 .flag("--cluster-key-file", key.display())
                 .begin()
         };
-        Self { nodes: peers.iter().map(node).collect(), _key: dir }
+        Self { nodes: peers.iter().map(node).collect(), first_addresses: peers, _key: dir }
     }
 
     fn founded(count: u64) -> Self {
@@ -117,6 +119,29 @@ impl Pods {
         let granted = self.ok(at, &format!("acquire {resource} --ttl 1h --output json"));
         serde_json::from_str::<Value>(&granted).expect("JSON")["token"].as_u64().expect("a token")
     }
+}
+
+#[test]
+fn init_names_a_wrong_advertised_address_and_ends_once_it_is_corrected() {
+    let mut pods = Pods::begin(3);
+    let wrong = free_ports(1)[0].to_string();
+    pods.nodes[2].kill9();
+    pods.nodes[2].set_flag("--advertise-peer", &wrong);
+    pods.nodes[2].begin_restart();
+
+    let mut command = client_of(leasehold_bin(), &pods.nodes[0]);
+    let mut init =
+        command.args(["cluster", "init"]).stderr(Stdio::piped()).spawn().expect("it runs");
+    let mut said =
+        BufReader::new(init.stderr.take().expect("a pipe")).lines().map_while(Result::ok);
+    assert!(said.any(|line| line.contains(&wrong) && line.contains("--advertise-peer")));
+
+    pods.nodes[2].kill9();
+    pods.nodes[2].set_flag("--advertise-peer", &pods.first_addresses[2]);
+    pods.nodes[2].begin_restart();
+    assert_eq!(said.find(|line| line.contains("warning")), None);
+    assert!(init.wait().expect("it ends").success());
+    assert_eq!(pods.members(0)[0].len(), 3);
 }
 
 #[test]
@@ -292,7 +317,11 @@ fn a_node_with_a_number_is_replaced_by_the_learner_that_the_operator_names() {
     let mut cluster = crate::nodes().start(3);
     let peer = free_ports(1)[0];
     let new = Server::builder(leasehold_bin()).flag("--node-id", 4).flag("--peer-listen", peer);
-    let mut pods = Pods { nodes: vec![new.begin()], _key: TempDir::new().expect("a directory") };
+    let mut pods = Pods {
+        nodes: vec![new.begin()],
+        first_addresses: vec![peer.to_string()],
+        _key: TempDir::new().expect("a directory"),
+    };
     pods.fails(0, "cluster found", "--peers");
     pods.nodes[0].kill9();
     pods.nodes[0].set_flag("--join", cluster.node(1).url());

@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 const FOUNDING_MIN: Duration = Duration::from_secs(15);
 /// A fraction of an election, so that `init` returns soon after it.
 const STATUS_EVERY: Duration = Duration::from_millis(100);
+/// Healthy nodes are ready sooner, so that `init` says nothing about them.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) fn change(id: u64, reason: &args::Reason) -> ChangeNode<'_> {
     ChangeNode { id, reason: reason.text().map(Into::into) }
@@ -81,15 +83,41 @@ async fn wait_until_all_serve(client: &Client, budget: Duration) {
 }
 
 async fn until_all_serve(client: &Client) {
+    let mut quiet_since = Instant::now();
+    let mut explained = String::new();
     loop {
-        if let Ok(cluster) = client.api().cluster().await
-            && cluster.value.leader.is_some()
-            && cluster.value.nodes.iter().all(ClusterNode::is_fit)
-        {
+        let obstacle = match client.api().cluster().await {
+            Ok(cluster) => why_not_ready(&cluster.value),
+            Err(error) => Some(error.to_string()),
+        };
+        let Some(obstacle) = obstacle else {
             return;
+        };
+        let is_due = obstacle != explained && quiet_since.elapsed() >= EXPLAIN_AFTER;
+        if is_due && !crate::notice::is_json() {
+            crate::complain(&format!("waiting: {}", escape(&obstacle)));
+            explained = obstacle;
+            quiet_since = Instant::now();
         }
         tokio::time::sleep(STATUS_EVERY).await;
     }
+}
+
+fn why_not_ready(cluster: &Cluster<'_>) -> Option<String> {
+    // An unreachable node comes first, because the others may only be waiting for it.
+    if let Some(node) = cluster.nodes.iter().find(|node| node.role == NodeRole::Unreachable) {
+        let why = node.unreachable.as_deref().unwrap_or("no answer");
+        return Some(format!(
+            "node {} is unreachable: {why}. Check that it runs, and check its `--advertise-peer`",
+            node.id
+        ));
+    }
+    for node in &cluster.nodes {
+        if let Some(why) = &node.unfit {
+            return Some(format!("node {}: {why}", node.id));
+        }
+    }
+    cluster.leader.is_none().then(|| "there is no leader yet".to_owned())
 }
 
 fn is_absent(problem: &Problem<'_>) -> bool {
