@@ -63,8 +63,9 @@ pub(super) fn rows() -> Vec<Row> {
             .here()
             .about(
                 "Health of locks, clients and domains",
-                "Returns the denials, shedding and the most refused locks of the last five \
-                 minutes, from all nodes, and the longest holders. Probes use `/readyz` instead.",
+                "Returns a report on the last five minutes across all nodes: the requests that \
+                 were denied or shed, and the locks with the most refusals. It also lists the \
+                 locks that have been held longest. For a readiness probe, use `/readyz`.",
             )
             .gives::<api::HealthReport>()
             .to(status::health_report),

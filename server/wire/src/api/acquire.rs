@@ -132,7 +132,7 @@ pub struct Holding<'a> {
     pub token: u64,
 }
 
-/// A lock that was granted.
+/// One client's hold on a lock, with its fencing token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Grant<'a> {

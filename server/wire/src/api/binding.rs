@@ -95,7 +95,8 @@ pub struct SetBinding {
     /// The settings of the policy: at most 32 keys and 4096 bytes.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub settings: Settings,
-    /// The position among the bindings of the same role; the lowest runs first. Default: 0.
+    /// The position among the bindings with the same `role`; the lowest runs first. Bindings set
+    /// by a caller of a higher rank, such as an admin, always run earlier. Default: 0.
     #[serde(default)]
     #[schemars(range(max = u32::MAX))]
     pub order: u32,

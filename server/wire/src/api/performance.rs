@@ -231,7 +231,8 @@ pub struct StageTiming {
     pub stage: Stage,
     /// The percentiles over the whole period.
     pub total: Percentiles,
-    /// The percentiles of each time step, if the query's `stage` is this one or `all`.
+    /// The percentiles over time, with one entry for each time step. Present only if the query
+    /// parameter `stage` names this stage, or is `all`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub points: Vec<Percentiles>,
 }

@@ -40,7 +40,7 @@ words! {
     }
 }
 
-/// The refusals for one reason.
+/// The number of requests that were refused for one reason, in total and over time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RefusalReason {
     /// The category of a refusal.

@@ -41,7 +41,7 @@ pub struct Released {
     pub reason: Option<NotReleased>,
 }
 
-/// The reason why there was nothing to release.
+/// The reason why a release request ended no grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NotReleased {

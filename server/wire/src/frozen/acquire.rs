@@ -160,7 +160,7 @@ impl Acquire<'_> {
     pub const HOLDING_MAX: usize = 256;
 }
 
-/// A lock that was granted.
+/// One client's hold on a lock, with its fencing token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Grant<'a> {
     /// The locked resource.
