@@ -208,7 +208,12 @@ fn node_names(mut names: Vec<String>, dir: &Path) -> Result<Vec<String>, Failure
 /// The CA's name follows from its key, so the key is all that a later run needs.
 fn development_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     let (pem, key_file) = (dir.join("ca.pem"), dir.join("ca.key"));
-    let key = match pem.exists() || key_file.exists() {
+    if pem.exists() && !key_file.exists() {
+        let why = "this file is missing, and only the CA's key can sign a certificate: run the \
+                   command in the directory where the CA was generated";
+        return Err(Failure::Usage(file::wrong(&key_file, why)));
+    }
+    let key = match key_file.exists() {
         true => KeyPair::from_pem(&file::text(&key_file).map_err(Failure::Usage)?),
         false => KeyPair::generate(),
     };

@@ -93,7 +93,8 @@ pub enum RestoreFailed {
     },
     /// The target directory is not empty.
     #[error(
-        "{}: the directory is not empty. A restore never overwrites data: give a new directory",
+        "{}: the directory is not empty. A restore never overwrites data: move its \
+         files elsewhere, or name a new directory",
         path.display()
     )]
     NotEmpty {

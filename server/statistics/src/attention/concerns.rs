@@ -150,7 +150,7 @@ fn grants_paused(seen: &Seen<'_>) -> Option<Concern<'static>> {
             roughly(seen.pause_ms)
         );
         Concern::new(Severity::Warning, "on_hold", message, seen.pause_ms, 0)
-            .see("leasehold cluster lift-hold")
+            .see("leasehold cluster lift-hold --reason TEXT")
     })
 }
 
@@ -278,7 +278,11 @@ pub(super) fn roughly(ms: u64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
     let unit = units.into_iter().find(|(unit, _)| ms >= 2 * unit);
     let (unit, name) = unit.unwrap_or((1_000, "seconds"));
-    format!("{} {name}", ms.saturating_add(unit / 2) / unit)
+    match ms.saturating_add(unit / 2) / unit {
+        // The larger units begin at two.
+        1 => "1 second".to_owned(),
+        count => format!("{count} {name}"),
+    }
 }
 
 fn near(usage: &Usage) -> Option<Concern<'static>> {
