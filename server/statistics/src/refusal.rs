@@ -141,7 +141,7 @@ impl<'a> Cause<'a> {
             detail: self.words().to_owned(),
             took_ms: problem.waited_ms,
             behind: first_holder.and_then(|holder| ClientId::parse(&holder.client_id).ok()),
-            token: problem.token.filter(|_token| problem.code == Code::GrantEnded),
+            token: if problem.code == Code::GrantEnded { problem.token } else { None },
             rule: (rule != Rule::default()).then(|| Box::new(rule)),
             ..Entry::new(Kind::Refusal(self.kind), names, at_ms)
         }
@@ -175,8 +175,10 @@ impl<'a> Cause<'a> {
     /// The explanation for people.
     fn words(&self) -> &str {
         let Problem { code, reason, detail, .. } = self.problem;
-        let of_policy = reason.as_deref().filter(|_words| *code == Code::PolicyDenied);
-        let words = of_policy.filter(|words| !words.is_empty()).unwrap_or(detail);
+        let words: &str = match reason {
+            Some(of_policy) if *code == Code::PolicyDenied && !of_policy.is_empty() => of_policy,
+            _ => detail,
+        };
         &words[..words.floor_char_boundary(WORDS_BYTES_MAX)]
     }
 }

@@ -117,14 +117,12 @@ fn lock(entry: &JournalEntry) -> Option<String> {
 fn details(entry: &JournalEntry) -> String {
     let lasted_ms = entry.until.0.saturating_sub(entry.at.0);
     let holder = if entry.kind == JournalKind::Timeout { "then held by" } else { "behind" };
+    let is_action_without_lock = entry.kind == JournalKind::Action && entry.resource.is_none();
     let parts = [
         entry.reason.clone(),
         entry.node.map(|id| format!("node {id}")),
         entry.binding.as_ref().map(|name| format!("binding {name}")),
-        entry
-            .target
-            .clone()
-            .filter(|_| entry.kind == JournalKind::Action && entry.resource.is_none()),
+        if is_action_without_lock { entry.target.clone() } else { None },
         entry.principal.as_ref().map(|name| format!("by {name}")),
         entry.result.clone(),
         (entry.kind == JournalKind::Crash).then(|| format!("by {} at the latest", entry.until)),

@@ -61,7 +61,7 @@ impl AuditEntry {
         };
         let has_changed = action.ends_with("_binding") && self.record.result == AuditResult::Done;
         // The target begins with the name, and no name has a space.
-        target.split(' ').next().filter(|_name| has_changed)
+        if has_changed { target.split(' ').next() } else { None }
     }
 }
 

@@ -125,7 +125,7 @@ impl Entry {
 
     pub(crate) fn silent_node(&self) -> Option<u64> {
         let Names::Of { node, .. } = self.names else { return None };
-        node.filter(|_id| self.code == SILENT)
+        if self.code == SILENT { node } else { None }
     }
 
     pub(crate) fn resource(&self) -> Option<&ResourceName> {

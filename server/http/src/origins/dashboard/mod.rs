@@ -48,7 +48,8 @@ pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a
             return Ok(Answer::of_parts(302, &[("location", "ui/")], Bytes::new()));
         }
         let web::Response { status, headers, body } = web::respond(asked, &visitor).await;
-        let problem = visitor.denial.lock().take().filter(|_| status >= 400);
+        let is_refused = status >= 400;
+        let problem = if is_refused { visitor.denial.lock().take() } else { None };
         let answer = Answer { problem, ..Answer::of_parts(status, &headers, body) };
         let is_page =
             answer.header(&CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
