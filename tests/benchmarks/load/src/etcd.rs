@@ -94,8 +94,10 @@ impl Etcd {
     ) -> anyhow::Result<u64> {
         let names = || self.names.iter().map(String::as_str);
         let unchanged = |name| Compare::create_revision(name, CompareOp::Equal, created);
+        // Keys that were created together share a lease, so the first one speaks for all.
+        let to_check = if created == 0 { self.names.len() } else { 1 };
         let ask = Txn::new()
-            .when(names().map(unchanged).collect::<Vec<_>>())
+            .when(names().take(to_check).map(unchanged).collect::<Vec<_>>())
             .and_then(names().map(change).collect::<Vec<_>>());
         let answer = self.client.txn(ask).await?;
         ensure!(answer.succeeded(), "another client has one of the locks");

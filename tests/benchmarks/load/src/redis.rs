@@ -17,8 +17,8 @@ const COUNTER: &str = "token";
 const LOCK: &str = "for i = 2, #KEYS do \
                     if not redis.call('SET', KEYS[i], ARGV[1], 'NX', 'PX', ARGV[2]) then \
                     return 0 end end return redis.call('INCR', KEYS[1])";
-const UNLOCK: &str = "for i = 2, #KEYS do \
-                      if redis.call('GET', KEYS[i]) ~= ARGV[1] then return 0 end end \
+/// The locks were taken together and the first expires first, so it speaks for all.
+const UNLOCK: &str = "if redis.call('GET', KEYS[2]) ~= ARGV[1] then return 0 end \
                       return redis.call('DEL', unpack(KEYS, 2))";
 const TAKEN: &str = "another client has the lock, and Redis has no queue";
 

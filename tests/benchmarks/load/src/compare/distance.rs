@@ -46,7 +46,10 @@ pub(super) async fn ratios(args: &Args, ms: u64, time: Duration) -> anyhow::Resu
         }
         let once = async |&(target, style): &(Target, Style)| {
             let service = Service { style, ..at_leader(target).await? };
-            service.measure(load, time).await
+            let mut run = service.measure(load, time).await?;
+            // A count would rise in steps, because distant workers finish their cycles together.
+            run.per_second = workers as f64 / run.mean.as_secs_f64();
+            anyhow::Ok(run)
         };
         let runs = alternate(&contenders, args.rounds, once).await?;
         for ((target, style), runs) in contenders.iter().zip(&runs) {

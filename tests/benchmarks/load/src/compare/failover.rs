@@ -14,6 +14,7 @@ use crate::figures::{Spread, alternate};
 use crate::peers::Peer;
 use crate::requirement::Ratio;
 use crate::session::{Link, Session, Target};
+use crate::style::Recipe;
 
 /// A new client tries this often, so that no service is judged by the time-outs of its client.
 const TRY_EVERY: Duration = Duration::from_millis(20);
@@ -91,7 +92,7 @@ async fn measure(
 ) -> anyhow::Result<f64> {
     let service = Service::new(target, others.clone(), Vec::new());
     service.cycles(2, WARM_UP).await?;
-    let recipe = service.style.recipe;
+    let recipe = if target == Target::Etcd { Recipe::Transaction } else { service.style.recipe };
     let lost = Instant::now();
     inflict();
     let mut tries = JoinSet::new();

@@ -1,5 +1,7 @@
 //! Compares the resident memory of a new node and a new etcd that hold the same locks.
 
+use std::time::Duration;
+
 use leasehold_harness::Server;
 
 use super::Args;
@@ -13,6 +15,8 @@ use crate::style::Recipe;
 
 /// Enough to outweigh an empty process, and taken within seconds.
 const LOCKS: u64 = 100_000;
+/// Both write some of their data late, Leasehold by up to 5 s, and that takes memory too.
+const LATE_WRITES: Duration = Duration::from_secs(6);
 const TARGETS: [Target; 2] = [Target::Leasehold, Target::Etcd];
 
 pub(super) async fn ratio(args: &Args) -> anyhow::Result<Ratio> {
@@ -34,6 +38,7 @@ pub(super) async fn ratio(args: &Args) -> anyhow::Result<Ratio> {
 fn of_leasehold(args: &Args) -> anyhow::Result<u64> {
     let node = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
     fill(node.addr(), LOCKS);
+    std::thread::sleep(LATE_WRITES);
     resident_mib(node.pid())
 }
 
@@ -46,5 +51,6 @@ async fn of_etcd(args: &Args) -> anyhow::Result<u64> {
         let mut holder = Etcd::open(client.clone(), names.to_vec(), Recipe::Transaction).await?;
         holder.lock().await?;
     }
+    tokio::time::sleep(LATE_WRITES).await;
     resident_mib(member.pid())
 }
