@@ -17,6 +17,8 @@ pub(super) struct Scene {
     pub(super) workload: Workload,
     /// Set once the cluster uses today's lock rules, by which the views of its locks are judged.
     pub(super) has_todays_rules: AtomicBool,
+    /// Set once a wall clock was stepped. Dates may then advance at half speed.
+    pub(super) has_wrong_clock: AtomicBool,
     pub(super) denied: Denied,
     uses: Mutex<BTreeMap<Feature, u64>>,
     acknowledged: AtomicU64,
@@ -33,6 +35,7 @@ impl Scene {
             workload,
             denied: Denied::default(),
             has_todays_rules: AtomicBool::new(false),
+            has_wrong_clock: AtomicBool::new(false),
             acknowledged: AtomicU64::new(0),
             over: OnceLock::new(),
             abandoned: AtomicBool::new(false),

@@ -90,6 +90,11 @@ impl Trial<'_> {
         self.scene.has_todays_rules.store(true, Ordering::Relaxed);
     }
 
+    /// Call it before a wall clock is stepped.
+    pub(super) fn expect_wrong_dates(&self) {
+        self.scene.has_wrong_clock.store(true, Ordering::Relaxed);
+    }
+
     /// A trial proves nothing about a feature that has had no effect.
     fn use_whole_workload(&self) {
         let Scene { history, workload, .. } = self.scene;

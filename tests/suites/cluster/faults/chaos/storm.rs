@@ -205,7 +205,10 @@ impl Storm {
             Fault::Forgotten => machine.uplink.forget_connections(),
             Fault::Firewall => raise_firewall(chaos, place),
             Fault::DeadDns => site.stop_dns(),
-            Fault::ClockStep => machine.clock.step([-3_600, -5, 5, 3_600][chaos.below(4)]),
+            Fault::ClockStep => {
+                chaos.trial.expect_wrong_dates();
+                machine.clock.step([-3_600, -5, 5, 3_600][chaos.below(4)]);
+            }
             Fault::SlowDisk => machine.sync_takes([20, 200, 2_000][chaos.below(3)]),
             Fault::FullDisk => drop(self.full.insert(id, machine.disk.flood())),
             Fault::FailingDisk => machine.sync_takes(-1),

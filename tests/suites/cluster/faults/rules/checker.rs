@@ -1,6 +1,7 @@
 //! Follows the events, and compares each grant with the rules that were enforced just before it.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use leasehold_client::api::Time;
 use leasehold_harness::Value;
@@ -75,6 +76,9 @@ impl Log<'_> {
                 self.held.values().filter(|lock| is_covered(lock)).count() as u64 >= limit
             }
             Rule::Spacing => {
+                // The time in which the cluster's clock was behind is dated at half speed.
+                let has_wrong_clock = scene.has_wrong_clock.load(Ordering::Relaxed);
+                let limit = if has_wrong_clock { limit / 2 } else { limit };
                 // A date before that end is of a clock that was set back after the verdict.
                 let is_early = |end_ms: &u64| {
                     (*end_ms..end_ms + limit - ROUNDING_MS).contains(&date_ms(grant))
