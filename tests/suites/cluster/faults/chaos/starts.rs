@@ -68,6 +68,7 @@ impl Chaos<'_, '_> {
     }
 
     pub(super) fn start_with_wrong_clocks(&mut self) {
+        self.trial.expect_wrong_dates();
         let wrong_hours = self.trial.random.pick(&[-8, 8, 8, 30 * 24, 400 * 24]);
         for hours in [wrong_hours, 0] {
             self.power_off();
