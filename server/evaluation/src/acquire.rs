@@ -1,7 +1,7 @@
 //! Evaluates and runs one acquire.
 
 use super::quota_mutexes::{QuotaKey, QuotaMutexGuard};
-use super::waiter::{Allowed, Attempt, conclude};
+use super::waiter::{Allowed, Attempt, conclude, has_same_content};
 use super::{Evaluator, Verdict, input, send_again};
 use leasehold_convert::ApiError;
 use leasehold_core::command::Acquire;
@@ -140,8 +140,10 @@ impl Evaluator {
     /// Ends the wait of a denied acquire. Returns false if an earlier attempt of it got further
     /// meanwhile: a denial is final, so it must leave neither a ticket nor a grant behind.
     pub(crate) async fn make_denial_final(&self, asked: &Acquire) -> Result<bool, Failure> {
-        match self.repeated_ticket(asked) {
-            Some(ticket) if is_repeat(asked) => self.node.dismiss(&ticket).await,
+        match self.node.ticket_of(asked) {
+            Some(ticket) if is_repeat(asked) && has_same_content(&ticket, asked) => {
+                self.node.dismiss(&ticket).await
+            }
             _ => Ok(!self.node.will_remember(asked).await),
         }
     }

@@ -3,6 +3,7 @@
 use super::acquire::{is_denial, is_repeat, wait_until_compiled};
 use super::quota_mutexes::{QuotaKey, QuotaMutexGuard};
 use super::renew::from_random_start;
+use super::waiter::has_same_content;
 use super::{Evaluator, Verdict, input, merge, retain_allowed, terms};
 use futures_util::future::join_all;
 use leasehold_convert::{ApiError, problem};
@@ -229,11 +230,12 @@ impl Evaluator {
         let acquire = &mut *candidate.acquire;
         let Some(cap_ms) = self.cap_unless_new(acquire) else { return true };
         acquire.ttl_cap_ms = candidate.chain.is_some().then_some(cap_ms);
-        let is_queued = self.node.ticket_of(acquire).is_some();
-        if !is_queued || candidate.chain.as_ref().is_none_or(Chain::is_empty) {
+        // Read once, because the ticket can be granted at any moment.
+        let Some(ticket) = self.node.ticket_of(acquire) else { return false };
+        if candidate.chain.as_ref().is_none_or(Chain::is_empty) {
             return false;
         }
-        if self.repeated_ticket(acquire).is_none() {
+        if !has_same_content(&ticket, acquire) {
             // It must not take the waiter's place with content that no policy has seen.
             let reused = problem::of(Failure::Refused(Refusal::RequestReused));
             *candidate.verdict = Err(reused.into());
@@ -287,4 +289,51 @@ impl Evaluator {
 
 fn renews(operations: &[Operation]) -> bool {
     operations.iter().any(|operation| matches!(operation, Operation::Renew(..)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Alone, ready_for_policies};
+    use serde_json::json;
+    use std::sync::Arc;
+
+    /// In only some of them does the grant fall in the middle of a screening.
+    const ROUNDS: usize = 200;
+
+    fn screen_while_queued(alone: &Alone, mut repeat: Acquire) -> Verdict<Terms> {
+        let chain = alone.store.engine.chain(repeat.resource.as_str(), PolicyOperation::Acquire);
+        assert!(chain.as_ref().is_some_and(|chain| !chain.is_empty()));
+        let mut verdict = Ok(Terms::default());
+        let mut candidate = Candidate { acquire: &mut repeat, chain, verdict: &mut verdict };
+        while alone.evaluator.screen(&mut candidate) {}
+        verdict
+    }
+
+    #[tokio::test]
+    async fn a_repeat_that_meets_its_grant_is_not_taken_for_another_request() {
+        let alone = Arc::new(ready_for_policies().await);
+        alone.enforce("ttl-limits", "jobs/**", json!({"max_ttl_ms": 600_000})).await;
+        for round in 0..ROUNDS {
+            let resource = format!("jobs/{round}");
+            let held =
+                alone.attempt(&alone.request(&resource, "holder")).await.expect("it is free");
+            let request = alone.request(&resource, "waiter");
+            let race = async {
+                while alone.node.ticket_of(&request).is_none() {
+                    alone.commit_something().await;
+                }
+                let shared = Arc::clone(&alone);
+                let repeat = request.clone();
+                let screening =
+                    tokio::task::spawn_blocking(move || screen_while_queued(&shared, repeat));
+                alone.release(&held).await;
+                screening.await.expect("no panic")
+            };
+            let (granted, verdict) = tokio::join!(alone.attempt(&request), race);
+            granted.expect("it is next");
+            assert_eq!(verdict.err().map(|problem| problem.code), None, "round {round}");
+        }
+        alone.node.shutdown().await;
+    }
 }

@@ -1,15 +1,13 @@
 //! One waiter meets a release, a time-out, a denial, a hang-up and a repeat, in every order.
 
-use crate::testing::{Alone, PATIENCE, admin, ready_for_policies};
+use crate::testing::{Alone, PATIENCE, ready_for_policies};
 use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, MaybeDone, join_all, maybe_done};
 use leasehold_convert::ApiError;
-use leasehold_convert::from_wire::{self, Rules, Sender};
-use leasehold_core::command::{Acquire, Caller, GrantRef};
-use leasehold_core::{Principal, Token};
-use leasehold_node::{Call, Granted, Wait};
-use leasehold_wire::api::{self, Code};
-use serde_json::{Value, json};
+use leasehold_core::Token;
+use leasehold_node::Granted;
+use leasehold_wire::api::Code;
+use serde_json::json;
 use std::collections::BTreeSet;
 
 /// So many commits let an attempt do all that it can: attach, be called, and be approved or leave.
@@ -45,32 +43,6 @@ fn orders(steps: &[Step]) -> Vec<Vec<Step>> {
 }
 
 impl Alone {
-    /// Each policy has one binding, which moves to the lock of the present trial.
-    async fn enforce(&self, policy: &'static str, pattern: &str, settings: Value) {
-        let rule =
-            json!({"policy": policy, "pattern": pattern, "settings": settings, "mode": "enforce"});
-        let rule: api::SetBinding = serde_json::from_value(rule).expect("a binding");
-        let bound = self.store.bind(admin(), ("bind", policy.into()), move |catalog, author| {
-            Ok((catalog.bind(policy, rule, author)?, String::new()))
-        });
-        bound.await.expect("it is bound");
-    }
-
-    fn request(&self, resource: &str, client: &str) -> Acquire {
-        let body = json!({"resource": resource, "client_id": client, "request_id": resource, "ttl_ms": 600_000, "wait_ms": 1});
-        let body = body.to_string();
-        let anonymous = Principal::anonymous();
-        let rules = Rules::new(Sender::new(&anonymous, None), &self.node);
-        from_wire::acquire(api::parse(body.as_bytes()).expect("an acquire"), None, &rules)
-            .expect("it is valid")
-            .0
-    }
-
-    fn attempt(&self, request: &Acquire) -> LocalBoxFuture<'_, Result<Granted, ApiError>> {
-        let wait = Wait { ms: 60_000, shed_early: false };
-        self.evaluator.acquire(Call::now(), request.clone().into(), wait).boxed_local()
-    }
-
     async fn run(&self, attempts: &mut [Attempt<'_>], pace: Pace) {
         let mut poll = || attempts.iter_mut().for_each(|attempt| _ = attempt.now_or_never());
         match pace {
@@ -85,15 +57,10 @@ impl Alone {
         }
     }
 
-    /// A repeat of a granted acquire passes through the log, and changes nothing that matters here.
-    async fn commit_something(&self) {
-        self.attempt(&self.request("marker", "marker")).await.expect("it is ours");
-    }
-
     /// Returns the codes of the answers.
     async fn trial(&self, resource: &str, order: &[Step], pace: Pace) -> Vec<&'static str> {
         let node = &self.node;
-        let held = self.attempt(&self.request(resource, "holder")).await.expect("it is free").grant;
+        let held = self.attempt(&self.request(resource, "holder")).await.expect("it is free");
         let request = self.request(resource, "waiter");
         let last_token = || node.room_for(&request).last_token;
         let mut attempts = vec![maybe_done(self.attempt(&request))];
@@ -105,12 +72,7 @@ impl Alone {
         let mut last_before_denial = Token(0);
         for step in order {
             match step {
-                Step::Release => {
-                    let caller = Caller { principal: Principal::anonymous(), client: None };
-                    let grant =
-                        GrantRef { resource: held.resource.clone(), token: held.token, caller };
-                    node.release(Call::now(), grant).await.expect("it is held");
-                }
+                Step::Release => self.release(&held).await,
                 Step::TimeOut => {
                     self.enforce("ttl-limits", resource, json!({"max_wait_ms": 0})).await
                 }
@@ -132,7 +94,7 @@ impl Alone {
 
         let story = format!("{resource}: {order:?}, {pace:?}");
         assert_eq!(last_token(), last_before_denial, "a grant follows the denial: {story}");
-        let grants = last_token().0 - held.token.0;
+        let grants = last_token().0 - held.grant.token.0;
         assert!(grants <= 1, "it was granted twice: {story}");
         assert!(grants == 1 || node.room_for(&request).is_free, "it stays reserved: {story}");
         let code = |attempt| match attempt {

@@ -13,7 +13,6 @@ use leasehold_policy_host::{Chain, Occasion, Terms};
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::future::pending;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long a waiter's verdict may take. It is also how long a lock stands idle for that verdict, and as
@@ -36,15 +35,13 @@ pub(crate) enum Attempt {
     EvaluateAgain,
 }
 
-impl Evaluator {
-    /// The ticket that this request repeats. The core refuses other content under the same id.
-    pub(crate) fn repeated_ticket(&self, acquire: &Acquire) -> Option<Arc<Ticket>> {
-        self.node.ticket_of(acquire).filter(|ticket| {
-            (&ticket.resource, ticket.mode, ticket.permits, &ticket.metadata)
-                == (&acquire.resource, acquire.mode, acquire.permits, &acquire.metadata)
-        })
-    }
+/// Whether a request asks for what its ticket waits for. The core refuses other content under the same id.
+pub(crate) fn has_same_content(ticket: &Ticket, acquire: &Acquire) -> bool {
+    (&ticket.resource, ticket.mode, ticket.permits, &ticket.metadata)
+        == (&acquire.resource, acquire.mode, acquire.permits, &acquire.metadata)
+}
 
+impl Evaluator {
     /// Of the terms only the wait counts: the ticket keeps its priority, and gets its TTL cap at its turn.
     pub(crate) async fn evaluate_waiter(
         &self,
