@@ -252,9 +252,13 @@ fn explain(error: RestoreFailed) -> Failure {
     Failure::Local(leasehold_util::error_chain(&error) + advice)
 }
 
+/// The warnings come last, where the reader looks.
 fn report(given: &ArgMatches, restored: &Restored) -> Result<(), Failure> {
-    restored.warnings.iter().for_each(|warning| complain(warning));
-    output::format(given).show(restored, render)
+    let shown = output::format(given).show(restored, render);
+    for warning in &restored.warnings {
+        complain(&format!("warning: {warning}"));
+    }
+    shown
 }
 
 fn render(report: &Restored) -> String {

@@ -7,6 +7,7 @@ use super::floor_note;
 use super::new_directory::{
     FloorChoice, NewDirectory, RestoreFailed, Restored, open_history, unfinished,
 };
+use super::restore::{needed_pause_ms, short_pause_warning};
 use super::salvage::Salvage;
 use crate::runtime;
 use crate::storage::open::directory::{self, Barrier, FORMAT, Format};
@@ -103,6 +104,7 @@ fn make(
         return Err(RestoreFailed::Nothing { path: dir.clone() });
     }
     let mut pause_ms = settings.pause_ms;
+    let mut needed_ms = needed_pause_ms(&table);
     if is_cut || index > upto || marks.end.possible_loss.is_some() {
         losses.push(format!(
             "the Raft log after entry {upto} is lost, including any tokens issued and any changes \
@@ -111,8 +113,8 @@ fn make(
         ));
         // The watermark still bounds what the lost entries have granted.
         table.apply(Header { term, at_ms: 0 }, &[Command::RaiseTokenFloor { floor: marks.token }]);
-        let longest_ms = table.longest_ttl_ms().max(table.pause_ms()).max(marks.recent_ttl_ms());
-        pause_ms = pause_ms.or(Some(longest_ms).filter(|ms| *ms > 0));
+        needed_ms = needed_ms.max(marks.recent_ttl_ms());
+        pause_ms = pause_ms.or(Some(needed_ms).filter(|ms| *ms > 0));
     }
     match (table.cluster(), marks.cluster) {
         (Some(_), _) => {}
@@ -125,7 +127,7 @@ fn make(
     let note = floor_note::inside(dir);
     let (restore, warnings) = settings.floor.plan(&table, pause_ms, Some(note.as_path()))?;
     losses.extend(warnings);
-    losses.extend(super::restore::short_pause_warning(&table, pause_ms));
+    losses.extend(short_pause_warning(pause_ms, needed_ms));
     let vote = log.and_then(|log| log.contents.vote);
     let term = vote.map_or(0, |vote| vote.leader_id.term).max(term);
     let new_directory = NewDirectory { dir: making, node, term, index, history };

@@ -78,7 +78,7 @@ impl<'a> PlannedRestore<'a> {
         }
         let note = is_file.then(|| floor_note::beside(file));
         let (restore, mut warnings) = floor.plan(&table, *pause_ms, note.as_deref())?;
-        warnings.extend(short_pause_warning(&table, *pause_ms));
+        warnings.extend(short_pause_warning(*pause_ms, needed_pause_ms(&table)));
         warnings.extend(access_warnings(&table));
         Ok(Self { settings, reader, table, next, restore, warnings })
     }
@@ -129,14 +129,19 @@ fn refused(settings: &RestoreSettings, cause: BackupError) -> RestoreFailed {
     RestoreFailed::Backup { path: settings.file.clone(), cause }
 }
 
+/// How long a holder that the table knows of may keep its lock. An unfinished pause stands for the
+/// holders that an earlier restore has forgotten.
+pub(super) fn needed_pause_ms(table: &LockTable) -> u64 {
+    table.longest_ttl_ms().max(table.pause_ms())
+}
+
 /// A pause of zero is not warned of: it says that every holder has stopped.
-pub(super) fn short_pause_warning(table: &LockTable, pause_ms: Option<u64>) -> Option<String> {
+pub(super) fn short_pause_warning(pause_ms: Option<u64>, needed_ms: u64) -> Option<String> {
     let pause_ms = pause_ms?;
-    let longest_ms = table.longest_ttl_ms();
-    (1..longest_ms).contains(&pause_ms).then(|| {
+    (1..needed_ms).contains(&pause_ms).then(|| {
         format!(
-            "--wait pauses grants for {pause_ms} ms, but the data has a lease with a TTL of \
-             {longest_ms} ms: make sure that its holder has stopped before you start the node"
+            "--wait pauses grants for {pause_ms} ms, but the data shows that a lease may last \
+             {needed_ms} ms: make sure that its holder has stopped before you start the node"
         )
     })
 }

@@ -496,6 +496,30 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pause_is_too_short_for_a_lost_grant_and_for_an_unfinished_pause() {
+    let home = TempDir::new().expect("a directory");
+    let dir = home.path().join("data");
+    let node = start(&dir).await;
+    take(&node, "only in the log", 600_000).await.expect("it is free");
+    let image = crate::node::tests::crash_image(&dir);
+    let other_image = crate::node::tests::crash_image(&dir);
+    stop(node).await;
+    let is_too_short = |dir: &Path, pause_ms: u64| {
+        let floor = FloorChoice::Auto { seen: 0 };
+        let settings = RecoverSettings { dir: dir.to_owned(), floor, pause_ms: Some(pause_ms) };
+        let warnings = recover(&settings).expect("it is stopped").warnings;
+        warnings.iter().any(|warning| warning.contains("a lease may last 600000 ms"))
+    };
+
+    for image in [&image, &other_image] {
+        fs::remove_file(image.path().join(crate::storage::log::FILE)).expect("it has a log");
+    }
+    assert!(is_too_short(image.path(), 60_000), "the watermark knows the lost grant's TTL");
+    assert!(!is_too_short(other_image.path(), 600_000));
+    assert!(is_too_short(other_image.path(), 60_000), "the first recovery's pause has not ended");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_backup_runs_at_a_time_and_an_unread_one_ends() {
     let home = TempDir::new().expect("a directory");
     let node = start(&home.path().join("data")).await;
