@@ -19,12 +19,12 @@ struct Family<'a> {
     labels: BTreeMap<&'a str, Values<'a>>,
 }
 
-/// Fails unless the page describes exactly the metrics and the codes of attention in `scrapes`.
+/// Fails unless the page describes exactly the metrics and the concerns in `scrapes`.
 pub(super) fn check(scrapes: &str) {
     let path = repository().join("docs/metrics.md");
     let read = || std::fs::read_to_string(&path).expect("the page exists");
     let families = families(scrapes);
-    assert_eq!(codes(&read()), families["leasehold_attention"].labels["code"]);
+    assert_eq!(listed_concerns(&read()), exported_concerns(scrapes));
 
     let generated = with_current_rows(&read(), families);
     if std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some_and(|it| it == "1") {
@@ -52,11 +52,28 @@ fn families(scrapes: &str) -> BTreeMap<&str, Family<'_>> {
     families
 }
 
-/// The codes in the table of concerns.
-fn codes(page: &str) -> Values<'_> {
-    let rows = page.lines().filter(|line| line.starts_with("| `") && metric_of(line).is_none());
-    let first_cells = rows.filter_map(|row| row.split('|').nth(1));
-    first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
+/// Each code in the table of concerns, with each of its severities.
+fn listed_concerns(page: &str) -> BTreeSet<(&str, &str)> {
+    let mut concerns = BTreeSet::new();
+    for row in page.lines().filter(|line| line.starts_with("| `") && metric_of(line).is_none()) {
+        let cells: Vec<_> = row.split('|').map(str::trim).collect();
+        for code in cells[1].split('`').skip(1).step_by(2) {
+            concerns.extend(cells[2].split(", ").map(|severity| (code, severity)));
+        }
+    }
+    concerns
+}
+
+fn exported_concerns(scrapes: &str) -> BTreeSet<(&str, &str)> {
+    let mut concerns = BTreeSet::new();
+    for line in scrapes.lines().filter(|line| line.starts_with("leasehold_attention{")) {
+        let value_of = |label: &str| {
+            let (_, rest) = line.split_once(&format!("{label}=\"")).expect("the label");
+            rest.split_once('"').expect("a closing quote").0
+        };
+        concerns.insert((value_of("code"), value_of("severity")));
+    }
+    concerns
 }
 
 fn metric_of(row: &str) -> Option<&str> {
