@@ -34,6 +34,8 @@ Example:
   leasehold generate certificates tls --host locks.internal";
 
 const DAY: Duration = Duration::from_secs(86_400);
+/// A yearly renewal is rare enough to do by hand, and bounds the life of a leaked key.
+const CERTIFICATE_DAYS: u32 = 365;
 
 /// Generate a cluster key, a secret, certificates or man pages
 #[derive(Debug, Parser)]
@@ -158,7 +160,7 @@ fn certificates(dir: &Path, hosts: Vec<String>, client: Option<&str>) -> Result<
     }
     let mut params = parameters(
         &names[0],
-        365 * DAY,
+        CERTIFICATE_DAYS * DAY,
         CertificateParams::new(names.clone()).map_err(|error| failed(dir, error))?,
     );
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -176,7 +178,8 @@ fn certificates(dir: &Path, hosts: Vec<String>, client: Option<&str>) -> Result<
             "the client takes --client-cert {pem} --client-key {key}; its --certificate-name is {name}"
         ),
         None => format!(
-            "nodes take --tls-cert {pem} --tls-key {key}, and clients --server-ca {}; the names are {}",
+            "nodes take --tls-cert {pem} --tls-key {key}, and clients --server-ca {}; the \
+             certificate is valid for {CERTIFICATE_DAYS} days, and its names are {}",
             ca.display(),
             names.join(", ")
         ),

@@ -115,8 +115,8 @@ fn render_all(cluster: &Cluster<'_>) -> String {
 
 fn describe_pause(ms: u64) -> String {
     format!(
-        "Grants are paused for {} at most, after a restore or possible log loss. `leasehold cluster \
-         lift-hold` ends the pause early.",
+        "Grants are paused for {} at most, after a restore or possible log loss. An admin can end \
+         the pause early with `leasehold cluster lift-hold --reason TEXT`.",
         human(ms)
     )
 }

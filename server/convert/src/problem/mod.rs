@@ -187,7 +187,7 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         Refusal::GrantsPaused { pause_ms } => {
             let detail = "the service was restored from a backup, or may have lost the end of its \
                 Raft log; grants are paused until all earlier leases must have expired, unless an \
-                admin runs `leasehold cluster lift-hold`";
+                admin runs `leasehold cluster lift-hold --reason TEXT`";
             Problem::new(503, Code::NotReady, detail).with_retry_after_ms(pause_ms.max(50))
         }
         // The term changed before the command was applied, so it had no effect.

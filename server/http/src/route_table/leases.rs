@@ -64,8 +64,8 @@ pub(super) fn rows() -> Vec<Row> {
                 lease_id(),
                 client_id("The client id. If given, it must match the lease's."),
                 reason(
-                    "Ends a lease of somebody else, as an operator. The reason is recorded in \
-                     the audit log.",
+                    "The reason, for the audit log. With it, an operator can end another \
+                     client's lease.",
                 ),
             ])
             .gives::<api::LeaseEnded>()

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 words! {
     /// The permission level of a caller. Each role includes the ones before it.
     Role {
-        /// Reads locks and their history.
+        /// A role that reads locks and their history.
         Viewer = "viewer",
-        /// Acquires, renews and releases locks.
+        /// A role that acquires, renews and releases locks.
         Client = "client",
-        /// Ends the grants of others, and binds policies.
+        /// A role that ends the grants of others, and binds policies.
         Operator = "operator",
-        /// Changes credentials, policies, domains and members.
+        /// A role that changes credentials, policies, domains and members.
         Admin = "admin",
     }
 }

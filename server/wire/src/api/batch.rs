@@ -49,37 +49,37 @@ impl<'a> Shape<'a> for Batch<'a> {
 pub struct RawOperation<'a> {
     /// The verb.
     pub op: Verb,
-    /// See [`Acquire`], [`Renew`] and [`Release`].
+    /// The lock's name.
     #[serde(borrow)]
     pub resource: Cow<'a, str>,
-    /// For all verbs; required for acquire.
+    /// The client id, which an acquire requires.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     pub client_id: Option<Cow<'a, str>>,
-    /// Required for renew and release.
+    /// The grant's fencing token, which a renewal and a release require.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub token: Option<u64>,
-    /// For acquire and renew.
+    /// The TTL of an acquire or a renewal, in milliseconds.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// For acquire only.
+    /// The [`Acquire::lease_id`] of an acquire.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     pub lease_id: Option<Cow<'a, str>>,
-    /// For acquire only.
+    /// The [`Acquire::mode`] of an acquire.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub mode: Option<Mode>,
-    /// For acquire only.
+    /// The [`Acquire::request_id`] of an acquire.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     pub request_id: Option<Cow<'a, str>>,
-    /// For acquire only.
+    /// The [`Acquire::claim_ms`] of an acquire.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub claim_ms: Option<u64>,
-    /// For acquire only.
+    /// The [`Acquire::holding`] of an acquire.
     #[serde(borrow, default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub holding: Option<Vec<Holding<'a>>>,
-    /// For acquire only.
+    /// The [`Acquire::metadata`] of an acquire.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
-    /// For acquire only.
+    /// The [`Acquire::permits`] of an acquire.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub permits: Option<u64>,
 }

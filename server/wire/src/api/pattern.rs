@@ -40,7 +40,7 @@ impl Segment {
     }
 }
 
-/// Which resources a binding covers.
+/// The pattern of the resources that a binding covers.
 #[derive(Debug)]
 pub struct Pattern {
     head: Vec<Segment>,

@@ -69,7 +69,7 @@ pub struct Problem<'a> {
     /// The place in line when the wait ended, from 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<usize>,
-    /// Who waits for whom, starting with the caller.
+    /// The deadlock cycle, starting with the caller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cycle: Option<Vec<CycleStep<'a>>>,
     /// How a grant or lease ended.
@@ -133,8 +133,8 @@ impl<'a> Problem<'a> {
 /// One step of a cycle of waits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CycleStep<'a> {
-    /// Who waits.
+    /// The client that waits.
     pub client_id: Cow<'a, str>,
-    /// For what.
+    /// The lock that this client waits for.
     pub resource: Cow<'a, str>,
 }

@@ -41,11 +41,11 @@ pub struct Why<'a> {
     pub ahead_total: usize,
     /// At most eight of those who hold the lock.
     pub holders: Vec<Holder<'a>>,
-    /// How many hold it.
+    /// The number of holders.
     pub holders_total: usize,
     /// The limits that apply, and their usage.
     pub limits: Vec<Usage<'a>>,
-    /// Who waits for whom, where a wait for this lock would never end.
+    /// The deadlock cycle, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cycle: Option<Vec<CycleStep<'a>>>,
     /// What the policies said about the request that waits or holds.

@@ -160,8 +160,8 @@ impl Hub {
                 tracing::warn!(
                     hold_ms = pause_ms,
                     "grants are paused after a restore or a possible log loss, until any leases \
-                     that are missing from the data have expired. `leasehold cluster lift-hold` \
-                     ends the pause early"
+                     that are missing from the data have expired. An admin can end the pause \
+                     early with `leasehold cluster lift-hold --reason TEXT`"
                 );
                 let at = now + Duration::from_millis(pause_ms);
                 memory.due.add(at, Due::EndGrantPause);
