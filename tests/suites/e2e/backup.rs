@@ -78,7 +78,7 @@ fn a_wait_below_the_longest_ttl_gets_a_warning() {
         let flags = ["--token-floor", "auto", "--wait", wait];
         let output = restore(&file, &home.path().join(wait), &flags);
         document(&output);
-        assert_eq!(text(&output.stderr).contains("a TTL of 60000 ms"), warns, "{wait}");
+        assert_eq!(text(&output.stderr).contains("may last 60000 ms"), warns, "{wait}");
     }
 }
 
