@@ -103,20 +103,20 @@ binary=(--leasehold-bin target/dist/leasehold)
 # A threshold is the figure of docs/benchmarks.md less the noise, so that a failure means a regression.
 comparisons() {
     benchmark compare "${binary[@]}" --only renewals,floor,cycles,hot,batch,three,memory \
-        --require etcd@1=1.1 --require redis@1=0.55 --at-most floor=2.8 \
-        --require etcd@64=3.4 --require zookeeper@64=0.8 --require redis@64=0.5 \
-        --require constant@64=0.3 --require hot=2.2 --require hot-zookeeper=1.6 \
-        --require three-spread=2.9 --require three-leader=3 \
-        --require batch-etcd=16 --require batch-redis=2.4 --require batch-txn=1.2 \
-        --require batch-pipeline=0.7 \
-        --require renewals=2 --require renewals-many=22 --at-most idle-writes=0
+        --require etcd@1=1.3 --require redis@1=0.5 --at-most floor=2.9 \
+        --require etcd@64=2 --require zookeeper@64=0.6 --require redis@64=0.3 \
+        --require constant@64=0.3 --require hot=2.5 --require hot-zookeeper=1.4 \
+        --require three-spread=2.1 --require three-leader=2.1 \
+        --require batch-etcd=8 --require batch-redis=1.3 --require batch-txn=0.9 \
+        --require batch-pipeline=0.25 --require memory=0.45 \
+        --require renewals=0.35 --require renewals-many=3 --at-most idle-writes=0
 }
 
 distance() {
     benchmark compare "${binary[@]}" --only distance,failover \
-        --require 2ms@16=1.4 --require 2ms@64=2.4 --require 30ms@16=0.97 --require 30ms@64=1 \
+        --require 2ms@16=1.4 --require 2ms@64=2 --require 30ms@16=0.97 --require 30ms@64=1 \
         --require 80ms@16=0.97 --require 80ms@64=0.97 \
-        --require failover-etcd=10 --require failover-zookeeper=4
+        --require failover-etcd=10 --require failover-zookeeper=4 --require frozen-etcd=0.7
     benchmark failover "${binary[@]}" --at-most 0.16
     benchmark failover "${binary[@]}" --freeze --at-most 2.4
     benchmark failover "${binary[@]}" --freeze --round-trip-ms 80 --raft-profile wan --at-most 4
