@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_harness::{Relays, ask, eventually, json, slow_sync, with};
+use leasehold_harness::{Network, Relays, Uplink, Value, ask, eventually, json, slow_sync, with};
 
 use super::{EARLY_ELECTION, apart, assert_grants, has_logged, status, wait_until_measured};
 use crate::nodes;
@@ -42,6 +42,12 @@ fn forgotten_connections_are_replaced_before_they_time_out() {
     assert_eq!(client.renew("r", grant.token()).status, 200);
 }
 
+/// Its log entry does not fit into one packet.
+fn large_acquire() -> Value {
+    let metadata = json!({"metadata": {"a": "x".repeat(800), "b": "x".repeat(800)}});
+    with(ask("large", "a", 60_000), metadata)
+}
+
 #[test]
 fn a_leader_whose_entries_do_not_arrive_steps_down() {
     let relays = Relays::start(3, Duration::ZERO);
@@ -49,12 +55,32 @@ fn a_leader_whose_entries_do_not_arrive_steps_down() {
     wait_until_measured(&cluster);
     let leader = cluster.leader();
     cluster.others(leader).into_iter().for_each(|id| relays.drop_above(id, 1_450));
-    let metadata = json!({"metadata": {"a": "x".repeat(800), "b": "x".repeat(800)}});
-    let answer = cluster.client(leader).acquire(&with(ask("large", "a", 60_000), metadata));
+    let answer = cluster.client(leader).acquire(&large_acquire());
     assert_eq!(answer.status, 503, "{answer}");
     cluster.leader_among(&cluster.others(leader));
     assert_grants(&cluster);
     assert!(has_logged(&cluster, "Check the MTU"));
+}
+
+/// The voter that hears its heartbeats would not vote for the other, so only the leader can end this.
+#[test]
+#[ignore = "needs CAP_SYS_ADMIN, TUN"]
+fn it_also_steps_down_if_it_cannot_ask_one_of_the_voters() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let network = Network::between(3);
+    let uplink = Uplink::of(&network, 1, dir.path());
+    let cluster = nodes().on(&network).start(3);
+    cluster.hand_over(Some(2));
+    wait_until_measured(&cluster);
+    // A new leader does not yet try a transfer for the cut alone, which would race with the stall.
+    cluster.hand_over(Some(1));
+    uplink.drop_above(1_000);
+    network.cut(3, 1);
+    let mut client = cluster.client(1);
+    client.begin_acquire(&large_acquire());
+    eventually("it steps down", || has_logged(&cluster, "Check the MTU"));
+    cluster.leader_among(&[2, 3]);
+    assert_grants(&cluster);
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub use error::TransferError;
 pub use rank::Lacks;
 
 use crate::cluster::replica::Replica;
-use crate::cluster::status::Survey;
+use crate::cluster::status::{Round, Survey};
 use crate::codec::{Reached, Report};
 use crate::leader::batcher::Batcher;
 use crate::leader::hub::Hub;
@@ -108,7 +108,8 @@ impl Succession {
                 Some(told) => told.remove(id),
                 None => Some(Lacks::new()),
             };
-            self.voter(*id, one.report(), lacks)
+            let is_cut_off = one.report().is_none() && is_running(&round, *id);
+            Voter { is_cut_off, ..self.voter(*id, one.report(), lacks) }
         });
         Candidates {
             leader_id: self.replica.id,
@@ -158,6 +159,7 @@ impl Succession {
             free_bytes: status.disk_free_bytes,
             cannot_call: reaches_quorum && uncallable == Some(self.replica.id),
             awaits_entry: is_disk_idle && status.log_index < self.awaited_index(),
+            is_cut_off: false,
         }
     }
 
@@ -176,4 +178,12 @@ impl Succession {
         let next = self.replica.shared.applied()?.index + 1;
         (self.replica.raft.is_leader() && next <= last).then_some(next)
     }
+}
+
+/// Whether a member has answered in this round, or a voter that has answered reaches it.
+fn is_running(round: &Round, id: u64) -> bool {
+    let has_answered = round.get(&id).is_some_and(|one| one.reply.is_ok());
+    let voters = round.values().filter(|one| one.voter);
+    let notes = voters.filter_map(|one| one.report()?.notes.as_ref());
+    has_answered || notes.flat_map(|notes| &notes.reached).any(|member| member.id == id)
 }

@@ -64,6 +64,8 @@ pub(super) struct Voter {
     pub(super) cannot_call: bool,
     /// Its disk is idle, and yet it lacks the entry that the leader waits for.
     pub(super) awaits_entry: bool,
+    /// It does not answer the leader, but another voter reaches it.
+    pub(super) is_cut_off: bool,
 }
 
 /// The leader and the voters that could succeed it.
@@ -134,7 +136,8 @@ impl Candidates {
                 // No more entries arrive, and nobody votes for a log that is shorter than its own.
                 let would_elect =
                     |it: &Voter| it.awaits_entry && it.is_healthy && it.lag >= voter.lag;
-                would_elect(voter) && self.is_quorum(would_elect)
+                // A voter that is cut off cannot be asked. If its log is longer, it wins the election itself.
+                would_elect(voter) && self.is_quorum(|it| would_elect(it) || it.is_cut_off)
             }
             Trouble::DiskFull => can_grant && leader.is_full,
             Trouble::PolicyMissing => {

@@ -97,6 +97,18 @@ fn a_leader_resigns_only_for_a_quorum_that_would_elect_the_successor() {
 }
 
 #[test]
+fn a_voter_that_is_cut_off_counts_for_that_quorum_and_a_dead_one_does_not() {
+    let stuck = Voter { lag: 5, awaits_entry: true, ..voter(2, lacking("")) };
+    let dead = Voter { id: 3, lag: 5, ..Voter::default() };
+    let cut_off = Voter { is_cut_off: true, ..dead.clone() };
+    let rank =
+        |voters: &[Voter]| of_three(lacking(""), voters).rank(Occasion::Trouble(EntriesLost));
+    assert_eq!(rank(&[stuck.clone(), cut_off.clone()]), [2]);
+    assert!(rank(&[stuck, dead]).is_empty());
+    assert!(rank(&[voter(2, lacking("")), cut_off]).is_empty(), "the entries reach a quorum");
+}
+
+#[test]
 fn an_operator_may_name_a_full_voter_but_none_that_runs_fewer_policies() {
     let full = voter(2, Fitness { is_full: true, ..lacking("") });
     let mut candidates = of_three(lacking(""), &[full, voter(3, lacking("a"))]);

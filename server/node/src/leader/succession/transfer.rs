@@ -1,7 +1,7 @@
 //! Passes the leader's role to a successor that has been chosen.
 
-use super::Succession;
 use super::error::TransferError;
+use super::{Succession, is_running};
 use crate::cluster::peers::PeerClient;
 use crate::leader::leadership::step_down;
 use crate::types::{CommittedLeader, TransferRequest, Vote};
@@ -94,7 +94,7 @@ impl Succession {
 
     async fn others_are_quorum(&self) -> bool {
         let round = self.survey.round().await;
-        self.replica.quorum().is_met_by(|id| round.get(&id).is_some_and(|one| one.reply.is_ok()))
+        self.replica.quorum().is_met_by(|id| id != self.replica.id && is_running(&round, id))
     }
 
     fn heartbeat(&self) -> Duration {
