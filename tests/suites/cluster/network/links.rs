@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use leasehold_harness::{Network, Relays, Uplink, Value, ask, eventually, json, slow_sync, with};
+use leasehold_harness::{
+    Cluster, Network, Relays, Uplink, Value, ask, eventually, json, slow_sync, with,
+};
 
 use super::{EARLY_ELECTION, apart, assert_grants, has_logged, status, wait_until_measured};
 use crate::nodes;
@@ -80,6 +82,78 @@ fn it_also_steps_down_if_it_cannot_ask_one_of_the_voters() {
     client.begin_acquire(&large_acquire());
     eventually("it steps down", || has_logged(&cluster, "Check the MTU"));
     cluster.leader_among(&[2, 3]);
+    assert_grants(&cluster);
+}
+
+/// A voter holds the oldest entry that is not committed, and yet that entry waits for a later one.
+#[test]
+fn it_also_steps_down_if_it_has_committed_nothing_since_its_election() {
+    let (mut cluster, relays) = apart(80);
+    cluster.hand_over(Some(1));
+    wait_until_measured(&cluster);
+    // After one commit at this distance, a second entry does not wait for the first.
+    cluster.client(1).acquire(&ask("first", "a", 60_000)).token();
+    let log_index = |cluster: &Cluster, id| cluster.client(id).metric("leasehold_log_index");
+    let committed = log_index(&cluster, 1);
+    eventually("node 2 has caught up", || log_index(&cluster, 2) >= committed);
+    cluster.node(3).freeze();
+    relays.drop_above(2, 1_450);
+    relays.drop_above(3, 1_450);
+
+    // The leader dies before it hears that node 2 has the small entry.
+    relays.set_round_trip(Duration::from_secs(2));
+    let mut clients = [cluster.client(1), cluster.client(1)];
+    clients[0].begin_acquire(&ask("small", "a", 60_000));
+    eventually("the small entry is in the log", || log_index(&cluster, 1) > committed);
+    let small = log_index(&cluster, 1);
+    clients[1].begin_acquire(&large_acquire());
+    eventually("the large entry is in the log", || log_index(&cluster, 1) > small);
+    let large = log_index(&cluster, 1);
+    eventually("node 2 has the small entry", || log_index(&cluster, 2) >= small);
+    cluster.kill9(1);
+
+    // Without node 3, only the longest log can win.
+    relays.set_round_trip(Duration::ZERO);
+    cluster.try_begin(1).expect("it starts");
+    eventually("node 1 is elected", || log_index(&cluster, 1) > large);
+    cluster.node(3).thaw();
+    eventually("it steps down", || has_logged(&cluster, "Check the MTU"));
+    assert_grants(&cluster);
+}
+
+/// The voter that is cut off would win, begin the snapshot again, and step down for the same reason.
+#[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
+fn it_stays_while_the_only_voter_that_it_reaches_takes_a_snapshot() {
+    /// More than the log keeps behind a snapshot.
+    const ENTRIES: usize = 2_500;
+    /// Twice what a leader needs to step down.
+    const STALL_MS: u64 = 10_000;
+    let dir = tempfile::tempdir().expect("a directory");
+    let (library, delay) = (slow_sync(dir.path()), dir.path().join("delay"));
+    let network = Network::between(3);
+    let nodes = nodes().flag("--raft-profile", "wan").flag("--snapshot-log-bytes", 1 << 20);
+    let nodes = nodes.with(3, "LD_PRELOAD", &library).with(3, "SLOW_SYNC_FILE", &delay);
+    let cluster = nodes.on(&network).start(3);
+    cluster.hand_over(Some(1));
+    network.isolate(3);
+    let mut client = cluster.client(1);
+    for number in 0..ENTRIES {
+        client.acquire(&with(large_acquire(), json!({"resource": format!("r{number}")}))).token();
+    }
+
+    std::fs::write(&delay, STALL_MS.to_string()).expect("a file");
+    network.heal();
+    let mut slow = cluster.client(3);
+    eventually("node 3 follows again", || slow.concern("no_leader").is_none());
+    network.cut(1, 2);
+    client.begin_acquire(&ask("r", "a", 60_000));
+    eventually("the commit has stalled for long", || {
+        assert!(!has_logged(&cluster, "stepping down"));
+        let stall = cluster.client(1).concern("commit_stalled");
+        stall.and_then(|it| it["value"].as_u64()) >= Some(STALL_MS)
+    });
+    std::fs::remove_file(&delay).expect("it is there");
     assert_grants(&cluster);
 }
 

@@ -62,7 +62,7 @@ pub(super) struct Voter {
     pub(super) free_bytes: u64,
     /// It reaches a quorum, but cannot connect to the leader.
     pub(super) cannot_call: bool,
-    /// Its disk is idle, and yet it lacks the entry that the leader waits for.
+    /// Its disk is idle and it needs no snapshot, and yet it lacks the entry that the leader waits for.
     pub(super) awaits_entry: bool,
     /// It does not answer the leader, but another voter reaches it.
     pub(super) is_cut_off: bool,
@@ -134,6 +134,7 @@ impl Candidates {
             Trouble::Uncallable => voter.cannot_call && self.is_quorum(|it| it.cannot_call),
             Trouble::EntriesLost => {
                 // No more entries arrive, and nobody votes for a log that is shorter than its own.
+                // One that has not caught up since its start votes only for the longest: the leader's.
                 let would_elect =
                     |it: &Voter| it.awaits_entry && it.is_healthy && it.lag >= voter.lag;
                 // A voter that is cut off cannot be asked. If its log is longer, it wins the election itself.
