@@ -107,6 +107,7 @@ impl Failure {
                     | Code::StorageFull
             )
             .then_some(Fault::Unable),
+            other if other.was_not_sent() => Some(Fault::Absent),
             _ => Some(Fault::Unable),
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long a silent server is avoided if others remain.
+/// How long a silent server is avoided if others respond.
 const SILENT_FOR: Duration = Duration::from_secs(30);
 /// How long leader hints to a failed server are ignored.
 const UNABLE_FOR: Duration = Duration::from_secs(2);
@@ -55,7 +55,9 @@ struct Mark {
 /// How a server failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// It refused, or the connection failed.
+    /// No connection to it could be made.
+    Absent,
+    /// It refused, or the connection broke.
     Unable,
     /// It timed out.
     Silent,
@@ -236,22 +238,25 @@ impl Servers {
 }
 
 impl Known {
-    /// The next server: avoids recently silent ones, then picks the one that failed longest ago.
+    /// The next server: the one that failed longest ago. A recently silent one is avoided only while
+    /// another may respond, because it may be merely slow.
     fn after(&self, server: usize) -> usize {
+        let avoids_silent = self.marks.iter().any(Mark::may_respond);
         let count = self.marks.len();
         let ring = (1..=count).map(|step| (server + step) % count);
         let key = |at: &usize| {
             let mark = &self.marks[*at];
             let failed = mark.failed.map(|(failed, _)| failed);
-            (mark.is_within(Fault::Silent, SILENT_FOR), failed)
+            (avoids_silent && mark.is_within(Fault::Silent, SILENT_FOR), failed)
         };
         ring.min_by_key(key).unwrap_or(server)
     }
 
     fn prefer(&mut self, server: usize) {
         let mark = &self.marks[server];
-        let failed =
-            mark.is_within(Fault::Silent, SILENT_FOR) || mark.is_within(Fault::Unable, UNABLE_FOR);
+        let failed = mark.is_within(Fault::Silent, SILENT_FOR)
+            || mark.is_within(Fault::Unable, UNABLE_FOR)
+            || mark.is_within(Fault::Absent, UNABLE_FOR);
         if !failed {
             self.choose(server);
         }
@@ -266,6 +271,10 @@ impl Known {
 }
 
 impl Mark {
+    fn may_respond(&self) -> bool {
+        !self.is_within(Fault::Silent, SILENT_FOR) && !self.is_within(Fault::Absent, SILENT_FOR)
+    }
+
     fn is_within(&self, wanted: Fault, span: Duration) -> bool {
         self.failed.is_some_and(|(at, fault)| fault == wanted && at.elapsed() < span)
     }
@@ -347,6 +356,26 @@ mod tests {
     }
 
     #[test]
+    fn a_server_that_is_absent_does_not_keep_the_turn_from_slow_ones() {
+        let servers = three();
+        for fault in [Fault::Absent, Fault::Silent, Fault::Silent] {
+            fails(&servers, fault);
+        }
+        assert_eq!(asked(&servers), "http://a");
+        fails(&servers, Fault::Absent);
+        assert_eq!(asked(&servers), "http://b");
+    }
+
+    #[test]
+    fn a_server_that_is_absent_keeps_its_turn_because_it_may_be_restarting() {
+        let servers = three();
+        for fault in [Fault::Silent, Fault::Absent, Fault::Unable] {
+            fails(&servers, fault);
+        }
+        assert_eq!(asked(&servers), "http://b");
+    }
+
+    #[test]
     fn one_server_stays_the_one_that_is_asked() {
         let servers = servers(&["http://a"]).expect("a legal URL");
         fails(&servers, Fault::Silent);
@@ -369,7 +398,7 @@ mod tests {
 
     #[test]
     fn a_leader_that_just_failed_is_not_asked_before_those_that_serve() {
-        for fault in [Fault::Silent, Fault::Unable] {
+        for fault in [Fault::Silent, Fault::Unable, Fault::Absent] {
             let servers = three();
             servers.learn(&[Some(1), Some(2), Some(3)], 1);
             let first = servers.choice();

@@ -20,8 +20,13 @@ pub(crate) async fn run(
     let client = &service.client;
     match action {
         Action::Status => {
-            let cluster = service.get::<Cluster<'static>>("/v1/cluster", &[]).await?;
-            super::same_cluster::check(flags, service).await?;
+            // Side by side, because each waits for a machine that is down.
+            let (cluster, checked) = tokio::join!(
+                service.get::<Cluster<'static>>("/v1/cluster", &[]),
+                super::same_cluster::check(flags, service),
+            );
+            let cluster = cluster?;
+            checked?;
             service.show(&cluster, render_all)
         }
         Action::Init { wait } => members::init(Wait::new(*wait), service).await,
