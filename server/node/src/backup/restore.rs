@@ -157,7 +157,7 @@ fn access_warnings(table: &LockTable) -> Vec<String> {
     }
     if table.catalog().get(crate::AUTH_REQUIRED_KEY).is_some() {
         warnings.push(
-            "the cluster requires authentication: start the node with --auth required".to_owned(),
+            "the cluster requires authentication, so the node needs --auth required".to_owned(),
         );
     }
     warnings
