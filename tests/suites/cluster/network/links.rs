@@ -104,12 +104,12 @@ fn it_also_steps_down_if_it_has_committed_nothing_since_its_election() {
     relays.set_round_trip(Duration::from_secs(2));
     let mut clients = [cluster.client(1), cluster.client(1)];
     clients[0].begin_acquire(&ask("small", "a", 60_000));
-    eventually("the small entry is in the log", || log_index(&cluster, 1) > committed);
-    let small = log_index(&cluster, 1);
+    eventually("node 2 has the small entry", || log_index(&cluster, 2) > committed);
+    let written_bytes = || cluster.client(1).metric("leasehold_log_written_bytes_total");
+    let before = written_bytes();
     clients[1].begin_acquire(&large_acquire());
-    eventually("the large entry is in the log", || log_index(&cluster, 1) > small);
+    eventually("the large entry is written", || written_bytes() > before + 1_450);
     let large = log_index(&cluster, 1);
-    eventually("node 2 has the small entry", || log_index(&cluster, 2) >= small);
     cluster.kill9(1);
 
     // Without node 3, only the longest log can win.
@@ -126,7 +126,9 @@ fn it_also_steps_down_if_it_has_committed_nothing_since_its_election() {
 #[ignore = "needs CAP_SYS_ADMIN"]
 fn it_stays_while_the_only_voter_that_it_reaches_takes_a_snapshot() {
     /// More than the log keeps behind a snapshot.
-    const ENTRIES: usize = 2_500;
+    const PURGING_INDEX: u64 = 1_600;
+    /// At most 700 of these stay without a snapshot.
+    const ENTRIES: u64 = PURGING_INDEX + 900;
     /// Twice what a leader needs to step down.
     const STALL_MS: u64 = 10_000;
     let dir = tempfile::tempdir().expect("a directory");
@@ -141,7 +143,9 @@ fn it_stays_while_the_only_voter_that_it_reaches_takes_a_snapshot() {
     for number in 0..ENTRIES {
         client.acquire(&with(large_acquire(), json!({"resource": format!("r{number}")}))).token();
     }
+    eventually("the log is purged", || client.metric("leasehold_snapshot_index") > PURGING_INDEX);
 
+    // A snapshot needs several syncs, so it outlasts the stall that the test waits for.
     std::fs::write(&delay, STALL_MS.to_string()).expect("a file");
     network.heal();
     let mut slow = cluster.client(3);
@@ -149,7 +153,7 @@ fn it_stays_while_the_only_voter_that_it_reaches_takes_a_snapshot() {
     network.cut(1, 2);
     client.begin_acquire(&ask("r", "a", 60_000));
     eventually("the commit has stalled for long", || {
-        assert!(!has_logged(&cluster, "stepping down"));
+        assert!(!has_logged(&cluster, "Check the MTU"));
         let stall = cluster.client(1).concern("commit_stalled");
         stall.and_then(|it| it["value"].as_u64()) >= Some(STALL_MS)
     });

@@ -146,8 +146,6 @@ impl Succession {
         let reaches_quorum = network.is_some_and(|it| it.round_trip_us.is_some());
         let uncallable = network.and_then(|it| it.uncallable_leader);
         let is_disk_idle = network.is_some_and(|it| !it.is_syncing);
-        // A snapshot may take long, and another leader would have to begin it again.
-        let needs_snapshot = status.log_index < raft.purged.map(|id| id.index);
         // A new leader commits nothing before its own first entry, which is the last of its log.
         let lacks_entry = if self.replica.is_leading() {
             status.log_index < self.awaited_index()
@@ -166,7 +164,8 @@ impl Succession {
             },
             free_bytes: status.disk_free_bytes,
             cannot_call: reaches_quorum && uncallable == Some(self.replica.id),
-            awaits_entry: lacks_entry && is_disk_idle && !needs_snapshot,
+            awaits_entry: is_disk_idle && lacks_entry,
+            needs_snapshot: status.log_index < raft.purged.map(|id| id.index),
             is_cut_off: false,
         }
     }

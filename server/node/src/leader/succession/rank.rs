@@ -62,8 +62,10 @@ pub(super) struct Voter {
     pub(super) free_bytes: u64,
     /// It reaches a quorum, but cannot connect to the leader.
     pub(super) cannot_call: bool,
-    /// Its disk is idle and it needs no snapshot, and yet it lacks the entry that the leader waits for.
+    /// Its disk is idle, and yet it lacks the entry that the leader waits for.
     pub(super) awaits_entry: bool,
+    /// It lacks entries that the leader's log no longer has.
+    pub(super) needs_snapshot: bool,
     /// It does not answer the leader, but another voter reaches it.
     pub(super) is_cut_off: bool,
 }
@@ -137,8 +139,10 @@ impl Candidates {
                 // One that has not caught up since its start votes only for the longest: the leader's.
                 let would_elect =
                     |it: &Voter| it.awaits_entry && it.is_healthy && it.lag >= voter.lag;
+                // A snapshot may take long, and another leader would have to begin it again.
+                let could_win = would_elect(voter) && !voter.needs_snapshot;
                 // A voter that is cut off cannot be asked. If its log is longer, it wins the election itself.
-                would_elect(voter) && self.is_quorum(|it| would_elect(it) || it.is_cut_off)
+                could_win && self.is_quorum(|it| would_elect(it) || it.is_cut_off)
             }
             Trouble::DiskFull => can_grant && leader.is_full,
             Trouble::PolicyMissing => {

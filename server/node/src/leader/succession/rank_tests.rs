@@ -109,6 +109,17 @@ fn a_voter_that_is_cut_off_counts_for_that_quorum_and_a_dead_one_does_not() {
 }
 
 #[test]
+fn a_voter_that_needs_a_snapshot_counts_for_that_quorum_but_is_no_successor() {
+    let stuck = Voter { lag: 5, awaits_entry: true, ..voter(2, lacking("")) };
+    let far_behind = Voter { id: 3, lag: 5_000, needs_snapshot: true, ..stuck.clone() };
+    let cut_off = Voter { id: 2, is_cut_off: true, ..Voter::default() };
+    let rank =
+        |voters: &[Voter]| of_three(lacking(""), voters).rank(Occasion::Trouble(EntriesLost));
+    assert_eq!(rank(&[stuck, far_behind.clone()]), [2]);
+    assert!(rank(&[cut_off, far_behind]).is_empty());
+}
+
+#[test]
 fn an_operator_may_name_a_full_voter_but_none_that_runs_fewer_policies() {
     let full = voter(2, Fitness { is_full: true, ..lacking("") });
     let mut candidates = of_three(lacking(""), &[full, voter(3, lacking("a"))]);
