@@ -113,8 +113,9 @@ impl Servers {
     /// Records a failure and switches servers. Concurrent failures cause only one switch.
     pub(crate) fn move_on(&self, choice: Choice, fault: Fault) {
         let mut known = self.known.lock();
-        known.marks[choice.server].failed = Some((Instant::now(), fault));
-        if known.failing_since.get_or_insert_with(Instant::now).elapsed() >= OUTAGE_MIN {
+        let now = Instant::now();
+        known.marks[choice.server].failed = Some((now, fault));
+        if known.failing_since.get_or_insert(now).elapsed() >= OUTAGE_MIN {
             self.outage.send_if_modified(|is_out| !std::mem::replace(is_out, true));
         }
         if known.switches == choice.number {
@@ -195,8 +196,7 @@ impl Servers {
     }
 
     pub(crate) fn is_silent_since(&self, choice: Choice, since: Instant) -> bool {
-        let failed = self.known.lock().marks[choice.server].failed;
-        matches!(failed, Some((at, Fault::Silent)) if at >= since)
+        self.known.lock().marks[choice.server].is_silent_since(since)
     }
 
     /// Takes the server's probe lock.
@@ -238,10 +238,9 @@ impl Servers {
 }
 
 impl Known {
-    /// The next server: the one that failed longest ago. A recently silent one is avoided only while
-    /// another may respond, because it may be merely slow.
+    /// The next server: avoids recently silent ones, then picks the one that failed longest ago.
     fn after(&self, server: usize) -> usize {
-        let avoids_silent = self.marks.iter().any(Mark::may_respond);
+        let avoids_silent = !self.has_only_slow_ones();
         let count = self.marks.len();
         let ring = (1..=count).map(|step| (server + step) % count);
         let key = |at: &usize| {
@@ -250,6 +249,14 @@ impl Known {
             (avoids_silent && mark.is_within(Fault::Silent, SILENT_FOR), failed)
         };
         ring.min_by_key(key).unwrap_or(server)
+    }
+
+    /// Whether a server has timed out in this outage, and all others are silent or absent. It may be
+    /// merely slow. One that fell silent while others still served is taken for frozen.
+    fn has_only_slow_ones(&self) -> bool {
+        let Some(since) = self.failing_since else { return false };
+        let has_timed_out = self.marks.iter().any(|mark| mark.is_silent_since(since));
+        has_timed_out && !self.marks.iter().any(Mark::may_respond)
     }
 
     fn prefer(&mut self, server: usize) {
@@ -271,6 +278,10 @@ impl Known {
 }
 
 impl Mark {
+    fn is_silent_since(&self, since: Instant) -> bool {
+        matches!(self.failed, Some((at, Fault::Silent)) if at >= since)
+    }
+
     fn may_respond(&self) -> bool {
         !self.is_within(Fault::Silent, SILENT_FOR) && !self.is_within(Fault::Absent, SILENT_FOR)
     }
@@ -372,6 +383,15 @@ mod tests {
         for fault in [Fault::Silent, Fault::Absent, Fault::Unable] {
             fails(&servers, fault);
         }
+        assert_eq!(asked(&servers), "http://b");
+    }
+
+    #[test]
+    fn a_restart_sends_no_call_to_a_server_that_froze_earlier() {
+        let servers = servers(&["http://a", "http://b"]).expect("legal URLs");
+        fails(&servers, Fault::Silent);
+        servers.served(servers.choice());
+        fails(&servers, Fault::Absent);
         assert_eq!(asked(&servers), "http://b");
     }
 
