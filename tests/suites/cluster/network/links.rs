@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_harness::firewall::{Block, Connections, Port, Verdict};
 use leasehold_harness::{
     Cluster, Network, Relays, Uplink, Value, ask, eventually, json, slow_sync, with,
 };
@@ -123,7 +124,7 @@ fn it_also_steps_down_if_it_has_committed_nothing_since_its_election() {
 
 /// The voter that is cut off would win, begin the snapshot again, and step down for the same reason.
 #[test]
-#[ignore = "needs CAP_SYS_ADMIN"]
+#[ignore = "needs CAP_SYS_ADMIN, nftables"]
 fn it_stays_while_the_only_voter_that_it_reaches_takes_a_snapshot() {
     /// More than the log keeps behind a snapshot.
     const PURGING_INDEX: u64 = 1_600;
@@ -138,7 +139,10 @@ fn it_stays_while_the_only_voter_that_it_reaches_takes_a_snapshot() {
     let nodes = nodes.with(3, "LD_PRELOAD", &library).with(3, "SLOW_SYNC_FILE", &delay);
     let cluster = nodes.on(&network).start(3);
     cluster.hand_over(Some(1));
-    network.isolate(3);
+    // Behind a cut, entries would wait in the open connections and keep its disk busy afterwards.
+    let reset = Block { port: Port::Peer, verdict: Verdict::Refuse, connections: Connections::All };
+    network.block(1, 3, reset);
+    network.block(2, 3, reset);
     let mut client = cluster.client(1);
     for number in 0..ENTRIES {
         client.acquire(&with(large_acquire(), json!({"resource": format!("r{number}")}))).token();
