@@ -16,6 +16,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMITS: u32 = 10;
 /// The processor time that a starting node needs for the policies of [`Feature::Rules`].
 const COMPILING: Duration = Duration::from_secs(2);
+/// The time in which the test build copies the history of one grant to a new member, on busy processors.
+const COPYING: Duration = Duration::from_micros(400);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
@@ -50,5 +52,10 @@ impl Bounds {
             failover,
             recovery: PEER_TIMEOUT + failover,
         }
+    }
+
+    /// From the start of an empty node, until it is ready and grants.
+    pub(super) fn join_after(&self, grants: u64) -> Duration {
+        self.recovery + COPYING * u32::try_from(grants).expect("a trial has fewer grants")
     }
 }

@@ -25,7 +25,8 @@ impl Chaos<'_, '_> {
         self.trial.cluster.insert(id, new.begin());
         self.places.insert(id, place);
         self.vacated.remove(&place);
-        self.demand_service(&BTreeSet::new(), self.bounds.recovery, "after a node has joined");
+        let bound = self.bounds.join_after(self.trial.scene.grants());
+        self.demand_service(&BTreeSet::new(), bound, "after a node has joined");
         id
     }
 
