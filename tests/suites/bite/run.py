@@ -95,11 +95,22 @@ def cargo(command: str, *options: str) -> str:
     return done.stdout
 
 
+def module_of(file: Path) -> str:
+    """The innermost module of a file's tests, other than `tests`."""
+    return file.parent.name if file.stem in ("mod", "tests") else file.stem
+
+
+def has_test(name: str) -> bool:
+    """Also compares the module, because a test that has moved to another file has a new name."""
+    *modules, function = name.replace("::tests::", "::").split("::")
+    search = ["git", "grep", "--untracked", "-lw", f"fn {function}", "--", "*.rs"]
+    files = subprocess.run(search, cwd=ROOT, stdout=subprocess.PIPE, text=True).stdout.splitlines()
+    return any(module_of(Path(file)) == modules[-1] for file in files)
+
+
 def check(faults: list[Fault], features: str) -> None:
     for fault in faults:
-        function = fault["test"].split("::")[-1]
-        search = ["git", "grep", "--untracked", "-qw", function, "--", "*.rs"]
-        if subprocess.run(search, cwd=ROOT).returncode != 0:
+        if not has_test(fault["test"]):
             sys.exit(f"{fault['name']}: there is no test {fault['test']}")
     # With any test among the targets, cargo picks the features of the tests. This is the smallest.
     cargo("check", "--bin", "leasehold", "--test", "house", "--features", features)
