@@ -1,4 +1,4 @@
-//! Counts the instructions and allocations of a cycle under Callgrind, which no noise disturbs.
+//! Counts the instructions and allocations of a cycle under Callgrind, which noise disturbs little.
 //!
 //! Two servers do different numbers of cycles from their start to their end. The difference has no
 //! start or shutdown in it, and includes the history that a node writes late. The kernel is not counted.
