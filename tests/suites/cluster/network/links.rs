@@ -133,7 +133,8 @@ fn it_stays_while_the_only_voter_that_it_reaches_takes_a_snapshot() {
     /// Twice what a leader needs to step down.
     const STALL_MS: u64 = 10_000;
     let dir = tempfile::tempdir().expect("a directory");
-    let (library, delay) = (slow_sync(dir.path()), dir.path().join("delay"));
+    let library = slow_sync(dir.path());
+    let delay = dir.path().join("delay");
     let network = Network::between(3);
     let nodes = nodes().flag("--raft-profile", "wan").flag("--snapshot-log-bytes", 1 << 20);
     let nodes = nodes.with(3, "LD_PRELOAD", &library).with(3, "SLOW_SYNC_FILE", &delay);
@@ -168,7 +169,8 @@ fn it_stays_while_the_only_voter_that_it_reaches_takes_a_snapshot() {
 #[test]
 fn where_all_disks_are_slow_the_leader_says_so_and_stays() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (library, delay) = (slow_sync(dir.path()), dir.path().join("delay"));
+    let library = slow_sync(dir.path());
+    let delay = dir.path().join("delay");
     let slow = (1..=3).fold(nodes().flag("--raft-profile", "wan"), |nodes, id| {
         nodes.with(id, "LD_PRELOAD", &library).with(id, "SLOW_SYNC_FILE", &delay)
     });
