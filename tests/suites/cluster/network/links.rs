@@ -86,37 +86,38 @@ fn it_also_steps_down_if_it_cannot_ask_one_of_the_voters() {
     assert_grants(&cluster);
 }
 
+/// What a node has written to its log since its start. The gauge of the log index lags behind this.
+fn written_bytes(cluster: &Cluster, id: u64) -> u64 {
+    cluster.client(id).metric("leasehold_log_written_bytes_total")
+}
+
 /// A voter holds the oldest entry that is not committed, and yet that entry waits for a later one.
 #[test]
 fn it_also_steps_down_if_it_has_committed_nothing_since_its_election() {
     let (mut cluster, relays) = apart(80);
     cluster.hand_over(Some(1));
     wait_until_measured(&cluster);
-    // After one commit at this distance, a second entry does not wait for the first.
-    cluster.client(1).acquire(&ask("first", "a", 60_000)).token();
-    let log_index = |cluster: &Cluster, id| cluster.client(id).metric("leasehold_log_index");
-    let committed = log_index(&cluster, 1);
-    eventually("node 2 has caught up", || log_index(&cluster, 2) >= committed);
+    // This commit needs node 2. After one at this distance, a second entry does not wait for the first.
     cluster.node(3).freeze();
+    cluster.client(1).acquire(&ask("first", "a", 60_000)).token();
     relays.drop_above(2, 1_450);
     relays.drop_above(3, 1_450);
 
     // The leader dies before it hears that node 2 has the small entry.
     relays.set_round_trip(Duration::from_secs(2));
     let mut clients = [cluster.client(1), cluster.client(1)];
+    let before = written_bytes(&cluster, 2);
     clients[0].begin_acquire(&ask("small", "a", 60_000));
-    eventually("node 2 has the small entry", || log_index(&cluster, 2) > committed);
-    let written_bytes = || cluster.client(1).metric("leasehold_log_written_bytes_total");
-    let before = written_bytes();
+    eventually("node 2 has the small entry", || written_bytes(&cluster, 2) > before);
+    let before = written_bytes(&cluster, 1);
     clients[1].begin_acquire(&large_acquire());
-    eventually("the large entry is written", || written_bytes() > before + 1_450);
-    let large = log_index(&cluster, 1);
+    eventually("the large entry is written", || written_bytes(&cluster, 1) > before + 1_450);
     cluster.kill9(1);
 
-    // Without node 3, only the longest log can win.
+    // Without node 3, only the longest log can win. The winner writes an entry of its own.
     relays.set_round_trip(Duration::ZERO);
     cluster.try_begin(1).expect("it starts");
-    eventually("node 1 is elected", || log_index(&cluster, 1) > large);
+    eventually("node 1 is elected", || written_bytes(&cluster, 1) > 0);
     cluster.node(3).thaw();
     eventually("it steps down", || has_logged(&cluster, "Check the MTU"));
     assert_grants(&cluster);
