@@ -326,6 +326,7 @@ impl Client {
     pub(crate) fn leave(&self, choice: Choice, fault: Fault) {
         self.inner.transport.drop_idle_connections(self.inner.servers.base(choice));
         self.inner.servers.move_on(choice, fault);
+        self.look_for_recovered(choice);
     }
 
     async fn attempt(

@@ -1,7 +1,8 @@
-//! Probes a server during a queued request or an idle watch.
+//! Probes servers, to tell those that are frozen from those that have nothing to say or have recovered.
 //!
-//! Both are silent for long, and so is a frozen server, whose kernel keeps its connections alive.
-//! An only server is probed too: its address may lead to several nodes, and its user wants to know.
+//! A queued request and an idle watch are silent for long, and so is a frozen server, whose kernel keeps
+//! its connections alive. An only server is probed too: its address may lead to several nodes, and its
+//! user wants to know.
 
 use crate::client::Client;
 use crate::failure::Failure;
@@ -23,7 +24,7 @@ impl Client {
         loop {
             let heard = servers.last_heard(choice).map_or(begun, |heard| heard.max(begun));
             sleep_until(heard + every).await;
-            let _one = servers.asking(choice).await;
+            let _one = servers.asking(choice).lock().await;
             if servers.is_silent_since(choice, begun) {
                 return;
             }
@@ -39,6 +40,21 @@ impl Client {
                 servers.move_on(choice, Fault::Silent);
                 return;
             }
+        }
+    }
+
+    /// Probes the other servers that seem frozen. They get no calls, so nothing else would show that one
+    /// has recovered and can replace the server that has failed.
+    pub(crate) fn look_for_recovered(&self, failed: Choice) {
+        for choice in self.inner.servers.frozen_besides(failed) {
+            let client = self.clone();
+            tokio::spawn(async move {
+                let servers = &client.inner.servers;
+                let Ok(_one) = servers.asking(choice).try_lock() else { return };
+                if timeout(client.brief(0), client.probe(choice)).await.unwrap_or(false) {
+                    servers.heard(choice);
+                }
+            });
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long a silent server is avoided if others respond.
+/// How long a silent server is avoided if others respond, unless it answers a probe.
 const SILENT_FOR: Duration = Duration::from_secs(30);
 /// How long leader hints to a failed server are ignored.
 const UNABLE_FOR: Duration = Duration::from_secs(2);
@@ -199,9 +199,17 @@ impl Servers {
         self.known.lock().marks[choice.server].is_silent_since(since)
     }
 
-    /// Takes the server's probe lock.
-    pub(crate) async fn asking(&self, choice: Choice) -> tokio::sync::MutexGuard<'_, ()> {
-        self.asking[choice.server].lock().await
+    /// The servers other than this one that have given no sign of life since a recent time-out.
+    pub(crate) fn frozen_besides(&self, choice: Choice) -> Vec<Choice> {
+        let known = self.known.lock();
+        let others = (0..self.count()).filter(|server| *server != choice.server);
+        let frozen = others.filter(|server| known.marks[*server].seems_frozen());
+        frozen.map(|server| Choice { number: known.switches, server }).collect()
+    }
+
+    /// The server's probe lock.
+    pub(crate) fn asking(&self, choice: Choice) -> &tokio::sync::Mutex<()> {
+        &self.asking[choice.server]
     }
 
     /// Handles a forwarded request: prefers `leader` if it is configured and has not just failed.
@@ -238,15 +246,15 @@ impl Servers {
 }
 
 impl Known {
-    /// The next server: avoids recently silent ones, then picks the one that failed longest ago.
+    /// The next server: avoids those that seem frozen, then picks the one that failed longest ago.
     fn after(&self, server: usize) -> usize {
-        let avoids_silent = !self.has_only_slow_ones();
+        let avoids_frozen = !self.has_only_slow_ones();
         let count = self.marks.len();
         let ring = (1..=count).map(|step| (server + step) % count);
         let key = |at: &usize| {
             let mark = &self.marks[*at];
             let failed = mark.failed.map(|(failed, _)| failed);
-            (avoids_silent && mark.is_within(Fault::Silent, SILENT_FOR), failed)
+            (avoids_frozen && mark.seems_frozen(), failed)
         };
         ring.min_by_key(key).unwrap_or(server)
     }
@@ -282,8 +290,13 @@ impl Mark {
         matches!(self.failed, Some((at, Fault::Silent)) if at >= since)
     }
 
+    fn seems_frozen(&self) -> bool {
+        let has_responded_since = self.heard > self.failed.map(|(at, _)| at);
+        self.is_within(Fault::Silent, SILENT_FOR) && !has_responded_since
+    }
+
     fn may_respond(&self) -> bool {
-        !self.is_within(Fault::Silent, SILENT_FOR) && !self.is_within(Fault::Absent, SILENT_FOR)
+        !self.seems_frozen() && !self.is_within(Fault::Absent, SILENT_FOR)
     }
 
     fn is_within(&self, wanted: Fault, span: Duration) -> bool {

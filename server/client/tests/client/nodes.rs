@@ -303,3 +303,53 @@ async fn a_slow_renewal_is_hedged_and_outlasts_the_refusal_of_another_server() {
     client.acquire("next").grant().await.expect("a grant");
     assert_eq!(acquires(&third).len(), 0, "it stays with the server that has answered");
 }
+
+/// The first server misses one request. The second grants a lock, and then fails in the given way.
+async fn assert_renews_at_a_server_that_was_silent_once(failure: fn() -> Reply) {
+    /// The lock ends long before the client would forget the silence.
+    const TTL_MS: u64 = 9_000;
+    let recovered = fake(|received| match received.path() {
+        "/v1/acquire-lock" => Reply::Silence,
+        _ => Reply::renewed(TTL_MS),
+    });
+    let failing = fake(move |received| match received.path() {
+        "/v1/acquire-lock" => Reply::grant(received, 7, TTL_MS),
+        _ => failure(),
+    });
+    let (recovered, failing) = (recovered.await, failing.await);
+    let client = client_of([recovered.url(), failing.url()]);
+    let grant = client.acquire("r").api().grant().await.expect("a grant");
+    let mut renewer = Renewer::for_grant(&client, &grant).expect("it can be encoded");
+    let renewing = async {
+        while !matches!(renewer.renew().await, Renewal::Confirmed(_)) {
+            renewer.due.reached().await;
+        }
+    };
+    timeout(Duration::from_millis(TTL_MS), renewing).await.expect("the lock is renewed in time");
+}
+
+#[tokio::test]
+async fn a_server_that_was_silent_once_relieves_one_without_a_leader() {
+    assert_renews_at_a_server_that_was_silent_once(|| Reply::code(503, Code::NoLeader)).await;
+}
+
+#[tokio::test]
+async fn a_server_that_was_silent_once_relieves_one_that_freezes() {
+    assert_renews_at_a_server_that_was_silent_once(|| Reply::Silence).await;
+}
+
+#[tokio::test]
+async fn what_must_not_be_repeated_waits_for_an_election_away_from_a_frozen_server() {
+    let frozen = frozen().await;
+    let mut refusals = 0..5;
+    let electing = fake(move |received| match received.path() {
+        "/v1/acquire-lock" => Reply::grant(received, 7, 60_000),
+        _ if refusals.next().is_some() => Reply::code(503, Code::NoLeader),
+        _ => Reply::code(403, Code::Forbidden),
+    })
+    .await;
+    let client = client_of([frozen.url(), electing.url()]).with_budget(PATIENCE);
+    client.acquire("r").grant().await.expect("a grant");
+    let error = client.open_lease(Duration::from_secs(9)).await.expect_err("forbidden");
+    assert!(matches!(error, Error::Denied(_)), "{error:?}");
+}
