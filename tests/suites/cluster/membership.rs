@@ -62,6 +62,16 @@ fn assert_says_removed(mut node: Server) {
 }
 
 #[test]
+fn a_node_that_was_added_no_longer_says_that_it_is_empty() {
+    let (first, at) = empty(1);
+    let first = first.flag("--peers", format!("1={at}")).start();
+    let second = join(2, &first);
+    eventually("it has named another wait", || {
+        second.read_log().contains("waiting for a leader and its log")
+    });
+}
+
+#[test]
 fn one_node_grows_into_three_by_the_wish_of_the_new_ones() {
     let (first, at) = empty(1);
     let first = first.flag("--peers", format!("1={at}")).start();

@@ -22,7 +22,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The retry interval while the node waits for initial members or to be added.
+/// The retry interval while the node waits for initial members.
 const ASK_AGAIN: Duration = Duration::from_millis(300);
 /// The polling interval for the entry that bootstraps the cluster.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
@@ -34,6 +34,8 @@ const CALLED_WITHIN: Duration = Duration::from_secs(3);
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// How often an unchanged wait is logged again.
 const REMIND: Duration = Duration::from_secs(30);
+/// What a member waits for while nothing is known to be in its way.
+const LEADER_AND_LOG: &str = "a leader and its log";
 
 pub(crate) struct Bootstrapper<'a> {
     pub(crate) replica: &'a Replica,
@@ -150,9 +152,12 @@ impl Bootstrapper<'_> {
              or start this node with `--join`; to bootstrap a new cluster, start it with \
              `--peers`"
         });
+        let mut metrics = self.replica.raft.server_metrics();
         while !self.is_initialized().await? {
-            runtime::sleep(ASK_AGAIN).await;
+            metrics.changed().await.map_err(raft_failed)?;
         }
+        // The advice for an empty node must not reach an operator who has just added it.
+        self.replica.membership.wait_for(LEADER_AND_LOG);
         Ok(())
     }
 
@@ -376,7 +381,7 @@ impl Bootstrapper<'_> {
         let can_help =
             |id| !silent.contains(&id) && unhealthy.iter().all(|(other, _)| *other != id);
         if silent.is_empty() || self.replica.quorum().is_met_by(can_help) {
-            return "a leader and its log".to_owned();
+            return LEADER_AND_LOG.to_owned();
         }
         let unhealthy =
             unhealthy.iter().map(|(id, why)| format!("; node {id} is reachable, but {why}"));
