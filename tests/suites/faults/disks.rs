@@ -1,6 +1,8 @@
 //! Directories that leave their path, syncs that fail, and file systems with habits of their own.
 
 use std::fs;
+use std::io::Write as _;
+use std::path::Path;
 use std::time::Duration;
 
 use leasehold_harness::{Disk, Files, Server, ask, eventually, json, leasehold_bin};
@@ -63,6 +65,24 @@ fn an_idle_node_whose_directory_is_moved_stops_and_does_not_begin_at_token_one()
 #[test]
 #[ignore = "needs CAP_SYS_ADMIN, loop devices"]
 fn a_restart_after_a_failed_sync_leaves_files_that_survive_a_reboot() {
+    assert_recovers_from_a_failed_sync(|_| {});
+}
+
+/// A write that fails in the background leaves its error to the next process that syncs the file.
+#[test]
+#[ignore = "needs CAP_SYS_ADMIN, loop devices"]
+fn an_error_that_nobody_has_seen_does_not_stop_that_restart() {
+    assert_recovers_from_a_failed_sync(|dir| {
+        let history = dir.join("history.redb");
+        let content = fs::read(&history).expect("it is cached");
+        let mut file = fs::File::options().write(true).open(&history).expect("it can be opened");
+        file.write_all(&content).expect("the cache takes it");
+        rustix::fs::syncfs(&file).expect_err("the pool is still full");
+    });
+}
+
+/// `while_full` gets the data directory of the node that has stopped.
+fn assert_recovers_from_a_failed_sync(while_full: impl FnOnce(&Path)) {
     let pool = Disk::mount(96 * MIB);
     let volume = pool.thin_volume(256 * MIB);
     let node = Server::builder(leasehold_bin()).flag("--reserve-bytes", 4 * MIB);
@@ -78,6 +98,8 @@ fn a_restart_after_a_failed_sync_leaves_files_that_survive_a_reboot() {
     pool.fill(0);
     assert_eq!(server.finish_stop(PATIENCE).code(), DISK_FAILED);
     assert!(server.read_log().contains("history.redb"), "{}", server.read_log());
+
+    while_full(server.data_dir());
 
     pool.clear();
     server.restart();

@@ -17,8 +17,10 @@ const PIECE_BYTES: u64 = 1 << 20;
 pub(super) fn flush_cache(path: &Path, failed: bool) -> Result<(), OpenError> {
     let file = File::options().read(true).write(true).open(path);
     let file = file.map_err(|cause| io_error(path, "could not open the file", cause))?;
-    // This also reports a failure that the last process did not live to see.
-    if !failed && file.sync_data().is_ok() {
+    // This also reports a failure that the last process did not live to see. Linux reports it once, so
+    // this sync must come first: otherwise the old failure would pass for one of the rewrite.
+    let is_synced = file.sync_data().is_ok();
+    if is_synced && !failed {
         return Ok(());
     }
     rewrite(&file)
