@@ -85,6 +85,45 @@ fn one_follower_that_cannot_call_the_leader_is_not_ready_until_it_can() {
     assert!(!has_logged(&cluster, HANDED_OVER));
 }
 
+/// The follower that is cut off cannot complain, and the other reaches no more voters than the leader.
+#[test]
+#[ignore = "needs CAP_SYS_ADMIN, nftables"]
+fn a_leader_hands_over_if_one_follower_cannot_call_it_and_the_other_is_cut_off() {
+    let network = Network::between(3);
+    let cluster = start(&network);
+    cluster.hand_over(Some(1));
+    network.block(2, 1, peer_port(Verdict::Drop));
+    wait_until_it_says_why(&cluster, 2);
+    network.cut(1, 3);
+
+    cluster.leader_among(&[2, 3]);
+    grant_through(&cluster, 2, "through-2");
+    grant_through(&cluster, 3, "through-3");
+    assert!(has_logged(&cluster, HANDED_OVER));
+}
+
+/// Every successor would be in the same position.
+#[test]
+#[ignore = "needs CAP_SYS_ADMIN, nftables"]
+fn a_leader_stays_if_each_node_can_call_only_the_next() {
+    let network = Network::between(3);
+    let cluster = nodes().flag("--raft-profile", "wan").on(&network).start(3);
+    cluster.hand_over(Some(1));
+    wait_until_measured(&cluster);
+    // In this order, no voter ever reaches more voters than the leader.
+    network.block(3, 2, peer_port(Verdict::Refuse));
+    network.block(2, 1, peer_port(Verdict::Refuse));
+    wait_until_it_says_why(&cluster, 2);
+    network.block(1, 3, peer_port(Verdict::Refuse));
+
+    // A hand-over would come within this wait.
+    let mut client = cluster.client(1);
+    client.acquire(&ask("r", "a", 600_000)).token();
+    let outwait = with(ask("r", "b", 600_000), json!({"wait_ms": 8_000}));
+    assert_eq!(client.acquire(&outwait).json()["code"], "wait_timeout");
+    assert!(!has_logged(&cluster, HANDED_OVER));
+}
+
 /// Only the leader can reach a quorum, so another would be no better.
 #[test]
 #[ignore = "needs CAP_SYS_ADMIN, nftables"]

@@ -20,6 +20,8 @@ const IDLE_MAX: usize = 4;
 const SAMPLES_MAX: usize = 16;
 /// Fewer samples may all be of a node that is busy with its start.
 const SAMPLES_MIN: usize = 4;
+/// A member pings four times a second, so a longer pause means that its calls do not arrive.
+const PINGED_WITHIN: Duration = Duration::from_secs(2);
 
 /// A pool for each other member.
 #[derive(Debug, Default)]
@@ -62,6 +64,12 @@ impl Pools {
         let is_exhausted = state.idle.is_empty();
         let exhausted_since = if is_exhausted { state.dials_fail_since } else { None };
         state.lost_at.into_iter().chain(exhausted_since).min().map(runtime::since)
+    }
+
+    /// Whether a member's pings arrive here, even if it cannot be reached from here.
+    pub(crate) fn is_pinged_by(&self, id: u64) -> bool {
+        let pinged_at = self.of(id).and_then(|pool| pool.state.lock().pinged_at);
+        pinged_at.is_some_and(|at| runtime::since(at) < PINGED_WITHIN)
     }
 
     /// Whether some member has answered its last ping by saying that it cannot call this node.
@@ -122,6 +130,8 @@ struct State {
     dials_fail_since: Option<Instant>,
     /// The member follows this node, and cannot connect to it.
     cannot_call_back: bool,
+    /// When the member last asked for this node's status.
+    pinged_at: Option<Instant>,
     host: Option<String>,
     /// The address that worked last, and what it resolved to.
     reached_at: Option<(String, SocketAddr)>,
@@ -178,6 +188,10 @@ impl Pool {
 
     pub(super) fn note_complaint(&self, cannot_call_back: bool) {
         self.state.lock().cannot_call_back = cannot_call_back;
+    }
+
+    pub(super) fn note_ping(&self) {
+        self.state.lock().pinged_at = Some(runtime::now());
     }
 
     pub(super) fn note_failed_dial(&self) {

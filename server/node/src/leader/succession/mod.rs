@@ -139,7 +139,10 @@ impl Succession {
         let follows = !is_gone && answered_at.is_some_and(|at| at.elapsed() < lease);
         let matched = raft.replication.and_then(|all| *all.get(&id)?).map_or(0, |id| id.index);
         let lag = raft.last_log.map_or(0, |id| id.index).saturating_sub(matched);
-        let Some(report) = report else { return Voter { id, follows, lag, ..Voter::default() } };
+        let calls_leader = self.replica.identity.pools.is_pinged_by(id);
+        let Some(report) = report else {
+            return Voter { id, follows, lag, calls_leader, ..Voter::default() };
+        };
 
         let status = &report.status;
         let network = status.network.as_ref();
@@ -167,6 +170,7 @@ impl Succession {
             awaits_entry: is_disk_idle && lacks_entry,
             needs_snapshot: status.log_index < raft.purged.map(|id| id.index),
             is_cut_off: false,
+            calls_leader,
         }
     }
 

@@ -28,7 +28,7 @@ pub(super) enum Occasion {
 /// What keeps a leader from doing its work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trouble {
-    /// Its heartbeats arrive, but a quorum cannot connect to it.
+    /// A quorum cannot connect to it, although its heartbeats reach some of them.
     Uncallable,
     /// Its heartbeats arrive, but its entries reach no quorum.
     EntriesLost,
@@ -68,6 +68,8 @@ pub(super) struct Voter {
     pub(super) needs_snapshot: bool,
     /// It does not answer the leader, but another voter reaches it.
     pub(super) is_cut_off: bool,
+    /// Its own calls arrive at the leader.
+    pub(super) calls_leader: bool,
 }
 
 /// The leader and the voters that could succeed it.
@@ -133,7 +135,12 @@ impl Candidates {
         let can_grant = voter.check_keeps_up().is_ok() && voter.is_healthy && !fitness.is_full;
         let runs_as_much = fitness.lacks.is_some() && fitness.lack_beyond(leader).is_none();
         match trouble {
-            Trouble::Uncallable => voter.cannot_call && self.is_quorum(|it| it.cannot_call),
+            Trouble::Uncallable => {
+                // If each node can call only the next one, every leader is as good as this one.
+                let is_shut_out =
+                    |it: &Voter| it.cannot_call || (it.is_cut_off && !it.calls_leader);
+                voter.cannot_call && self.is_quorum(is_shut_out)
+            }
             Trouble::EntriesLost => {
                 // No more entries arrive, and nobody votes for a log that is shorter than its own.
                 // One that has not caught up since its start votes only for the longest: the leader's.

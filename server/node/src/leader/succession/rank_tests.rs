@@ -98,14 +98,24 @@ fn a_leader_resigns_only_for_a_quorum_that_would_elect_the_successor() {
 
 #[test]
 fn a_voter_that_is_cut_off_counts_for_that_quorum_and_a_dead_one_does_not() {
-    let stuck = Voter { lag: 5, awaits_entry: true, ..voter(2, lacking("")) };
+    let stuck = Voter { lag: 5, awaits_entry: true, cannot_call: true, ..voter(2, lacking("")) };
     let dead = Voter { id: 3, lag: 5, ..Voter::default() };
     let cut_off = Voter { is_cut_off: true, ..dead.clone() };
-    let rank =
-        |voters: &[Voter]| of_three(lacking(""), voters).rank(Occasion::Trouble(EntriesLost));
-    assert_eq!(rank(&[stuck.clone(), cut_off.clone()]), [2]);
-    assert!(rank(&[stuck, dead]).is_empty());
-    assert!(rank(&[voter(2, lacking("")), cut_off]).is_empty(), "the entries reach a quorum");
+    for trouble in [EntriesLost, Uncallable] {
+        let rank =
+            |voters: &[Voter]| of_three(lacking(""), voters).rank(Occasion::Trouble(trouble));
+        assert_eq!(rank(&[stuck.clone(), cut_off.clone()]), [2]);
+        assert!(rank(&[stuck.clone(), dead.clone()]).is_empty());
+        assert!(rank(&[voter(2, lacking("")), cut_off.clone()]).is_empty(), "a quorum serves");
+    }
+}
+
+#[test]
+fn a_leader_stays_if_each_node_can_call_only_the_next() {
+    let next = Voter { cannot_call: true, ..voter(2, lacking("")) };
+    let previous = Voter { id: 3, is_cut_off: true, calls_leader: true, ..Voter::default() };
+    let ring = of_three(lacking(""), &[next, previous]);
+    assert!(ring.rank(Occasion::Trouble(Uncallable)).is_empty());
 }
 
 #[test]

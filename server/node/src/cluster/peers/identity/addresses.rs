@@ -89,6 +89,9 @@ impl Identity {
     pub(in crate::cluster::peers) fn note(&self, caller: &Caller, info: &NodeInfo) {
         if self.trusts(caller) == Trust::Everything {
             self.keep(caller.id, member_of(info));
+            if let Some(pool) = self.pools.of(caller.id) {
+                pool.note_ping();
+            }
         }
     }
 
