@@ -13,6 +13,7 @@ use crate::PATIENCE;
 
 /// One fault tends to cause many breaches.
 const BREACHES_SHOWN: usize = 5;
+const RECORDS_GAUGE: &str = "leasehold_history_records";
 const POLL: Duration = Duration::from_millis(200);
 
 /// Waits until all abandoned leases have expired.
@@ -45,7 +46,7 @@ pub(super) fn judge(cluster: &Cluster, scene: &Scene, events: &[Value]) {
     } else {
         judge_whole(cluster, &scene.history, events)
     };
-    metrics_agree(cluster);
+    metrics_agree(cluster, scene);
     let shown = &breaches[..breaches.len().min(BREACHES_SHOWN)];
     assert!(breaches.is_empty(), "{}\n{} breaches in all", shown.join("\n"), breaches.len());
 }
@@ -85,7 +86,7 @@ fn judge_whole(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<St
 
 /// Takes two locks and checks that each node's gauges match its lists.
 #[track_caller]
-fn metrics_agree(cluster: &Cluster) {
+fn metrics_agree(cluster: &Cluster, scene: &Scene) {
     let mut client = Roaming::by(cluster.book());
     for kept in ["end/1", "end/2"] {
         let asked = with(ask(kept, "last", 600_000), json!({"request_id": kept}));
@@ -95,7 +96,13 @@ fn metrics_agree(cluster: &Cluster) {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let counted = connect(cluster, id).and_then(|mut client| read_counts(&mut client));
-            let differs = |counts: &Vec<(_, u64, u64)>| counts.iter().any(|(_, a, b)| a != b);
+            // The leader lists the records, and each node trims its own at other moments.
+            let lists_own_records = !scene.workload.has(Feature::SmallHistory) || cluster.leads(id);
+            let differs = |counts: &Vec<(&str, u64, u64)>| {
+                let mut comparable =
+                    counts.iter().filter(|(name, ..)| lists_own_records || *name != RECORDS_GAUGE);
+                comparable.any(|(_, listed, value)| listed != value)
+            };
             if counted.as_ref().is_some_and(|counts| !differs(counts)) {
                 break;
             }
@@ -119,7 +126,7 @@ fn read_counts(client: &mut Client) -> Option<Vec<(&'static str, u64, u64)>> {
         ("leasehold_grants", sum("holders_total")),
         ("leasehold_waiters", sum("queue_length")),
         ("leasehold_leases", leases),
-        ("leasehold_history_records", ended),
+        (RECORDS_GAUGE, ended),
         ("leasehold_state_diverged", 0),
     ];
     (locks.len() >= 2).then(|| {
