@@ -220,6 +220,7 @@ impl Chaos<'_, '_> {
         if demand == Demand::MajorityServesAlone {
             let broken = storm.draw_minority(self);
             storm.end_except(self, &broken);
+            storm.stop_small_mtu(self, &broken);
             self.tell("StillBroken", format_args!("nodes {broken:?}"));
             self.demand_service(&broken, self.bounds.recovery, "beside a broken minority");
         }

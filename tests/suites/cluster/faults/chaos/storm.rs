@@ -109,6 +109,8 @@ pub(super) struct Storm {
     frozen: BTreeSet<u64>,
     /// The members that a fault has broken.
     struck: BTreeSet<u64>,
+    killed: BTreeSet<u64>,
+    with_small_mtu: BTreeSet<u64>,
     /// What keeps the disk of a member full.
     full: BTreeMap<u64, Flood>,
     flood: Flooding,
@@ -133,6 +135,8 @@ impl Storm {
             is_put_back: false,
             frozen: BTreeSet::new(),
             struck: BTreeSet::new(),
+            killed: BTreeSet::new(),
+            with_small_mtu: BTreeSet::new(),
             full: BTreeMap::new(),
             flood: Flooding::default(),
         }
@@ -153,6 +157,20 @@ impl Storm {
         self.full.retain(|id, _| broken.contains(id));
         self.flood = Flooding::default();
         chaos.site.heal_except(&broken.iter().map(|id| chaos.places[id]).collect());
+    }
+
+    /// Does what the manual asks of an operator: a voter that has restarted votes only for the longest
+    /// log, so it cannot help to replace a leader whose entries do not arrive.
+    pub(super) fn stop_small_mtu(&mut self, chaos: &mut Chaos<'_, '_>, broken: &BTreeSet<u64>) {
+        let mut sound = chaos.trial.cluster.ids().into_iter().filter(|id| !broken.contains(id));
+        let has_restart = sound.any(|id| self.killed.contains(&id) || !chaos.runs(id));
+        if !has_restart {
+            return;
+        }
+        for id in &self.with_small_mtu & broken {
+            chaos.tell("Stopped", format_args!("node {id}, for its MTU"));
+            self.kill(chaos, id);
+        }
     }
 
     /// The node that waits for its older files.
@@ -201,7 +219,10 @@ impl Storm {
             }
             Fault::OneWay => others.iter().for_each(|from| network.cut(*from, place)),
             Fault::PacketLoss => machine.uplink.lose([1, 3][chaos.below(2)]),
-            Fault::SmallMtu => machine.uplink.drop_above(1_000),
+            Fault::SmallMtu => {
+                machine.uplink.drop_above(1_000);
+                self.with_small_mtu.insert(id);
+            }
             Fault::Forgotten => machine.uplink.forget_connections(),
             Fault::Firewall => raise_firewall(chaos, place),
             Fault::DeadDns => site.stop_dns(),
@@ -240,6 +261,7 @@ impl Storm {
     }
 
     fn kill(&mut self, chaos: &mut Chaos<'_, '_>, id: u64) {
+        self.killed.insert(id);
         self.frozen.remove(&id);
         if chaos.runs(id) {
             chaos.trial.cluster.kill9(id);
