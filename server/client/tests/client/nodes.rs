@@ -316,7 +316,8 @@ async fn assert_renews_at_a_server_that_was_silent_once(failure: fn() -> Reply) 
         "/v1/acquire-lock" => Reply::grant(received, 7, TTL_MS),
         _ => failure(),
     });
-    let (recovered, failing) = (recovered.await, failing.await);
+    let recovered = recovered.await;
+    let failing = failing.await;
     let client = client_of([recovered.url(), failing.url()]);
     let grant = client.acquire("r").api().grant().await.expect("a grant");
     let mut renewer = Renewer::for_grant(&client, &grant).expect("it can be encoded");
