@@ -130,7 +130,7 @@ fn excused_absences(events: &[Value], records: &[Value]) -> BTreeSet<String> {
 
 fn trimmed_records(cluster: &Cluster, id: u64) -> Vec<Value> {
     within(PATIENCE, &format!("node {id} has the last grant, and has trimmed the first"), || {
-        let records = verdict::records(&mut cluster.node(id).try_client().ok()?)?;
+        let records = verdict::records_of(cluster, id)?;
         let has = |lock: &str| records.iter().any(|it| it["resource"] == lock && has_ended(it));
         let is_due = has(END) && !has(UNCLAIMED);
         is_due.then_some(records)

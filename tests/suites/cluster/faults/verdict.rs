@@ -54,8 +54,8 @@ pub(super) fn judge(cluster: &Cluster, scene: &Scene, events: &[Value]) {
 #[track_caller]
 fn judge_trimmed(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<String> {
     let resources = history.resources();
-    await_agreement(cluster, "states", |client| {
-        let mut state = state(client, &resources)?;
+    await_agreement(cluster, "states", |id| {
+        let mut state = state(&mut connect(cluster, id)?, &resources)?;
         // That of a free lock comes from the records, which each node trims at its own moments.
         for lock in state.iter_mut().filter_map(Value::as_object_mut) {
             lock.remove("last_token");
@@ -68,8 +68,9 @@ fn judge_trimmed(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<
 #[track_caller]
 fn judge_whole(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<String> {
     let resources = history.resources();
-    let states = await_agreement(cluster, "states", |client| state(client, &resources));
-    let records = await_agreement(cluster, "records", records);
+    let state_of = |id| state(&mut connect(cluster, id)?, &resources);
+    let states = await_agreement(cluster, "states", state_of);
+    let records = await_agreement(cluster, "records", |id| records_of(cluster, id));
     let newest = |resource: &str| {
         let lock = states.iter().find(|state| state["resource"] == resource);
         lock.and_then(|lock| lock["last_token"].as_u64()).unwrap_or(u64::MAX)
@@ -139,12 +140,11 @@ fn read_counts(client: &mut Client) -> Option<Vec<(&'static str, u64, u64)>> {
 fn await_agreement(
     cluster: &Cluster,
     what: &str,
-    ask: impl Fn(&mut Client) -> Option<Vec<Value>>,
+    ask: impl Fn(u64) -> Option<Vec<Value>>,
 ) -> Vec<Value> {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let ids = cluster.up().into_iter();
-        let mut views: Vec<_> = ids.filter_map(|id| ask(&mut connect(cluster, id)?)).collect();
+        let mut views: Vec<_> = cluster.up().into_iter().filter_map(&ask).collect();
         let differ = differences(&views);
         if views.len() == cluster.ids().len() && differ.is_empty() {
             return views.swap_remove(0);
@@ -179,7 +179,14 @@ fn state(client: &mut Client, resources: &[String]) -> Option<Vec<Value>> {
     Some(state)
 }
 
-/// All grants that a node has on record.
+/// All grants that a node has on record. It must lead for that, because a follower forwards the read.
+pub(super) fn records_of(cluster: &Cluster, id: u64) -> Option<Vec<Value>> {
+    cluster.hand_over(Some(id));
+    let records = records(&mut connect(cluster, id)?)?;
+    cluster.leads(id).then_some(records)
+}
+
+/// All grants that the leader has on record.
 pub(crate) fn records(client: &mut Client) -> Option<Vec<Value>> {
     let mut records = Vec::new();
     let mut path = "/v1/grants?limit=1000".to_owned();
