@@ -19,7 +19,7 @@ mod storm;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Files, Server, leasehold_bin};
+use leasehold_harness::{Files, Server, leasehold_bin, within};
 
 use super::trial::{self, Trial, for_each_seed, is_long};
 use super::workload::Workload;
@@ -29,6 +29,11 @@ use mix::Mix;
 use operations::Operation;
 use site::Site;
 use storm::{Fault, Storm};
+
+/// On a busy machine, even a lone command can miss its short time limit.
+const TRIES_ALONE: usize = 3;
+/// A wrong order shows in most of the successions that the checker sees, but not in each.
+const SUCCESSIONS_MIN: u64 = 5;
 
 #[test]
 #[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
@@ -64,6 +69,12 @@ fn all_work_goes_on_through_every_operation() {
             chaos.set_round_trip(*round_trip);
             chaos.operate(*operation);
         }
+        // On a busy machine, ten seconds can pass between two successions that the checker sees.
+        chaos.set_round_trip(Duration::ZERO);
+        within(PATIENCE * 2, "the order of present waiters is judged", || {
+            chaos.calm();
+            (chaos.trial.scene.history.successions() >= SUCCESSIONS_MIN).then_some(())
+        });
     };
     for_each_seed(1, |seed| {
         let mix = Mix { operations: Operation::ALL.into(), ..Mix::of_all_work() };
@@ -87,9 +98,11 @@ fn everything_goes_wrong() {
         chaos.storm(&[Fault::DeadDns, Fault::Kill], Demand::JobKeepsItsLock);
         chaos.storm(&[Fault::KillAll], Demand::MajorityServesAlone);
         chaos.deal();
-        for effect in ["CloneBarred", "PolicyInForce", "Removed", "Transferred"] {
-            let has_happened = chaos.counts.contains_key(effect);
-            assert!(has_happened || !is_long(), "no fault has led to {effect}");
+        if is_long() {
+            chaos.bring_about("CloneBarred", Fault::Clone);
+            chaos.bring_about("PolicyInForce", Fault::PolicyChange);
+            chaos.bring_about("Removed", Fault::Remove);
+            chaos.bring_about("Transferred", Fault::Transfer);
         }
     };
     for_each_seed(1, |seed| run(&mix, seed, released.as_deref().unwrap_or(leasehold_bin()), story));
@@ -183,6 +196,16 @@ impl Chaos<'_, '_> {
                 }
             }
         }
+    }
+
+    /// Plays a fault alone if others have always kept it from its effect.
+    fn bring_about(&mut self, effect: &str, fault: Fault) {
+        for _ in 0..TRIES_ALONE {
+            if !self.counts.contains_key(effect) {
+                self.storm(&[fault], Demand::Nothing);
+            }
+        }
+        assert!(self.counts.contains_key(effect), "{fault:?} does not lead to {effect}");
     }
 
     fn set_round_trip(&mut self, round_trip: Duration) {

@@ -11,8 +11,11 @@ use crate::faults::workload::{END, Feature, PREFIX};
 
 /// After this silence the watcher suspects a partition and switches nodes.
 const SILENCE: Duration = Duration::from_secs(1);
-/// With this pause, each lock is viewed several times during most waits.
+/// Far shorter than most waits, so that a waiter is in several views in a row.
 const VIEW_EVERY: Duration = Duration::from_millis(25);
+/// The order of the waiters shows only in two views of one lock that are close to each other.
+/// With many more, a calm would be over before each lock has had its turn.
+const VIEWS_IN_A_ROW: usize = 4;
 
 /// Shows the contended locks to the checker in turn, and first any that owes a waiter its answer.
 pub(in crate::faults) fn view_locks(scene: &Scene) {
@@ -23,7 +26,8 @@ pub(in crate::faults) fn view_locks(scene: &Scene) {
     }
     let mut roaming = Roaming::by(scene.book.clone());
     roaming.try_for(SLACK);
-    for next in contended.iter().cycle().take_while(|_| scene.goes_on()) {
+    let turns = contended.iter().flat_map(|lock| std::iter::repeat_n(lock, VIEWS_IN_A_ROW));
+    for next in turns.cycle().take_while(|_| scene.goes_on()) {
         std::thread::sleep(VIEW_EVERY);
         if !scene.has_todays_rules.load(Ordering::Relaxed) {
             continue;

@@ -16,7 +16,7 @@ pub(super) struct Party {
     /// `None` if its metadata does not name the request.
     pub(super) key: Option<RequestKey>,
     client: String,
-    is_shared: bool,
+    pub(super) is_shared: bool,
     permits: Option<u64>,
     /// The service shows only that of a waiter, so a caller notes its own in the metadata `priority`.
     pub(super) priority: u64,

@@ -24,6 +24,8 @@ pub(super) struct Waits {
     pub(super) calm: Option<Calm>,
     /// How many have been judged.
     pub(super) views: u64,
+    /// How often two views have shown a new exclusive holder, and a waiter that was present throughout.
+    pub(super) successions: u64,
     /// That of each lock, since the last time in which there could have been an election.
     last_views: BTreeMap<String, View>,
     open: BTreeMap<u64, Attempt>,
@@ -117,6 +119,7 @@ impl Waits {
             if latest.is_some_and(|latest| view.received - latest >= ELECTION_MIN) {
                 self.last_views.clear();
             }
+            self.successions += u64::from(self.shows_succession(&view, calm));
             found.extend(self.passed(&view, calm));
             found.extend(self.unanswered(&view, calm));
             found.extend(self.jammed(&view, calm));
@@ -125,16 +128,27 @@ impl Waits {
         found
     }
 
+    /// Whether a waiter of the last view has been present ever since.
+    fn has_stayed(&self, waiter: &Party, view: &View, calm: Calm) -> bool {
+        // Between two attempts it may have been absent.
+        let attempts = waiter.key.as_ref().and_then(|key| self.attempts_by_request.get(key));
+        let is_open = self.open.values().any(|it| it.party.is(waiter) && calm.healed < it.sent);
+        let was_present = !waiter.is_absent && view.has_present(waiter);
+        attempts == Some(&1) && is_open && was_present
+    }
+
+    fn shows_succession(&self, view: &View, calm: Calm) -> bool {
+        let Some(before) = self.last_views.get(&view.resource) else { return false };
+        let is_new = |holder: &Party| !before.holders.iter().any(|it| it.is(holder));
+        let has_new_writer = view.holders.iter().any(|it| !it.is_shared && is_new(it));
+        has_new_writer && before.queue.iter().any(|waiter| self.has_stayed(waiter, view, calm))
+    }
+
     /// Finds a waiter that has been present since the last view, while a later request got the lock.
     fn passed(&self, view: &View, calm: Calm) -> Option<String> {
         let before = self.last_views.get(&view.resource)?;
         for (place, waiter) in before.queue.iter().enumerate() {
-            // Between two attempts it may have been absent.
-            let attempts = waiter.key.as_ref().and_then(|key| self.attempts_by_request.get(key));
-            let is_open = self.open.values().any(|it| it.party.is(waiter) && calm.healed < it.sent);
-            let was_present = !waiter.is_absent && view.has_present(waiter);
-            let has_stayed = attempts == Some(&1) && is_open && was_present;
-
+            let has_stayed = self.has_stayed(waiter, view, calm);
             let has_passed = |holder: &&Party| {
                 let mut ahead = before.holders.iter().chain(&before.queue[..place]);
                 let is_later = holder.key.is_some() && !ahead.any(|it| it.is(holder));
@@ -280,6 +294,17 @@ mod tests {
         assert_eq!(breaches_in_a_calm("c", &[(0, "a | b! c"), (4_000, "a | b! c")]), 0);
         assert_eq!(breaches_in_a_calm("c", &[(0, "a | b! c"), (6_000, "a | b! c")]), 1);
         assert_eq!(breaches_in_a_calm("c", &[(0, "| b! c")]), 1);
+    }
+
+    #[test]
+    fn a_succession_needs_a_new_writer_and_a_waiter_that_has_stayed() {
+        for (after, count) in [("w2 | c", 1), ("w1 | w2 c", 0), ("w2 | c?", 0), ("w2 |", 0)] {
+            let history = History::default();
+            history.begin_calm(Instant::now() - BOUND, BOUND);
+            let _attempt = history.attempting(&party("c"));
+            breaches(&history, &[(0, "w1 | w2 c"), (50, after)]);
+            assert_eq!(history.successions(), count, "{after}");
+        }
     }
 
     #[test]
