@@ -1,14 +1,14 @@
 //! Backups as Unix files: pipes, concurrent runs, full volumes, modes and owners.
 
 use std::fs::{self, File, Permissions};
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _};
 use std::os::unix::fs::{chown, lchown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use leasehold_harness::process::{clean_command, client_of, finish, text};
-use leasehold_harness::{Client, Disk, Server, ask, eventually, leasehold_bin};
+use leasehold_harness::{Disk, Server, ask, eventually, leasehold_bin};
 use tempfile::TempDir;
 
 use crate::{HOUR_MS, configured};
@@ -125,16 +125,18 @@ fn a_broken_pipe_fails_the_backup_and_the_restore() {
 
 #[test]
 fn a_reader_that_pauses_too_long_is_told_the_setting() {
-    let server = configured().flag("--write-timeout-ms", 1_500).start();
+    // Well above the second that the command has to measure, also if it gets to run late.
+    let server = configured().flag("--write-timeout-ms", 4_000).start();
+    let mut client = server.client();
     // More than the pipe and the sockets can hold.
-    crate::retention::end_grants(&mut server.client(), 12);
+    crate::retention::end_grants(&mut client, 12);
     let mut backup = client_of(leasehold_bin(), &server);
     backup.args(["backup", "-"]).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let running = backup.spawn().expect("it runs");
-    let mut client = server.client();
-    let connections = |client: &mut Client| client.metric("leasehold_http_connections");
-    eventually("the backup has begun", || connections(&mut client) == 2);
-    eventually("the node has hung up", || connections(&mut client) == 1);
+    let mut running = backup.spawn().expect("it runs");
+    // Only a byte shows that it has connected: the gauge also counts connections that are closing.
+    let pipe = running.stdout.as_mut().expect("a pipe");
+    pipe.read_exact(&mut [0]).expect("the backup begins");
+    eventually("the node has hung up", || client.metric("leasehold_http_connections") == 1);
     let output = running.wait_with_output().expect("it ends");
     assert_eq!(output.status.code(), Some(69));
     assert!(text(&output.stderr).contains("--write-timeout-ms"), "{}", text(&output.stderr));
