@@ -145,6 +145,26 @@ fn init_names_a_wrong_advertised_address_and_ends_once_it_is_corrected() {
 }
 
 #[test]
+fn init_refuses_nodes_that_advertise_one_address_until_it_is_corrected() {
+    let mut pods = Pods::begin(3);
+    let [_, copied, own] = <[String; 3]>::try_from(pods.first_addresses.clone()).expect("three");
+    pods.nodes[2].kill9();
+    pods.nodes[2].set_flag("--advertise-peer", &copied);
+    pods.nodes[2].begin_restart();
+    for at in 0..3 {
+        pods.until_it_waits_for(at, "leasehold cluster init");
+        pods.fails(at, "cluster init", &format!("both advertise the peer address {copied}"));
+        pods.fails(at, "cluster init", &own);
+    }
+
+    pods.nodes[2].kill9();
+    pods.nodes[2].set_flag("--advertise-peer", &own);
+    pods.nodes[2].begin_restart();
+    pods.ok(2, "cluster init");
+    assert_eq!(pods.members(0)[0].len(), 3);
+}
+
+#[test]
 fn only_the_command_bootstraps_a_cluster_and_only_of_nodes_that_all_answer() {
     let mut pods = Pods::begin(3);
     (0..3).for_each(|at| pods.until_it_waits_for(at, "leasehold cluster init"));

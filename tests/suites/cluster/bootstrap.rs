@@ -98,6 +98,30 @@ fn a_node_that_waits_for_others_answers_probes_and_says_what_it_waits_for() {
 }
 
 #[test]
+fn initial_members_that_advertise_one_address_wait_until_it_is_corrected() {
+    let [copied, own] = <[_; 2]>::try_from(free_ports(2)).expect("two ports");
+    let node = |id: u64| {
+        Server::builder(leasehold_bin())
+            .flag("--node-id", id)
+            .flag("--peers", format!("1={copied},2={own}"))
+            .flag("--advertise-peer", copied)
+    };
+    let mut first = node(1).begin();
+    let mut second = node(2).begin();
+    let conflict = format!("nodes at {copied} and {own} both advertise the peer address {copied}");
+    for node in [&first, &second] {
+        let mut client = node.client();
+        eventually("it names the conflict", || waits_for(&mut client).contains(&conflict));
+    }
+
+    second.kill9();
+    second.unset_flag("--advertise-peer");
+    second.restart();
+    first.ready();
+    second.client().acquire(&ask("r", "a", 60_000)).token();
+}
+
+#[test]
 fn a_node_that_waits_stops_when_it_is_asked_to() {
     let [first, _] = two_initial_members();
     let mut first = first.begin();

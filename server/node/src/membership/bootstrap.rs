@@ -108,14 +108,22 @@ impl Bootstrapper<'_> {
         // A cluster that exists is the better reason: waiting does not change it.
         let exists =
             answers.iter().find(|it| matches!(it, Err(MembershipError::Bootstrapped { .. })));
-        for answer in exists.into_iter().chain(&answers) {
-            let (id, member) = answer.clone()?;
+        if let Some(Err(exists)) = exists {
+            return Err(exists.clone());
+        }
+        let mut found_at = BTreeMap::new();
+        for (address, answer) in config.join.iter().zip(answers) {
+            let (id, member) = answer?;
             if let Some(other) = members.insert(id, member.clone()).filter(|it| *it != member) {
                 return Err(MembershipError::IdTaken { id, address: other.peer });
             }
+            found_at.insert(id, address.clone());
         }
         if members.len() < 3 || members.get(&us.id()) != Some(&us.member()) {
             return cannot("`--join` must resolve to three nodes or more, including this node");
+        }
+        if let Some(why) = address_conflict(&members, &found_at) {
+            return cannot(&why);
         }
         if let Some(why) = &config.floor_unknown {
             return cannot(&format!("{why}. Fix that, and restart the nodes"));
@@ -169,12 +177,17 @@ impl Bootstrapper<'_> {
             self.check_not_missed().await?;
         }
         while !self.is_initialized().await? {
-            let (members, absent) = self.ask_initial_members(peers).await?;
-            if first && absent.is_empty() {
+            let (mut members, absent) = self.ask_initial_members(peers).await?;
+            members.insert(self.replica.id, self.replica.identity.member());
+            let conflict = address_conflict(&members, &peers.initial_members);
+            if first && absent.is_empty() && conflict.is_none() {
                 return self.initialize(members).await;
             }
-            let what = match (absent.is_empty(), peers.initial_members.first_key_value()) {
-                (true, Some((first, _))) => format!("node {first} to bootstrap the cluster"),
+            let what = match (conflict, peers.initial_members.first_key_value()) {
+                (Some(why), _) => format!("corrected settings, because {why}"),
+                (None, Some((first, _))) if absent.is_empty() => {
+                    format!("node {first} to bootstrap the cluster")
+                }
                 _ => {
                     let ids: Vec<u64> = absent.keys().copied().collect();
                     let causes: Vec<String> = absent.into_values().collect();
@@ -390,6 +403,26 @@ impl Bootstrapper<'_> {
             unhealthy.collect::<String>()
         )
     }
+}
+
+/// Describes two members that advertise one peer address, by the addresses at which they were found.
+/// No other member could call one of the two, so the cluster would start without its reserve.
+fn address_conflict(
+    members: &BTreeMap<u64, Member>,
+    found_at: &BTreeMap<u64, String>,
+) -> Option<String> {
+    let mut advertisers = BTreeMap::new();
+    for (id, address) in found_at {
+        let Some(member) = members.get(id) else { continue };
+        if let Some(other) = advertisers.insert(&member.peer, address) {
+            return Some(format!(
+                "the nodes at {other} and {address} both advertise the peer address {}. Give each \
+                 node its own address in `--advertise-peer`, and restart those that you change",
+                member.peer
+            ));
+        }
+    }
+    None
 }
 
 fn raft_failed(cause: impl std::fmt::Display) -> StartError {
