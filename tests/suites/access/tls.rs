@@ -112,6 +112,25 @@ fn a_new_certificate_is_used_without_a_restart_and_a_bad_one_is_not() {
 }
 
 #[test]
+fn a_check_of_several_servers_names_one_that_it_does_not_trust() {
+    let (files, foreign) = (Files::new(), Files::new());
+    let trusted = secured(&files, Server::builder(leasehold_bin())).start();
+    let untrusted = secured(&foreign, Server::builder(leasehold_bin())).start();
+    let (trusted, untrusted) = (url(&trusted), url(&untrusted));
+    for command in ["attention", "cluster status"] {
+        let line = format!("{command} --server {trusted},{untrusted} --server-ca tls/ca.pem");
+        // On a busy machine, the cause may be a time-out instead.
+        eventually(command, || {
+            let output = files.run(leasehold_bin(), &line);
+            let said = text(&output.stderr);
+            let names_it = said.contains(&format!("warning: {untrusted} could not be checked"));
+            let spares_the_other = !said.contains(&format!("warning: {trusted} "));
+            output.status.success() && names_it && spares_the_other && said.contains("not trusted")
+        });
+    }
+}
+
+#[test]
 fn a_reload_reports_lost_names_and_only_a_restart_drops_them_all() {
     let files = Files::new();
     // One file for both, so that the node never sees a key without its certificate.

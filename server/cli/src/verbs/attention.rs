@@ -6,7 +6,8 @@ use crate::table::Table;
 use leasehold_wire::api::{Attention, Severity};
 
 const AFTER: &str = "\
-With several servers, the command fails if they belong to different clusters.
+With several servers, the command warns of each that it cannot reach or does not trust, and fails if
+they belong to different clusters.
 
 Example:
   leasehold attention --output json | jq -e '.items == []'";
@@ -18,7 +19,9 @@ pub(crate) struct Args {}
 
 pub(crate) async fn run(flags: &clap::ArgMatches, service: &Service) -> Result<(), Failure> {
     let attention = service.get::<Attention<'static>>("/v1/attention", &[]).await?;
-    super::same_cluster::check(flags, service).await?;
+    for server in super::same_cluster::check(flags, service).await? {
+        server.warn();
+    }
     service.show(&attention, render)
 }
 

@@ -26,7 +26,9 @@ pub(crate) async fn run(
                 super::same_cluster::check(flags, service),
             );
             let cluster = cluster?;
-            checked?;
+            for server in checked? {
+                server.warn();
+            }
             service.show(&cluster, render_all)
         }
         Action::Init { wait } => members::init(Wait::new(*wait), service).await,

@@ -3,6 +3,7 @@
 //! A command talks to the first server that answers, and so would report one of two clusters as healthy.
 
 use crate::failure::Failure;
+use crate::notice;
 use crate::output::escape;
 use crate::service::Service;
 use clap::ArgMatches;
@@ -21,21 +22,43 @@ struct Seen {
     status: Option<Cluster<'static>>,
 }
 
-/// A server that does not answer, or has no cluster yet, proves nothing.
-pub(super) async fn check(flags: &ArgMatches, service: &Service) -> Result<(), Failure> {
+/// A server that this client cannot reach or does not trust. Its cluster may report it as healthy.
+pub(super) struct Unchecked {
+    url: String,
+    cause: String,
+}
+
+impl Unchecked {
+    pub(super) fn warn(&self) {
+        notice::warning(&format!("{} could not be checked: {}", self.url, self.cause));
+    }
+}
+
+/// Returns the servers that did not answer. They prove nothing, like those without a cluster.
+pub(super) async fn check(
+    flags: &ArgMatches,
+    service: &Service,
+) -> Result<Vec<Unchecked>, Failure> {
     let urls = service.client.server_urls();
     if urls.len() < 2 {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let mut asking = JoinSet::new();
     for url in urls {
         let one = Service::at(vec![url.clone()], flags, None, ANSWERED_WITHIN)?;
         asking.spawn(ask(url.clone(), one));
     }
-    let mut seen: Vec<Seen> = asking.join_all().await.into_iter().flatten().collect();
+    let mut seen: Vec<Seen> = Vec::new();
+    let mut unchecked = Vec::new();
+    for answer in asking.join_all().await {
+        match answer {
+            Ok(server) => seen.extend(server),
+            Err(server) => unchecked.push(server),
+        }
+    }
     seen.sort_by(|a, b| a.url.cmp(&b.url));
     if !seen.iter().any(|a| seen.iter().any(|b| are_apart(a, b))) {
-        return Ok(());
+        return Ok(unchecked);
     }
     let each: Vec<String> = seen.iter().map(describe).collect();
     let have_one_id = seen.iter().all(|it| it.cluster_id == seen[0].cluster_id);
@@ -50,14 +73,19 @@ pub(super) async fn check(flags: &ArgMatches, service: &Service) -> Result<(), F
     )))
 }
 
-async fn ask(url: String, service: Service) -> Option<Seen> {
+/// Returns `None` for a server that has no cluster yet.
+async fn ask(url: String, service: Service) -> Result<Option<Seen>, Unchecked> {
     let client = service.client.with_budget(ANSWERED_WITHIN).failing_fast(Duration::ZERO);
     if let Ok(status) = client.api().get::<Cluster<'static>>("/v1/cluster", &[]).await {
-        let cluster_id = status.value.cluster_id.as_deref()?.to_owned();
-        return Some(Seen { url, cluster_id, status: Some(status.value) });
+        let cluster_id = status.value.cluster_id.as_deref().map(str::to_owned);
+        let status = Some(status.value);
+        return Ok(cluster_id.map(|cluster_id| Seen { url, cluster_id, status }));
     }
-    let health = client.api().get::<Health>("/livez", &[]).await.ok()?;
-    Some(Seen { url, cluster_id: health.value.cluster_id?, status: None })
+    let cluster_id = match client.api().get::<Health>("/livez", &[]).await {
+        Ok(health) => health.value.cluster_id,
+        Err(error) => return Err(Unchecked { url, cause: error.to_string() }),
+    };
+    Ok(cluster_id.map(|cluster_id| Seen { url, cluster_id, status: None }))
 }
 
 /// Copies of all nodes have the id of their cluster, but a leader and addresses of their own.
