@@ -53,7 +53,8 @@ pub(crate) fn tokens_on_record(client: &mut Client, resource: &str) -> Vec<u64> 
     records.iter().filter_map(|record| record["token"].as_u64()).collect()
 }
 
-/// Ends other grants until each running node has trimmed past all earlier ones, and has a new snapshot.
+/// Ends other grants until the leader has trimmed past all earlier ones, and each running node has a
+/// new snapshot.
 pub(crate) fn flood(cluster: &Cluster) {
     /// The least that [`churn::bulk`] makes.
     const CHANGES: usize = 200;

@@ -147,7 +147,8 @@ fn an_ended_request_is_remembered_for_its_time_and_then_forgotten() {
 
 #[test]
 fn remembered_requests_expire_on_an_idle_node() {
-    let server = configured().flag("--remember-ms", 1_000).start();
+    // The gauge is updated once a second, and must show the requests several times.
+    let server = configured().flag("--remember-ms", 4_000).start();
     let mut client = server.client();
     for i in 0..10 {
         let more = json!({"request_id": i.to_string()});

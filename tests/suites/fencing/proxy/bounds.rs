@@ -14,9 +14,10 @@ fn a_client_that_does_not_come_to_its_point_is_let_go() {
     let mut slow = proxy.client();
     slow.send(b"PUT /a HTTP/1.1\r\nHost: a\r\n").expect("the kernel takes it");
     let mut silent = proxy.client();
-    eventually("both are let go", || proxy.metric("connections") == 0.0);
     assert!(slow.read().is_err(), "no answer to half a head");
     assert!(silent.read().is_err());
+    // Asked any earlier, the gauge could be zero because neither had been accepted.
+    eventually("both are let go", || proxy.metric("connections") == 0.0);
     assert_eq!(proxy.client().get("/missing").status, 404, "others are served");
 }
 
@@ -95,7 +96,8 @@ fn a_client_that_hangs_up_while_it_waits_writes_nothing() {
     link.answer("201 Created", "");
     drop(older);
     eventually("nobody is left", || proxy.metric("connections") == 0.0);
-    assert_eq!(proxy.metric("writes_in_flight"), 0.0);
+    // A write outlives its client.
+    eventually("the write is over", || proxy.metric("writes_in_flight") == 0.0);
     assert!(upstream.try_accept().is_none(), "nothing more was sent");
 }
 

@@ -40,7 +40,8 @@ fn a_fresh_proxy_shows_every_series_that_it_will_ever_have() {
     begin_put(&proxy, "/a", "r", 32).finish().problem(412, "stale_token");
     drop(link);
     older.finish().problem(502, "upstream_failed");
-    eventually("it is over", || proxy.metric("settling") == 0.0);
+    eventually("it is cut", || proxy.metric("cut_total") == 1.0);
+    eventually("it is over", || proxy.metric("writes_in_flight") == 0.0);
     let used = scrape(&proxy);
 
     let names = |text| series(text).into_keys().map(str::to_owned).collect::<BTreeSet<_>>();
