@@ -30,8 +30,9 @@ use operations::Operation;
 use site::Site;
 use storm::{Fault, Storm};
 
-/// On a busy machine, even a lone command can miss its short time limit.
-const TRIES_ALONE: usize = 3;
+/// On a busy machine, even a lone command can miss its short time limit. And half of the transfers
+/// name the leader itself.
+const TRIES_ALONE: usize = 10;
 /// A wrong order shows in most of the successions that the checker sees, but not in each.
 const SUCCESSIONS_MIN: u64 = 5;
 

@@ -245,7 +245,10 @@ impl Storm {
                 chaos.unfit.insert(id);
             }
             Fault::Clone => clone_node(chaos, id, self.frozen.contains(&id)),
-            Fault::Transfer => command(chaos, "transfer", &json!({ "to": id }), "Transferred"),
+            Fault::Transfer => {
+                let effect = if id == self.leader { "StayedLeader" } else { "Transferred" };
+                command(chaos, "transfer", &json!({ "to": id }), effect);
+            }
             Fault::KeyRotation => {
                 let (old, new) = (site.key(), new_key());
                 chaos.roll_keys(&[&[&old, &new], &[&new, &old], &[&new]]);
