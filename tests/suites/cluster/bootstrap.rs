@@ -113,6 +113,7 @@ fn initial_members_that_advertise_one_address_wait_until_it_is_corrected() {
         let mut client = node.client();
         eventually("it names the conflict", || waits_for(&mut client).contains(&conflict));
     }
+    assert!(!second.read_log().contains("correct the entry"), "its entry in `--peers` is right");
 
     second.kill9();
     second.unset_flag("--advertise-peer");

@@ -391,8 +391,8 @@ impl Node {
 async fn listen(config: &NodeConfig) -> Result<Option<PeerListener>, StartError> {
     let Some(peers) = &config.peers else { return Ok(None) };
     let port = |address: &str| address.rsplit(':').next().and_then(|it| it.parse::<u16>().ok());
-    let is_from_list = peers.initial_members.values().any(|address| *address == peers.advertise);
-    if is_from_list && port(&peers.listen) != port(&peers.advertise) {
+    let is_own_entry = peers.initial_members.get(&config.id) == Some(&peers.advertise);
+    if is_own_entry && port(&peers.listen) != port(&peers.advertise) {
         tracing::warn!(
             listen = peers.listen,
             advertise = peers.advertise,
