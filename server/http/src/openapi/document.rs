@@ -178,7 +178,7 @@ fn good(route: &Route, schemas: &mut Schemas) -> Value {
 
 fn bad(route: &Route, status: u16, codes: &[Code], problem: &Value) -> Value {
     let meanings: Vec<String> =
-        codes.iter().map(|code| format!("`{code}`: {}", code.title())).collect();
+        codes.iter().map(|code| format!("- `{code}`: {}", code.meaning())).collect();
     let mut headers = json!({
         "Leasehold-Trace-Id": header(true, "string", "The id that identifies the request in logs."),
         "Leasehold-Warning": warning(),
@@ -191,7 +191,7 @@ fn bad(route: &Route, status: u16, codes: &[Code], problem: &Value) -> Value {
         headers["Leasehold-Leader"] = leader();
     }
     json!({
-        "description": meanings.join("; "),
+        "description": meanings.join("\n"),
         "headers": headers,
         "content": { "application/problem+json": { "schema": problem } },
         "x-leasehold-codes": codes,

@@ -135,6 +135,15 @@ fn a_description_first_says_what_the_thing_is() {
 }
 
 #[test]
+fn an_error_response_explains_each_of_its_codes() {
+    let document = served();
+    let unavailable = &document["paths"]["/v1/acquire-lock"]["post"]["responses"]["503"];
+    let description = unavailable["description"].as_str().expect("a text");
+    let no_leader = "- `no_leader`: The cluster has no leader at the moment.";
+    assert!(description.lines().any(|line| line == no_leader), "{description}");
+}
+
+#[test]
 fn a_code_has_one_status() {
     let mut statuses: BTreeMap<Code, u16> = BTreeMap::new();
     for route in api() {

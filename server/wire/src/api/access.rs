@@ -97,7 +97,7 @@ pub struct CreateCredential {
     /// secret or subject stays the same.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub replace: Option<String>,
-    /// Confirms that a replacement without `scopes` is to be for all resources.
+    /// Whether a replacement without `scopes` is meant to cover all resources.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unscoped: bool,
 }

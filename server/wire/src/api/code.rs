@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 macro_rules! codes {
-    ($($(#[$doc:meta])* $variant:ident = $code:literal, $title:literal;)+) => {
+    ($(#[doc = $doc:literal] $variant:ident = $code:literal, $title:literal;)+) => {
         /// The machine-readable error code.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
         pub enum Code {
-            $($(#[$doc])* #[serde(rename = $code)] $variant,)+
+            $(#[doc = $doc] #[serde(rename = $code)] $variant,)+
         }
 
         impl Code {
@@ -32,6 +32,12 @@ macro_rules! codes {
             #[must_use]
             pub const fn title(self) -> &'static str {
                 match self { $(Self::$variant => $title,)+ }
+            }
+
+            /// One sentence that says when the code occurs.
+            #[must_use]
+            pub const fn meaning(self) -> &'static str {
+                match self { $(Self::$variant => $doc.trim_ascii_start(),)+ }
             }
         }
     };

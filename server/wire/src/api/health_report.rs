@@ -27,7 +27,8 @@ pub struct HealthReport {
     /// The oldest grant of each of the locks that have been held longest. The leader reports them.
     /// Elections are left out.
     pub longest_holders: Vec<LongHolder>,
-    /// The elected leaders whose grants are older than the last of `longest_holders`.
+    /// The oldest grant of each election that would otherwise be among `longest_holders`. An elected
+    /// leader is meant to hold its lock for long, so elections have their own list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub elections: Vec<LongHolder>,
     /// The locks that were refused most often.

@@ -18,8 +18,8 @@ pub struct Journal {
     pub kept_since: Time,
     /// The events, newest first. A flood of similar events shares one entry.
     pub entries: Vec<JournalEntry>,
-    /// The events of the kinds `member`, `action` and `access`, newest first. They are apart because
-    /// release 0.5 cannot read these kinds.
+    /// The events of the kinds `member`, `action` and `access`, newest first. These kinds never
+    /// appear in `entries`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<JournalEntry>,
     /// The numbers of events in `entries` by kind, most frequent first.

@@ -266,7 +266,7 @@ words! {
 /// The result of a policy call. The `verdict` determines which optional fields are present.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyOutcome {
-    /// The decision of a policy.
+    /// The policy's decision on this request.
     pub verdict: Verdict,
     /// The machine-readable reason for a denial. Present only with `deny`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -22,7 +22,7 @@ pub struct Why<'a> {
     /// The id of the request in question, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_id: Option<Cow<'a, str>>,
-    /// The state of a client with respect to a lock.
+    /// The client's standing at this lock, such as holding it or waiting for it.
     pub state: WhyState,
     /// A human-readable explanation of the client's state.
     pub explanation: Cow<'a, str>,
