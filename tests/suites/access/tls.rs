@@ -113,10 +113,12 @@ fn a_new_certificate_is_used_without_a_restart_and_a_bad_one_is_not() {
 
 #[test]
 fn a_check_of_several_servers_names_one_that_it_does_not_trust() {
-    let (files, foreign) = (Files::new(), Files::new());
-    let trusted = secured(&files, Server::builder(leasehold_bin())).start();
-    let untrusted = secured(&foreign, Server::builder(leasehold_bin())).start();
-    let (trusted, untrusted) = (url(&trusted), url(&untrusted));
+    let files = Files::new();
+    let foreign = Files::new();
+    let own_server = secured(&files, Server::builder(leasehold_bin())).start();
+    let foreign_server = secured(&foreign, Server::builder(leasehold_bin())).start();
+    let trusted = url(&own_server);
+    let untrusted = url(&foreign_server);
     for command in ["attention", "cluster status"] {
         let line = format!("{command} --server {trusted},{untrusted} --server-ca tls/ca.pem");
         // On a busy machine, the cause may be a time-out instead.
