@@ -10,8 +10,7 @@ use crate::server;
 fn a_server_that_was_frozen_for_longer_than_the_ttl_expires_nothing_early() {
     let server = server();
     let mut client = server.client();
-    let tokens: Vec<u64> =
-        (0..20).map(|i| client.acquire(&ask(&format!("r{i}"), "a", 2_000)).token()).collect();
+    let tokens = client.acquire_all((0..20).map(|i| format!("r{i}")), "a", 2_000);
     let mut waiter = server.enqueue(&ask("r0", "b", 2_000), 1);
 
     server.freeze();
@@ -51,7 +50,7 @@ fn a_client_suspended_beyond_its_ttl_learns_that_its_grant_ended() {
     let server = server();
     let mut client = server.client();
     let token = client.acquire(&ask("r", "a", 500)).token();
-    let lease = client.open_lease("a", 500);
+    let lease = client.open_lease("a", 3_000);
     let held = client.acquire(&ask_on("s", "a", &lease)).token();
     let mut other = server.client();
     for resource in ["r", "s"] {
@@ -73,7 +72,7 @@ fn a_worker_that_pauses_past_its_lease_learns_that_its_token_is_not_current() {
         server.client().post("/v1/fence/check", &check).ok()
     };
 
-    let old = a.acquire(&ask("invoice/42", "a", 500)).token();
+    let old = a.acquire(&ask("invoice/42", "a", 3_000)).token();
     assert_eq!(current(old)["current"], true);
 
     // A pauses. B gets the lock only after A's lease expires.

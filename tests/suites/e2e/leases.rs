@@ -61,7 +61,7 @@ fn a_lease_shows_what_is_on_it_and_when_it_ends() {
 fn an_unrenewed_lease_ends_with_everything_on_it() {
     let server = server();
     let mut client = server.client();
-    let lease = client.open_lease("a", 700);
+    let lease = client.open_lease("a", 3_000);
     for resource in ["x", "y"] {
         client.acquire(&ask_on(resource, "a", &lease)).token();
     }

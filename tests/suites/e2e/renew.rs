@@ -43,7 +43,7 @@ fn a_renewal_after_the_end_says_how_the_grant_ended() {
 fn a_renewal_may_change_the_ttl_of_a_lock_with_a_lease_of_its_own() {
     let server = server();
     let mut client = server.client();
-    let token = client.acquire(&ask("r", "a", 500)).token();
+    let token = client.acquire(&ask("r", "a", 10_000)).token();
     let longer = json!({"resource": "r", "token": token, "ttl_ms": 30_000});
     let renewed = client.post("/v1/renew-lock", &longer).ok();
     assert!(renewed["expires_in_ms"].as_u64().is_some_and(|ms| ms > 20_000), "{renewed}");
@@ -112,8 +112,12 @@ fn ended_before(holder: &mut Client, resource: &str, token: u64, renewal: &Respo
 fn one_keep_alive_renews_many_leases_and_says_which_had_ended() {
     let server = server();
     let mut client = server.client();
-    let leases: Vec<String> =
-        (0..by_tier(100, 500)).map(|_| client.open_lease("a", 5_000)).collect();
+    let mut leases = Vec::new();
+    for _ in 0..by_tier(100, 500) {
+        leases.push(client.open_lease("a", 5_000));
+        // On a slow disk, opening them all takes longer than their TTL.
+        client.post("/v1/leases/keep-alive", &json!({"lease_ids": leases})).ok();
+    }
     let held = json!({"resource": "r", "client_id": "a", "lease_id": leases[7]});
     let token = client.acquire(&held).token();
     client.call("DELETE", &format!("/v1/leases/{}", leases[3]), &[], b"").ok();

@@ -72,7 +72,9 @@ fn of_all_clients_the_oldest_ended_request_is_forgotten() {
     assert_remembered(&mut client, &bodies[19], tokens[19]);
     assert!(client.acquire(&bodies[0]).token() > tokens[19]);
     assert_remembered(&mut client, &bodies[19], tokens[19]);
-    eventually("the metric says so", || client.metric("leasehold_remembered_requests") <= 5);
+    eventually("the metric says so", || {
+        (1..=5).contains(&client.metric("leasehold_remembered_requests"))
+    });
 }
 
 /// Asserts the response for an ended grant whose record is gone.

@@ -94,7 +94,7 @@ fn the_place_of_a_waiter_that_does_not_come_back_is_kept_for_one_window_only() {
 
 #[test]
 fn a_waiter_that_is_away_is_passed_over_but_not_forgotten() {
-    let server = server();
+    let server = configured().flag("--claim-window-ms", HOUR_MS).start();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", HOUR_MS)).token();
     let body = patient("r", "b", json!({"request_id": "1", "keep_place": true, "wait_ms": 100}));
@@ -107,15 +107,11 @@ fn a_waiter_that_is_away_is_passed_over_but_not_forgotten() {
     assert_eq!(grant.ok()["client_id"], "c", "only who is there is served");
 
     let mut last = server.enqueue(&patient("r", "d", json!({})), 2);
-    away.begin_acquire(&with(body, json!({"wait_ms": 100})));
-    eventually("it is there again", || holder.lock("r")["queue"][0]["client_id"] == "b");
+    assert_eq!(holder.lock("r")["queue"][0]["client_id"], "b");
+    away.begin_acquire(&with(body, json!({"wait_ms": 60_000})));
+    eventually("it is there again", || holder.lock("r")["queue"][0]["attached"] == true);
     holder.let_go("r", grant.token());
-    let first = match away.finish() {
-        answer if answer.status == 200 => answer,
-        // On a slow machine the second wait times out too.
-        answer => return drop(answer.problem(409, "wait_timeout")),
-    };
-    holder.let_go("r", first.token());
+    holder.let_go("r", away.finish().token());
     assert_eq!(last.finish().ok()["client_id"], "d");
 }
 
@@ -139,15 +135,16 @@ fn a_grant_that_must_be_claimed_passes_on_if_unclaimed() {
     let server = server();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", HOUR_MS)).token();
-    let claim = json!({"claim_ms": 700});
-    let mut careless = server.enqueue(&patient("r", "b", claim.clone()), 1);
-    let mut careful = server.enqueue(&patient("r", "c", claim), 2);
+    let long_claim = json!({"claim_ms": 3_000});
+    let mut careless = server.enqueue(&patient("r", "b", json!({"claim_ms": 700})), 1);
+    let mut careful = server.enqueue(&patient("r", "c", long_claim.clone()), 2);
     holder.let_go("r", token);
     let lost = careless.finish().token();
     let kept = careful.finish().token();
     assert_eq!(holder.renew("r", lost).problem(410, "grant_ended")["how"], "passed_on");
     holder.renew("r", kept).ok();
-    std::thread::sleep(Duration::from_millis(1_000));
+    holder.acquire(&patient("later", "d", long_claim)).token();
+    eventually("a later claim window ends", || holder.lock("later")["state"] == "free");
     assert_eq!(holder.holders("r"), [kept], "it was claimed");
 }
 

@@ -39,12 +39,10 @@ fn a_freeze_stops_those_who_queued_before_it() {
 
 #[test]
 fn each_part_of_a_long_wait_is_evaluated() {
-    let server = crate::server();
+    let server = crate::configured().flag("--claim-window-ms", crate::HOUR_MS).start();
     let mut client = server.client();
     client.acquire(&plain("pay/x")).token();
     let part = waiter("w", json!({"request_id": "r", "keep_place": true, "wait_ms": 1}));
-    // On a busy machine, compiling it later would outlast the waiter's place.
-    client.enforce("early", "hours", "other/**", json!({"maintenance": ["00:00-24:00"]}));
     // A waiter is not shed, and does not count against its own quota.
     client.enforce("quota", "client-quota", "pay/**", json!({"max_held": 1}));
     client.enforce("load", "load-shedding", "pay/**", json!({"max_queue_depth": 1}));

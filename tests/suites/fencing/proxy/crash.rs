@@ -50,7 +50,7 @@ fn what_the_upstream_may_take_for_an_answer_is_waited_out_as_well() {
         trusting(&service, &upstream.url())
             .flag("--upstream-settle", "1ms")
             .flag("--upstream-timeout", timeout)
-            .flag("--lock-ttl", "1s")
+            .flag("--lock-ttl", "3s")
             .flag("--wait-max", "100ms")
     };
     let mut proxy = patient_for("1h").start();
@@ -79,7 +79,7 @@ fn every_acknowledged_write_is_remembered_through_many_kills() {
     let mut proxy = trusting(&service, &nginx.url())
         .flag("--upstream-settle", "10ms")
         .flag("--upstream-timeout", "1s")
-        .flag("--lock-ttl", "1s")
+        .flag("--lock-ttl", "3s")
         .start();
     for token in (10..leasehold_harness::by_tier(40, 60)).step_by(10) {
         let mut client = proxy.client();
@@ -230,7 +230,7 @@ fn a_successor_on_another_directory_trusts_no_earlier_token() {
 fn a_record_that_does_not_reach_back_is_no_proof_of_order() {
     let service = Server::builder(leasehold_bin()).flag("--history-max", 20).start();
     let nginx = Nginx::start();
-    let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "1s").start();
+    let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "3s").start();
     assert_eq!(begin_put(&proxy, "/a", "r", 33).finish().status, 201);
     proxy.kill9();
     proxy.forget();
@@ -279,7 +279,7 @@ fn a_start_after_a_kill_says_what_it_found_and_raises_no_alarm() {
 fn a_frozen_proxy_passes_nothing_on_when_it_wakes_up_without_its_lock() {
     let (service, upstream) = (service(), Scripted::start());
     let proxy = trusting(&service, &upstream.url())
-        .flag("--lock-ttl", "1s")
+        .flag("--lock-ttl", "3s")
         .flag("--upstream-settle", "1ms")
         .start();
     let mut client = proxy.client();

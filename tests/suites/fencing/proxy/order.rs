@@ -135,15 +135,14 @@ fn a_client_that_goes_away_in_its_body_cuts_the_write_off() {
     let mut link = upstream.accept();
     link.head();
     assert_eq!(link.take(5), b"01234");
+    let cut = Instant::now();
     drop(client);
     // The upstream sees a broken body, never a shorter complete one.
     link.closed();
-    let cut = Instant::now();
     let mut newer = begin_put(&proxy, "/newer", "r", 34);
     let mut link = upstream.accept();
     assert_eq!(link.request().line, "PUT /newer HTTP/1.1");
-    // The settle time began before the end was seen here, so a little may be missing.
-    assert!(cut.elapsed() >= Duration::from_millis(500), "it passed after {:?}", cut.elapsed());
+    assert!(cut.elapsed() >= Duration::from_millis(700), "it passed after {:?}", cut.elapsed());
     link.answer("201 Created", "");
     assert_eq!(newer.finish().status, 201);
 }

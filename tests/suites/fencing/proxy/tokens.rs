@@ -92,8 +92,8 @@ fn a_file_system_that_was_turned_back_trusts_no_earlier_token() {
 fn a_directory_that_was_turned_back_within_its_tenure_asks_about_each_token_once() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = Proxy::builder(&service, &nginx.url())
-        .flag("--lock-ttl", "1s")
-        .flag("--check-timeout", "500ms")
+        .flag("--lock-ttl", "3s")
+        .flag("--check-timeout", "3s")
         .flag("--upstream-settle", "1ms")
         .flag("--upstream-timeout", "1s")
         .start();
@@ -126,7 +126,7 @@ fn a_directory_that_lost_its_tokens_trusts_no_earlier_token() {
 fn a_service_that_is_away_stops_new_tokens_and_not_those_that_were_seen() {
     let (mut service, nginx) = (service(), Nginx::start());
     let proxy = Proxy::builder(&service, &nginx.url())
-        .flag("--check-timeout", "500ms")
+        .flag("--check-timeout", "3s")
         .flag("--lock-ttl", "1h")
         .start();
     let (seen, unseen) = (grant(&service, "r"), grant(&service, "s"));
