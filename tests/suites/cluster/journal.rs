@@ -1,6 +1,7 @@
 //! Every node tells what happened, also after restarts and the loss of a node.
 
 use leasehold_client::wire::Time;
+use leasehold_harness::process::clean_command;
 use leasehold_harness::{
     Client, Cluster, Roaming, Server, Value, ask, eventually, json, leasehold_bin, with,
 };
@@ -81,6 +82,26 @@ fn the_time_that_a_lone_node_has_served_and_not_saved_is_a_gap_and_no_outage() {
     let time = |date: &Value| date.as_str().unwrap_or_else(|| panic!("{journal}")).to_owned();
     assert_eq!(journal["gaps"][0]["leader"], true, "{journal}");
     assert!(time(&journal["gaps"][0]["to"]) <= time(&journal["entries"][0]["at"]), "{journal}");
+}
+
+#[test]
+fn the_time_before_a_recovery_is_an_outage_and_no_gap() {
+    let mut server = Server::builder(leasehold_bin()).start();
+    server.client().acquire(&ask("pay/1", "holder", 60_000)).token();
+    server.begin_stop();
+    assert!(server.finish_stop(PATIENCE).success());
+    // A stamp within three seconds of a stop counts as a part of it.
+    std::thread::sleep(2 * NOTABLE);
+    let mut recover = clean_command(leasehold_bin());
+    recover.args(["recover", "--unsafe-from-one", "--token-floor", "auto", "--data-dir"]);
+    let recovered = recover.arg(server.data_dir()).output().expect("it runs");
+    assert!(recovered.status.success(), "{recovered:?}");
+    server.restart();
+
+    let mut client = server.client();
+    eventually("the outage is listed", || !entries(&mut client, "kind=outage").is_empty());
+    let journal = client.get("/v1/journal").ok();
+    assert_eq!(journal["gaps"], json!([]), "{journal}");
 }
 
 #[test]

@@ -69,6 +69,8 @@ pub(crate) struct Inner {
     /// The searches of the history that may run at once.
     pub(crate) searches: Arc<Semaphore>,
     pub(crate) stale_observer: OnceLock<Arc<dyn StaleObserver>>,
+    /// See [`Node::last_led_stamp_ms`].
+    pub(crate) last_led_stamp_ms: Option<u64>,
     memory: MemoryWatch,
     fatal: Fatal,
     opened: parking_lot::Mutex<Option<Opened>>,

@@ -120,6 +120,9 @@ impl Node {
         let listener = listen(config).await?;
         let (leading, led) = watch::channel(None);
         let replica = start_raft(config, &opened, &fatal, led).await?;
+        // The leader's tasks have not started, so this process has proposed no command.
+        let stamp_ms = opened.shared.table.read().at_ms();
+        let last_led_stamp_ms = (!replica.is_unused_restore()).then_some(stamp_ms);
         let leader = LeaderParts::new(config, &replica, hub, reserve, &metrics);
         let cluster = ClusterParts::new(config, &replica, &leader, &opened, &metrics);
         let (log, machine) = (opened.log.clone(), opened.machine.clone());
@@ -134,6 +137,7 @@ impl Node {
             backups: Arc::new(Semaphore::new(1)),
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             stale_observer: std::sync::OnceLock::new(),
+            last_led_stamp_ms,
             memory: MemoryWatch::new(config.memory.clone(), config.cache_bytes),
             fatal,
             opened: parking_lot::Mutex::new(Some(opened)),

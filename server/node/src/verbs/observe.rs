@@ -54,6 +54,13 @@ impl Node {
         JournalFile::new(&config.dir, config.journal_max_bytes)
     }
 
+    /// The stamp of the last command that was applied when this node opened. It is `None` after a
+    /// restore or a recovery, which stamp the table although nobody leads.
+    #[must_use]
+    pub fn last_led_stamp_ms(&self) -> Option<u64> {
+        self.inner.last_led_stamp_ms
+    }
+
     /// Whether the free space of this node's disk is needed for locks.
     #[must_use]
     pub fn is_disk_short(&self) -> bool {

@@ -3,6 +3,8 @@
 mod examples;
 mod exchange;
 mod saver;
+#[cfg(test)]
+mod tests;
 
 pub use examples::RefusalFilter;
 
@@ -48,10 +50,9 @@ impl Keeper {
         recorder: Arc<Recorder>,
         make: Maker<'_>,
     ) -> prometheus::Result<Self> {
-        let led_ms = date_of(node.copy_of_table().at_ms());
-        // Otherwise that command may be from after this start.
-        if node.other_members().is_empty() && !node.is_leading() {
-            store.set_led_ms(led_ms);
+        let is_alone = node.other_members().is_empty();
+        if is_alone && let Some(stamp_ms) = node.last_led_stamp_ms() {
+            store.set_led_ms(date_of(stamp_ms));
         }
         let saver = Saver::start(&store, node.is_disk_short(), make)?;
         let shared = Arc::new(Shared { store, saver, recorder });
