@@ -3,7 +3,7 @@
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
-use crate::request::query::{bad_cursor, digits};
+use crate::request::query::{bad_cursor, digits, wrong_value};
 use actix_web::http::header::HeaderValue;
 use futures_util::stream;
 use leasehold_access::{Caller, Denied};
@@ -222,14 +222,8 @@ pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
 
 fn name_and_version(request: &Request<'_>) -> Result<(String, u64), Invalid> {
     let text = request.segment(1);
-    let version = digits(text).ok_or_else(|| {
-        let shown = text.escape_debug().to_string();
-        Invalid::field(
-            "version",
-            format!("is `{shown:.80}`, and must be a number"),
-            "1, 2 and so on",
-        )
-    })?;
+    let version = digits(text)
+        .ok_or_else(|| wrong_value("version", text, "a number", "1, 2 and so on".to_owned()))?;
     Ok((from_wire::catalog_name("name", request.segment(0))?, version))
 }
 

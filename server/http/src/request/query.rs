@@ -52,7 +52,7 @@ impl Query {
             Some(number) if range.contains(&number) => Ok(Some(number)),
             _ => {
                 let allowed = format!("{} to {}", range.start(), range.end());
-                Err(Invalid::field(name, format!("must be a number from {allowed}"), allowed))
+                Err(wrong_value(name, text, &format!("a number from {allowed}"), allowed))
             }
         }
     }
@@ -80,7 +80,7 @@ impl Query {
             return Ok(Some(*meaning));
         }
         let allowed = words.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", ");
-        Err(Invalid::field(name, format!("must be one of {allowed}"), allowed))
+        Err(wrong_value(name, text, &format!("one of {allowed}"), allowed))
     }
 
     /// Whether the query asks for a stale read.
@@ -88,6 +88,17 @@ impl Query {
         let words = [("linearizable", false), ("stale", true)];
         Ok(self.choice("consistency", &words)?.unwrap_or(false))
     }
+}
+
+/// The error for a parameter whose `text` is not as `expected`. It shows a line of it at most.
+pub(crate) fn wrong_value(
+    name: &'static str,
+    text: &str,
+    expected: &str,
+    allowed: String,
+) -> Invalid {
+    let shown = text.escape_debug().to_string();
+    Invalid::field(name, format!("is `{shown:.80}`, and must be {expected}"), allowed)
 }
 
 /// Parses a decimal number. Unlike `str::parse` it refuses a sign.
@@ -186,6 +197,16 @@ mod tests {
             parse("").expect("empty").required("resource").expect_err("missing").field.as_deref(),
             Some("resource")
         );
+    }
+
+    #[test]
+    fn a_wrong_value_is_quoted_in_one_short_line() {
+        let problem = |text: &str| parse(text).expect(text).limit().expect_err(text).problem;
+        assert_eq!(problem("limit=1o"), "is `1o`, and must be a number from 1 to 1000");
+        assert!(problem("limit=a%0Ab").starts_with(r"is `a\nb`"));
+        assert!(problem(&format!("limit={}", "9".repeat(5_000))).len() < 200);
+        let word = parse("resource=expird").expect("a query").choice("resource", &[("expired", 1)]);
+        assert_eq!(word.expect_err("no word").problem, "is `expird`, and must be one of expired");
     }
 
     #[test]
