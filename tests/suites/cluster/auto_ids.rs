@@ -4,7 +4,9 @@ use std::io::{BufRead, BufReader};
 use std::process::{Output, Stdio};
 
 use leasehold_harness::process::{clean_command, client_of, text};
-use leasehold_harness::{Files, Server, Value, ask, free_ports, json, leasehold_bin, within};
+use leasehold_harness::{
+    Files, Server, Value, ask, eventually, free_ports, json, leasehold_bin, within,
+};
 use tempfile::TempDir;
 
 use crate::PATIENCE;
@@ -320,6 +322,22 @@ fn a_move_is_refused_while_an_original_answers_or_most_data_is_missing() {
     originals[0].kill9();
     pods.fails(0, "cluster confirm-move", "a majority of the voters");
     pods.until_it_waits_for(0, "leasehold cluster confirm-move");
+}
+
+#[test]
+fn a_replacement_that_was_promoted_instead_is_finished_by_a_removal() {
+    let mut pods = Pods::founded(3);
+    let lost = pods.nodes[2].client().get("/v1/cluster").ok()["this_node"].clone();
+    pods.empty(2);
+    pods.until_it_waits_for(2, "leasehold cluster replace");
+    let [_, learners] = pods.members(2);
+    pods.ok(0, &format!("cluster promote {} --wait 1m", learners[0]));
+    let removal = format!("cluster remove {lost}");
+    eventually("replace names the way out", || {
+        text(&pods.run(0, "cluster replace --wait 0s").stderr).contains(&removal)
+    });
+    pods.ok(0, &removal);
+    assert_eq!(pods.members(0).map(|ids| ids.len()), [3, 0]);
 }
 
 #[test]

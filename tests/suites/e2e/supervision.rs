@@ -76,3 +76,18 @@ fn health_finds_the_node_by_its_variables_unless_a_server_is_named() {
         assert_eq!(text(&output.stdout), "ready\n", "{}", text(&output.stderr));
     }
 }
+
+#[test]
+fn health_names_the_flag_that_has_moved_the_checks() {
+    let ops = free_ports(1)[0];
+    let server = configured().flag("--ops-listen", ops).begin();
+    let health = |url: String| {
+        let mut health = clean_command(leasehold_bin());
+        health.args(["health", "--wait", "20s", "--server", &url]).output().expect("it runs")
+    };
+    let there = health(format!("http://{ops}"));
+    assert_eq!((text(&there.stdout), text(&there.stderr)), ("ready\n".into(), "".into()));
+    let moved = health(server.url());
+    assert_eq!(moved.status.code(), Some(1), "{moved:?}");
+    assert!(text(&moved.stderr).contains("--ops-listen"), "{moved:?}");
+}

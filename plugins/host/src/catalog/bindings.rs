@@ -271,7 +271,7 @@ fn outranked(name: &str, by: Rank) -> Refusal {
             ("scope", "an operator without a scope", "scoped callers lack permission to change it")
         }
     };
-    let detail = format!("{who} created the binding `{name}`, and {rule}");
+    let detail = format!("{who} has created or changed the binding `{name}`, and {rule}");
     let problem = Problem::new(403, Code::Forbidden, detail);
     Box::new(problem.with_reason(reason))
 }

@@ -4,7 +4,7 @@ use crate::duration::duration;
 use crate::failure::Failure;
 use crate::notice;
 use crate::service::{ATTEMPT_MAX, FAIL_FAST, Service};
-use leasehold_wire::api::Health;
+use leasehold_wire::api::{Code, Health};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
@@ -40,7 +40,12 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     let (path, word) = if given.live { ("/livez", "live") } else { ("/readyz", "ready") };
     let budget = given.wait.max(FAIL_FAST);
-    let health = service.client.with_budget(budget).get::<Health>(path, &[]).await?;
+    let asked = service.client.with_budget(budget).get::<Health>(path, &[]).await;
+    let health = asked.inspect_err(|error| {
+        if error.code() == Some(Code::NotFound) {
+            notice::warning("if the node has --ops-listen, pass that address as --server");
+        }
+    })?;
     let servers = service.client.server_urls();
     if servers.len() > 1 {
         for url in servers {

@@ -211,6 +211,10 @@ pub(super) fn pairs(
         Some(Replaced { removed: lost.id, promoted: learners().find(fits)?.id })
     });
     let pairs: Vec<_> = pairs.collect();
+    let voter_at_address_of = |lost: &ClusterNode<'_>| {
+        let mut named = nodes.iter().filter(|it| new.is_none_or(|id| id == it.id));
+        named.find(|it| it.voter && !is_lost(it) && it.peer_addr == lost.peer_addr)
+    };
     let (status, code, detail) = match (lost().next(), old, new) {
         _ if !pairs.is_empty() => return Ok(pairs),
         _ if leader.is_none() => {
@@ -221,6 +225,16 @@ pub(super) fn pairs(
                 format!("the cluster has no leader, so its members cannot be changed; {advice}"),
             )
         }
+        (Some(lost), ..) if let Some(voter) = voter_at_address_of(lost) => (
+            404,
+            Code::NotFound,
+            format!(
+                "node {new} has the peer address of the unreachable voter {old}, and is already a \
+                 voter; if it is the replacement, run `leasehold cluster remove {old}`",
+                new = voter.id,
+                old = lost.id
+            ),
+        ),
         (Some(_), _, Some(new)) => (
             404,
             Code::NotFound,

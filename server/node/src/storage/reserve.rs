@@ -218,8 +218,8 @@ impl Reserve {
             (false, true) => tracing::warn!(
                 free_bytes = free,
                 reserve_bytes = self.bytes,
-                "little disk space is left: acquires are refused, but releases and expiries still \
-                 work"
+                "little disk space is left: acquires are refused while the leader or a majority of \
+                 the voters lacks space, but releases and expiries still work"
             ),
             (true, false) => tracing::info!(free_bytes = free, "there is disk space again"),
             _ => {}

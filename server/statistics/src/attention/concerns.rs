@@ -126,8 +126,9 @@ fn no_leader(seen: &Seen<'_>) -> Option<Concern<'static>> {
 
 fn storage_full(seen: &Seen<'_>) -> Option<Concern<'static>> {
     seen.storage_full.then(|| {
-        let message = "The disk of this node is full, or too few voters have disk space to form a \
-            quorum: acquires are refused, releases still work. Free some space.";
+        let message = "The disk of this node is full, or too few voters have disk space. Acquires \
+            are refused while the leader or a majority of the voters lacks space, but releases \
+            still work. Free some space.";
         Concern::new(Severity::Critical, "storage_full", message, 1, 0).see(STATUS)
     })
 }
