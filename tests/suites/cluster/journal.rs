@@ -88,6 +88,8 @@ fn the_time_that_a_lone_node_has_served_and_not_saved_is_a_gap_and_no_outage() {
 fn the_time_before_a_recovery_is_an_outage_and_no_gap() {
     let mut server = Server::builder(leasehold_bin()).start();
     server.client().acquire(&ask("pay/1", "holder", 60_000)).token();
+    // No outage lies before the first leader on record.
+    eventually("it has led", || !entries(&mut server.client(), "kind=leader").is_empty());
     server.begin_stop();
     assert!(server.finish_stop(PATIENCE).success());
     // A stamp within three seconds of a stop counts as a part of it.
