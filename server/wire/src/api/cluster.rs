@@ -30,7 +30,8 @@ pub struct Cluster<'a> {
     /// Whether tokens jump after a cold start. Absent from releases before 0.5.0, where they do not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_jump: Option<bool>,
-    /// The command version in use. It rises to the highest that every member supports and allows.
+    /// The command version in use, which is the format of the Raft log's entries. It rises to the
+    /// highest that every member supports and allows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command_version: Option<u16>,
     /// The longest remaining time of the grant pause, in milliseconds. Absent unless grants are

@@ -60,7 +60,7 @@ codes! {
     NotAcceptable = "not_acceptable", "Not acceptable";
     /// The request did not arrive, or could not be started, before its deadline.
     RequestTimeout = "request_timeout", "The request took too long";
-    /// Another client holds the lock, or is queued for it.
+    /// The lock has a holder or a waiter, which can be another request of the same client.
     Held = "held", "The lock is held";
     /// The wait timed out without a grant.
     WaitTimeout = "wait_timeout", "The wait for the lock timed out";
@@ -96,7 +96,7 @@ codes! {
     Overloaded = "overloaded", "Overloaded";
     /// The cluster has no leader at the moment.
     NoLeader = "no_leader", "No leader";
-    /// The node has not applied its log yet.
+    /// The node cannot serve now: for example, it is starting, stuck or out of connections.
     NotReady = "not_ready", "Not ready";
     /// A policy could not be evaluated.
     PolicyUnavailable = "policy_unavailable", "A policy could not be evaluated";

@@ -67,8 +67,8 @@ pub struct SetDomain {
     #[schemars(range(min = 1, max = 1_000))]
     pub share: Option<u64>,
     /// Whether to keep the domain's latency within 1.2 times the usual, instead of twice, while
-    /// another domain floods the service. The flood then gets about an eighth of the log instead of
-    /// a third.
+    /// another domain floods the service. The flooding domain then gets about an eighth of the Raft
+    /// log's throughput instead of a third.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict_latency: bool,
     /// Whether long waits are normal in this domain, as for standby workers, and so raise no

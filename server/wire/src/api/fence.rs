@@ -32,7 +32,7 @@ impl<'a> Shape<'a> for FenceCheck<'a> {
 pub struct FenceChecked {
     /// Whether the token belongs to a live exclusive grant of the resource.
     pub current: bool,
-    /// The highest exclusive token of the resource; null if it is not known any more, and where a
-    /// higher one may have been lost, as before a restore.
+    /// The highest exclusive token of the resource. It is null if there has been none, if it is not
+    /// known any more, or if a restore or a similar loss may have erased a higher one.
     pub highest_token: Option<u64>,
 }

@@ -17,7 +17,8 @@ pub struct Gate {
     pub batch_cost_us: u64,
     /// The additional cost of each command in a log entry, in microseconds.
     pub command_cost_us: u64,
-    /// The number of requests per second that can be served and released. Absent without a backlog.
+    /// The number of acquires per second that the log can take, together with their releases.
+    /// Absent without a backlog.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity_per_second: Option<u64>,
     /// The domains with requests in the last two seconds: at most 32, the busiest first.

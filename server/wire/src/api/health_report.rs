@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct HealthReport {
-    /// The length of the period that the counts cover, in milliseconds. A flood of events at its
-    /// start is counted for that whole minute.
+    /// The length of the period that the counts cover, in milliseconds. If there was a flood of
+    /// events in its first minute, all of that minute is counted.
     pub window_ms: u64,
     /// The ids of the members that did not report. Their last minute is missing.
     pub missing_nodes: Vec<u64>,

@@ -34,8 +34,8 @@ pub struct Performance {
     pub expired: Vec<u64>,
 }
 
-/// A period, divided into equal time steps, oldest first. They reach back at most to the start of
-/// the journal.
+/// A period, divided into equal time steps, oldest first. The steps reach back at most to the
+/// start of the journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Window {
     /// The start of the first step.

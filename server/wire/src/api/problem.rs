@@ -51,10 +51,11 @@ pub struct Problem<'a> {
     /// The policy's own machine-readable code for the denial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<Cow<'a, str>>,
-    /// The reason for the refusal: the limit that was reached, or the policy's message.
+    /// The cause in more detail than `code` gives, such as the limit that was reached, the policy's
+    /// message, or `never_issued` for an unknown token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Cow<'a, str>>,
-    /// The domain whose budget is used up.
+    /// The domain that the problem is about, such as one whose budget is used up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<Cow<'a, str>>,
     /// The holders of the lock, at most eight.
@@ -82,7 +83,7 @@ pub struct Problem<'a> {
     /// The time when the grant or lease ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Time>,
-    /// The token of the grant that ended.
+    /// The token that the problem is about, such as that of a grant that has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::token")]
     pub token: Option<u64>,
