@@ -56,6 +56,10 @@ static RUNTIMES: Mutex<Vec<Arc<Runtime>>> = Mutex::new(Vec::new());
 /// policy is known to be small and waits for nobody, because a freeze may need it.
 static COMPILERS: [Mutex<()>; 2] = [const { Mutex::new(()) }; 2];
 
+/// Multiplies the compiler's time limits. A development build compiles about three times slower, and
+/// must still accept the policies that a release build accepts.
+const BUILD_TIME_FACTOR: u32 = if cfg!(debug_assertions) { 3 } else { 1 };
+
 /// Loads policies. It costs nothing before the first one.
 #[derive(Debug, Clone)]
 pub struct Sandbox {
@@ -125,6 +129,7 @@ impl Sandbox {
         if let Some(policy) = kept() {
             return Ok(policy);
         }
+        let time_factor = time_factor * BUILD_TIME_FACTOR;
         let of_compiler = Limits {
             compile_cpu_seconds: limits.compile_cpu_seconds * u64::from(time_factor),
             compile_wall: limits.compile_wall * time_factor,
