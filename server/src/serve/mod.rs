@@ -77,6 +77,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     let cache_bytes = settings.node.cache_bytes;
     let http_workers = settings.http.workers;
     tracing::info!(cache_bytes, http_workers, "starting");
+    platform::warn_of_development_build();
     platform::warn_of_missing_limits();
     leasehold_process::owner::keep_new_files_private(&settings.node.dir);
     leasehold_process::memory::avoid_huge_pages();

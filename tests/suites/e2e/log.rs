@@ -34,6 +34,18 @@ fn with_a_full_pipe() -> (Server, File) {
 }
 
 #[test]
+fn only_a_development_build_says_so_and_only_once() {
+    let mut server = configured().start();
+    server.client().acquire(&ask("r", "a", 10_000)).token();
+    server.begin_stop();
+    server.finish_stop(Duration::from_secs(60));
+    // The node is built in the same profile as this test.
+    let expected = usize::from(cfg!(debug_assertions));
+    let log = server.read_log();
+    assert_eq!(log.matches("this is a development build").count(), expected, "{log}");
+}
+
+#[test]
 fn a_node_with_an_unread_log_serves_and_stops() {
     let (mut server, _reader) = with_a_full_pipe();
     server.client().get("/livez").ok();
