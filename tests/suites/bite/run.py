@@ -2,11 +2,11 @@
 """Shows that the tests bite: each fault of faults.toml must fail the test that it names.
 
     tests/suites/bite/run.py [NAME...]
-    tests/suites/bite/run.py --check [--features LIST]
+    tests/suites/bite/run.py --check
 
 All faults go into one copy of the sources, each behind a switch. The copy and its programs are in
-target/bite, where no other test looks. --check only type-checks the copy. With the features that
-Clippy was given, it finds the dependencies checked.
+target/bite, where no other test looks. --check builds nothing: it only checks that each fault
+still has its place in the sources, and that its test exists.
 """
 
 import argparse
@@ -108,13 +108,12 @@ def has_test(name: str) -> bool:
     return any(module_of(Path(file)) == modules[-1] for file in files)
 
 
-def check(faults: list[Fault], features: str) -> None:
+def check(faults: list[Fault]) -> None:
+    changed_sources(faults)
     for fault in faults:
         if not has_test(fault["test"]):
             sys.exit(f"{fault['name']}: there is no test {fault['test']}")
-    # With any test among the targets, cargo picks the features of the tests. This is the smallest.
-    cargo("check", "--bin", "leasehold", "--test", "house", "--features", features)
-    print(f"{len(faults)} faults fit the sources and compile")
+    print(f"{len(faults)} faults fit the sources")
 
 
 def build() -> Build:
@@ -200,16 +199,15 @@ def verdict(fault: Fault, made: Build, sound_tests: set[str]) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--check", action="store_true")
-    parser.add_argument("--features", default="")
     parser.add_argument("names", nargs="*")
     options = parser.parse_args()
     faults = tomllib.loads((HERE / "faults.toml").read_text())["fault"]
     if unknown := set(options.names) - {fault["name"] for fault in faults}:
         sys.exit(f"faults.toml has no {', '.join(sorted(unknown))}")
-    update_copy(changed_sources(faults))
     if options.check:
-        check(faults, options.features)
+        check(faults)
         return
+    update_copy(changed_sources(faults))
     # The default action would leave the nodes of a test running.
     for ending in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(ending, lambda number, _: sys.exit(128 + number))

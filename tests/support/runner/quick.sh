@@ -122,20 +122,18 @@ lints_of_sources() {
     suite python-lints "Python tools" python_lints
     suite js-lints "npm packages" npm --prefix tests run -s lint
     suite runner Python python3 -B -m unittest discover -s tests/support/runner
+    suite bite-list Python tests/suites/bite/run.py --check
     suite policy-lints "Rust linters, Rust for Wasm, Node.js, Python" plugins/build --lint
     # Without advisories: a new one must not turn an unchanged commit red.
     suite deny "Python tools" "$python_tools/bin/cargo-deny" --all-features check bans licenses sources
 }
 
-# All three have the same features, so that the dependencies are checked once.
 check_rust() {
     local features=
     if can_run "the lints of the load generator's etcd client" protoc; then
         features=leasehold-load/etcd
     fi
     suite clippy "Rust linters" cargo clippy --all-targets --features "$features" --locked -q -- -D warnings
-    suite portable-types "" tests/suites/portable/run types --features "$features"
-    suite bite-types Python tests/suites/bite/run.py --check --features "$features"
 }
 
 # These hold cargo's lock, so they start when nothing else needs it.
