@@ -10,8 +10,8 @@ SCHEDULED_PARTS=(long-tests long-node long-cluster long-fencing long-kills
 MEASURING_PARTS=(comparisons distance benchmarks client-speed semaphores overload endurance)
 FULL_PARTS=("${SCHEDULED_PARTS[@]}" "${MEASURING_PARTS[@]}")
 
-# Release 0.5.0.
-LAST_RELEASE=6ee8f9ba
+# Release 0.6.0.
+LAST_RELEASE=1c475ff2
 
 # Unlike the CI tier, the long forms draw new seeds.
 long_tests() {
