@@ -19,6 +19,11 @@ mod released_0_4_0;
 #[path = "../../../data/client-0.5.0.rs"]
 mod released_0_5_0;
 
+#[rustfmt::skip]
+#[allow(warnings)]
+#[path = "../../../data/client-0.6.0.rs"]
+mod released_0_6_0;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_for_the_client_of_0_3_0_runs_unchanged() {
     let server = configured().flag("--auth", "required").start();
@@ -46,4 +51,12 @@ async fn a_program_for_the_client_of_0_5_0_runs_unchanged() {
     let server = configured().flag("--auth", "required").flag("--claim-window-ms", LONG).start();
     let admin_secret = server.data_dir().join("admin-credential");
     released_0_5_0::main(server.url(), admin_secret).await.expect("it succeeds");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_for_the_client_of_0_6_0_runs_unchanged() {
+    // The program withdraws waiters that are away.
+    let server = configured().flag("--auth", "required").flag("--claim-window-ms", LONG).start();
+    let admin_secret = server.data_dir().join("admin-credential");
+    released_0_6_0::main(server.url(), admin_secret).await.expect("it succeeds");
 }
