@@ -5,7 +5,7 @@ use std::process::Command;
 
 use leasehold_harness::process::{clean_command, client_of};
 use leasehold_harness::{
-    Cluster, Nodes, Response, Roaming, ask, churn, eventually, json, leasehold_bin, with,
+    Cluster, Nodes, Response, Roaming, Value, ask, eventually, json, leasehold_bin, with,
 };
 
 use crate::PATIENCE;
@@ -14,7 +14,7 @@ use crate::reserve::{self, HISTORY_MAX, JOB, QUIET, run_job, tokens_on_record};
 /// A binding shortens every TTL to this, which no test outlasts.
 const TTL_CAP_MS: u64 = 1_800_000;
 /// The newest command version that the last release knows.
-const RELEASED_COMMAND_VERSION: u16 = 6;
+const RELEASED_COMMAND_VERSION: u16 = 7;
 /// The newest command version without semaphores.
 const VERSION_BEFORE_PERMITS: u16 = 4;
 
@@ -26,11 +26,14 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
         let home = tempfile::tempdir().expect("a directory");
         let mut cluster = start_with_key(&released, home.path());
         let secret = create_credential(&cluster);
+        bind_rule_on_the_time(&released, &cluster);
         bind_ttl_cap(&released, &cluster);
 
         let kept_permit = acquire_permit(&cluster, 1, "keeper").token();
+        withdraw_early(&cluster);
 
         let mut tokens = Vec::new();
+        let mut called = Vec::new();
         for id in 1..=3 {
             tokens.push(acquire_capped(&cluster, tokens.len()));
             match kills {
@@ -45,6 +48,11 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
                 tokens.push(acquire_capped(&cluster, tokens.len()));
                 assert_all_authenticate(&cluster, &secret);
                 assert_all_grant_only_the_second_permit(&cluster, &format!("{id}-{turn}"));
+                assert_all_refuse_the_withdrawn_request(&cluster);
+                called.push(grant_to_a_called_waiter(&cluster, called.len()));
+                for (resource, token) in &called {
+                    assert_eq!(cluster.client(leader).holders(resource), [*token]);
+                }
             }
             assert_all_share_the_journal(&released, &cluster);
         }
@@ -82,6 +90,7 @@ fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
     cluster.client(3).let_go("r/0", ended);
     let held = acquire_capped(&cluster, 1);
     let kept_permit = acquire_permit(&cluster, 3, "keeper").token();
+    withdraw_early(&cluster);
     cluster
         .client(3)
         .post("/v1/retention", &json!({"history_max": 54_321, "delete_history": true}))
@@ -94,6 +103,7 @@ fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
         assert_eq!(next, newest + 1);
         newest = assert_all_grant_only_the_second_permit(&cluster, &id.to_string());
         assert_all_authenticate(&cluster, &secret);
+        assert_all_refuse_the_withdrawn_request(&cluster);
         let mut client = cluster.client(id);
         assert_eq!(client.holders("r/1"), [held]);
         assert_eq!(client.holders("pool"), [kept_permit]);
@@ -106,9 +116,7 @@ fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
 
 #[test]
 #[ignore = "needs the binary of the last release, which the full tier builds"]
-fn the_history_of_the_last_release_opens_whole_and_goes_back_with_a_reserve() {
-    /// They fit into the history.
-    const GRANTS: usize = 100;
+fn each_release_reads_the_history_and_the_reserve_of_the_other() {
     let released = std::env::var("LEASEHOLD_RELEASED_BIN").expect("it names that binary");
     let mut cluster = Nodes::of(&released)
         .flag("--command-version-max", RELEASED_COMMAND_VERSION)
@@ -118,36 +126,23 @@ fn the_history_of_the_last_release_opens_whole_and_goes_back_with_a_reserve() {
         .start(1);
     let records = |cluster: &Cluster| cluster.client(1).list("grants", 1_000, "");
     reserve::claim_shares(&cluster, "24h");
-    let quiet = format!("{QUIET}/lock");
-    let reserved = [JOB, &quiet].map(|lock| run_job(&cluster, lock, "first"));
-    churn::bulk(&cluster.addresses(), "r", 2 * GRANTS);
-    let of_release = records(&cluster);
-    assert_eq!(of_release.len(), reserved.len() + GRANTS);
-    restart_as_leader(&mut cluster, 1, leasehold_bin());
-    assert_eq!(records(&cluster), of_release);
 
-    reserve::flood(&cluster);
-    // A stop writes and trims what is pending.
-    restart_as_leader(&mut cluster, 1, leasehold_bin());
-    let with_reserve = records(&cluster);
-    let mut without_reserve = with_reserve.clone();
-    without_reserve.retain(|record| reserved.iter().all(|token| record["token"] != *token));
-    assert_eq!(with_reserve.len(), without_reserve.len() + reserved.len());
+    let turns = [(released.as_str(), leasehold_bin()), (leasehold_bin(), released.as_str())];
+    for (turn, (writer, reader)) in turns.into_iter().enumerate() {
+        let job = format!("{JOB}-{turn}");
+        let quiet = format!("{QUIET}/{turn}");
+        run_job(&cluster, &job, "first");
+        let quiet_token = run_job(&cluster, &quiet, "first");
+        reserve::flood(&cluster);
+        // A stop writes and trims what is pending.
+        restart_as_leader(&mut cluster, 1, writer);
+        let written = records(&cluster);
 
-    // The last release does not see the reserve, and leaves it alone.
-    restart_as_leader(&mut cluster, 1, &released);
-    assert_eq!(records(&cluster), without_reserve);
-    restart_as_leader(&mut cluster, 1, leasehold_bin());
-    assert_eq!(records(&cluster), with_reserve);
-    reserve::acquire(&cluster, JOB, "denied").problem(403, "policy_denied");
-
-    // Once it has dropped a later grant, the one in the reserve must not pass for the previous one.
-    restart_as_leader(&mut cluster, 1, &released);
-    run_job(&cluster, JOB, "second");
-    reserve::flood(&cluster);
-    restart_as_leader(&mut cluster, 1, leasehold_bin());
-    let outdated = tokens_on_record(&mut cluster.client(1), JOB);
-    assert!(outdated.is_empty(), "{outdated:?}");
+        restart_as_leader(&mut cluster, 1, reader);
+        assert_eq!(records(&cluster), written);
+        assert_eq!(tokens_on_record(&mut cluster.client(1), &quiet), [quiet_token]);
+        reserve::acquire(&cluster, &job, "second").problem(403, "policy_denied");
+    }
 }
 
 #[test]
@@ -186,11 +181,18 @@ fn start_with_key(binary: &str, home: &Path) -> Cluster {
     let admin = home.join("admin.secret");
     run(clean_command(binary).args(["generate", "cluster-key"]).arg(&key));
     run(clean_command(binary).args(["generate", "credential"]).arg(&admin));
-    Nodes::of(binary)
+    let cluster = Nodes::of(binary)
         .flag("--auth", "transitional")
         .flag("--cluster-key-file", key.display())
         .flag("--admin-credential-file", admin.display())
-        .start(3)
+        // A slow run must not outlast the memory of a withdrawn request.
+        .flag("--remember-ms", TTL_CAP_MS)
+        .start(3);
+    let mut client = cluster.client(cluster.leader());
+    eventually("it uses the command version of the last release", || {
+        client.metric("leasehold_command_level") == u64::from(RELEASED_COMMAND_VERSION)
+    });
+    cluster
 }
 
 /// Returns the secret of the principal `worker`.
@@ -205,6 +207,50 @@ fn bind_ttl_cap(binary: &str, cluster: &Cluster) {
     bind.args(["policy", "bind", "cap", "--pattern", "r/**", "--mode", "enforce"]);
     bind.args(["--policy", "ttl-limits", "--set"]).arg(format!("max_ttl_ms={TTL_CAP_MS}"));
     run(&mut bind);
+}
+
+/// The rule allows everything. But it reads the time, so each waiter is called at its turn.
+fn bind_rule_on_the_time(binary: &str, cluster: &Cluster) {
+    let mut bind = client_of(binary, cluster.node(cluster.leader()));
+    bind.args(["policy", "bind", "turns", "--pattern", "turns/**", "--mode", "enforce"]);
+    bind.args(["--rule", "now > timestamp('2000-01-01T00:00:00Z')"]);
+    run(&mut bind);
+}
+
+/// Hands a new lock over to a waiter, and returns the lock's name and the waiter's token.
+///
+/// A member that missed the call would refuse the approval, and lack the grant when it leads.
+fn grant_to_a_called_waiter(cluster: &Cluster, nth: usize) -> (String, u64) {
+    let resource = format!("turns/{nth}");
+    let request_id = format!("turn-{nth}");
+    let holder = with(ask(&resource, "holder", TTL_CAP_MS), json!({"request_id": request_id}));
+    let granted = Roaming::by(cluster.book()).post("/v1/acquire-lock", &holder, PATIENCE);
+    let token = granted.expect("it serves").token();
+    let mut client = cluster.client(cluster.leader());
+    let mut waiter = cluster.client(cluster.follower());
+    waiter.begin_acquire(&with(ask(&resource, "waiter", TTL_CAP_MS), json!({"wait_ms": 60_000})));
+    eventually("it waits", || client.queue_length(&resource) == 1);
+    client.let_go(&resource, token);
+    (resource, waiter.finish().token())
+}
+
+fn withdrawn_request() -> Value {
+    json!({"resource": "withdrawn", "client_id": "late", "request_id": "withdrawn"})
+}
+
+/// Withdraws a request before it has arrived.
+fn withdraw_early(cluster: &Cluster) {
+    let mut client = Roaming::by(cluster.book());
+    client.post("/v1/withdraw", &withdrawn_request(), PATIENCE).expect("it serves").ok();
+}
+
+fn assert_all_refuse_the_withdrawn_request(cluster: &Cluster) {
+    let request = with(withdrawn_request(), json!({"ttl_ms": TTL_CAP_MS}));
+    for id in cluster.up() {
+        let mut client = Roaming::new(vec![cluster.node(id).addr()]);
+        let answer = client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves");
+        answer.problem(410, "grant_ended");
+    }
 }
 
 /// Takes a new lock, asserts that the binding has judged it, and returns its token.

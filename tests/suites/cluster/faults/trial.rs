@@ -81,7 +81,7 @@ impl Trial<'_> {
         });
     }
 
-    /// From now on the queues must follow today's rules. No node may run an earlier release.
+    /// From now on the queues must follow today's rules. No node may run a release with other rules.
     pub(super) fn judge_queues(&self) {
         self.until("the cluster uses its newest command version", || {
             let mut client = self.cluster.client(self.cluster.leader());

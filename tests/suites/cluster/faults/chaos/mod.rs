@@ -266,9 +266,11 @@ impl Chaos<'_, '_> {
 
     /// Upgrades node by node, with faults while the releases are mixed.
     fn upgrade(&mut self) {
-        // At a greater distance, a follower of 0.5.0 can stay unready for as long as the load runs.
-        self.set_round_trip(Duration::from_millis(2));
+        // The last release has today's rules, so they must also hold while the releases are mixed.
+        self.trial.judge_queues();
         for id in self.trial.cluster.ids() {
+            let round_trip = self.trial.random.pick(&self.mix.round_trips);
+            self.set_round_trip(round_trip);
             self.tell("Upgrade", format_args!("node {id}"));
             let cluster = &mut *self.trial.cluster;
             assert!(cluster.stop(id, PATIENCE).success());
@@ -282,6 +284,7 @@ impl Chaos<'_, '_> {
             let hand = choices.map(|pair| pair[self.below(2)]);
             self.storm(&hand, Demand::Nothing);
         }
+        self.set_round_trip(Duration::ZERO);
     }
 
     /// A node reads the file once a second.

@@ -109,9 +109,7 @@ fn judge_actions(reading: &mut Reading<'_>, log: &Log) {
         let is_its_own = reads_audit && action.lock.is_some_and(|lock| reader.sees(lock));
         let is_due = reader.role == "admin" || is_its_own || action.name.ends_with("_node");
         let is_same = |entry: &Value| {
-            // Release 0.5.0 does not tell how a binding has changed.
-            let name = entry.get("reason").unwrap_or(&entry["kind"]);
-            action.name.ends_with(text(name)) && entry["resource"].as_str() == action.lock
+            text(&entry["reason"]) == action.name && entry["resource"].as_str() == action.lock
         };
         if is_due && !take_oldest(&mut listed, action.time, is_same) {
             reading.report(format!("{action:?} is not listed"));

@@ -177,7 +177,7 @@ pub(super) fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis() as u64
 }
 
-/// Empty if the field is absent, as it may be in an earlier release.
+/// Empty if the field is absent, as the journal's `actions` are when there are none.
 pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
