@@ -10,7 +10,7 @@ use std::path::PathBuf;
 const REWRITE: &str = "LEASEHOLD_REWRITE_GOLDEN";
 
 /// Releases store and send these bytes, so they are never rewritten.
-const RELEASED: [&str; 11] = [
+const RELEASED: [&str; 12] = [
     "backup.hex",
     "changes.hex",
     "entry.hex",
@@ -21,6 +21,7 @@ const RELEASED: [&str; 11] = [
     "record.hex",
     "row.hex",
     "second.hex",
+    "seventh.hex",
     "third.hex",
 ];
 
