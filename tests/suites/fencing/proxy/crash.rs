@@ -1,24 +1,23 @@
 //! After any stop the fence keeps its tokens and waits for writes in flight.
 
 use super::lock::{grants, held};
-use super::process::Proxy;
+use super::process::{PATIENCE, Proxy};
 use super::scripted::Scripted;
+use super::short_ttl::{self, assert_stored, with_patience, with_short_waits, write};
+use super::succession::{lock_of, release, waits};
 use super::{begin_put, put, service, trusting};
 use leasehold_harness::nginx::Nginx;
-use leasehold_harness::{Server, eventually, leasehold_bin, process};
+use leasehold_harness::{Server, eventually, leasehold_bin, process, within};
 use rustix::process::Signal;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
-
-const SETTLE: Duration = Duration::from_millis(1500);
 
 #[test]
 fn killed_between_persisting_and_forwarding_it_still_refuses_the_older_token() {
     let (service, upstream) = (service(), Scripted::start());
     let mut proxy = trusting(&service, &upstream.url())
-        .flag("--upstream-settle", "1500ms")
-        .flag("--upstream-timeout", "3s")
-        .flag("--lock-ttl", "2s")
+        .flag("--upstream-settle", "1h")
+        .flag("--lock-ttl", "10m")
         .start();
     let _older = begin_put(&proxy, "/older", "r", 33);
     let mut link = upstream.accept();
@@ -28,19 +27,14 @@ fn killed_between_persisting_and_forwarding_it_still_refuses_the_older_token() {
     eventually("34 is recorded", || proxy.metric("raises_total") == 2.0);
     proxy.kill9();
     link.closed();
-    let died = Instant::now();
 
+    proxy.set("--wait-max", "100ms");
     proxy.start_again();
     let problem = begin_put(&proxy, "/older", "r", 33).finish().problem(412, "stale_token");
     assert_eq!(problem["highest_token"], 34);
-    // The upstream may still be at work on 33: 34 waits out the settle time, and so does 35.
-    let mut newer = begin_put(&proxy, "/newer", "r", 34);
-    let mut link = upstream.accept();
-    let received = link.request();
-    assert_eq!((&*received.line, &received.body[..]), ("PUT /newer HTTP/1.1", &b"body"[..]));
-    assert!(died.elapsed() >= SETTLE, "it passed after {:?}", died.elapsed());
-    link.answer("201 Created", "");
-    assert_eq!(newer.finish().status, 201);
+    // The upstream may still be at work on 33, so 34 waits out the settle time although it is recorded.
+    assert!(proxy.metric("held_seconds") > 3_000.0, "{}", proxy.log());
+    waits(&proxy, &upstream, 34);
 }
 
 #[test]
@@ -50,7 +44,7 @@ fn what_the_upstream_may_take_for_an_answer_is_waited_out_as_well() {
         trusting(&service, &upstream.url())
             .flag("--upstream-settle", "1ms")
             .flag("--upstream-timeout", timeout)
-            .flag("--lock-ttl", "3s")
+            .flag("--lock-ttl", "10m")
             .flag("--wait-max", "100ms")
     };
     let mut proxy = patient_for("1h").start();
@@ -58,36 +52,28 @@ fn what_the_upstream_may_take_for_an_answer_is_waited_out_as_well() {
     upstream.accept().request();
     proxy.kill9();
     // The wait exceeds both the settle time and the TTL.
-    let waits = |proxy: &Proxy| {
+    let waits_an_hour = |proxy: &Proxy| {
         assert!(proxy.metric("held_seconds") > 3_000.0, "{}", proxy.log());
-        begin_put(proxy, "/a", "r", 34).finish().problem(503, "older_in_flight");
-        assert!(upstream.try_accept().is_none());
+        waits(proxy, &upstream, 34);
     };
     proxy.start_again();
-    waits(&proxy);
+    waits_an_hour(&proxy);
     proxy.kill9();
-    let lock = format!("fence-proxy/{}", upstream.url());
-    eventually("the lock of the dead is over", || held(&service, &lock).is_none());
+    release(&service, &lock_of(&upstream));
     // A successor with a shorter time-out waits as long.
-    waits(&patient_for("500ms").start());
+    waits_an_hour(&patient_for("500ms").start());
 }
 
 #[test]
 #[ignore = "needs nginx"]
 fn every_acknowledged_write_is_remembered_through_many_kills() {
     let (service, nginx) = (service(), Nginx::start());
-    let mut proxy = trusting(&service, &nginx.url())
-        .flag("--upstream-settle", "10ms")
-        .flag("--upstream-timeout", "1s")
-        .flag("--lock-ttl", "3s")
-        .start();
+    let mut proxy = short_ttl::start(with_short_waits(trusting(&service, &nginx.url())));
     for token in (10..leasehold_harness::by_tier(40, 60)).step_by(10) {
-        let mut client = proxy.client();
-        client.send(&put("/a", "r", token, &token.to_string())).expect("sent");
-        assert!(client.finish().status < 300);
+        assert_stored(write(&proxy, token, &token.to_string()));
         proxy.kill9();
-        proxy.start_again();
-        let problem = begin_put(&proxy, "/a", "r", token - 1).finish().problem(412, "stale_token");
+        short_ttl::start_again(&mut proxy);
+        let problem = write(&proxy, token - 1, "older").problem(412, "stale_token");
         assert_eq!(problem["highest_token"], token);
         assert_eq!(nginx.stored("a"), Some(token.to_string().into_bytes()));
     }
@@ -199,28 +185,25 @@ fn a_start_that_comes_to_nothing_leaves_the_directory_as_it_was() {
 #[ignore = "needs nginx"]
 fn a_successor_on_another_directory_trusts_no_earlier_token() {
     let (service, nginx) = (service(), Nginx::start());
-    let mut proxy = trusting(&service, &nginx.url())
-        .flag("--upstream-settle", "1s")
-        .flag("--upstream-timeout", "1s")
-        .flag("--lock-ttl", "1s")
-        .start();
-    assert_eq!(begin_put(&proxy, "/a", "r", 33).finish().status, 201);
+    let mut proxy = short_ttl::start(with_short_waits(trusting(&service, &nginx.url())));
+    assert_stored(write(&proxy, 33, "older"));
     proxy.kill9();
     proxy.forget();
-    let mut began = Instant::now();
-    leasehold_harness::within(Duration::from_secs(60), "the lock of the dead is over", || {
-        began = Instant::now();
-        proxy.try_start_again().ok()
+    let began = within(PATIENCE, "the lock of the dead is over", || {
+        let began = Instant::now();
+        proxy.try_start_again().is_ok().then_some(began)
     });
-    // Writes in flight are unknown, so every token waits.
-    assert_eq!(begin_put(&proxy, "/a", "r", 34).finish().status, 204);
-    assert!(began.elapsed() >= Duration::from_secs(1), "it passed after {:?}", began.elapsed());
+    // Writes in flight are unknown, so every token waits for the TTL and the upstream's time-out.
+    assert_stored(write(&proxy, 34, "newer"));
+    let waited = began.elapsed();
+    assert!(waited >= Duration::from_millis(1_500), "it passed after {waited:?}");
 
     // The warning appears once, with advice.
     let warning = "had another data directory";
     let log = proxy.log();
     assert!(log.contains(warning) && log.contains("--check-tokens on"), "{log}");
     proxy.kill9();
+    proxy.set("--lock-ttl", "1h");
     proxy.start_again();
     assert!(!proxy.log().contains(warning), "{}", proxy.log());
 }
@@ -230,12 +213,12 @@ fn a_successor_on_another_directory_trusts_no_earlier_token() {
 fn a_record_that_does_not_reach_back_is_no_proof_of_order() {
     let service = Server::builder(leasehold_bin()).flag("--history-max", 20).start();
     let nginx = Nginx::start();
-    let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "3s").start();
+    let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "1h").start();
     assert_eq!(begin_put(&proxy, "/a", "r", 33).finish().status, 201);
     proxy.kill9();
     proxy.forget();
     let lock = format!("fence-proxy/{}", nginx.url());
-    eventually("the lock of the dead is over", || held(&service, &lock).is_none());
+    release(&service, &lock);
     let mut client = service.client();
     eventually("its grant is forgotten", || {
         let asked = serde_json::json!({ "resource": "x", "client_id": "c", "ttl_ms": 60_000 });
@@ -252,7 +235,7 @@ fn a_record_that_does_not_reach_back_is_no_proof_of_order() {
 #[ignore = "needs nginx"]
 fn a_stop_after_the_lock_was_lost_speaks_of_no_writes() {
     let (mut service, nginx) = (service(), Nginx::start());
-    let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "1s").start();
+    let mut proxy = short_ttl::start(trusting(&service, &nginx.url()));
     service.kill9();
     eventually("the lock is lost", || proxy.ops("/readyz").status == 503);
     eventually("and known to be", || proxy.log().contains("is lost: writes are refused"));
@@ -278,19 +261,15 @@ fn a_start_after_a_kill_says_what_it_found_and_raises_no_alarm() {
 #[test]
 fn a_frozen_proxy_passes_nothing_on_when_it_wakes_up_without_its_lock() {
     let (service, upstream) = (service(), Scripted::start());
-    let proxy = trusting(&service, &upstream.url())
-        .flag("--lock-ttl", "3s")
-        .flag("--upstream-settle", "1ms")
-        .start();
-    let mut client = proxy.client();
+    let proxy = short_ttl::start(with_patience(trusting(&service, &upstream.url()), "1ms"));
     let whole = put("/a", "r", 33, "0123456789");
-    client.send(&whole[..whole.len() - 5]).expect("sent");
-    let mut link = upstream.accept();
+    let (begin, rest) = whole.split_at(whole.len() - 5);
+    let (mut client, mut link) = short_ttl::forward(&proxy, &upstream, begin, b"01234");
     link.head();
     assert_eq!(link.take(5), b"01234");
     process::freeze(proxy.pid());
-    client.send(&whole[whole.len() - 5..]).expect("the kernel takes it");
-    let lock = format!("fence-proxy/{}", upstream.url());
+    client.send(rest).expect("the kernel takes it");
+    let lock = lock_of(&upstream);
     eventually("its lock is over", || held(&service, &lock).is_none());
     process::signal(proxy.pid(), Signal::CONT);
     assert_eq!(link.rest(), b"");

@@ -1,10 +1,11 @@
 //! One proxy per upstream.
 
+use super::process::PATIENCE;
 use super::scripted::Scripted;
-use super::{begin_put, service, trusting};
+use super::short_ttl::{self, assert_stored, with_patience, with_short_waits, write};
+use super::{begin_put, put, service, trusting};
 use leasehold_harness::nginx::Nginx;
-use leasehold_harness::{Client, eventually};
-use std::time::{Duration, Instant};
+use leasehold_harness::{Client, eventually, json, within};
 
 #[test]
 #[ignore = "needs nginx"]
@@ -98,55 +99,49 @@ fn a_copy_of_a_directory_in_use_is_another_proxy() {
 fn a_copy_to_the_last_bit_takes_the_lock_over_and_does_not_share_it() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url())
-        .flag("--lock-ttl", "2s")
-        .flag("--upstream-settle", "1ms")
-        .flag("--upstream-timeout", "1s")
+        .flag("--lock-ttl", "1h")
+        .flag("--wait-max", "100ms")
         .start();
     let first = holder(&service, &nginx).expect("it is held");
     assert_eq!(begin_put(&proxy, "/a", "r", 33).finish().status, 201);
-    let began = Instant::now();
     let copy = proxy.start_copy();
     assert!(holder(&service, &nginx) > Some(first));
     assert!(copy.log().contains("did not release the lock"), "{}", copy.log());
-    eventually("the first one has lost it", || proxy.ops("/readyz").status == 503);
-    begin_put(&proxy, "/a", "r", 33).finish().problem(503, "not_ready");
-    // The copy waits for the original's TTL and settle time.
-    assert_eq!(begin_put(&copy, "/a", "r", 34).finish().status, 204);
-    assert!(began.elapsed() >= Duration::from_secs(3), "it passed after {:?}", began.elapsed());
+    // The original goes on writing until its next renewal fails, so the copy waits for the TTL.
+    service.client().renew(&lock(&nginx), first).problem(410, "grant_ended");
+    assert!(copy.metric("held_seconds") > 3_000.0, "{}", copy.log());
+    begin_put(&copy, "/a", "r", 34).finish().problem(503, "older_in_flight");
     begin_put(&copy, "/a", "r", 33).finish().problem(412, "stale_token");
-    begin_put(&proxy, "/a", "r", 33).finish().problem(503, "not_ready");
 }
 
 #[test]
 fn a_write_that_waited_while_the_lock_was_lost_is_not_begun_in_the_next_tenure() {
     let (service, upstream) = (service(), Scripted::start());
-    let proxy = trusting(&service, &upstream.url())
-        .flag("--lock-ttl", "2s")
-        .flag("--upstream-settle", "4s")
-        .start();
-    let _older = begin_put(&proxy, "/older", "r", 33);
-    let mut link = upstream.accept();
-    link.request();
-    let mut newer = begin_put(&proxy, "/newer", "r", 34);
-    eventually("the newer write waits", || proxy.metric("waiting") == 1.0);
+    let proxy = short_ttl::start(with_patience(trusting(&service, &upstream.url()), "4s"));
+    let forward = |path: &str, token: u64| {
+        short_ttl::forward(&proxy, &upstream, &put(path, "r", token, "body"), b"body")
+    };
+    let (_older, mut link) = forward("/older", 33);
+    let mut newer = within(PATIENCE, "the newer write waits", || {
+        let mut newer = begin_put(&proxy, "/newer", "r", 34);
+        eventually("it waits or is refused", || {
+            newer.has_answer() || proxy.metric("waiting") == 1.0
+        });
+        (!newer.has_answer()).then_some(newer)
+    });
     let resource = format!("fence-proxy/{}", upstream.url());
-    let token = held(&service, &resource).expect("it is held");
-    let body = leasehold_harness::json!({
-        "resource": resource, "token": token, "reason": "a test", "when": "now"
-    });
-    assert_eq!(service.client().post("/v1/lock/force-release", &body).status, 200);
+    let token = take_away(&service, &resource);
     link.closed();
-    eventually("it holds another grant", || {
-        held(&service, &resource).is_some_and(|now| now > token)
-    });
+    eventually("it holds another grant", || held(&service, &resource) > Some(token));
     // The write was let through in a tenure that is over.
     newer.finish().problem(503, "not_ready");
     assert!(upstream.try_accept().is_none());
-    let mut newer = begin_put(&proxy, "/newer", "r", 34);
-    let mut link = upstream.accept();
-    assert_eq!(link.request().line, "PUT /newer HTTP/1.1");
-    link.answer("201 Created", "");
-    assert_eq!(newer.finish().status, 201);
+    eventually("a repeat of it passes", || {
+        let (mut newer, mut link) = forward("/newer", 34);
+        assert_eq!(link.request().line, "PUT /newer HTTP/1.1");
+        link.answer("201 Created", "");
+        newer.finish().status == 201
+    });
 }
 
 #[test]
@@ -239,19 +234,15 @@ fn a_restart_gets_the_lock_at_once_and_may_change_its_ttl() {
 #[test]
 fn without_its_lock_it_begins_no_write_and_cuts_those_under_way_and_reads_go_on() {
     let (mut service, upstream) = (service(), Scripted::start());
-    let proxy = trusting(&service, &upstream.url())
-        .flag("--lock-ttl", "2s")
-        .flag("--upstream-settle", "1ms")
-        .start();
-    assert_eq!(proxy.ops("/readyz").status, 200);
-    let mut writing = begin_put(&proxy, "/a", "r", 33);
-    let mut link = upstream.accept();
-    link.request();
+    let proxy = short_ttl::start(with_patience(trusting(&service, &upstream.url()), "1ms"));
+    eventually("it is ready", || proxy.ops("/readyz").status == 200);
+    let request = put("/a", "r", 33, "body");
+    let (mut writing, mut link) = short_ttl::forward(&proxy, &upstream, &request, b"body");
     service.kill9();
     link.closed();
     let problem = writing.finish().problem(503, "not_ready");
     assert!(problem["detail"].as_str().is_some_and(|text| text.contains("may have happened")));
-    assert_eq!(proxy.ops("/readyz").status, 503);
+    eventually("the lock is lost", || proxy.ops("/readyz").status == 503);
     assert_eq!(proxy.ops("/livez").status, 200);
     begin_put(&proxy, "/b", "r", 33).finish().problem(503, "not_ready");
     assert!(upstream.try_accept().is_none(), "a write was begun without the lock");
@@ -269,21 +260,28 @@ fn without_its_lock_it_begins_no_write_and_cuts_those_under_way_and_reads_go_on(
 #[ignore = "needs nginx"]
 fn a_lock_that_was_taken_away_is_got_again() {
     let (service, nginx) = (service(), Nginx::start());
-    let proxy = trusting(&service, &nginx.url())
-        .flag("--lock-ttl", "2s")
-        .flag("--upstream-settle", "1ms")
-        .start();
-    let (resource, token) = (lock(&nginx), holder(&service, &nginx).expect("it is held"));
-    let body = leasehold_harness::json!({
-        "resource": resource, "token": token, "reason": "a test", "when": "now"
-    });
-    let forced = service.client().post("/v1/lock/force-release", &body);
-    assert_eq!(forced.status, 200, "{forced}");
-    eventually("it holds another grant", || {
-        holder(&service, &nginx).is_some_and(|now| now > token)
-    });
+    let proxy = short_ttl::start(with_short_waits(trusting(&service, &nginx.url())));
+    let logged_before = proxy.log().len();
+    let token = take_away(&service, &lock(&nginx));
+    eventually("it holds another grant", || holder(&service, &nginx) > Some(token));
+    eventually("it knows that", || proxy.log()[logged_before..].contains("is held again"));
     eventually("it is ready", || proxy.ops("/readyz").status == 200);
-    assert_eq!(begin_put(&proxy, "/a", "r", 33).finish().status, 201);
+    assert_stored(write(&proxy, 33, "body"));
+    // It has no reason to wait, unless a stall has left an unused grant between its two tenures.
+    let log = proxy.log().split_off(logged_before);
+    let has_missed_a_grant = log.contains("has not been reacquired yet");
+    assert!(has_missed_a_grant || !log.contains("no clean shutdown"), "{log}");
+}
+
+/// Releases the proxy's lock by force, and returns its token. After a stall it may be free for a moment.
+fn take_away(service: &leasehold_harness::Server, resource: &str) -> u64 {
+    within(PATIENCE, "the lock is taken away", || {
+        let token = held(service, resource)?;
+        let body = json!({"resource": resource, "token": token, "reason": "a test", "when": "now"});
+        let forced = service.client().post("/v1/lock/force-release", &body);
+        assert!(matches!(forced.status, 200 | 410), "{forced}");
+        (forced.status == 200).then_some(token)
+    })
 }
 
 fn lock(nginx: &Nginx) -> String {

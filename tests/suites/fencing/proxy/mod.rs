@@ -11,6 +11,7 @@ pub(crate) mod process;
 mod restored;
 mod rule;
 mod scripted;
+mod short_ttl;
 mod succession;
 mod surroundings;
 mod tokens;

@@ -10,7 +10,7 @@ use std::process::{Child, ExitStatus, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(crate) struct Builder {
@@ -56,6 +56,12 @@ impl Builder {
         self
     }
 
+    /// A proxy with a new directory and no process yet.
+    pub(super) fn unstarted(self) -> Proxy {
+        let home = TempDir::new().expect("a temporary directory can be made");
+        Proxy { builder: self, home, running: None }
+    }
+
     /// Expects the start to fail.
     #[track_caller]
     pub(super) fn refused(self) -> Refused {
@@ -65,16 +71,14 @@ impl Builder {
     /// Expects the start to fail, and keeps the directory for a later one.
     #[track_caller]
     pub(super) fn standby(self) -> (Proxy, Refused) {
-        let home = TempDir::new().expect("a temporary directory can be made");
-        let mut proxy = Proxy { builder: self, home, running: None };
+        let mut proxy = self.unstarted();
         let refused = proxy.try_start_again().expect_err("it started");
         (proxy, refused)
     }
 
     #[track_caller]
     pub(crate) fn start(self) -> Proxy {
-        let home = TempDir::new().expect("a temporary directory can be made");
-        let mut proxy = Proxy { builder: self, home, running: None };
+        let mut proxy = self.unstarted();
         proxy.start_again();
         proxy
     }

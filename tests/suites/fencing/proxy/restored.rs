@@ -1,16 +1,16 @@
 //! A proxy does not trust the history of a restored or recovered service.
 
-use super::process::{Builder, Proxy, copy_files};
+use super::process::{Proxy, copy_files};
 use super::scripted::Scripted;
+use super::short_ttl::{self, assert_stored, with_short_waits, write};
 use super::succession::{patient, waits};
 use super::tokens::{grant, release};
 use super::{put, service};
 use leasehold_harness::nginx::Nginx;
 use leasehold_harness::process::client_of;
-use leasehold_harness::{Response, Server, eventually, leasehold_bin};
+use leasehold_harness::{Server, leasehold_bin};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 fn back_up(service: &Server, home: &TempDir) -> PathBuf {
@@ -39,19 +39,9 @@ fn begin_from(service: &mut Server, how: &[&str], floor: &str) {
     service.restart();
 }
 
-/// A proxy with short waits after an unclean takeover.
-fn quick(service: &Server, nginx: &Nginx) -> Builder {
-    Proxy::builder(service, &nginx.url())
-        .flag("--upstream-settle", "1ms")
-        .flag("--upstream-timeout", "500ms")
-        .flag("--check-timeout", "1s")
-        .flag("--lock-ttl", "1s")
-}
-
-fn write(proxy: &Proxy, token: u64, body: &str) -> Response {
-    let mut client = proxy.client();
-    client.send(&put("/a", "r", token, body)).expect("the proxy reads");
-    client.finish()
+/// Starts a proxy with short waits after an unclean takeover.
+fn start_quick(service: &Server, nginx: &Nginx) -> Proxy {
+    short_ttl::start(with_short_waits(Proxy::builder(service, &nginx.url())))
 }
 
 #[test]
@@ -88,42 +78,37 @@ fn what_may_be_in_flight_from_before_a_recovery_is_waited_for() {
 #[ignore = "needs nginx"]
 fn a_directory_from_before_a_restore_takes_nothing_on_record_for_the_whole_story() {
     let (mut service, nginx) = (service(), Nginx::start());
-    let quick = |service: &Server| quick(service, &nginx);
-    let mut first = quick(&service).start();
+    let mut first = start_quick(&service, &nginx);
     let older = grant(&service, "r");
-    assert_eq!(write(&first, older, "older").status, 201);
+    assert_stored(write(&first, older, "older"));
     assert!(first.stop().success());
     let home = TempDir::new().expect("a directory");
     let file = back_up(&service, &home);
     // Another directory, and a newer token: both after the backup.
-    let mut second = quick(&service).start();
+    let mut second = start_quick(&service, &nginx);
     release(&service, "r", older);
     let newer = grant(&service, "r");
-    assert_eq!(write(&second, newer, "newer").status, 204);
+    assert_stored(write(&second, newer, "newer"));
     assert!(second.stop().success());
     restore(&mut service, &file);
-    let restored = Instant::now();
-    // By then the history alone would suggest a clean takeover.
-    eventually("nothing is in flight any more", || restored.elapsed() > Duration::from_secs(3));
 
     first.turn_to(&service);
-    first.start_again();
+    short_ttl::start_again(&mut first);
     let log = first.log();
     assert!(log.contains("this data directory was used with the cluster"), "{log}");
     assert!(log.contains("no clean shutdown") && !log.contains("lower tokens"), "{log}");
     write(&first, older, "older again").problem(412, "unknown_token");
     assert_eq!(nginx.stored("a"), Some(b"newer".to_vec()));
     let newest = grant(&service, "r");
-    assert_eq!(write(&first, newest, "newest").status, 204);
-    assert!(first.stop().success());
+    assert_stored(write(&first, newest, "newest"));
     // The directory now records the restored cluster.
-    first.start_again();
+    short_ttl::restart_in_order(&mut first);
     let log = first.log();
     assert!(!log.contains("was used with") && !log.contains("no clean shutdown"), "{log}");
-    assert_eq!(write(&first, newest, "newest again").status, 204);
+    assert_stored(write(&first, newest, "newest again"));
     // A new directory refuses the old token too.
     assert!(first.stop().success());
-    let third = quick(&service).start();
+    let third = start_quick(&service, &nginx);
     write(&third, older, "older again").problem(412, "stale_token");
     assert_eq!(nginx.stored("a"), Some(b"newest again".to_vec()));
 }
@@ -150,20 +135,20 @@ fn stays_refused(begin: impl FnOnce(&mut Server, &Path, u64)) {
     release(&service, "x", counter);
     let file = back_up(&service, &home);
     go_on(&service);
-    let mut first = quick(&service, &nginx).start();
+    let mut first = start_quick(&service, &nginx);
     let older = grant(&service, "r");
-    assert_eq!(write(&first, older, "older").status, 201);
+    assert_stored(write(&first, older, "older"));
     assert!(first.stop().success());
-    let mut second = quick(&service, &nginx).start();
+    let mut second = start_quick(&service, &nginx);
     release(&service, "r", older);
     let newer = grant(&service, "r");
-    assert_eq!(write(&second, newer, "newer").status, 204);
+    assert_stored(write(&second, newer, "newer"));
     assert!(second.stop().success());
     service.kill9();
     begin(&mut service, &file, counter);
 
     first.turn_to(&service);
-    first.start_again();
+    short_ttl::start_again(&mut first);
     let log = first.log();
     assert!(log.contains("this data directory was used with the cluster"), "{log}");
     assert!(log.contains("issues lower tokens than this proxy has seen"), "{log}");
@@ -172,11 +157,9 @@ fn stays_refused(begin: impl FnOnce(&mut Server, &Path, u64)) {
     for kill in [false, true] {
         if kill {
             first.kill9();
-            first.start_again();
+            short_ttl::start_again(&mut first);
         }
-        eventually("nothing is held any more", || first.metric("held_seconds") == 0.0);
-        assert!(first.stop().success());
-        first.start_again();
+        short_ttl::restart_in_order(&mut first);
         assert!(!first.log().contains("no clean shutdown"), "{}", first.log());
         write(&first, older, "older again").problem(412, "unknown_token");
         assert_eq!(nginx.stored("a"), Some(b"newer".to_vec()));
@@ -184,10 +167,9 @@ fn stays_refused(begin: impl FnOnce(&mut Server, &Path, u64)) {
     // Low tokens work for a fresh resource.
     let token = grant(&service, "s");
     assert!(token < older, "{token}");
-    for status in [201, 204] {
-        let mut client = first.client();
-        client.send(&put("/b", "s", token, "new")).expect("the proxy reads");
-        assert_eq!(client.finish().status, status);
+    for body in ["new", "again"] {
+        assert_stored(short_ttl::send(&first, &put("/b", "s", token, body)));
+        assert_eq!(nginx.stored("b"), Some(body.as_bytes().to_vec()));
     }
 }
 

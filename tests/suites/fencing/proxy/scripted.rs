@@ -63,6 +63,16 @@ impl Scripted {
 }
 
 impl Link {
+    /// Waits until the unread bytes end with `end`. Returns false if the proxy closes first.
+    pub(super) fn receives(&mut self, end: &[u8]) -> bool {
+        while !self.unread.ends_with(end) {
+            if self.fill().is_err() {
+                return false;
+            }
+        }
+        true
+    }
+
     /// Reads a whole request.
     #[track_caller]
     pub(super) fn request(&mut self) -> Received {

@@ -1,10 +1,10 @@
 //! When a proxy waits for its predecessor's writes.
 
 use super::lock::held;
-use super::process::{Builder, Proxy};
+use super::process::{Builder, PATIENCE, Proxy};
 use super::scripted::Scripted;
-use super::{begin_put, service, trusting};
-use leasehold_harness::{Server, Value, encode, eventually, json, process};
+use super::{begin_put, service, short_ttl, trusting};
+use leasehold_harness::{Response, Server, eventually, json, process, within};
 use rustix::process::Signal;
 
 /// A proxy whose wait, if any, outlasts the test.
@@ -15,12 +15,12 @@ pub(super) fn patient(service: &Server, upstream: &Scripted) -> Builder {
         .flag("--wait-max", "100ms")
 }
 
-fn lock_of(upstream: &Scripted) -> String {
+pub(super) fn lock_of(upstream: &Scripted) -> String {
     format!("fence-proxy/{}", upstream.url())
 }
 
 /// Releases the proxy's lock from outside, as any client with the token can.
-fn release(service: &Server, resource: &str) {
+pub(super) fn release(service: &Server, resource: &str) {
     let token = held(service, resource).expect("it is held");
     let body = json!({ "resource": resource, "token": token });
     assert_eq!(service.client().post("/v1/release-lock", &body).status, 200);
@@ -36,7 +36,12 @@ fn passes(proxy: &Proxy, upstream: &Scripted, token: u64) {
 /// A newer token waits for what may be in flight.
 #[track_caller]
 pub(super) fn waits(proxy: &Proxy, upstream: &Scripted, token: u64) {
-    let problem = begin_put(proxy, "/a", "r", token).finish().problem(503, "older_in_flight");
+    assert_held_back(&begin_put(proxy, "/a", "r", token).finish(), upstream);
+}
+
+#[track_caller]
+fn assert_held_back(answer: &Response, upstream: &Scripted) {
+    let problem = answer.problem(503, "older_in_flight");
     let detail = problem["detail"].as_str().unwrap_or_default();
     assert!(detail.contains("newer token must wait for another"), "{detail}");
     assert!(upstream.try_accept().is_none());
@@ -78,14 +83,15 @@ fn a_successor_with_shorter_times_waits_for_as_long_as_the_one_before_it_said() 
     let mut first = patient(&service, &upstream).start();
     first.kill9();
     release(&service, &lock_of(&upstream));
-    // By its own times it would wait for a second and a half.
+    // By its own times it would wait for ten minutes.
     let short = trusting(&service, &upstream.url())
         .flag("--upstream-settle", "1ms")
         .flag("--upstream-timeout", "500ms")
-        .flag("--lock-ttl", "1s")
-        .flag("--wait-max", "4s")
+        .flag("--lock-ttl", "10m")
+        .flag("--wait-max", "100ms")
         .start();
     assert!(short.log().contains("wait=7200s"), "{}", short.log());
+    assert!(short.metric("held_seconds") > 6_000.0, "{}", short.log());
     waits(&short, &upstream, 34);
 }
 
@@ -107,26 +113,22 @@ fn one_that_waits_in_line_is_not_let_in_by_the_restart_of_one_that_was_killed() 
     let (service, upstream) = (service(), Scripted::start());
     let lock = lock_of(&upstream);
     // This proxy loses its lock and queues for it, with nothing in flight.
-    let waiting = trusting(&service, &upstream.url())
-        .flag("--wait-max", "100ms")
-        .flag("--upstream-settle", "1ms")
-        .flag("--upstream-timeout", "500ms")
-        .flag("--lock-ttl", "1s")
-        .start();
+    let waiting = short_ttl::start(trusting(&service, &upstream.url()).flag("--wait-max", "100ms"));
     process::freeze(waiting.pid());
     eventually("its lock is over", || held(&service, &lock).is_none());
-    let mut killed = patient(&service, &upstream).start();
-    process::signal(waiting.pid(), Signal::CONT);
-    let query = format!("/v1/lock?resource={}", encode(&lock));
-    eventually("it stands in line", || {
-        let seen: Value = service.client().get(&query).ok();
-        seen["queue_length"].as_u64() == Some(1)
-    });
+    let mut killed = patient(&service, &upstream).unstarted();
+    short_ttl::start_again(&mut killed);
     let before = held(&service, &lock);
-    killed.kill9();
-    let refused = killed.try_start_again().expect_err("the other one was first");
+    process::signal(waiting.pid(), Signal::CONT);
+    // If the waiting proxy stalls, its new grant expires and the restart succeeds.
+    let refused = within(PATIENCE, "the one in line is first", || {
+        eventually("it stands in line", || service.client().queue_length(&lock) == 1);
+        begin_put(&waiting, "/a", "r", 33).finish().problem(503, "not_ready");
+        killed.kill9();
+        killed.try_start_again().err()
+    });
     assert_eq!(refused.status.code(), Some(75), "{}", refused.output);
-    assert!(held(&service, &lock) > before);
+    eventually("it holds the lock", || held(&service, &lock) > before);
     eventually("it is ready", || waiting.ops("/readyz").status == 200);
-    waits(&waiting, &upstream, 34);
+    assert_held_back(&short_ttl::write(&waiting, 34, "body"), &upstream);
 }

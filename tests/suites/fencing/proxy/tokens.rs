@@ -2,6 +2,7 @@
 
 use super::process::{Proxy, copy_files};
 use super::scripted::Scripted;
+use super::short_ttl::{self, assert_stored, with_short_waits, write};
 use super::{begin_put, service};
 use leasehold_harness::nginx::Nginx;
 use leasehold_harness::{Server, eventually, json};
@@ -51,25 +52,21 @@ fn a_token_that_the_service_knows_to_be_overtaken_is_stale_at_first_sight() {
 #[track_caller]
 fn after_a_loss(lose: impl FnOnce(&Path, &Path)) {
     let (service, nginx) = (service(), Nginx::start());
-    let mut proxy = Proxy::builder(&service, &nginx.url())
-        .flag("--lock-ttl", "2s")
-        .flag("--upstream-settle", "1ms")
-        .flag("--upstream-timeout", "2s")
-        .start();
+    let mut proxy = short_ttl::start(with_short_waits(Proxy::builder(&service, &nginx.url())));
     let older = grant(&service, "r");
-    assert_eq!(begin_put(&proxy, "/a", "r", older).finish().status, 201);
+    assert_stored(write(&proxy, older, "older"));
     assert!(proxy.stop().success());
     let backup = proxy.back_up();
-    proxy.start_again();
+    short_ttl::start_again(&mut proxy);
     release(&service, "r", older);
     let newer = grant(&service, "r");
-    assert_eq!(begin_put(&proxy, "/a", "r", newer).finish().status, 204);
+    assert_stored(write(&proxy, newer, "newer"));
     assert!(proxy.stop().success());
     lose(&proxy.data(), &backup);
-    proxy.start_again();
-    let problem = begin_put(&proxy, "/a", "r", older).finish().problem(412, "stale_token");
+    short_ttl::start_again(&mut proxy);
+    let problem = write(&proxy, older, "older").problem(412, "stale_token");
     assert_eq!(problem["highest_token"], newer);
-    assert_eq!(begin_put(&proxy, "/a", "r", newer).finish().status, 204);
+    assert_stored(write(&proxy, newer, "newer"));
 }
 
 #[test]
@@ -91,26 +88,21 @@ fn a_file_system_that_was_turned_back_trusts_no_earlier_token() {
 #[ignore = "needs nginx"]
 fn a_directory_that_was_turned_back_within_its_tenure_asks_about_each_token_once() {
     let (service, nginx) = (service(), Nginx::start());
-    let mut proxy = Proxy::builder(&service, &nginx.url())
-        .flag("--lock-ttl", "3s")
-        .flag("--check-timeout", "3s")
-        .flag("--upstream-settle", "1ms")
-        .flag("--upstream-timeout", "1s")
-        .start();
+    let mut proxy = short_ttl::start(with_short_waits(Proxy::builder(&service, &nginx.url())));
     let older = grant(&service, "r");
-    assert_eq!(begin_put(&proxy, "/a", "r", older).finish().status, 201);
+    assert_stored(write(&proxy, older, "older"));
     let backup = proxy.back_up();
     release(&service, "r", older);
     let newer = grant(&service, "r");
-    assert_eq!(begin_put(&proxy, "/a", "r", newer).finish().status, 204);
+    assert_stored(write(&proxy, newer, "newer"));
     proxy.kill9();
     copy_files(&backup, &proxy.data());
-    proxy.start_again();
-    let problem = begin_put(&proxy, "/a", "r", older).finish().problem(412, "stale_token");
+    short_ttl::start_again(&mut proxy);
+    let problem = write(&proxy, older, "older").problem(412, "stale_token");
     assert_eq!(problem["highest_token"], newer);
     eventually("the newer one is asked about no more", || {
         let asked = proxy.metric("checks_total{verdict=\"good\"}");
-        assert_eq!(begin_put(&proxy, "/a", "r", newer).finish().status, 204);
+        assert_stored(write(&proxy, newer, "newer"));
         asked >= 1.0 && proxy.metric("checks_total{verdict=\"good\"}") == asked
     });
 }
