@@ -1,4 +1,5 @@
-//! A writer that waits behind readers or permits is not overtaken while it is away.
+//! Waiters keep their turn when leaders die. A writer that waits behind readers or permits is not
+//! overtaken while it is away.
 
 use std::process::{Child, Stdio};
 
@@ -10,6 +11,50 @@ use leasehold_harness::{
 use crate::{PATIENCE, nodes};
 
 const HOUR_MS: u64 = 3_600_000;
+/// The number of waiters for one exclusive lock.
+const IN_LINE: u64 = 8;
+
+#[test]
+fn who_stands_in_line_keeps_its_place_when_leaders_die() {
+    let mut cluster = nodes().start(3);
+    let book = cluster.book();
+    let mut holder = Roaming::by(book.clone());
+    let asked = with(ask("q", "holder", HOUR_MS), json!({"request_id": "first"}));
+    let held = holder.post("/v1/acquire-lock", &asked, PATIENCE).expect("an answer").token();
+    std::thread::scope(|scope| {
+        let waiting: Vec<_> = (0..IN_LINE)
+            .map(|nth| {
+                // The waiters start on different nodes and fail over.
+                let mut waiter = Roaming::by(book.clone()).from_node(nth as usize);
+                let waits = scope.spawn(move || {
+                    let more = json!({"request_id": "once", "wait_ms": 60_000});
+                    let body = with(ask("q", &format!("w{nth}"), HOUR_MS), more);
+                    let granted = waiter.post("/v1/acquire-lock", &body, PATIENCE);
+                    let token = granted.expect("an answer").token();
+                    let body = json!({"resource": "q", "token": token});
+                    waiter.post("/v1/release-lock", &body, PATIENCE).expect("an answer").ok();
+                    token
+                });
+                let mut client = cluster.client(cluster.leader());
+                eventually("it stands in line", || client.queue_length("q") == nth + 1);
+                waits
+            })
+            .collect();
+        for _ in 0..2 {
+            let leader = cluster.leader();
+            cluster.kill9(leader);
+            cluster.leader();
+            cluster.restart(leader);
+        }
+        let mut client = cluster.client(cluster.leader());
+        assert_eq!(client.queue_length("q"), IN_LINE);
+        let body = json!({"resource": "q", "token": held});
+        holder.post("/v1/release-lock", &body, PATIENCE).expect("an answer").ok();
+        let tokens: Vec<u64> =
+            waiting.into_iter().map(|waits| waits.join().expect("it is granted")).collect();
+        assert!(tokens.is_sorted_by(|before, after| before < after), "{tokens:?}");
+    });
+}
 
 #[test]
 fn a_writer_keeps_its_turn_through_two_failovers() {

@@ -10,7 +10,6 @@ mod forwarding;
 mod health;
 mod job;
 mod journal;
-mod kill;
 mod leadership;
 mod lifetime;
 mod membership;
