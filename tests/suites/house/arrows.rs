@@ -1,7 +1,7 @@
 //! The dependencies between crates are those that ARCHITECTURE.md lists.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
@@ -38,15 +38,6 @@ fn metadata() -> Value {
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).expect("metadata is JSON")
-}
-
-/// The first file of each library and program of the workspace, relative to the root.
-pub(crate) fn crate_roots() -> Vec<PathBuf> {
-    let packages = packages();
-    let targets = packages.iter().flat_map(|it| it["targets"].as_array().expect("a list"));
-    let built = targets.filter(|target| target["kind"][0] == "lib" || target["kind"][0] == "bin");
-    let files = built.map(|target| Path::new(target["src_path"].as_str().expect("a path")));
-    files.map(|file| file.strip_prefix(root()).expect("it is below the root").to_owned()).collect()
 }
 
 fn folder(package: &Value) -> String {

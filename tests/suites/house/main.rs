@@ -2,7 +2,6 @@
 
 mod arrows;
 mod builtin;
-mod circles;
 mod documents;
 mod files;
 mod frozen;
