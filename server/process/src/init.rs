@@ -35,16 +35,20 @@ pub async fn exit_on_signal<T>() -> T {
     pending().await
 }
 
-/// Returns at SIGTERM or SIGINT.
-pub async fn stop_signal() -> SignalKind {
-    let (term, int) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-    let (Ok(mut term), Ok(mut int)) = (term, int) else {
-        // Without handlers the signals end the process by themselves.
-        return pending().await;
-    };
-    tokio::select! {
-        _ = term.recv() => SignalKind::terminate(),
-        _ = int.recv() => SignalKind::interrupt(),
+/// Returns a future that ends at SIGTERM or SIGINT. The handlers are installed by this call, and not
+/// by the first poll, so a program can have them before it says that it listens.
+pub fn stop_signal() -> impl Future<Output = SignalKind> {
+    let term = signal(SignalKind::terminate());
+    let int = signal(SignalKind::interrupt());
+    async move {
+        let (Ok(mut term), Ok(mut int)) = (term, int) else {
+            // Without handlers the signals end the process by themselves.
+            return pending().await;
+        };
+        tokio::select! {
+            _ = term.recv() => SignalKind::terminate(),
+            _ = int.recv() => SignalKind::interrupt(),
+        }
     }
 }
 

@@ -69,8 +69,9 @@ fn run(given: &ArgMatches) -> Result<(), Failure> {
     runtime.block_on(async {
         let upstream = settings.upstream.to_string();
         let proxy = Proxy::start(settings, home, client).await.map_err(not_started)?;
+        let stop = stop_signal();
         say(&proxy, &upstream, &dir);
-        stop_signal().await;
+        stop.await;
         stopped(proxy.stop().await)
     })
 }
