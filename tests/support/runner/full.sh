@@ -22,7 +22,7 @@ long_tests() {
 }
 
 long_kills() {
-    LEASEHOLD_KILL_ROUNDS=200 LEASEHOLD_CLUSTER_ROUNDS=20 LEASEHOLD_LIFETIME_ROUNDS=40 \
+    LEASEHOLD_KILL_ROUNDS=200 LEASEHOLD_LIFETIME_ROUNDS=40 \
         long_tests "(binary(faults) | binary(cluster)) & test(/kill::|lifetime::/)"
 }
 
