@@ -1,4 +1,8 @@
-"""The programs of releases in tests/data build and run with today's packages and node."""
+"""The programs of releases in tests/data build and run with today's packages and node.
+
+Each release has a node of its own, because the programs use the same locks. Installing a package
+and starting a compiler are slow, so the first test of a language does that for all releases.
+"""
 
 import functools
 import os
@@ -17,27 +21,26 @@ BINARY = os.environ["BINARY"]
 BUILT = Path(os.environ["BUILT"])
 NODE_MODULES = TOP / "plugins/clients/node/node_modules"
 STARTER = TOP / "plugins/clients/spring"
-JAVAC = ["javac", "-Xlint:all,-deprecation", "-Werror"]
-JAVA = ["java", "-XX:TieredStopAtLevel=1"]
+DATA = TOP / "tests/data"
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 
 
 class Release030(unittest.TestCase):
-    programs = TOP / "tests/data/clients-0.3.0"
+    programs = DATA / "clients-0.3.0"
 
     @classmethod
     def setUpClass(cls):
         cls.home = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
         cls.node_env = {
             "LEASEHOLD_SERVER": cls.start_node(),
-            "LEASEHOLD_SERVER_CA": str(cls.home / "tls/ca.pem"),
+            "LEASEHOLD_SERVER_CA": str(certificates() / "ca.pem"),
         }
         run(BINARY, "health", "--wait", "1m", env=cls.node_env)
 
     @classmethod
     def start_node(cls):
         """Starts a node that requires TLS and credentials, and returns its URL."""
-        tls = cls.home / "tls"
-        run(BINARY, "generate", "certificates", tls)
+        tls = certificates()
         flags = ["--tls-cert", tls / "node.pem", "--tls-key", tls / "node.key"]
         return cls.enterClassContext(local_node(BINARY, cls.home, "--auth", "required", *flags))
 
@@ -64,10 +67,8 @@ class Release030(unittest.TestCase):
         self.assertEqual(run(*command, cwd=self.project, env=self.node_env | env), "done\n")
 
     def test_java(self):
-        (jar,) = BUILT.glob("*.jar")
-        source = self.programs / "Main.java"
-        run(*JAVAC, "-cp", jar, "-d", self.project, source)
-        self.assert_it_runs("java/", *JAVA, "-cp", f"{jar}:.", "Main")
+        class_path = java_class_paths()[self.programs]
+        self.assert_it_runs("java/", *JAVA, "-cp", class_path, "Main")
 
     def test_python(self):
         (wheel,) = BUILT.glob("*.whl")
@@ -82,33 +83,85 @@ class Release030(unittest.TestCase):
         self.assert_it_runs("go/", program)
 
     def test_node(self):
-        (package,) = BUILT.glob("*.tgz")
-        shutil.copy(self.programs / "main.mts", self.project)
-        (self.project / "package.json").write_text("{}")
-        run("npm", "install", "--offline", "--no-audit", package, cwd=self.project)
-        options = ["--strict", "--target", "es2022", "--module", "nodenext"]
-        options += ["--types", "node", "--typeRoots", NODE_MODULES / "@types"]
-        run(NODE_MODULES / ".bin/tsc", *options, "main.mts", cwd=self.project)
-        self.assert_it_runs("node/", "node", "main.mjs")
+        program = node_project() / self.programs.name / "main.mjs"
+        self.assert_it_runs("node/", "node", program)
 
 
 class Release040(Release030):
-    programs = TOP / "tests/data/clients-0.4.0"
+    programs = DATA / "clients-0.4.0"
 
     def test_spring(self):
-        (starter,) = STARTER.glob("target/*.jar")
-        class_path = ":".join([str(starter), *libraries_of_the_starter(), str(self.project)])
-        source = self.programs / "SpringMain.java"
-        # ShedLock's annotations refer to absent classes.
-        run(*JAVAC, "-Xlint:-classfile", "-cp", class_path, "-d", self.project, source)
+        class_path = spring_class_paths()[self.programs]
         self.assert_it_runs("spring/", *JAVA, "-cp", class_path, "SpringMain")
 
 
 class Release050(Release040):
-    programs = TOP / "tests/data/clients-0.5.0"
+    programs = DATA / "clients-0.5.0"
+
+
+class Release060(Release050):
+    programs = DATA / "clients-0.6.0"
+
+
+def shared_directory() -> Path:
+    """A new directory that lasts until the last test of this file has ended."""
+    return Path(unittest.enterModuleContext(tempfile.TemporaryDirectory()))
 
 
 @functools.cache
+def certificates() -> Path:
+    """The directory with the certificates of all nodes."""
+    directory = shared_directory() / "tls"
+    run(BINARY, "generate", "certificates", directory)
+    return directory
+
+
+@functools.cache
+def node_project() -> Path:
+    """A project with today's package, and a directory with the compiled program of each release."""
+    project = shared_directory()
+    (package,) = BUILT.glob("*.tgz")
+    (project / "package.json").write_text("{}")
+    run("npm", "install", "--offline", "--no-audit", package, cwd=project)
+    for source in DATA.glob("clients-*/main.mts"):
+        directory = project / source.parent.name
+        directory.mkdir()
+        shutil.copy(source, directory)
+    options: list[object] = ["--strict", "--target", "es2022", "--module", "nodenext"]
+    options += ["--types", "node", "--typeRoots", NODE_MODULES / "@types"]
+    run(NODE_MODULES / ".bin/tsc", *options, *project.glob("clients-*/main.mts"), cwd=project)
+    return project
+
+
+@functools.cache
+def java_class_paths() -> dict[Path, str]:
+    (jar,) = BUILT.glob("*.jar")
+    return compile_java("Main.java", [str(jar)])
+
+
+@functools.cache
+def spring_class_paths() -> dict[Path, str]:
+    (starter,) = STARTER.glob("target/*.jar")
+    libraries = [str(starter), *libraries_of_the_starter()]
+    # ShedLock's annotations refer to absent classes.
+    return compile_java("SpringMain.java", libraries, "-Xlint:-classfile")
+
+
+def compile_java(name: str, libraries: list[str], *options: str) -> dict[Path, str]:
+    """Compiles each release's file of this name, and returns its class path by its directory."""
+    class_paths: dict[Path, str] = {}
+    runs: list[str] = []
+    for source in DATA.glob(f"clients-*/{name}"):
+        classes = str(shared_directory())
+        class_path = ":".join([*libraries, classes])
+        class_paths[source.parent] = class_path
+        arguments = ["-Xlint:all,-deprecation", "-Werror", *options]
+        arguments += ["-cp", class_path, "-d", classes, str(source)]
+        runs.append("\n".join(arguments))
+    run(*JAVA, Path(__file__).with_name("CompileEach.java"), *runs)
+    return class_paths
+
+
 def libraries_of_the_starter() -> list[str]:
     """The jars that its build has fetched for its tests, and today's client.
 
