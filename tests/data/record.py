@@ -66,6 +66,10 @@ BINDINGS = [
     """ticket --pattern changes/** --mode enforce
         --rule "cel.bind(ticket, metadata.?ticket.orValue(''), ticket.matches('^[[:digit:]]+$'))"
         --message 'Name a ticket' --message-expression "'No ticket for ' + resource" """,
+    # It reads `previous`, so it has a share of the history's reserve.
+    """once --pattern once/** --rule "previous.how == ''" --message 'It has run' --mode enforce""",
+    # It reads the time, so a waiter is called and evaluated again at its turn.
+    """turns --pattern turns/** --rule "now > timestamp('2000-01-01T00:00:00Z')" --mode enforce""",
 ]
 # An operator without a scope saves it, inside the scope of a team.
 OPERATORS_BINDING = """approval --pattern payments/large/** --rule 'has(metadata.approver)'
@@ -117,11 +121,17 @@ TTL_LIMITS_CASES = [
 PERMIT = {"mode": "shared", "permits": 2}
 # In the order in which their waiters arrive.
 SEMAPHORES = ["pool", "stuck"]
-COMMAND_VERSION = 6
+COMMAND_VERSION = 7
+HISTORY_MAX = 2_000_000
+# The reserve has a quarter of this: one grant for the domain `payments`, and one for `once`.
+SMALL_HISTORY_MAX = 8
+# The backup of every release has this many grants.
+BACKUP_GRANTS = 25
 # It is above the single node's tokens, and needs more than 32 bits.
 MEMBER_TOKEN_FLOOR = 5_000_000_000
 LOCK_ROUTES = [
     *(f"/v1/lock?resource={name}" for name in ["held", "line", "read", "forced", "pool"]),
+    "/v1/lock?resource=turns/1",
     *["/v1/locks", "/v1/leases", "/v1/clients", "/v1/grants?limit=100", "/v1/audit"],
 ]
 CATALOG_ROUTES = [
@@ -264,6 +274,12 @@ class Node:
         request = {"resource": resource, "client_id": client, "ttl_ms": HOUR_MS, **more}
         return self.call("/v1/acquire-lock", request, secret=secret)["token"]
 
+    def release(self, resource: str, token: int) -> None:
+        self.call("/v1/release-lock", {"resource": resource, "token": token})
+
+    def grants(self):
+        return self.call("/v1/grants?limit=100")["items"]
+
     def status(self, node_id=1):
         return next(node for node in self.call("/v1/cluster")["nodes"] if node["id"] == node_id)
 
@@ -274,11 +290,32 @@ class Node:
         return any(self.data_dir.glob(ISSUER_KEYS))
 
 
+def run_job(node: Node, resource: str) -> None:
+    token = node.acquire(resource, "a")
+    node.release(resource, token)
+
+
 def make_history(node, count):
     for turn in range(count):
-        resource = f"past/{turn % 4}"
-        token = node.acquire(resource, "a")
-        node.call("/v1/release-lock", {"resource": resource, "token": token})
+        run_job(node, f"past/{turn % 4}")
+
+
+def make_reserve(node: Node) -> None:
+    """Trims the history, so that only the reserve keeps the grants that have a share of it.
+
+    The limit is raised again, so that the tests' own grants do not cause another trim.
+    """
+    run_job(node, "payments/quiet")
+    run_job(node, "unclaimed")
+    make_history(node, SMALL_HISTORY_MAX)
+    node.command(f"retention set --max {SMALL_HISTORY_MAX} --delete-history")
+
+    def on_record() -> set[str]:
+        return {grant["resource"] for grant in node.grants()}
+
+    until("the history is trimmed", lambda: "unclaimed" not in on_record())
+    assert {"once/job", "payments/quiet"} <= on_record()
+    node.command(f"retention set --max {HISTORY_MAX}")
 
 
 def make_locks(node):
@@ -317,23 +354,58 @@ def queue_for_a_permit(node):
     queue_and_go_away(node, "pool", "j", request_id="the pool's waiter", **PERMIT)
 
 
-def make_stuck_waiter(node: Node, connection: http.client.HTTPConnection) -> None:
-    """Under command version 6, a waiter that is away keeps a free permit from the next one."""
+@contextlib.contextmanager
+def present_waiter(node: Node, resource: str, client: str, **more: object):
+    """Queues a waiter, and gives the connection on which its answer will arrive."""
+    request = {"resource": resource, "client_id": client, "ttl_ms": HOUR_MS, "wait_ms": 60_000}
+    ahead = presence(node, resource)
+    with contextlib.closing(http.client.HTTPConnection(node.address)) as connection:
+        connection.request("POST", "/v1/acquire-lock", json.dumps(request | more), node.headers())
+        until("it waits", lambda: presence(node, resource) == [*ahead, True])
+        yield connection
+
+
+def pass_an_absent_waiter(node: Node) -> None:
+    """From command version 7 on, a free permit goes to the next waiter that is present."""
     first = node.acquire("stuck", "k", **PERMIT)
     node.acquire("stuck", "l", **PERMIT)
     queue_and_go_away(node, "stuck", "m", request_id="the absent waiter", **PERMIT)
-    request = {"resource": "stuck", "client_id": "n", "ttl_ms": HOUR_MS, "wait_ms": 60_000}
-    connection.request("POST", "/v1/acquire-lock", json.dumps(request | PERMIT), node.headers())
-    until("both wait", lambda: presence(node, "stuck") == [False, True])
-    node.call("/v1/release-lock", {"resource": "stuck", "token": first})
-    assert presence(node, "stuck") == [False, True]
+    with present_waiter(node, "stuck", "n", **PERMIT) as waiter:
+        node.release("stuck", first)
+        assert waiter.getresponse().status == 200
+    assert presence(node, "stuck") == [False]
+
+
+@contextlib.contextmanager
+def waiter_that_is_called(node: Node):
+    """It waits during the block. Then its turn comes: it is called, and its policy approves it."""
+    token = node.acquire("turns/1", "first")
+    with present_waiter(node, "turns/1", "second") as waiter:
+        yield
+        node.release("turns/1", token)
+        assert waiter.getresponse().status == 200
+
+
+def withdraw_requests(node: Node, request_id: str, into: Path) -> None:
+    """Withdraws a request that waits, one that holds and one that has not arrived."""
+    resource = "withdrawn"
+    node.acquire(resource, "holding", request_id=request_id)
+    queue_and_go_away(node, resource, "waiting", request_id=request_id)
+    acquires = []
+    # Each client is named after the state of its request.
+    for client in ["waiting", "holding", "unknown"]:
+        names = {"resource": resource, "client_id": client, "request_id": request_id}
+        assert node.call("/v1/withdraw", names)["was"] == client
+        expect_refusal(node, "grant_ended", resource, client, request_id=request_id)
+        acquires.append(names | {"ttl_ms": HOUR_MS})
+    write_json(into / "withdrawn.json", acquires)
 
 
 def make_semaphore(node):
     """The newer holder has the lower slot, so the slots do not follow from the tokens."""
     first = node.acquire("pool", "g", **PERMIT)
     node.acquire("pool", "h", **PERMIT)
-    node.call("/v1/release-lock", {"resource": "pool", "token": first})
+    node.release("pool", first)
     node.acquire("pool", "i", **PERMIT)
     queue_for_a_permit(node)
 
@@ -354,7 +426,7 @@ def revoke(node, secret):
 def make_catalog(node):
     """Returns the secrets by principal."""
     node.command("domains set payments --queue-max 9 --share 3")
-    node.command("retention set --max 2000000")
+    node.command(f"retention set --max {HISTORY_MAX}")
     for binding in BINDINGS:
         node.command(f"policy bind {binding}")
     node.command("credential create --role client --scope jobs/ --jwt-subject job-runner")
@@ -377,11 +449,7 @@ def make_jwt_rule(node):
 
 def crash_with_a_waiter(node):
     """The waiter's ticket stays in the queue only if the node does not see it leave."""
-    request = {"resource": "line", "client_id": "f", "request_id": "the waiter"}
-    body = json.dumps(request | {"ttl_ms": HOUR_MS, "wait_ms": 60_000})
-    with contextlib.closing(http.client.HTTPConnection(node.address)) as waiter:
-        waiter.request("POST", "/v1/acquire-lock", body, node.headers())
-        until("it waits", lambda: node.call("/v1/lock?resource=line")["queue_length"] == 1)
+    with present_waiter(node, "line", "f", request_id="the waiter"):
         node.process.kill()
         node.process.wait()
 
@@ -417,13 +485,33 @@ def make_refusals(node: Node) -> None:
     expect_refusal(node, "policy_denied", "changes/1", "careless")
 
 
+def make_failed_accesses(node: Node, secrets: dict[str, str]) -> None:
+    expect_refusal(node, "unauthenticated", "held", "stranger", secret=secrets["revoked"])
+    expect_refusal(node, "forbidden", "held", "viewer", secret=secrets["prometheus"])
+    expect_refusal(node, "forbidden", "held", "worker", secret=secrets["payment-worker"])
+
+
+def last_hour(node: Node) -> str:
+    hour = node.call(f"/v1/journal?window_ms={HOUR_MS}")
+    return f"from={hour['from']}&to={hour['to']}"
+
+
+def record_joining(leader: Node, node_id: int, into: Path) -> None:
+    """A member's journal begins at its start, so it may lack the changes of earlier members."""
+    route = f"/v1/journal?{last_hour(leader)}&kind=member"
+    actions = [action for action in leader.call(route)["actions"] if action["node"] == node_id]
+    assert actions
+    write_json(into / "actions.json", {route: {"actions": actions}})
+
+
 def record_journal(node: Node, into: Path) -> None:
     """The node's stop is yet to come, so the route leaves out that kind."""
-    hour = node.call(f"/v1/journal?window_ms={HOUR_MS}")
-    period = f"from={hour['from']}&to={hour['to']}"
+    period = last_hour(node)
     route = f"/v1/journal?{period}&kind=start,binding,refusal,timeout,denial"
     journal = node.call(route)
     answers = {route: {"entries": journal["entries"], "counts": journal["counts"]}}
+    route = f"/v1/journal?{period}&kind=action,access"
+    answers[route] = {"actions": node.call(route)["actions"]}
     route = f"/v1/performance?{period}"
     answers[route] = {"acquire": {"total": node.call(route)["acquire"]["total"]}}
     route = f"/v1/refusals?{period}"
@@ -448,12 +536,15 @@ def record_single(proxy, into):
     with Node("single", secrets["deputy"], proxy) as node:
         until("it uses the newest commands", node.has_newest_commands)
         make_jwt_rule(node)
-        # With the other grants that makes 25, as in the backup of every release.
-        make_history(node, 16)
+        run_job(node, "once/job")
+        make_reserve(node)
         node.acquire("payments/held", "worker", secret=secrets["payment-worker"])
         make_locks(node)
         make_semaphore(node)
         queue_and_go_away(node, "read", "writer", request_id="the absent writer")
+        with waiter_that_is_called(node):
+            withdraw_requests(node, "withdrawn from the single node", into)
+        make_history(node, BACKUP_GRANTS - len(node.grants()))
         record_catalog(node, secrets, into)
         (into / "bindings.toml").write_text(node.command("policy export"))
         record_cases(into)
@@ -463,6 +554,7 @@ def record_single(proxy, into):
         # A crash loses the journal's last minute, so these come after it.
         make_history(node, 1)
         make_refusals(node)
+        make_failed_accesses(node, secrets)
         record_journal(node, into)
         answers = {path: node.call(path) for path in LOCK_ROUTES}
         write_json(into / "expected.json", answers | {"watch": read_events(node)})
@@ -492,7 +584,7 @@ def force_snapshot(node):
 def describe_locks(node):
     """Returns a line for each grant by its token, and one for each waiter of a semaphore."""
     held = {}
-    for grant in node.call("/v1/grants?limit=100")["items"]:
+    for grant in node.grants():
         if grant["state"] != "live":
             continue
         line = f"held {grant['resource']} {grant['token']}"
@@ -536,13 +628,13 @@ def record_member(secrets, proxy, into):
 
         leader = start(1, f"--peer-listen {peer}")
         until("it uses the newest commands", leader.has_newest_commands)
-        # It closes after node 2 has stopped, so the waiter is present at the end of that log.
-        waiter = http.client.HTTPConnection(leader.address)
-        running.callback(waiter.close)
         leader.acquire("held/before", "a")
         leader.acquire("pool", "g", **PERMIT)
-        locks_before = describe_locks(leader)
-        snapshot = force_snapshot(leader)
+        withdraw_requests(leader, "withdrawn from the cluster", into)
+        # So the snapshot has the waiter, and the log has its call.
+        with waiter_that_is_called(leader):
+            locks_before = describe_locks(leader)
+            snapshot = force_snapshot(leader)
         # Node 2 joins last and so stops first, before an election can add to its log.
         for node_id in [3, 2]:
             member = start(node_id, f"--peer-listen {free_address()} --join {peer}")
@@ -560,17 +652,19 @@ def record_member(secrets, proxy, into):
         leader.command("policy bind trial --set max_ttl_ms=5m")
         # The cluster's id says that tokens jump, and the catalog overrules it.
         leader.command("cluster token-jump off --reason 'a column is too narrow'")
-        make_history(leader, 10)
         leader.acquire("pool", "h", **PERMIT)
         queue_for_a_permit(leader)
-        make_stuck_waiter(leader, waiter)
+        pass_an_absent_waiter(leader)
+        # No grant may end after this, or node 2 could trim otherwise than the leader.
+        make_reserve(leader)
         leader.acquire("held/after", "a")
         locks = describe_locks(leader)
         end = leader.status()
         last = end["applied_index"]
         until("node 2 has caught up", lambda: leader.status(2)["applied_index"] == last)
         record_catalog(leader, secrets | rotated, into)
-        grants = leader.call("/v1/grants?limit=100")["items"]
+        record_joining(leader, 2, into)
+        grants = leader.grants()
 
     ended = sorted(grant["token"] for grant in grants if grant["state"] == "ended")
     lines = [
