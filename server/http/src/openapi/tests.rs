@@ -288,6 +288,7 @@ fn no_released_name_or_field_has_left() {
     let releases = [
         include_str!("../../../../tests/data/openapi-0.4.0.txt"),
         include_str!("../../../../tests/data/openapi-0.5.0.txt"),
+        include_str!("../../../../tests/data/openapi-0.6.0.txt"),
     ];
     for line in releases.into_iter().flat_map(str::lines) {
         let mut words = line.split(' ');
