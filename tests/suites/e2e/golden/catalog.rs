@@ -61,12 +61,16 @@ fn a_bindings_file_is_applied_to_a_new_node() {
 
         let exported = run(client_of(leasehold_bin(), &server).args(["policy", "export"]));
         let recorded = fs::read_to_string(&file).expect("it is kept");
-        let parse = |text: &str| toml::from_str::<toml::Table>(text).expect("TOML");
-        // A release has named the code by its number, and not by its digest.
-        let unpinned: Vec<_> =
-            exported.lines().filter(|line| !line.starts_with("sha256 =")).collect();
-        assert_eq!(parse(&unpinned.join("\n")), parse(&recorded.replace("@1\"", "\"")));
+        assert_eq!(without_pins(&exported), without_pins(&recorded));
     }
+}
+
+/// Parses a file of bindings without the versions of its policies. Releases up to 0.5.0 name a
+/// version by its number, and later ones by its digest.
+fn without_pins(bindings: &str) -> toml::Table {
+    let lines: Vec<_> = bindings.lines().filter(|line| !line.starts_with("sha256 =")).collect();
+    let unpinned = lines.join("\n").replace("@1\"", "\"");
+    toml::from_str(&unpinned).expect("TOML")
 }
 
 fn start_and_check_catalog(server: &mut Server, dir: &Path) {

@@ -5,6 +5,7 @@ mod catalog;
 mod rust_client;
 mod since_0_4_0;
 mod since_0_5_0;
+mod since_0_6_0;
 
 use std::collections::BTreeMap;
 use std::fs;

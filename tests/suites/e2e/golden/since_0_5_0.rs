@@ -33,7 +33,7 @@ fn members() -> Vec<PathBuf> {
 }
 
 /// The journal keeps only a week, and a jump depends on the age of the data.
-fn start_two_hours_after_recording(server: &mut Server, clock: &WallClock, dir: &Path) {
+pub(super) fn start_two_hours_after_recording(server: &mut Server, clock: &WallClock, dir: &Path) {
     let recorded = fs::read_to_string(dir.join(RECORDED_AT)).expect("it is kept");
     let recorded_s: i64 = recorded.trim().parse().expect("seconds since 1970");
     let now_s = UNIX_EPOCH.elapsed().expect("it is after 1970").as_secs().cast_signed();

@@ -6,6 +6,7 @@ use crate::AUTH_REQUIRED_KEY;
 use crate::storage::history::Filter;
 use crate::storage::open::{Opened, Setup, open};
 use crate::storage::testing::{apply, setup};
+use crate::types::Entry;
 use leasehold_core::Command;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use std::fmt::Write as _;
@@ -66,12 +67,18 @@ async fn describe(opened: &mut Opened) -> String {
     text
 }
 
-/// Applies the entries after the snapshot, and returns the first and the last index.
-async fn apply_log(opened: &mut Opened) -> (u64, u64) {
+async fn entries_after_snapshot(opened: &mut Opened) -> Vec<Entry> {
     let first = opened.shared.applied().expect("a snapshot of something").index + 1;
     let last = opened.log.last_index().expect("a log");
     let mut reader = opened.log.get_log_reader().await;
-    let entries = reader.try_get_log_entries(first..=last).await.expect("they are all there");
+    reader.try_get_log_entries(first..=last).await.expect("they are all there")
+}
+
+/// Applies the entries after the snapshot, and returns the first and the last index.
+async fn apply_log(opened: &mut Opened) -> (u64, u64) {
+    let entries = entries_after_snapshot(opened).await;
+    let first = entries.first().expect("the log goes on after the snapshot").log_id.index;
+    let last = entries.last().expect("it has a first entry").log_id.index;
     apply(&mut opened.machine, entries).await;
     (first, last)
 }
@@ -143,4 +150,35 @@ async fn in_a_log_of_the_sixth_version_an_absent_waiter_keeps_a_free_permit_from
     let queue = table.tickets().filter(|ticket| ticket.resource.as_str() == "stuck");
     let waiters: Vec<_> = queue.map(|ticket| (ticket.attached, ticket.permits)).collect();
     assert_eq!(waiters, [(false, Some(2)), (true, Some(2))]);
+}
+
+/// The snapshot has the waiter, with a verdict that does not hold after a wait. The log has the
+/// release of its lock, and then the approval.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn in_a_log_of_the_seventh_version_a_waiter_is_called_before_it_gets_the_lock() {
+    let copy = copy_of(&golden().join("2-member-1c475ff"));
+    let mut opened = open_member(copy.path());
+    let mut states = vec![describe_turn(&opened)];
+    for entry in entries_after_snapshot(&mut opened).await {
+        apply(&mut opened.machine, vec![entry]).await;
+        states.push(describe_turn(&opened));
+    }
+
+    states.dedup();
+    assert_eq!(states, ["first holds, second waits", "second is called", "second holds"]);
+    assert_eq!(opened.shared.table.read().command_version(), Command::SEVENTH);
+}
+
+/// Describes the holders and the waiters of the lock `turns/1`.
+fn describe_turn(opened: &Opened) -> String {
+    let table = opened.shared.table.read();
+    let mut parts = Vec::new();
+    for grant in table.grants().filter(|grant| grant.resource.as_str() == "turns/1") {
+        parts.push(format!("{} holds", grant.owner.client.as_str()));
+    }
+    for ticket in table.tickets().filter(|ticket| ticket.resource.as_str() == "turns/1") {
+        let state = if ticket.called { "is called" } else { "waits" };
+        parts.push(format!("{} {state}", ticket.owner.client.as_str()));
+    }
+    parts.join(", ")
 }
