@@ -107,7 +107,7 @@ async def compare(
     language: str, sources: tuple[Path, Path], home: Path, options: argparse.Namespace
 ) -> bool:
     async with contextlib.AsyncExitStack() as exits:
-        node = await Node(options.binary, home).start()
+        node = Node(options.binary, home)
         exits.push_async_callback(node.kill)
         await node.ready()
 

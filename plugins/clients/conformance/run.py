@@ -77,7 +77,7 @@ def allow_many_sockets() -> None:
 
 
 async def main(options: argparse.Namespace, home: Path) -> list[bool]:
-    node = await Node(options.binary, home).start()
+    node = Node(options.binary, home)
     seats = asyncio.Semaphore(AT_ONCE)
     clients = dict(it.split("=", 1) for it in options.clients)
 

@@ -10,11 +10,12 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from urllib.parse import quote
 
+from local_node import free_port
 from proxy import (
     Proxy,
 )
 from relay import start_relay
-from stage import Driver, Json, Node, free_port, run, until
+from stage import Driver, Json, Node, run, until
 
 TTL_MS = 3000
 TTL = TTL_MS / 1000
@@ -82,8 +83,8 @@ class Scene:
         proxy = await self.proxy()
         return proxy, await self.driver(proxy)
 
-    async def own_node(self, *flags: object) -> Node:
-        node = await Node(self.node.binary, self.home, *flags).start()
+    def own_node(self, *flags: object) -> Node:
+        node = Node(self.node.binary, self.home, *flags)
         self.exits.push_async_callback(node.kill)
         return node
 
@@ -99,7 +100,7 @@ class Scene:
                 relay = await start_relay(port, own_port)
                 self.exits.callback(relay.close)
             listen = ["--peer-listen", f"127.0.0.1:{own_port}"]
-            nodes.append(await self.own_node("--node-id", id, "--peers", peers, *listen))
+            nodes.append(self.own_node("--node-id", id, "--peers", peers, *listen))
         for node in nodes:
             await node.ready()
         leader = await nodes[0].leader()

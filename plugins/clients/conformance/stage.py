@@ -5,11 +5,12 @@ import contextlib
 import json
 import os
 import signal
-import socket
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+
+from local_node import LocalNode, free_port
 
 Json = dict[str, Any]
 PATIENCE = 60
@@ -43,18 +44,6 @@ async def run(*words: object, **options: Any) -> str:
     return output.decode()
 
 
-_reserved_ports: list[socket.socket] = []
-
-
-def free_port() -> int:
-    """A bound socket keeps other processes off the port. A node can still listen on it."""
-    reservation = socket.socket()
-    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    reservation.bind(("127.0.0.1", 0))
-    _reserved_ports.append(reservation)
-    return int(reservation.getsockname()[1])
-
-
 async def read_message(reader: asyncio.StreamReader) -> tuple[str, bytes]:
     head = (await reader.readuntil(b"\r\n\r\n")).decode()
     return head, await reader.readexactly(int(header(head, "content-length") or 0))
@@ -65,35 +54,17 @@ def header(head: str, name: str) -> str:
     return next((value.strip() for key, _, value in pairs if key.lower() == name), "")
 
 
-class Node:
+class Node(LocalNode):
     def __init__(self, binary: str, home: Path, *flags: object) -> None:
-        self.binary, self.port, self.flags = binary, free_port(), flags
-        self.url, self.dir = f"http://127.0.0.1:{self.port}", home / f"node-{self.port}"
+        # The port stays reserved, so no other scenario can answer in the place of a killed node.
+        self.port = free_port()
+        self.url = f"http://127.0.0.1:{self.port}"
+        self.dir = home / f"node-{self.port}"
+        self.flags = flags
+        super().__init__(binary, self.dir, *flags, port=self.port)
 
-    async def start(self) -> "Node":
-        # The gate must not take a busy machine for a slow disk.
-        words = [
-            "--data-dir",
-            self.dir,
-            "--listen",
-            f"127.0.0.1:{self.port}",
-            "--propose-delay-max-ms",
-            "1h",
-        ]
-        with open(f"{self.dir}.log", "a") as log:
-            self.process = await asyncio.create_subprocess_exec(
-                self.binary,
-                "serve",
-                *map(str, [*words, *self.flags]),
-                env=CLEAN,
-                stdout=log,
-                stderr=log,
-            )
-        return self
-
-    async def ready(self) -> "Node":
-        await self.command("health", "--wait", "1m")
-        return self
+    async def ready(self) -> None:
+        await asyncio.to_thread(self.wait_until_ready)
 
     async def leader(self) -> int:
         """Waits for the end of an election, which a busy machine can cause at any time."""
@@ -104,9 +75,9 @@ class Node:
         return int(await until("there is a leader", known_leader))
 
     async def kill(self) -> None:
-        with contextlib.suppress(ProcessLookupError):
-            self.process.kill()
-        await self.process.wait()
+        # The signal must not wait for a free thread.
+        self.process.kill()
+        await asyncio.to_thread(self.close)
 
     async def command(self, *words: object) -> str:
         return await run(self.binary, *words, "--server", self.url)

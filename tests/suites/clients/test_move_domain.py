@@ -1,17 +1,15 @@
 """The commands of docs/capacity.md move a domain between two clusters of three nodes."""
 
-import contextlib
 import json
 import os
 import re
-import socket
-import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 from typing import Any
 
-from rig import TOP, full_tier_only, run, start, stop
+from local_node import LocalNode, free_port
+from rig import TOP, full_tier_only, run
 
 BINARY = os.environ["BINARY"]
 PAGE = (TOP / "docs/capacity.md").read_text()
@@ -21,12 +19,6 @@ NODES = (1, 2, 3)
 OLD_FLOOR = 5_000_000
 # A binding shortens each TTL to this, which no test outlasts.
 TTL_CAP_MS = 1_800_000
-
-
-def free_addresses(count: int) -> list[str]:
-    with contextlib.ExitStack() as stack:
-        bound = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"127.0.0.1:{listener.getsockname()[1]}" for listener in bound]
 
 
 class Cluster:
@@ -39,34 +31,26 @@ class Cluster:
         self.key = home / f"{name}.key"
         run(BINARY, "generate", "credential", self.admin)
         run(BINARY, "generate", "cluster-key", self.key)
-        addresses = free_addresses(2 * len(NODES))
-        self.listen = {node: addresses.pop() for node in NODES}
-        self.peers = ",".join(f"{node}={addresses.pop()}" for node in NODES)
-        self.urls = ",".join(f"http://{address}" for address in self.listen.values())
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.ports = {id: free_port() for id in NODES}
+        self.peers = ",".join(f"{id}=127.0.0.1:{free_port()}" for id in NODES)
+        self.urls = ",".join(f"http://127.0.0.1:{port}" for port in self.ports.values())
+        self.nodes: dict[int, LocalNode] = {}
 
-    def start_node(self, node: int, *flags: object) -> None:
-        data = self.home / f"{self.name}-{node}"
-        flags += ("--node-id", node, "--peers", self.peers, "--listen", self.listen[node])
-        flags += ("--data-dir", data, "--cluster-key-file", self.key)
+    def start_node(self, id: int, *flags: object) -> None:
+        data = self.home / f"{self.name}-{id}"
+        flags += ("--node-id", id, "--peers", self.peers, "--cluster-key-file", self.key)
         flags += ("--auth", "required", "--admin-credential-file", self.admin)
-        # The gate must not take a busy machine for a slow disk.
-        flags += ("--propose-delay-max-ms", "1h")
-        self.processes[node] = start(data.with_suffix(".log"), BINARY, "serve", *flags)
-
-    def await_ready(self, node: int) -> None:
-        run(BINARY, "health", "--wait", "2m", "--server", f"http://{self.listen[node]}")
+        self.nodes[id] = LocalNode(BINARY, data, *flags, port=self.ports[id])
 
     def restart(self, *flags: str) -> None:
-        for node in NODES:
-            stop(self.processes[node])
-            self.start_node(node, *flags)
-            self.await_ready(node)
+        for id in NODES:
+            self.nodes[id].stop()
+            self.start_node(id, *flags)
+            self.nodes[id].wait_until_ready()
 
     def kill(self) -> None:
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
+        for node in self.nodes.values():
+            node.close()
 
     def call(self, command: str, secret: Path | None = None, code: int = 0) -> str:
         words = [*command.split(), "--credential-file", secret or self.admin]
@@ -97,10 +81,10 @@ class MoveDomain(unittest.TestCase):
     def start_cluster(self, name: str, *flags: object) -> Cluster:
         cluster = Cluster(self.home, name)
         self.addCleanup(cluster.kill)
-        for node in NODES:
-            cluster.start_node(node, *flags)
-        for node in NODES:
-            cluster.await_ready(node)
+        for id in NODES:
+            cluster.start_node(id, *flags)
+        for node in cluster.nodes.values():
+            node.wait_until_ready()
         return cluster
 
     def shell(self, commands: str, code: int = 0) -> str:

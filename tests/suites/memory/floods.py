@@ -288,8 +288,7 @@ def main() -> None:
     args = parser.parse_args()
     _, descriptors_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors_max, descriptors_max))
-    # Admission control must not take a busy machine for a reason to refuse.
-    flags = [f"--propose-delay-max-ms={HOUR_MS}", f"--remember-ms={args.remember_seconds}s"]
+    flags = [f"--remember-ms={args.remember_seconds}s"]
     for scene in args.scenes:
         count, mib = map(int, scene.split("x"))
         print(f"{count} x {mib} MiB", flush=True)

@@ -4,14 +4,14 @@ import asyncio
 import json
 import os
 import re
-import socket
-import subprocess
 import tempfile
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from local_node import LocalNode, free_port
 
 Json = dict[str, Any]
 MIB = 1 << 20
@@ -37,10 +37,13 @@ class Connection:
             raise ConnectionResetError("the node has closed the connection") from cut
 
 
-@dataclass
-class Node:
-    process: subprocess.Popen[bytes]
-    port: int
+class Node(LocalNode):
+    def __init__(self, binary: Path, data: Path, group: Path, *flags: str) -> None:
+        self.port = free_port()
+        # The log's pages would count against the limit, so it holds only errors.
+        script = 'echo $$ >"$0"; export LEASEHOLD_LOG=error; exec "$@"'
+        enter = ["sh", "-ec", script, str(group / "cgroup.procs")]
+        super().__init__(str(binary.resolve()), data, *flags, port=self.port, through=enter)
 
     @asynccontextmanager
     async def connect(self) -> AsyncIterator[Connection]:
@@ -56,7 +59,7 @@ class Node:
             return await connection.call(path, body)
 
     def anonymous_mib(self) -> int:
-        assert self.process.poll() is None, f"a node has ended with {self.process.returncode}"
+        self.assert_running()
         status = Path(f"/proc/{self.process.pid}/status").read_text()
         return sum(int(kib) for kib in re.findall(r"RssAnon:\s*(\d+)", status)) >> 10
 
@@ -81,40 +84,23 @@ def control_group(name: str, limit: int) -> Iterator[Path]:
         group.rmdir()
 
 
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        bound = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [each.getsockname()[1] for each in bound]
-
-
 @contextmanager
 def cluster(binary: Path, count: int, limit: int, flags: list[str]) -> Iterator[list[Node]]:
     """Starts the nodes 1 to `count`, and waits until they are ready."""
-    ports = free_ports(2 * count)
+    ids = range(1, count + 1)
     if count > 1:
-        peers = (f"{number}=127.0.0.1:{port}" for number, port in enumerate(ports[count:], 1))
-        flags = [*flags, "--peers=" + ",".join(peers)]
+        peers = ",".join(f"{id}=127.0.0.1:{free_port()}" for id in ids)
+        flags = [*flags, f"--peers={peers}"]
     with ExitStack() as stack:
         # /tmp may be in memory, where the data would count against the limit.
-        data = stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp"))
+        home = stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp"))
         nodes = []
-        for number, port in enumerate(ports[:count], 1):
-            group = stack.enter_context(control_group(f"leasehold-{os.getpid()}-{number}", limit))
-            enter = ["sh", "-ec", 'echo $$ >"$0"; exec "$@"', str(group / "cgroup.procs")]
-            own = [f"--node-id={number}", f"--listen=127.0.0.1:{port}", f"--data-dir={number}"]
-            process = subprocess.Popen(
-                [*enter, str(binary.resolve()), "serve", *own, *flags],
-                cwd=data,
-                env={"LEASEHOLD_LOG": "error"},
-                stdout=subprocess.PIPE,
-            )
-            stack.enter_context(process)
-            stack.callback(process.kill)
-            nodes.append(Node(process, port))
+        for id in ids:
+            group = stack.enter_context(control_group(f"leasehold-{os.getpid()}-{id}", limit))
+            node = Node(binary, Path(home, str(id)), group, f"--node-id={id}", *flags)
+            stack.callback(node.close)
+            stack.callback(node.assert_running)
+            nodes.append(node)
         for node in nodes:
-            assert any(b"is ready" in line for line in node.process.stdout or []), "no start"
-        try:
-            yield nodes
-        finally:
-            codes = [node.process.poll() for node in nodes]
-            assert codes == [None] * count, f"a node has ended; the exit codes are {codes}"
+            node.wait_until_ready()
+        yield nodes

@@ -10,6 +10,7 @@ between one process per core, each with its own server.
 
 import argparse
 import concurrent.futures
+import contextlib
 import json
 import os
 import secrets
@@ -20,7 +21,7 @@ import time
 import urllib.request
 from pathlib import Path
 
-import service
+from local_node import LocalNode
 
 HERE = Path(__file__).parent
 TOOLS = Path(sys.executable).parent
@@ -28,6 +29,21 @@ IS_FULL = "LEASEHOLD_FULL" in os.environ
 # The short form reaches every operation. The boundary cases alone are some thousands.
 CASES = 1000 if IS_FULL else 5
 PHASES = "coverage,fuzzing" if IS_FULL else "fuzzing"
+
+
+@contextlib.contextmanager
+def running(binary, admin=None):
+    """Runs a server for the block and yields its URL. With an admin's secret, it asks for one."""
+    with tempfile.TemporaryDirectory(prefix="leasehold-openapi-") as home:
+        flags = []
+        if admin:
+            Path(home, "admin").write_text(admin)
+            flags = ["--auth", "required", "--admin-credential-file", f"{home}/admin"]
+        with contextlib.closing(LocalNode(binary, Path(home, "data"), *flags)) as node:
+            yield node.wait_until_ready()
+            node.assert_running()
+            panics = [line for line in node.log.read_text().splitlines() if "panicked" in line]
+            assert not panics, f"a handler panicked: {panics[0]}"
 
 
 def tool(name, *arguments, **options):
@@ -44,7 +60,7 @@ def document(url):
 
 def client(options):
     """Generates a client and runs the tests that use it."""
-    with service.running(options.binary) as url, tempfile.TemporaryDirectory() as home:
+    with running(options.binary) as url, tempfile.TemporaryDirectory() as home:
         source = Path(home, "openapi.json")
         source.write_text(json.dumps(document(url)))
         made = tool(
@@ -101,7 +117,7 @@ def deal(described, hands):
 def fuzz(options, ids):
     """Runs the cases of some operations; true if nothing was found."""
     start, admin = time.monotonic(), secrets.token_hex()
-    with service.running(options.binary, admin) as url:
+    with running(options.binary, admin) as url:
         for_hooks = {"PYTHONPATH": str(HERE), "LEASEHOLD_URL": url, "LEASEHOLD_CREDENTIAL": admin}
         chosen = [part for one in ids for part in ("--include-operation-id", one)]
         done = tool(
@@ -139,7 +155,7 @@ def fuzz(options, ids):
 
 def schemathesis(options):
     print(f"seed {options.seed}, {options.cases} cases an operation", flush=True)
-    with service.running(options.binary) as url:
+    with running(options.binary) as url:
         hands = deal(document(url), os.cpu_count() or 1)
     with (
         tempfile.TemporaryDirectory() as options.scratch,

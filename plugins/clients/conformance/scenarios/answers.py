@@ -4,6 +4,7 @@ import asyncio
 import re
 from urllib.parse import quote
 
+from local_node import free_port
 from proxy import (
     CORRELATION,
     Call,
@@ -19,7 +20,7 @@ from scene import (
     Scene,
     scenario,
 )
-from stage import Json, free_port, header, until
+from stage import Json, header, until
 
 OTHER_ECHO = f"{CORRELATION}: of-another-request\r\n"
 GATEWAY_OK = page(200, {"status": "ok"})

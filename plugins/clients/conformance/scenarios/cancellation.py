@@ -3,6 +3,7 @@
 import asyncio
 import socket
 
+from local_node import free_port
 from proxy import (
     Call,
     Proxy,
@@ -13,7 +14,7 @@ from scene import (
     Scene,
     scenario,
 )
-from stage import Driver, Json, free_port, until
+from stage import Driver, Json, until
 
 
 @scenario

@@ -4,6 +4,7 @@ import asyncio
 import base64
 from urllib.parse import quote
 
+from local_node import free_port
 from proxy import (
     Proxy,
     Tunnel,
@@ -17,7 +18,7 @@ from scene import (
     Scene,
     scenario,
 )
-from stage import free_port, header, run, until
+from stage import header, run, until
 
 PROXY_PASSWORD = "open:s@same"
 PROXY_BASIC = base64.b64encode(f"worker:{PROXY_PASSWORD}".encode()).decode()
@@ -52,7 +53,8 @@ async def no_credential_goes_to_a_server_with_a_wrong_authority_or_name(s: Scene
 
 @scenario
 async def a_lock_outlives_the_replacement_of_the_credential_file(s: Scene) -> None:
-    node = await (await s.own_node("--auth", "required")).ready()
+    node = s.own_node("--auth", "required")
+    await node.ready()
     admin, file = ["--credential-file", node.dir / "admin-credential"], s.home / "credential"
     create = ["credential", "create", "--role", "client", "--principal", "worker", *admin]
     old, new = await node.command(*create), await node.command(*create)

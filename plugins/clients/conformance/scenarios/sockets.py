@@ -4,10 +4,11 @@ import asyncio
 import json
 
 from enter_network import ADDRESSES
+from local_node import free_port
 from network import Network
 from proxy import Call, page, problem, swallow
 from scene import HOUR_MS, ROOMY_TTL_MS, Scene, needs_namespaces, scenario
-from stage import Json, free_port, until
+from stage import Json, until
 
 HELD = problem(409, "held")
 
