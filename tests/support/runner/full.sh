@@ -62,7 +62,7 @@ swarm() {
 }
 
 conformance_on_released_node() {
-    conformance --binary "$LEASEHOLD_RELEASED_BIN" --skip makes_no_grant
+    conformance --binary "$LEASEHOLD_RELEASED_BIN"
 }
 
 # No client may be slower than in the last release. The threshold leaves a tenth for noise.
@@ -78,7 +78,8 @@ semaphores() {
 
 memory_floods() {
     cargo build --profile dist --locked -q -p leasehold &&
-        tests/support/runner/as-root python3 -B tests/suites/memory/floods.py --binary target/dist/leasehold
+        tests/support/runner/as-root env PYTHONPATH=plugins/clients/conformance \
+            python3 -B tests/suites/memory/floods.py --binary target/dist/leasehold
 }
 
 # The benchmarks need no other test, so this one is built alone.

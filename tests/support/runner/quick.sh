@@ -50,9 +50,10 @@ python_lints() {
     for release in tests/data/clients-*; do
         mypy plugins/clients/python/leasehold_client "$release"/*.py || return
     done
-    mypy tests/suites/{bite,kubernetes,memory} tests/suites/packaging/{rig,runbooks,test_runbooks}.py \
+    MYPYPATH=plugins/clients/conformance \
+        mypy tests/suites/{bite,kubernetes,memory} tests/suites/packaging/{rig,runbooks,test_runbooks}.py \
         tests/suites/clients/test_tutorial.py || return
-    MYPYPATH=plugins/clients/python:tests/suites/clients:tests/suites/packaging \
+    MYPYPATH=plugins/clients/python:plugins/clients/conformance:tests/suites/clients:tests/suites/packaging \
         mypy tests/suites/clients/transactions || return
     mypy plugins/clients/spring/trial || return
     mypy plugins/examples/python/{*.py,tests} || return
