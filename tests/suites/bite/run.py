@@ -80,15 +80,16 @@ def update_copy(changed: dict[Path, str]) -> None:
         shutil.copymode(original, copy)
 
 
-def cargo(command: str, *options: str) -> str:
-    """Runs in the copy. It shares the dependencies with the usual build, and nothing else."""
+def cargo_build() -> str:
+    """Builds the copy, and returns cargo's messages. It shares only the dependencies."""
     env = {
         **os.environ,
         "CARGO_BUILD_BUILD_DIR": str(ROOT / "target"),
         "CARGO_TARGET_DIR": str(OWN_TARGET),
         "RUSTC_WORKSPACE_WRAPPER": str(HERE / "rustc-wrapper"),
     }
-    words = ["cargo", command, "--locked", "-q", *options]
+    words = ["cargo", "build", "--profile", "test", "--locked", "-q", "--bins", "--tests"]
+    words += ["--message-format", "json-render-diagnostics"]
     done = subprocess.run(words, cwd=COPY, env=env, stdout=subprocess.PIPE, text=True)
     if done.returncode != 0:
         sys.exit(f"The sources do not compile with the faults. The lines are those of {COPY}.")
@@ -117,7 +118,7 @@ def check(faults: list[Fault]) -> None:
 
 
 def build() -> Build:
-    output = cargo("build", "--bins", "--tests", "--message-format", "json-render-diagnostics")
+    output = cargo_build()
     made = Build(tests={}, programs={})
     for message in map(json.loads, output.splitlines()):
         if not message.get("executable"):

@@ -37,7 +37,7 @@ with_last_release() {
     if [ -z "${LEASEHOLD_RELEASED_BIN-}" ]; then
         mkdir -p "$source"
         git archive "$LAST_RELEASE" | tar -x -C "$source" || return
-        (cd "$source" && BUILD_COMMIT=$LAST_RELEASE cargo build --locked -q --bin leasehold) || return
+        (cd "$source" && BUILD_COMMIT=$LAST_RELEASE cargo build --profile test --locked -q --bin leasehold) || return
     fi
     LEASEHOLD_RELEASED_BIN=${LEASEHOLD_RELEASED_BIN:-$PWD/$source/target/debug/leasehold} "$@"
 }

@@ -24,8 +24,8 @@ test_binaries_among() {
 # One call, because cargo picks the features by the targets: a second would compile crates again.
 build_tests() {
     local binary
-    cargo build --locked -q --bins --tests --examples --message-format json-render-diagnostics \
-        >"$scratch/built.json" || return
+    cargo build --profile test --locked -q --bins --tests --examples \
+        --message-format json-render-diagnostics >"$scratch/built.json" || return
     while read -r binary; do
         print_opt_in_tests "$binary" </dev/null || return
     done < <(test_binaries_among <"$scratch/built.json") >"$OPT_IN_TESTS"

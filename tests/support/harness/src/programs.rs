@@ -46,9 +46,8 @@ fn build(name: &str) -> String {
     // With any test among the targets, cargo picks the features that `cargo test` has picked, and
     // so compiles no dependency twice. This test is the smallest.
     cargo.args(["--test", "house"]);
-    if !cfg!(debug_assertions) {
-        cargo.arg("--release");
-    }
+    let profile = if cfg!(debug_assertions) { "test" } else { "release" };
+    cargo.args(["--profile", profile]);
     // Build scripts watch these, and would run again because they describe the calling test.
     for (variable, _) in env::vars_os() {
         let text = variable.to_string_lossy();
