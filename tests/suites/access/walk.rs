@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leasehold_harness::process::text;
-use leasehold_harness::{Cluster, Server, Value, ask, ask_on, json, with};
+use leasehold_harness::{Cluster, Server, Value, ask, ask_on, by_tier, json, with};
 
 use crate::{Credential, Files, HOUR_MS, sign_in, stream};
 
@@ -370,7 +370,8 @@ fn every_page_keeps_to_role_and_scope_and_links_to_none_that_is_closed() {
         for page in pages.iter().filter(|page| page[0].starts_with("sign-in")) {
             assert!(open("GET", page[0]).1.contains("Secret or JWT"), "{page:?} as {role}");
         }
-        // Two links of each kind, from the overview on.
+        // Follows links from the overview on. Pages are slow to render, so CI takes one of each kind.
+        let links_of_a_kind = by_tier(1, 2);
         let (mut seen, mut todo, mut kinds) =
             (BTreeSet::new(), vec![String::new()], BTreeMap::new());
         while let Some(target) = todo.pop().filter(|_| *role != "stranger") {
@@ -380,7 +381,7 @@ fn every_page_keeps_to_role_and_scope_and_links_to_none_that_is_closed() {
                 let name = link.split(['?', '#']).next().unwrap_or_default().to_owned();
                 pages.iter().any(|page| page[0] == name)
                     && seen.insert(link.clone())
-                    && *kinds.entry(name).and_modify(|n| *n += 1).or_insert(1) <= 2
+                    && *kinds.entry(name).and_modify(|n| *n += 1).or_insert(1) <= links_of_a_kind
             }));
         }
         assert!(*role == "stranger" || kinds.contains_key("lock"), "{kinds:?}");

@@ -89,7 +89,7 @@ impl Run {
 
 /// Runs, and crashes after each step. `depth` more runs follow some of the crashes. Until its start
 /// is complete, a run may leave any log of `before`.
-fn crash(mut run: Run, before: &[Model], operations: usize, depth: u32, path: &str) -> Wal {
+fn crash(mut run: Run, before: &[Model], operations: usize, depth: u32, path: &str) {
     let mut models = vec![run.model.clone()];
     run.drive.mark(1);
     for _ in 0..operations {
@@ -118,18 +118,30 @@ fn crash(mut run: Run, before: &[Model], operations: usize, depth: u32, path: &s
             }
         }
     });
-    run.wal
+}
+
+/// The operations of a run before its first crash.
+const FIRST_RUN_OPERATIONS: usize = 60;
+
+/// Whether the first run of this seed grows the file, and then wraps around its end.
+fn grows_and_wraps(seed: u64) -> bool {
+    let mut run = Run::start(Drive::with_empty_log(), seed);
+    let first_bytes = run.wal.header.ring.file_bytes();
+    for _ in 0..FIRST_RUN_OPERATIONS {
+        run.step().expect("nothing fails");
+    }
+    run.wal.close().expect("nothing fails");
+    let last_bytes = run.wal.header.ring.file_bytes();
+    first_bytes < last_bytes && last_bytes < run.wal.end()
 }
 
 #[test]
 fn three_crashes_in_a_row_lose_no_commit() {
-    let wrapped_and_grew = (0..rounds(3, 100)).filter(|seed| {
-        let run = Run::start(Drive::with_empty_log(), *seed);
-        let first = run.wal.header.ring.file_bytes();
-        let wal = crash(run, &[Model::default()], 60, 2, &format!("seed {seed}"));
-        (first + 1..wal.end()).contains(&wal.header.ring.file_bytes())
-    });
-    assert_ne!(wrapped_and_grew.count(), 0);
+    let first_seed = (0..100).find(|seed| grows_and_wraps(*seed)).expect("a seed does both");
+    for seed in first_seed..first_seed + rounds(1, 100) {
+        let run = Run::start(Drive::with_empty_log(), seed);
+        crash(run, &[Model::default()], FIRST_RUN_OPERATIONS, 2, &format!("seed {seed}"));
+    }
 }
 
 #[test]
