@@ -56,9 +56,9 @@ static RUNTIMES: Mutex<Vec<Arc<Runtime>>> = Mutex::new(Vec::new());
 /// policy is known to be small and waits for nobody, because a freeze may need it.
 static COMPILERS: [Mutex<()>; 2] = [const { Mutex::new(()) }; 2];
 
-/// Multiplies the compiler's time limits. A development build compiles about three times slower, and
-/// must still accept the policies that a release build accepts.
-const BUILD_TIME_FACTOR: u32 = if cfg!(debug_assertions) { 3 } else { 1 };
+/// Multiplies the compiler's CPU time, because a development build compiles about three times slower.
+/// The limit on elapsed time stays, so that an upload still gets its answer while the client waits.
+const BUILD_CPU_FACTOR: u32 = if cfg!(debug_assertions) { 3 } else { 1 };
 
 /// Loads policies. It costs nothing before the first one.
 #[derive(Debug, Clone)]
@@ -129,9 +129,9 @@ impl Sandbox {
         if let Some(policy) = kept() {
             return Ok(policy);
         }
-        let time_factor = time_factor * BUILD_TIME_FACTOR;
+        let cpu_factor = time_factor * BUILD_CPU_FACTOR;
         let of_compiler = Limits {
-            compile_cpu_seconds: limits.compile_cpu_seconds * u64::from(time_factor),
+            compile_cpu_seconds: limits.compile_cpu_seconds * u64::from(cpu_factor),
             compile_wall: limits.compile_wall * time_factor,
             ..*limits
         };
