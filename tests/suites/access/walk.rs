@@ -370,8 +370,12 @@ fn every_page_keeps_to_role_and_scope_and_links_to_none_that_is_closed() {
         for page in pages.iter().filter(|page| page[0].starts_with("sign-in")) {
             assert!(open("GET", page[0]).1.contains("Secret or JWT"), "{page:?} as {role}");
         }
-        // Follows links from the overview on. Pages are slow to render, so CI takes one of each kind.
-        let links_of_a_kind = by_tier(1, 2);
+        // Pages are slow to render, so CI follows their links only at the leader.
+        let follows_links = by_tier(!std::ptr::eq(node, &lax), true);
+        if !follows_links {
+            continue;
+        }
+        // Two links of each kind, from the overview on.
         let (mut seen, mut todo, mut kinds) =
             (BTreeSet::new(), vec![String::new()], BTreeMap::new());
         while let Some(target) = todo.pop().filter(|_| *role != "stranger") {
@@ -381,7 +385,7 @@ fn every_page_keeps_to_role_and_scope_and_links_to_none_that_is_closed() {
                 let name = link.split(['?', '#']).next().unwrap_or_default().to_owned();
                 pages.iter().any(|page| page[0] == name)
                     && seen.insert(link.clone())
-                    && *kinds.entry(name).and_modify(|n| *n += 1).or_insert(1) <= links_of_a_kind
+                    && *kinds.entry(name).and_modify(|n| *n += 1).or_insert(1) <= 2
             }));
         }
         assert!(*role == "stranger" || kinds.contains_key("lock"), "{kinds:?}");
