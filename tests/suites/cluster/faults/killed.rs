@@ -25,14 +25,17 @@ const BATCH_MAX: usize = 256;
 #[test]
 fn the_leader_is_killed_every_few_seconds() {
     repeat_kills(&nodes(), |trial, keeper| {
-        let next = Instant::now() + EVERY;
-        let leader = trial.cluster.leader();
-        keeper.acquire_more();
-        trial.cluster.kill9(leader);
-        keeper.assert_all_held();
-        trial.progress("without the leader that was killed");
-        trial.cluster.restart(leader);
-        trial.stay(next.saturating_duration_since(Instant::now()));
+        // Twice in a round, so that a successor is killed however slow the machine is.
+        for _ in 0..2 {
+            let next = Instant::now() + EVERY;
+            let leader = trial.cluster.leader();
+            keeper.acquire_more();
+            trial.cluster.kill9(leader);
+            keeper.assert_all_held();
+            trial.progress("without the leader that was killed");
+            trial.cluster.restart(leader);
+            trial.stay(next.saturating_duration_since(Instant::now()));
+        }
     });
 }
 

@@ -5,7 +5,8 @@ use super::scripted::Scripted;
 use super::short_ttl::{self, assert_stored, with_patience, with_short_waits, write};
 use super::{begin_put, put, service, trusting};
 use leasehold_harness::nginx::Nginx;
-use leasehold_harness::{Client, eventually, json, within};
+use leasehold_harness::{Client, eventually, json, process, within};
+use rustix::process::Signal;
 
 #[test]
 #[ignore = "needs nginx"]
@@ -96,7 +97,7 @@ fn a_copy_of_a_directory_in_use_is_another_proxy() {
 
 #[test]
 #[ignore = "needs nginx"]
-fn a_copy_to_the_last_bit_takes_the_lock_over_and_does_not_share_it() {
+fn a_copy_to_the_last_bit_takes_the_lock_over_and_waits_for_the_original() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url())
         .flag("--lock-ttl", "1h")
@@ -112,6 +113,27 @@ fn a_copy_to_the_last_bit_takes_the_lock_over_and_does_not_share_it() {
     assert!(copy.metric("held_seconds") > 3_000.0, "{}", copy.log());
     begin_put(&copy, "/a", "r", 34).finish().problem(503, "older_in_flight");
     begin_put(&copy, "/a", "r", 33).finish().problem(412, "stale_token");
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn the_original_does_not_take_the_lock_back_from_its_copy() {
+    let (service, nginx) = (service(), Nginx::start());
+    let mut original = short_ttl::start(with_short_waits(trusting(&service, &nginx.url())));
+    // Frozen, the original cannot acquire the lock again before the copy does.
+    process::freeze(original.pid());
+    // The copy starts with this TTL, and so keeps the lock through any stall.
+    original.set("--lock-ttl", "1h");
+    let _copy = original.start_copy();
+    let token_of_copy = holder(&service, &nginx).expect("the copy holds it");
+
+    process::signal(original.pid(), Signal::CONT);
+    eventually("the original waits for the lock", || {
+        service.client().lock(&lock(&nginx))["queue"][0].is_object()
+    });
+    assert_eq!(holder(&service, &nginx), Some(token_of_copy));
+    assert_eq!(original.ops("/readyz").status, 503);
+    begin_put(&original, "/a", "r", 33).finish().problem(503, "not_ready");
 }
 
 #[test]

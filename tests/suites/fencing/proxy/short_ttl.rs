@@ -8,6 +8,9 @@ use super::put;
 use super::scripted::{Link, Scripted};
 use leasehold_harness::{Client, Response, eventually, within};
 
+/// The errors that a stall can cause.
+const STALL_CODES: [&str; 3] = ["not_ready", "upstream_timeout", "check_unavailable"];
+
 /// Makes the wait after an unclean takeover last a second and a half.
 pub(super) fn with_short_waits(builder: Builder) -> Builder {
     builder
@@ -58,8 +61,9 @@ pub(super) fn send(proxy: &Proxy, request: &[u8]) -> Response {
         let mut client = proxy.client();
         client.send(request).expect("the proxy reads");
         let answer = client.finish();
-        let has_failed = answer.status >= 500 && answer.json()["code"] != "older_in_flight";
-        (!has_failed).then_some(answer)
+        let is_spoilt_by_a_stall =
+            answer.status >= 500 && STALL_CODES.iter().any(|code| answer.json()["code"] == *code);
+        (!is_spoilt_by_a_stall).then_some(answer)
     })
 }
 
