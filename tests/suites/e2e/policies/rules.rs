@@ -31,7 +31,7 @@ fn first_command_of_the_manual(server: &Server) {
 
     let mut client = server.client();
     let pay = |metadata: Value| {
-        with(plain("payments/1"), json!({"mode": "shared", "metadata": metadata}))
+        with(plain("refunds/1"), json!({"mode": "shared", "metadata": metadata}))
     };
     client.acquire(&pay(json!({"amount": "10000"}))).token();
     client.acquire(&pay(json!({"amount": "50000", "approver": "bob"}))).token();
@@ -70,7 +70,7 @@ fn export_and_apply(server: &Server) {
     assert_eq!(apply(server, &exported, &["--prune"]), [""; 0]);
 
     expect_ok(server, &["policy", "bind", "approval", "--rule", "has(metadata.ticket)"]);
-    let refusal = server.client().acquire(&plain("payments/2")).problem(403, "policy_denied");
+    let refusal = server.client().acquire(&plain("refunds/2")).problem(403, "policy_denied");
     assert_eq!(refusal["reason"], "failed rule: has(metadata.ticket)");
 
     let said = with_file(&exported, &[], |args| expect_ok(server, args));
