@@ -30,9 +30,8 @@ fn first_command_of_the_manual(server: &Server) {
     expect_ok(server, &["policy", "enforce", "approval"]);
 
     let mut client = server.client();
-    let pay = |metadata: Value| {
-        with(plain("refunds/1"), json!({"mode": "shared", "metadata": metadata}))
-    };
+    let pay =
+        |metadata: Value| with(plain("refunds/1"), json!({"mode": "shared", "metadata": metadata}));
     client.acquire(&pay(json!({"amount": "10000"}))).token();
     client.acquire(&pay(json!({"amount": "50000", "approver": "bob"}))).token();
     assert_eq!(denial(&mut client, &pay(json!({"amount": "50000"}))), "rule_1_error");
