@@ -1,8 +1,8 @@
 //! Leader changes: the transfer before a stop, and a follower that loses its leader.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use leasehold_harness::{ask, eventually, json, with, within};
+use leasehold_harness::{Network, Server, ask, eventually, json, with, within};
 
 use crate::nodes;
 
@@ -50,6 +50,43 @@ fn a_follower_without_a_quorum_says_so_in_its_log_and_to_probes() {
 
 /// The drain time, with slack for a loaded machine.
 const DRAIN: Duration = Duration::from_secs(30);
+
+#[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
+fn a_follower_without_a_quorum_pauses_between_its_calls_to_dead_peers() {
+    /// Several times what its pings and elections need. Without a pause it makes thousands.
+    const CALLS_A_SECOND_MAX: f64 = 200.0;
+    // With a network namespace of its own, the kernel counts only this node's connections.
+    let network = Network::between(3);
+    let mut cluster = nodes().on(&network).start(3);
+    let leader = cluster.leader();
+    let follower = cluster.follower();
+    let third = 6 - leader - follower;
+    let logged_before = cluster.node(follower).read_log().len();
+    let failed_before = failed_connections(cluster.node(follower));
+    let began = Instant::now();
+
+    cluster.kill9(third);
+    cluster.kill9(leader);
+    let node = cluster.node(follower);
+    eventually("it has waited in vain for a leader", || {
+        node.read_log()[logged_before..].contains("leader lost")
+    });
+    let failed = failed_connections(node) - failed_before;
+    let allowed = CALLS_A_SECOND_MAX * began.elapsed().as_secs_f64();
+    assert!(failed > 0 && (failed as f64) < allowed, "{failed} calls, and {allowed} are allowed");
+}
+
+/// The TCP connections that have failed to open in the network namespace of a node.
+fn failed_connections(node: &Server) -> u64 {
+    let path = format!("/proc/{}/net/snmp", node.pid());
+    let counters = std::fs::read_to_string(path).expect("the node runs");
+    let mut rows = counters.lines().filter(|line| line.starts_with("Tcp:"));
+    let names = rows.next().expect("a row of names").split(' ');
+    let values = rows.next().expect("a row of values").split(' ');
+    let (_, failed) = names.zip(values).find(|(name, _)| *name == "AttemptFails").expect("a count");
+    failed.parse().expect("a number")
+}
 
 #[test]
 fn a_leader_that_is_stopped_has_an_heir_before_it_is_gone() {

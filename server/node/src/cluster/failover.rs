@@ -95,7 +95,11 @@ impl Failover {
         let members = self.replica.members();
         let mut answers = FuturesUnordered::new();
         for (id, member) in members.nodes() {
-            if *id != us && *id != leader && self.replica.is_voter(*id) {
+            let is_other_voter = *id != us && *id != leader && self.replica.is_voter(*id);
+            // A refused connection wakes `run`, which would ask again without a pause. The monitor
+            // keeps dialling such a voter, and notes when it is back.
+            let is_refusing = self.replica.identity.pools.is_refusing(*id);
+            if is_other_voter && !is_refusing {
                 answers.push(self.ask(*id, member, &request));
             }
         }
