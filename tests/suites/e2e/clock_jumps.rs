@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use leasehold_client::wire::Time;
 use leasehold_harness::process::{clean_command, client_of};
-use leasehold_harness::{Server, WallClock, ask, eventually, json, leasehold_bin, with};
+use leasehold_harness::{Server, WallClock, ask, by_tier, eventually, json, leasehold_bin, with};
 
 use crate::configured;
 
@@ -93,7 +93,8 @@ fn now_ms() -> u64 {
 #[test]
 #[ignore = "needs libfaketime"]
 fn once_the_clock_is_right_again_so_are_hold_limits_previous_and_dates() {
-    for offset_seconds in [8 * 3_600, 4 * HUNDRED_DAYS, -8 * 3_600] {
+    let offsets = [8 * 3_600, -8 * 3_600, 4 * HUNDRED_DAYS];
+    for offset_seconds in offsets.into_iter().take(by_tier(2, 3)) {
         let clock = WallClock::default();
         let mut server = start(&clock);
         let limit =

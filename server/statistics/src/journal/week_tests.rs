@@ -143,26 +143,38 @@ fn a_week_fits_into_the_default_budget() {
     assert_eq!(week.window.lost_ms, [0_u64; 0]);
 }
 
+/// The least that `--journal-max-bytes` allows.
+const SMALL_BUDGET: u64 = 8 << 20;
+/// These do not fit into that budget with steps of a minute.
+const MANY_DAYS: u64 = 3;
+
+#[track_caller]
+fn assert_only_old_steps_are_coarse(reader: &Member, now_ms: u64) {
+    assert_eq!(step_ms(reader, 60, now_ms), MINUTE_MS);
+    assert!(step_ms(reader, MANY_DAYS * DAY_MINUTES, now_ms) > MINUTE_MS);
+    assert_eq!(nightly_denials(reader, now_ms) as u64, MANY_DAYS);
+}
+
 #[test]
 fn a_small_budget_makes_old_steps_coarse_and_keeps_a_rare_event() {
-    const BUDGET: u64 = 8 << 20;
     let files = tempfile::tempdir().expect("a directory");
     let now_ms = now_ms();
-    let minutes = 3 * DAY_MINUTES;
-    let (reader, longest) = generate(files.path(), 4 * BUDGET, minutes, now_ms);
-    assert!(longest > BUDGET);
+    let (reader, longest) = generate(files.path(), SMALL_BUDGET, MANY_DAYS * DAY_MINUTES, now_ms);
+    assert!(longest <= SMALL_BUDGET, "{longest}");
+    assert_only_old_steps_are_coarse(&reader, now_ms);
+}
+
+#[test]
+fn a_lowered_budget_shrinks_the_journal_at_its_first_save() {
+    let files = tempfile::tempdir().expect("a directory");
+    let now_ms = now_ms();
+    let (reader, longest) =
+        generate(files.path(), 4 * SMALL_BUDGET, MANY_DAYS * DAY_MINUTES, now_ms);
+    assert!(longest > SMALL_BUDGET);
     drop(reader);
 
-    // The budget is lowered.
-    let mut reader = Member::start(5, files.path(), BUDGET, now_ms);
+    let mut reader = Member::start(5, files.path(), SMALL_BUDGET, now_ms);
     reader.writer.save().expect("it is saved");
-    assert!(reader.store.file.bytes() <= BUDGET);
-    assert_eq!(step_ms(&reader, 60, now_ms), MINUTE_MS);
-    assert!(step_ms(&reader, minutes, now_ms) > MINUTE_MS);
-    assert_eq!(nightly_denials(&reader, now_ms), 3);
-
-    let other = tempfile::tempdir().expect("a directory");
-    let (reader, longest) = generate(other.path(), BUDGET, minutes, now_ms);
-    assert!(longest <= BUDGET, "{longest}");
-    assert_eq!(nightly_denials(&reader, now_ms), 3);
+    assert!(reader.store.file.bytes() <= SMALL_BUDGET);
+    assert_only_old_steps_are_coarse(&reader, now_ms);
 }

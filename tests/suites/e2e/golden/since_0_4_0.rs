@@ -6,7 +6,7 @@
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
-use leasehold_harness::{Client, Server, Value, ask, eventually, json, with};
+use leasehold_harness::{Client, Server, Value, ask, by_tier, eventually, json, with};
 
 use super::{
     EXPECTED, LONG, client_as, directories_with, is_attached, issuer_keys_in, read, recovered_from,
@@ -17,9 +17,12 @@ const ISSUER: &str = "https://issuer.invalid";
 /// The TTL that the binding `pools` computes.
 const POOL_TTL_MS: u64 = 1_200_000;
 
+/// Each start compiles several policies, so CI takes only the data of 0.4.0, and the full tier also
+/// that of later releases.
 fn directories() -> Vec<PathBuf> {
+    let name_end = by_tier("-80573dd", "");
     let mut all = directories_with("catalog.json");
-    all.retain(|dir| issuer_keys_in(dir).is_some());
+    all.retain(|dir| issuer_keys_in(dir).is_some() && dir.to_string_lossy().ends_with(name_end));
     assert!(!all.is_empty(), "no directory has the keys of an issuer");
     all
 }

@@ -19,7 +19,7 @@ mod storm;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Files, Server, by_tier, leasehold_bin, within};
+use leasehold_harness::{Files, Server, leasehold_bin, within};
 
 use super::trial::{self, Trial, for_each_seed, is_long};
 use super::workload::Workload;
@@ -39,8 +39,8 @@ const SUCCESSIONS_MIN: u64 = 5;
 #[test]
 #[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
 fn each_seed_draws_its_own_mix() {
-    // The seed of CI has one node. The other tests here have three, and the full tier also draws five.
-    for_each_seed(by_tier(1, 2), |seed| {
+    // The seeds 1 and 2 have one node and five. The other tests here have three.
+    for_each_seed(2, |seed| {
         let mix = match seed % 3 {
             1 if is_long() => Mix::draw(seed).with_rules(),
             2 if is_long() => Mix::draw(seed).with_rules_and_small_history(),
