@@ -7,6 +7,7 @@ import java.time.Instant;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.DataSource;
 import leasehold.Client;
 import leasehold.spring.LeaseholdLockProvider;
@@ -30,7 +31,8 @@ import org.springframework.scheduling.annotation.EnableScheduling;
  * An application whose profile chooses the lock provider. Each line of its input is one tick of a
  * job: {@code NAME EPOCH_MS WORK_MS AT_LEAST_MS}. The ticks take the same way as those of {@code
  * Scheduled} and {@code SchedulerLock}, whose times could not be given from outside. The ticks
- * {@code a@1} and {@code a@2} have the same lock, {@code a}.
+ * {@code a@1} and {@code a@2} have the same lock, {@code a}. A fifth word, {@code FIXED_DELAY_MS},
+ * makes the job a poller, which numbers its ticks itself.
  */
 @Configuration(proxyBeanMethods = false)
 @EnableAutoConfiguration
@@ -75,8 +77,17 @@ public class Application {
       Instant time = Instant.ofEpochMilli(Long.parseLong(words[1]));
       long workMs = Long.parseLong(words[2]);
       Duration atLeast = Duration.ofMillis(Long.parseLong(words[3]));
-      Runnable tick = () -> tick(provider, words[0], workMs, atLeast);
-      application.ticks.add(scheduler.schedule(tick, time));
+      boolean isPoller = words.length > 4;
+      if (isPoller) {
+        Duration delay = Duration.ofMillis(Long.parseLong(words[4]));
+        var polls = new AtomicInteger();
+        Runnable poll =
+            () -> tick(provider, words[0] + "@" + polls.incrementAndGet(), workMs, atLeast);
+        application.ticks.add(scheduler.scheduleWithFixedDelay(poll, time, delay));
+      } else {
+        Runnable tick = () -> tick(provider, words[0], workMs, atLeast);
+        application.ticks.add(scheduler.schedule(tick, time));
+      }
     }
     // The trial has ended.
     System.exit(0);

@@ -72,7 +72,14 @@ class Instance:
             raise RuntimeError(f"the application has not started:\n{self.log.read_text()}")
 
     def schedule(self, name: str, epoch_s: float, work_s: float, at_least_s: float) -> None:
-        times_ms = [round(seconds * 1000) for seconds in (epoch_s, work_s, at_least_s)]
+        self.send(name, [epoch_s, work_s, at_least_s])
+
+    def start_poller(self, name: str, at_least_s: float, fixed_delay_s: float) -> None:
+        work_s = 0
+        self.send(name, [time.time(), work_s, at_least_s, fixed_delay_s])
+
+    def send(self, name: str, times_s: list[float]) -> None:
+        times_ms = [round(seconds * 1000) for seconds in times_s]
         print(name, *times_ms, file=self.process.stdin, flush=True)
 
     def reported(self, event: str) -> list[str]:

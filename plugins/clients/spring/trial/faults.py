@@ -46,8 +46,6 @@ TICKS = [
 AT_LEAST_MAX_S = max(tick.at_least_s for tick in TICKS)
 
 SETTINGS = {
-    # No job waits for the thread of another.
-    "spring.task.scheduling.pool.size": str(len(TICKS)),
     # Some jobs end within this time, and Spring interrupts the others.
     "spring.lifecycle.timeout-per-shutdown-phase": "1s",
 }
@@ -57,8 +55,13 @@ class Side:
     """Two instances and their store."""
 
     def __init__(
-        self, store: Store, class_paths: list[str], clean_up: contextlib.ExitStack
+        self,
+        store: Store,
+        class_paths: list[str],
+        clean_up: contextlib.ExitStack,
+        threads: int = len(TICKS),
     ) -> None:
+        """By default the scheduler has so many threads that no job waits for another."""
         self.store = store
         clean_up.callback(store.stop)
         store.start()
@@ -66,6 +69,7 @@ class Side:
         self.instances: list[Instance] = []
         for number, (link, class_path) in enumerate(zip(self.links, class_paths, strict=True)):
             settings = SETTINGS | store.settings(link.port)
+            settings["spring.task.scheduling.pool.size"] = str(threads)
             instance = Instance(store.home / f"instance-{number}.log", class_path, settings)
             clean_up.callback(instance.kill)
             self.instances.append(instance)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import actuator
 import faults
+import pollers
 import recurring
 from application import HERE, build, build_release
 
@@ -26,7 +27,9 @@ def read_options() -> argparse.Namespace:
         help="the class path of the starter and the client; by default their Maven builds",
     )
     parser.add_argument("--maven-repository", type=Path, default=TOP / "target/tools/maven")
-    parser.add_argument("--only", choices=["compile", "faults", "recurring", "mixed", "actuator"])
+    parser.add_argument(
+        "--only", choices=["compile", "faults", "recurring", "pollers", "mixed", "actuator"]
+    )
     parser.add_argument(
         "--stalls",
         nargs="+",
@@ -57,6 +60,9 @@ def run(options: argparse.Namespace, home: Path) -> bool:
     if options.only in (None, "recurring"):
         print("Recurring jobs:")
         has_passed &= recurring.check(home / "recurring", binary, [plain, plain], options.stalls)
+    if options.only in (None, "pollers"):
+        print("Pollers on a scheduler with one thread:")
+        has_passed &= pollers.check(home / "pollers", binary, plain)
     if options.only in (None, "mixed"):
         print("Recurring jobs beside an instance of 0.5.0, where only a second run is a failure:")
         starter = build_release(home / "release", options.maven_repository)

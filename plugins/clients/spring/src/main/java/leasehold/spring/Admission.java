@@ -12,7 +12,7 @@ import leasehold.UnavailableException;
  *
  * <p>An outage can delay a request until another instance has run the tick and its {@code
  * lockAtLeastFor} is over. So a run with a short {@code lockAtLeastFor} also sets a longer marker
- * with the date of its tick, which only a delayed or queued request looks at.
+ * with the date of its tick, which only a delayed request looks at.
  *
  * <p>The times of the job's own grants would not do. A skipped try leaves a grant too, and the
  * service's clock can step at a failover.
@@ -39,17 +39,13 @@ final class Admission {
   private final String justRan;
   private final Duration atLeast;
   private final Tick tick;
-  private final Optional<Tick> previous;
   private boolean isInDoubt;
 
-  /** The previous tick is the one for which this instance last asked for the same job. */
-  Admission(
-      Markers markers, String resource, Duration atLeast, Tick tick, Optional<Tick> previous) {
+  Admission(Markers markers, String resource, Duration atLeast, Tick tick) {
     this.markers = markers;
     this.resource = resource;
     this.atLeast = atLeast;
     this.tick = tick;
-    this.previous = previous;
     justRan = resource + Markers.JUST_RAN;
   }
 
@@ -79,7 +75,7 @@ final class Admission {
   void logSkip() {
     if (isInDoubt) {
       log(Level.WARNING, "is skipped: cannot tell whether a recent run was for this tick");
-    } else if (tick.mayBeLate()) {
+    } else if (tick.isDelayed()) {
       log(Level.INFO, "is skipped: the job is locked, or has run too recently");
     }
   }
@@ -92,8 +88,8 @@ final class Admission {
   }
 
   private void log(Level level, String outcome) {
-    String message = "the tick of \"%s\" is up to %s ms late, and %s";
-    LOG.log(level, message.formatted(resource, tick.latenessMax().toMillis(), outcome));
+    String message = "the tick of \"%s\" is %s ms late, and %s";
+    LOG.log(level, message.formatted(resource, tick.delay().toMillis(), outcome));
   }
 
   private boolean usesJustRan() {
@@ -101,8 +97,8 @@ final class Admission {
   }
 
   private boolean admitByLastRun() throws InterruptedException {
-    boolean mayHaveMissedARun = isTooLateFor(atLeast, tick.latenessMax());
-    LastRun lastRun = tick.mayBeLate() ? lastRun() : LastRun.UNKNOWN;
+    boolean mayHaveMissedARun = isTooLateFor(atLeast);
+    LastRun lastRun = tick.isDelayed() ? lastRun() : LastRun.UNKNOWN;
     if (lastRun == LastRun.THIS_TICK_OR_LATER) {
       return false;
     }
@@ -140,20 +136,17 @@ final class Admission {
       // The history outlives the marker, so this date would stop delayed ticks until it has come.
       return LastRun.UNKNOWN;
     }
-    // However long this tick was queued, it is not one that the instance has asked for before.
-    boolean wasAskedFor = previous.filter(asked -> asked.isSameOrLaterThan(lastTick)).isPresent();
-    Instant due = wasAskedFor ? tick.date() : tick.earliestDate();
-    boolean coversThisTick = lastTick.plus(atLeast).isAfter(due);
+    boolean coversThisTick = lastTick.plus(atLeast).isAfter(tick.date());
     return coversThisTick ? LastRun.THIS_TICK_OR_LATER : LastRun.EARLIER_TICK;
   }
 
   /** One half of a marker's time is for the delay, and one for the difference of the clocks. */
-  private static boolean isTooLateFor(Duration markerTime, Duration delay) {
-    return delay.compareTo(markerTime.dividedBy(2)) >= 0;
+  private boolean isTooLateFor(Duration markerTime) {
+    return tick.delay().compareTo(markerTime.dividedBy(2)) >= 0;
   }
 
   private void refuseIfTooLateFor(Duration markerTime) {
-    if (isTooLateFor(markerTime, tick.delay())) {
+    if (isTooLateFor(markerTime)) {
       throw new UnavailableException(
           "the lock came after "
               + tick.delay().toSeconds()

@@ -1,9 +1,7 @@
 package leasehold.spring;
 
 import java.time.Duration;
-import java.util.LinkedHashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import leasehold.Client;
@@ -30,10 +28,6 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
   /** Each try takes several calls, to a service that has only just recovered. */
   private static final Duration RETRY_PAUSE = Duration.ofMillis(400);
 
-  /** An application may make up a name for each run. Forgetting a tick never repeats one. */
-  private static final int LAST_TICKS_MAX = 1000;
-
-  private final Map<String, Tick> lastTicks = new LinkedHashMap<>();
   private final Client client;
   private final String prefix;
   private final Markers markers;
@@ -72,16 +66,13 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
       throw new LockException("cannot lock \"" + resource + "\": " + error.getMessage(), error);
     } finally {
       jobs.reportAttempt(resource, outcome, tick.delay());
-      Tick.onCallEnded(tick.nanos());
     }
   }
 
   private Optional<Run> begin(String resource, LockConfiguration configuration, Tick tick)
       throws InterruptedException {
     refuseReservedName(resource);
-    Optional<Tick> previous = replaceLastTick(resource, tick);
-    Duration atLeast = configuration.getLockAtLeastFor();
-    var admission = new Admission(markers, resource, atLeast, tick, previous);
+    var admission = new Admission(markers, resource, configuration.getLockAtLeastFor(), tick);
     Optional<Run> run = tryBegin(resource, configuration, admission);
     // A stall also holds up the releases of the last run, and this request can overtake them.
     Duration delayMax = tick.delay().plus(RELEASE_WAIT);
@@ -91,18 +82,6 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     }
     run.ifPresentOrElse(begun -> admission.logRun(), admission::logSkip);
     return run;
-  }
-
-  private Optional<Tick> replaceLastTick(String resource, Tick tick) {
-    synchronized (lastTicks) {
-      Tick previous = lastTicks.remove(resource);
-      lastTicks.put(resource, tick);
-      if (lastTicks.size() > LAST_TICKS_MAX) {
-        String oldest = lastTicks.keySet().iterator().next();
-        lastTicks.remove(oldest);
-      }
-      return Optional.ofNullable(previous);
-    }
   }
 
   private Optional<Run> tryBegin(
@@ -153,9 +132,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
 
     @Override
     protected void doUnlock() {
-      long calledNanos = System.nanoTime();
       run.end();
-      Tick.onCallEnded(calledNanos);
     }
 
     @Override

@@ -12,7 +12,6 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.logging.Logger;
 import leasehold.DeniedException;
 import leasehold.FakeService;
@@ -32,15 +31,15 @@ class AdmissionTest {
   private final Markers markers = new Markers(fake.client());
 
   private static Tick tick(long second, Duration delay) {
-    return new Tick(Instant.ofEpochSecond(second), System.nanoTime() - delay.toNanos(), ZERO);
+    return new Tick(Instant.ofEpochSecond(second), System.nanoTime() - delay.toNanos());
   }
 
   private Admission at(long second, Duration delay) {
-    return new Admission(markers, "a", AT_LEAST, tick(second, delay), Optional.empty());
+    return new Admission(markers, "a", AT_LEAST, tick(second, delay));
   }
 
   private boolean admit(Duration atLeast, Duration delay) throws InterruptedException {
-    return new Admission(markers, "a", atLeast, tick(0, delay), Optional.empty()).admit();
+    return new Admission(markers, "a", atLeast, tick(0, delay)).admit();
   }
 
   private void setJustRan(Map<String, String> metadata) throws InterruptedException {
@@ -94,26 +93,6 @@ class AdmissionTest {
         .singleElement()
         .asString()
         .contains("WARNING", "\"a\"", "ms late", "cannot tell");
-  }
-
-  /** The tick of second 30 gets its thread at 37, which has been busy since the tick of 0. */
-  private Admission queued() {
-    Tick tick = new Tick(Instant.ofEpochSecond(37), System.nanoTime(), ofSeconds(37));
-    return new Admission(markers, "a", AT_LEAST, tick, Optional.of(tick(0, ZERO)));
-  }
-
-  @Test
-  void aQueuedTickRunsAfterAnotherInstanceHasRunThePreviousOne() throws InterruptedException {
-    setJustRan(Map.of("tick", Instant.ofEpochMilli(20).toString()));
-    assertThat(queued().admit()).isTrue();
-  }
-
-  @Test
-  void aQueuedTickIsSkippedAfterARunThatMayBeItsOwn() throws InterruptedException {
-    assertThat(at(30, ON_TIME).admit()).isTrue();
-    assertThat(logOfSkip(queued())).singleElement().asString().contains("INFO");
-    setJustRan(Map.of());
-    assertThat(logOfSkip(queued())).singleElement().asString().contains("WARNING");
   }
 
   @Test

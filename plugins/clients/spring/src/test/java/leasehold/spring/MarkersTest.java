@@ -13,7 +13,6 @@ import java.time.Instant;
 import java.util.ArrayDeque;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.Queue;
 import leasehold.Client;
 import leasehold.FakeService;
@@ -61,8 +60,7 @@ class MarkersTest {
     try (Node node = Node.start(data, "off", "--ttl-max-ms=1m");
         Client client = node.client()) {
       assertThat(client.leader("a")).isEmpty();
-      var admission =
-          new Admission(markersOf(client), "a", ofSeconds(5), Tick.now(), Optional.empty());
+      var admission = new Admission(markersOf(client), "a", ofSeconds(5), Tick.now());
       assertThat(admission.admit()).isTrue();
     }
   }

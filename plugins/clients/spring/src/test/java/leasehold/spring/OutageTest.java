@@ -12,13 +12,11 @@ import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
-import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.IntConsumer;
 import java.util.function.Supplier;
 import leasehold.Client;
@@ -39,7 +37,7 @@ class OutageTest {
   /** Just long enough to count as a delay. */
   private static final Duration STALL = Duration.ofMillis(600);
 
-  private final AtomicReference<Runnable> beforeNextCall = new AtomicReference<>(() -> {});
+  private static final Duration FIXED_DELAY = Duration.ofMillis(100);
 
   @TempDir private Path data;
   private Node node;
@@ -117,7 +115,11 @@ class OutageTest {
 
   /** The stall has to last, since the provider goes by the time that its calls take. */
   private static void stall() {
-    new CompletableFuture<>().completeOnTimeout(null, STALL.toMillis(), MILLISECONDS).join();
+    pause(STALL);
+  }
+
+  private static void pause(Duration time) {
+    new CompletableFuture<>().completeOnTimeout(null, time.toMillis(), MILLISECONDS).join();
   }
 
   private <T> T throughAStall(Supplier<T> call) throws Exception {
@@ -168,57 +170,29 @@ class OutageTest {
     }
   }
 
-  /** Only the calls of this thread count, so that none in the background takes the action. */
-  private Client interceptedClient() {
-    Thread scheduler = Thread.currentThread();
-    return clientThatFirst(
+  /** This thread does what Spring's scheduler does for a job with a {@code fixedDelay}. */
+  @Test
+  void aPollerKeepsRunningAfterAStall() throws IOException {
+    IntConsumer stallOnce =
         call -> {
-          if (Thread.currentThread() == scheduler) {
-            beforeNextCall.getAndSet(() -> {}).run();
+          if (call == 1) {
+            stall();
           }
-        });
-  }
-
-  /** Returns once their {@code lockAtLeastFor} is over. */
-  private void runElsewhere(String... names) {
-    for (String name : names) {
-      CompletableFuture.runAsync(() -> lock(direct, name, ofSeconds(1)).orElseThrow().unlock())
-          .join();
-    }
-    List.of(names).forEach(name -> awaitFree(name + "#at-least"));
-  }
-
-  /** Spring's scheduler has one thread by default. */
-  @Test
-  void ticksThatWaitedBehindADelayedOneAreNotRepeated() {
-    try (Client slow = interceptedClient()) {
-      beforeNextCall.set(() -> runElsewhere("a", "b", "c"));
-      List<String> repeated =
-          List.of("a", "b", "c").stream()
-              .filter(name -> lock(slow, name, ofSeconds(1)).isPresent())
-              .toList();
-      assertThat(repeated).isEmpty();
-    }
-  }
-
-  @Test
-  void aTickThatWaitedBehindADelayedUnlockIsNotRepeated() {
-    try (Client slow = interceptedClient()) {
-      SimpleLock first = lock(slow, "a", ofMinutes(1)).orElseThrow();
-      beforeNextCall.set(() -> runElsewhere("b"));
-      first.unlock();
-      assertThat(lock(slow, "b", ofSeconds(1))).isEmpty();
-    }
-  }
-
-  @Test
-  void aTickThatWaitedSinceJustAfterItsLastRunIsNotLost() {
-    try (Client slow = interceptedClient()) {
-      var provider = new LeaseholdLockProvider(slow, "");
-      lock(provider, "b", ofSeconds(1)).orElseThrow().unlock();
-      beforeNextCall.set(() -> awaitFree("b#at-least"));
-      lock(provider, "a", ZERO).orElseThrow().unlock();
-      lock(provider, "b", ofSeconds(1)).orElseThrow().unlock();
+        };
+    try (Client stalling = clientThatFirst(stallOnce)) {
+      var provider = new LeaseholdLockProvider(stalling, "");
+      int runs = 0;
+      while (runs < 3) {
+        boolean isDue = node.expiries("a#at-least").isEmpty();
+        Optional<SimpleLock> run = lock(provider, "a", ofSeconds(1));
+        if (run.isPresent()) {
+          run.get().unlock();
+          runs++;
+        } else {
+          assertThat(isDue).as("is skipped although lockAtLeastFor is over").isFalse();
+        }
+        pause(FIXED_DELAY);
+      }
     }
   }
 
