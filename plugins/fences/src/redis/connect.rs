@@ -68,6 +68,12 @@ fn unconnected(error: Error) -> Error {
 }
 
 pub(crate) fn failure(error: &RedisError) -> Error {
+    if let Some((address, _slot)) = error.redirect_node() {
+        return Error::Refused(format!(
+            "the cluster node at {address} serves this key: give that address, and put \
+             {{:resource}} into every key of your own commands"
+        ));
+    }
     let text = describe(error);
     let code = error.code().unwrap_or_default();
     let away = ["LOADING", "CLUSTERDOWN", "MASTERDOWN"].contains(&code);

@@ -1,5 +1,6 @@
 //! Finds settings that weaken the fence in Redis.
 
+use super::cluster;
 use super::connect::text;
 use super::library::VERSION;
 use crate::error::Error;
@@ -22,6 +23,7 @@ pub(super) async fn of(
         let advice = "run `leasehold fence install`";
         found.push(Finding::new(Severity::Warning, "kit_old", detail, advice));
     }
+    found.extend(cluster::finding(connection).await);
     // Hosted servers often hide CONFIG and still answer INFO.
     found.extend(of_replicas(connection).await);
     let Some(policy) = setting(connection, "maxmemory-policy").await else {

@@ -1,7 +1,7 @@
 //! Installs, inspects and removes the function library.
 
 use super::connect::{Server, failure, text};
-use super::findings;
+use super::{cluster, findings};
 use crate::error::Error;
 use crate::report::Finding;
 use ::redis::aio::MultiplexedConnection;
@@ -134,7 +134,14 @@ pub(super) async fn version(connection: &mut MultiplexedConnection) -> Result<Op
     }
 }
 
+/// Names the server in a report.
 pub(super) async fn store(connection: &mut MultiplexedConnection) -> Result<String, Error> {
+    let product = product(connection).await?;
+    let part = if cluster::is_node(connection).await { " (one node of a cluster)" } else { "" };
+    Ok(product + part)
+}
+
+async fn product(connection: &mut MultiplexedConnection) -> Result<String, Error> {
     let info = match cmd("INFO").arg("server").query_async::<Value>(connection).await {
         Ok(reply) => text(&reply).unwrap_or_default(),
         Err(error) if error.code() == Some("NOPERM") => return Ok(HIDDEN.to_owned()),

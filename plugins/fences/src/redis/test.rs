@@ -4,7 +4,7 @@ use super::command::Command;
 use super::connect::{Server, failure, text};
 use super::schemas::{Schema, of_the_library, of_the_user};
 use super::session::Connection;
-use super::{findings, library};
+use super::{cluster, findings, library};
 use crate::error::Error;
 use crate::plan::{Own, TestPlan};
 use crate::races::advice::Remedies;
@@ -76,9 +76,9 @@ pub async fn test(
     Ok(report.conclude())
 }
 
-/// The name of a schema's resource for `token-widths`.
-fn width_of(run: &str, schema: &Schema) -> String {
-    format!("{run}/widths/{}", schema.name)
+/// The end of the name of a schema's resource for `token-widths`.
+fn width_of(schema: &Schema) -> String {
+    format!("/widths/{}", schema.name)
 }
 
 impl<'a> Test<'a> {
@@ -87,20 +87,23 @@ impl<'a> Test<'a> {
             Some(own) => vec![of_the_user(own)?],
             None => of_the_library()?,
         };
-        let run = format!("leasehold-fence-test/{:08x}", fastrand::u32(..));
-        let mut resources = plan.raced(&run);
+        let mut admin = server.connect().await?;
+        let mut resources = plan.raced("");
         let raced = resources.len();
         if plan.resources.is_empty() {
             // `token-widths` exhausts a resource's tokens, so skip it for named resources.
-            let walks = schemas.iter().map(|schema| width_of(&run, schema));
-            resources.extend(walks.map(|name| (name, plan.token_before())));
+            resources.extend(schemas.iter().map(|schema| (width_of(schema), plan.token_before())));
+            // So far these are only the ends of the names.
+            let run = format!("leasehold-fence-test/{:08x}", fastrand::u32(..));
+            for (name, _) in &mut resources {
+                *name = cluster::served_name(&mut admin, &run, name.as_str()).await?;
+            }
         }
-        let admin = server.connect().await?;
         Ok(Self { server, plan, admin, schemas, resources, raced, made: false })
     }
 
     fn walk(&self, schema: &Schema) -> Walk {
-        let own = width_of("", schema);
+        let own = width_of(schema);
         let mut behind = self.resources.iter().skip(self.raced);
         let found = behind.find(|(name, _)| name.ends_with(&own));
         found.map(|(name, token)| Walk::new(name.clone(), *token)).unwrap_or_default()

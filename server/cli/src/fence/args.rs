@@ -156,7 +156,7 @@ pub(super) struct StoreArgs {
     /// URL of the PostgreSQL database [env: LEASEHOLD_POSTGRES]
     #[arg(long, value_name = "URL", conflicts_with = "redis", help_heading = "Store")]
     postgres: Option<String>,
-    /// URL of the Redis server [env: LEASEHOLD_REDIS]
+    /// URL of the Redis server, or of one primary of a Redis Cluster [env: LEASEHOLD_REDIS]
     #[arg(long, value_name = "URL", help_heading = "Store")]
     pub(super) redis: Option<String>,
     /// CA certificates for connecting to the database [default: the system's CAs]

@@ -4,7 +4,7 @@ use super::args::{InstallArgs, RemoveArgs, Store};
 use crate::failure::Failure;
 use crate::output::{self, Output, escape};
 use crate::table::Table;
-use crate::{complain, exit};
+use crate::{complain, exit, notice};
 use leasehold_fences::{Finding, Severity, postgres, redis};
 use std::process::ExitCode;
 
@@ -42,10 +42,18 @@ pub(super) async fn install(
             Err(Failure::Usage("--grant-to is for PostgreSQL; in Redis, use ACLs".to_owned()))
         }
         Store::Redis(server) => {
+            let scope = scope(server).await?;
             let done = redis::install(server).await?;
-            format.show(&done, |_| installed(done.before, done.version))
+            format.show(&done, |_| format!("{scope}{}", installed(done.before, done.version)))
         }
     }
+}
+
+/// Warns if a Redis Cluster has other primaries, and returns the words that limit the result.
+async fn scope(server: &redis::Server) -> Result<&'static str, Failure> {
+    let Some(uncovered) = redis::uncovered(server).await? else { return Ok("") };
+    notice::warning(&format!("{}; {}", uncovered.detail, uncovered.advice));
+    Ok("on this node only: ")
 }
 
 fn installed(before: Option<i64>, now: i64) -> String {
@@ -128,10 +136,13 @@ pub(super) async fn remove(
                 .to_owned(),
         )),
         Store::Redis(server) => {
+            let scope = scope(server).await?;
             let done = redis::remove(server).await?;
             format.show(&done, |_| match done.before {
-                Some(version) => format!("version {version} is removed; the keys of fences stay"),
-                None => "nothing was installed".to_owned(),
+                Some(version) => {
+                    format!("{scope}version {version} is removed; the keys of fences stay")
+                }
+                None => format!("{scope}nothing was installed"),
             })
         }
     }

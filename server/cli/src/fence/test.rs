@@ -174,7 +174,11 @@ fn remark(row: &Row) -> &'static str {
 }
 
 fn verdict(report: &Report) -> &'static str {
+    let is_one_node = report.findings.iter().any(|finding| finding.code == redis::ONE_NODE);
     match report.verdict {
+        Verdict::Fenced if is_one_node => {
+            "fenced on this node; the other primaries were not tested"
+        }
         Verdict::Fenced => "fenced: nothing got through",
         Verdict::NotFenced => "not fenced: see the findings",
         Verdict::Unproven => unproven(&report.races),

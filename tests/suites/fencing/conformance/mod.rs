@@ -4,8 +4,10 @@
 //! | --- | --- |
 //! | `kit`, `statements`, `widths` | the shipped kit, a user's statements, token widths |
 //! | `interruptions`, `pooler`, `tls` | signals and dying stores, PgBouncer, certificates |
+//! | `cluster` | the primaries of a Redis Cluster |
 //! | `rights`, `triggers`, `damage`, `warnings` | the findings of `fence status` |
 
+mod cluster;
 mod damage;
 mod interruptions;
 mod kit;
