@@ -23,6 +23,7 @@ the first lock.
 
 CMD does not inherit LEASEHOLD_CREDENTIAL, so it needs a credential file to call Leasehold itself.
 It inherits LEASEHOLD_CREDENTIAL_FILE and LEASEHOLD_CREDENTIAL_COMMAND unless a flag overrides them.
+It also inherits LEASEHOLD_HEADERS.
 
 The lock is renewed every third of the TTL. If a renewal fails, exec warns once. If none succeeds
 in time, exec stops CMD before another client can acquire the lock: it sends SIGTERM one

@@ -5,7 +5,7 @@ use crate::output::{self, Output};
 use crate::{args, notice};
 use clap::{Arg, ArgMatches, Args as _, Command};
 use leasehold_client::api::Error;
-use leasehold_client::{Answer, BootInstant, Client};
+use leasehold_client::{Answer, BootInstant, Builder, Client};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -21,6 +21,7 @@ const PROXY: &str = "LEASEHOLD_SERVER_PROXY";
 pub(crate) const CREDENTIAL: &str = "LEASEHOLD_CREDENTIAL";
 pub(crate) const CREDENTIAL_COMMAND: &str = "LEASEHOLD_CREDENTIAL_COMMAND";
 pub(crate) const CREDENTIAL_FILE: &str = "LEASEHOLD_CREDENTIAL_FILE";
+const HEADERS: &str = "LEASEHOLD_HEADERS";
 const SERVER_CA: &str = "LEASEHOLD_SERVER_CA";
 const CLIENT_CERT: &str = "LEASEHOLD_CLIENT_CERT";
 const CLIENT_KEY: &str = "LEASEHOLD_CLIENT_KEY";
@@ -53,6 +54,10 @@ pub(crate) struct Connection {
     /// LEASEHOLD_CLIENT_KEY]
     #[arg(long, value_name = "FILE")]
     client_key: Option<PathBuf>,
+    /// A header for every request to the service; can be repeated. Put secret ones in
+    /// LEASEHOLD_HEADERS, one per line. Of two with one name, the last flag counts
+    #[arg(long, value_name = "NAME: VALUE")]
+    header: Vec<String>,
 }
 
 /// The flags that every client command has.
@@ -181,6 +186,7 @@ impl Service {
             Credential::Command(command) => builder.credential_command(command),
         };
         let flags: Connection = args::parsed(given)?;
+        builder = with_headers(builder, flags.header)?;
         let ca_file = flags.server_ca.or_else(|| path_in(SERVER_CA));
         let certificate = flags.client_cert.or_else(|| path_in(CLIENT_CERT));
         let key = flags.client_key.or_else(|| path_in(CLIENT_KEY));
@@ -196,7 +202,7 @@ impl Service {
             }
             (None, None) => builder,
         };
-        Ok(Self { client: builder.build().map_err(of_file)?, output: output::format(given) })
+        Ok(Self { client: builder.build().map_err(of_setting)?, output: output::format(given) })
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(
@@ -229,6 +235,28 @@ impl Service {
             Output::Human => output::line(&human(&reply.value)),
         }
     }
+}
+
+/// Adds the headers of the variable, and then those of the flags. No error shows a line, because it
+/// may be a secret.
+fn with_headers(mut builder: Builder, flags: Vec<String>) -> Result<Builder, Failure> {
+    let text = variable(HEADERS)?.unwrap_or_default();
+    let of_variable = text.lines().filter_map(trimmed).map(|line| (HEADERS, line));
+    let of_flags = flags.into_iter().map(|line| ("--header", line));
+    for (source, line) in of_variable.chain(of_flags) {
+        let wrong = |why: &str| Err(Failure::Usage(format!("{source} has {why}")));
+        let (name, value) = line.split_once(':').unwrap_or_default();
+        // An unset variable or missing quotes leave the value out.
+        if value.trim().is_empty() {
+            return wrong("a header without a value: write 'Name: value'");
+        }
+        // A shell keeps `\n` in ordinary quotes as two characters.
+        if value.split_once(r"\n").is_some_and(|(_, rest)| rest.contains(": ")) {
+            return wrong(r"`\n` between two headers: give each header a line or a flag");
+        }
+        builder = builder.header(name.trim(), value.trim());
+    }
+    Ok(builder)
 }
 
 fn parse<T: DeserializeOwned>(
@@ -291,15 +319,14 @@ fn url(typed: &str) -> String {
     }
 }
 
-/// A file that is wrong is a wrong use of the command.
-fn of_file(error: impl Into<Error>) -> Failure {
+/// A file or a header that is wrong is a wrong use of the command.
+fn of_setting(error: impl Into<Error>) -> Failure {
     let error: Error = error.into();
-    match error
-        .problem()
-        .filter(|it| matches!(it.field.as_deref(), Some("credential" | "ca_file" | "certificate")))
-    {
-        Some(problem) => Failure::Usage(problem.detail.to_string()),
-        None => error.into(),
+    match error.problem().and_then(|problem| problem.field.as_deref()) {
+        Some("credential" | "ca_file" | "certificate" | "header") => {
+            Failure::Usage(error.to_string())
+        }
+        _ => error.into(),
     }
 }
 

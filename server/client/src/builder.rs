@@ -3,6 +3,7 @@
 use crate::client::{Client, Inner, SPAN_MAX, Times};
 use crate::credential::{Credential, Source};
 use crate::error::Error;
+use crate::headers;
 use crate::leftovers::Leftovers;
 use crate::memory::Memory;
 use crate::proxy::Proxy;
@@ -26,6 +27,7 @@ pub struct Builder {
     ca_file: Option<PathBuf>,
     certificate: Option<(PathBuf, PathBuf)>,
     proxy: Option<String>,
+    headers: Vec<(String, String)>,
     memory: Option<Arc<Memory>>,
     on_warning: OnWarning,
     trace_context: Option<TraceContext>,
@@ -48,6 +50,7 @@ impl Default for Builder {
             ca_file: None,
             certificate: None,
             proxy: None,
+            headers: Vec::new(),
             memory: None,
             on_warning,
             trace_context: None,
@@ -56,7 +59,7 @@ impl Default for Builder {
     }
 }
 
-/// Omits the credential.
+/// Omits the credential and the headers.
 impl fmt::Debug for Builder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Builder")
@@ -151,6 +154,14 @@ impl Builder {
         self
     }
 
+    /// Adds a header to every request, such as the key of an identity proxy. It replaces an earlier
+    /// header of the same name. [`Builder::build`] refuses a name that HTTP or the client sets.
+    #[must_use]
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.headers.push((name.into(), value.into()));
+        self
+    }
+
     /// Receives each warning of the service once, such as that it does not check the credential.
     /// Left out: warnings are logged through `tracing`.
     #[must_use]
@@ -220,6 +231,7 @@ impl Builder {
     /// Builds the client without connecting. [`Error::Invalid`] names a wrong setting.
     pub fn build(self) -> Result<Client, Error> {
         let servers = Servers::parse(&self.servers)?;
+        let headers = headers::parse(&self.headers, self.credential.is_some())?;
         self.warn_of_plain_text(&servers);
         let on_warning = self.on_warning;
         let credential =
@@ -246,6 +258,7 @@ impl Builder {
         let proxy = self.proxy.as_deref().map(Proxy::parse).transpose()?;
         let mut transport =
             Transport::new(self.times.connect, tls, proxy, credential, self.on_warning);
+        transport.headers = headers;
         transport.memory = self.memory;
         transport.trace_context = self.trace_context;
         let inner = Inner {

@@ -50,7 +50,7 @@
 //! | [`Acquire`], `semaphore`, `nesting`, `late_try`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
 //! | `operator`, `policies`, `readers`, `verbs`, `filters`, [`Watch`], `sse`, [`Pages`], [`Backup`] | the calls; events, lists, backups |
 //! | `call`, `retry`, `leader`, `liveness`, `backoff`, `leftovers` | retries, also of failed releases; leader discovery, probes |
-//! | [`Builder`], [`Client`], `shutdown`, `transport`, `proxy`, `memory`, `failure`, `servers` | the handle, its connections, failover |
+//! | [`Builder`], [`Client`], `shutdown`, `transport`, `headers`, `proxy`, `memory`, `failure`, `servers` | the handle, its connections, failover |
 //! | [`Answer`], [`Error`], `encode` | what calls take and return |
 //! | [`Belief`], [`validity`] | held, uncertain, lost |
 //! | `timer`, [`Alarm`], [`BootInstant`] (`clock`) | the clock that runs through a suspend |
@@ -90,6 +90,7 @@ mod failure;
 pub mod fence;
 mod filters;
 mod guard;
+mod headers;
 mod keeper;
 mod late_try;
 mod leader;

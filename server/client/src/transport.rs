@@ -55,6 +55,8 @@ pub(crate) struct Transport {
     /// One for each server, so that a failure costs only that server's connections.
     pools: Mutex<HashMap<Option<Authority>, Pool>>,
     proxy_authorization: Option<HeaderValue>,
+    /// What the application adds to every request.
+    pub(crate) headers: HeaderMap,
     /// Answers in place of all servers.
     pub(crate) memory: Option<Arc<Memory>>,
     pub(crate) trace_context: Option<TraceContext>,
@@ -91,6 +93,7 @@ impl Transport {
             proxy_authorization: proxy.as_ref().and_then(|proxy| proxy.authorization.clone()),
             connector: tls::connector_over(Route { dialer, proxy }, tls),
             pools: Mutex::default(),
+            headers: HeaderMap::new(),
             memory: None,
             trace_context: None,
             resolver,
@@ -194,6 +197,7 @@ impl Transport {
         mut request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, Failure> {
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+        request.headers_mut().extend(self.headers.clone());
         // From the system, since a fork or a seed would repeat the numbers of a generator.
         let id = HeaderValue::from(getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)));
         request.headers_mut().insert(CORRELATION_ID, id.clone());

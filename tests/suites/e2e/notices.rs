@@ -1,4 +1,4 @@
-//! The notices of waiting commands, and their retries through a proxy.
+//! The notices of waiting commands, and their retries and headers through a proxy.
 
 use std::process::{Child, Stdio};
 use std::time::Duration;
@@ -186,4 +186,67 @@ fn exec_says_everything_as_json_if_asked_to() {
         let said: Value = serde_json::from_slice(&output.stderr).expect("one document");
         assert_eq!(said["code"], code);
     }
+}
+
+#[test]
+fn every_request_of_exec_has_the_headers_of_the_flags_and_of_the_variable() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mark = dir.path().join("renewed");
+    let job = format!("until [ -e '{}' ]; do sleep 0.02; done", mark.display());
+    // So little of the TTL is left that the first renewal is due at once.
+    let (_runtime, fake) = fake(move |received| match received.path() {
+        "/v1/acquire-lock" => Reply::grant(received, 1, 70_000),
+        "/v1/renew-lock" => {
+            std::fs::write(&mark, "").expect("written");
+            Reply::renewed(120_000)
+        }
+        _ => Reply::json(200, &json!({"released": true})),
+    });
+    let mut command = clean_command(leasehold_bin());
+    command.env("LEASEHOLD_HEADERS", "\u{feff}X-Secret: a:b; c\r\n\nX-Team: old\n");
+    command.args(["exec", "-r", "r", "--ttl", "2m", "--server", &fake.url()]);
+    command.args(["--header", "x-team:new", "--header", "X-Id: 7", "--", "sh", "-c", &job]);
+    let output = finish(command.stderr(Stdio::piped()).spawn().expect("the binary is there"));
+    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+
+    let received = fake.received();
+    assert_eq!(received.last().map(Received::path), Some("/v1/release-lock"));
+    for request in &received {
+        let values = ["x-secret", "x-team", "x-id"].map(|name| request.header(name));
+        assert_eq!(values, [Some("a:b; c"), Some("new"), Some("7")], "{}", request.target);
+    }
+}
+
+#[test]
+fn a_wrong_header_is_a_usage_error_that_shows_no_value() {
+    let (_runtime, fake) = fake(|_| Reply::renewed(60_000));
+    for (line, why) in [
+        ("sesame", "a header without a value"),
+        ("X-Key: ", "a header without a value"),
+        ("X-Key sesame: 1", "has no valid name"),
+        ("X-Key: sesame\u{1b}", "x-key has a line break or a control character"),
+        (r"X-Id: 7\nX-Key: sesame", "between two headers"),
+        ("Content-Type: sesame", "content-type is set by the client"),
+    ] {
+        let mut by_flag = clean_command(leasehold_bin());
+        by_flag.args(["stats", "--header", line]);
+        let mut by_variable = clean_command(leasehold_bin());
+        by_variable.arg("stats").env("LEASEHOLD_HEADERS", line);
+        for mut command in [by_flag, by_variable] {
+            let output = command.env("LEASEHOLD_SERVER", fake.url()).output().expect("it runs");
+            let said = text(&output.stderr);
+            assert_eq!(output.status.code(), Some(64), "{said}");
+            assert!(said.contains(why) && !said.contains("sesame"), "{said}");
+        }
+    }
+    assert!(fake.received().is_empty());
+}
+
+#[test]
+fn a_node_does_not_warn_of_the_variable_for_headers() {
+    let mut command = clean_command(leasehold_bin());
+    command.args(["serve", "--check-config"]);
+    command.env("LEASEHOLD_HEADERS", "X-Key: sesame").env("LEASEHOLD_MISSPELT", "1");
+    let said = text(&command.output().expect("it runs").stderr);
+    assert!(said.contains("LEASEHOLD_MISSPELT") && !said.contains("HEADERS"), "{said}");
 }

@@ -5,7 +5,7 @@ use leasehold_client::wire::{
     self, BatchResults, ClientSummary, Code, Domain, DomainReset, ForceRelease, ForceReleased,
     ForceWhen, Page, Release, SetDomain, Time,
 };
-use leasehold_client::{Error, GrantsFilter, LocksFilter};
+use leasehold_client::{Client, Error, GrantsFilter, LocksFilter, WatchFilter};
 use leasehold_client_fake::{Fake, Received, Reply};
 
 fn targets(fake: &Fake) -> Vec<String> {
@@ -220,4 +220,44 @@ async fn why_asks_about_a_request_or_a_client() {
     client.why("a/b", "w").await.expect("a reply");
     let expected = ["request_id=x%26y", "client_id=w"];
     assert_eq!(targets(&fake), expected.map(|who| format!("/v1/lock/why?resource=a%2Fb&{who}")));
+}
+
+#[tokio::test]
+async fn the_headers_of_an_application_go_with_calls_and_streams() {
+    let (fake, _) = fake(|_| Reply::code(403, Code::Forbidden)).await;
+    let builder = Client::builder().server(fake.url()).header("X-Key", "old");
+    let builder = builder.header("x-key", "sesame").header("Authorization", "Basic YTpi");
+    assert!(!format!("{builder:?}").contains("sesame"));
+    let client = builder.build().expect("legal settings");
+
+    client.release("r", 34).await.expect_err("refused");
+    client.backup().await.expect_err("refused");
+    client.watch(WatchFilter::All, None).next().await.expect("an item").expect_err("refused");
+
+    assert_eq!(targets(&fake), ["/v1/release-lock", "/v1/backup", "/v1/watch"]);
+    for request in fake.received() {
+        assert_eq!(request.header("x-key"), Some("sesame"));
+        assert_eq!(request.header("authorization"), Some("Basic YTpi"));
+    }
+}
+
+#[test]
+fn a_wrong_header_is_refused_without_its_value() {
+    let long = "sesame".repeat(3_000);
+    for (name, value, why) in [
+        ("X-Key: sesame", "x", "header number 1 has no valid name"),
+        ("", "sesame", "header number 1 has no valid name"),
+        ("X-Key", "sesame\r\nX-Other: 1", "x-key has a line break"),
+        ("X-Key", long.as_str(), "the limit is 16384"),
+        ("Content-Length", "sesame", "content-length is set by"),
+        ("User-Agent", "sesame", "user-agent is set by"),
+        ("Leasehold-Timeout-Ms", "sesame", "leasehold-timeout-ms is set by"),
+        ("Authorization", "sesame", "authorization is set by"),
+    ] {
+        let builder = Client::builder().server("http://127.0.0.1:7070").credential("secret");
+        let error = builder.header(name, value).build().expect_err(why);
+        assert!(matches!(error, Error::Invalid(_)), "{error:?}");
+        assert!(error.to_string().contains(why), "{error}");
+        assert!(!format!("{error:?}").contains("sesame"), "{error:?}");
+    }
 }

@@ -1,0 +1,37 @@
+//! The headers that an application adds to every request. A value may be a secret, so no error shows it.
+
+use crate::error::Error;
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
+
+/// The headers that HTTP or the client sets, besides those that begin with `leasehold-`.
+const RESERVED: &str = "accept accept-encoding connection content-encoding content-length \
+    content-type expect if-match if-none-match keep-alive te trailer transfer-encoding upgrade \
+    user-agent";
+/// Gateways commonly refuse more.
+const BYTES_MAX: usize = 16 * 1024;
+
+pub(crate) fn parse(pairs: &[(String, String)], has_credential: bool) -> Result<HeaderMap, Error> {
+    let refused = |detail: String| Err(Error::invalid("header", detail));
+    let bytes: usize = pairs.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if bytes > BYTES_MAX {
+        return refused(format!("the headers have {bytes} bytes: the limit is {BYTES_MAX}"));
+    }
+    let mut headers = HeaderMap::new();
+    for (number, (name, value)) in (1_usize..).zip(pairs) {
+        // A wrong name is not shown, because it may include the value.
+        let Ok(name) = name.parse::<HeaderName>() else {
+            return refused(format!("header number {number} has no valid name, such as X-Key"));
+        };
+        let is_reserved = RESERVED.split(' ').any(|reserved| reserved == name.as_str());
+        let is_credential = has_credential && name == AUTHORIZATION;
+        if is_reserved || is_credential || name.as_str().starts_with("leasehold-") {
+            return refused(format!("the header {name} is set by the client or by HTTP itself"));
+        }
+        let Ok(mut value) = value.parse::<HeaderValue>() else {
+            return refused(format!("the header {name} has a line break or a control character"));
+        };
+        value.set_sensitive(true);
+        headers.insert(name, value);
+    }
+    Ok(headers)
+}
