@@ -2,6 +2,8 @@
 
 mod arrows;
 mod builtin;
+mod declarations;
 mod documents;
 mod files;
 mod frozen;
+mod released;
