@@ -222,8 +222,8 @@ impl Builder {
         }
         if let Some(url) = servers.bases().iter().find(|base| base.starts_with("http://")) {
             (self.on_warning)(&format!(
-                "the credential is sent to {url} unencrypted, although TLS is configured: write \
-                 https:// in the server URL"
+                "the credential is sent to {url} unencrypted, although this client has a CA or a \
+                 certificate: write https:// if the node has a --tls-cert, or else leave those out"
             ));
         }
     }

@@ -318,7 +318,9 @@ fn explain(error: &rustls::Error) -> String {
     use rustls::CertificateError::{BadSignature, UnknownIssuer};
     match error {
         rustls::Error::InvalidMessage(_) => {
-            "the server does not use TLS: write http:// instead of https://".to_owned()
+            "the server does not use TLS: start it with --tls-cert, or write http:// and give this \
+             client no CA or certificate"
+                .to_owned()
         }
         rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
             "the server's certificate is from a CA that is not trusted by this client: give the \

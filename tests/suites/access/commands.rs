@@ -87,6 +87,27 @@ fn a_ca_with_a_plain_url_gets_a_warning() {
 }
 
 #[test]
+fn at_a_node_without_tls_the_advice_for_either_scheme_ends_the_trouble() {
+    let files = Files::new();
+    let server = files.node().start();
+    let whoami = |scheme: &str, flags: &str| {
+        format!("whoami --server {scheme}://{} --credential-file admin{flags}", server.addr())
+    };
+    let ca = " --server-ca tls/ca.pem";
+    files.fails(
+        &whoami("https", ca),
+        69,
+        &["--tls-cert", "write http:// and give this client no CA"],
+    );
+    files.fails(
+        &whoami("http", ca),
+        0,
+        &["https:// if the node has a --tls-cert", "leave those out"],
+    );
+    assert_eq!(text(&files.run(leasehold_bin(), &whoami("http", "")).stderr), "");
+}
+
+#[test]
 fn a_command_that_straggles_is_listed_with_its_user_agent() {
     let files = Files::new();
     let server = Server::builder(leasehold_bin())
