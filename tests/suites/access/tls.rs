@@ -109,6 +109,7 @@ fn a_new_certificate_is_used_without_a_restart_and_a_bad_one_is_not() {
     eventually("the new one is shown", || {
         text(&attention("next").stdout).contains("Nothing needs attention")
     });
+    eventually("it warns of the other CA", || server.read_log().contains("from another CA"));
 }
 
 #[test]
@@ -124,6 +125,7 @@ fn a_check_of_several_servers_names_one_that_it_does_not_trust() {
         // On a busy machine, the cause may be a time-out instead.
         eventually(command, || {
             let output = files.run(leasehold_bin(), &line);
+            assert!(!text(&output.stdout).contains("Nothing needs attention"), "{output:?}");
             let said = text(&output.stderr);
             let names_it = said.contains(&format!("warning: {untrusted} could not be checked"));
             let spares_the_other = !said.contains(&format!("warning: {trusted} "));
@@ -155,6 +157,7 @@ fn a_reload_reports_lost_names_and_only_a_restart_drops_them_all() {
     });
     install("a.example");
     eventually("it is loaded", || attention(&server).contains("no longer covers b.example,"));
+    assert!(!server.read_log().contains("from another CA"), "{}", server.read_log());
     install("moved.example");
     eventually("it is refused", || attention(&server).contains("none of the names a.example, so"));
 

@@ -19,13 +19,20 @@ pub(crate) struct Args {}
 
 pub(crate) async fn run(flags: &clap::ArgMatches, service: &Service) -> Result<(), Failure> {
     let attention = service.get::<Attention<'static>>("/v1/attention", &[]).await?;
-    for server in super::same_cluster::check(flags, service).await? {
+    let unchecked = super::same_cluster::check(flags, service).await?;
+    for server in &unchecked {
         server.warn();
     }
-    service.show(&attention, render)
+    let empty = match unchecked.len() {
+        0 => "Nothing needs attention.".to_owned(),
+        count => format!(
+            "The cluster reports no problem, but {count} of the servers could not be checked."
+        ),
+    };
+    service.show(&attention, |attention| render(attention, empty))
 }
 
-fn render(attention: &Attention<'_>) -> String {
+fn render(attention: &Attention<'_>, empty: String) -> String {
     let table = Table::of(&attention.items)
         .column(
             "SEVERITY",
@@ -39,5 +46,5 @@ fn render(attention: &Attention<'_>) -> String {
             None => one.message.to_string(),
         })
         .table();
-    if table.is_empty() { "Nothing needs attention.".to_owned() } else { table.to_string() }
+    if table.is_empty() { empty } else { table.to_string() }
 }
