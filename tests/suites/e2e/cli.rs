@@ -362,6 +362,15 @@ fn history_and_clients_and_reasons_are_reported() {
 }
 
 #[test]
+fn domains_set_says_that_a_domain_is_new() {
+    let server = server();
+    let is_new = |args: &[&str]| expect_ok(&server, args).contains("This domain is new");
+    assert!(is_new(&["domains", "set", "payments", "--share", "2"]));
+    assert!(!is_new(&["domains", "set", "payments", "--keep", "--long-waits"]));
+    assert!(is_new(&["domains", "set", "paymnets", "--keep", "--long-waits"]));
+}
+
+#[test]
 fn domains_set_names_what_it_resets_and_keeps_it_on_request() {
     let server = server();
     let set = |flags: &str| {

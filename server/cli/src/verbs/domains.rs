@@ -116,7 +116,10 @@ async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
              with {omitted}, and use --keep to change only what you name"
         ));
     }
-    service.output.show(&now.value, render)
+    // Any name is accepted, so only this remark shows that a name is misspelt.
+    let remark =
+        if old.is_none() { "\nThis domain is new: it had no settings before." } else { "" };
+    service.output.show(&now.value, |now| render(now) + remark)
 }
 
 /// The flags for the `old` settings that `new` resets.
