@@ -1,8 +1,8 @@
 //! Long waits, and cleanup after abandoned acquires.
 
 use crate::{count, fake};
-use leasehold_client::Error;
 use leasehold_client::wire::{Code, Problem, Release, Released, WaitCancelled};
+use leasehold_client::{Error, State};
 use leasehold_client_fake::{Received, Reply};
 use std::time::Duration;
 
@@ -73,6 +73,36 @@ async fn a_cancelled_waiter_leaves_the_queue() {
     let cancelled = received.last().expect("the cancel").json();
     assert_eq!(cancelled["request_id"], asked[0].json()["request_id"]);
     assert_eq!(cancelled["client_id"], "c");
+}
+
+#[tokio::test]
+async fn a_failed_or_cancelled_copy_of_a_request_leaves_the_guard_of_another_copy() {
+    let mut acquires = 0;
+    let (fake, client) = fake(move |received| match received.path() {
+        "/v1/acquire-lock" => {
+            acquires += 1;
+            match acquires {
+                1 => Reply::grant(received, 34, 3_600_000),
+                2 => Reply::code(409, Code::WaitTimeout),
+                _ => Reply::Silence,
+            }
+        }
+        _ => withdrawn(received),
+    })
+    .await;
+    let shared = client.acquire("r").ttl(Duration::from_secs(3_600)).wait(Duration::from_secs(20));
+    let guard = shared.clone().await.expect("a grant");
+    shared.clone().await.expect_err("its wait ends");
+    let cancelled = tokio::spawn(shared.guard());
+    fake.until(|received| count(received, "/v1/acquire-lock") == 3).await;
+    cancelled.abort();
+
+    let received = fake.until(|received| count(received, "/v1/withdraw") > 0).await;
+    let ids: Vec<_> = received.iter().map(|it| it.json()["request_id"].clone()).collect();
+    assert_eq!(ids.len(), 4, "{received:?}");
+    assert_eq!(ids[3], ids[2], "the cancelled copy withdraws its own request");
+    assert_ne!(ids[3], ids[0]);
+    assert_eq!(guard.state(), State::Held);
 }
 
 #[tokio::test]
