@@ -1,17 +1,14 @@
 //! What differs between systems and builds: what `serve` can promise.
 
-/// Says that this binary is unoptimised, so that nobody measures or deploys it by mistake.
-pub(crate) fn warn_of_development_build() {
+/// Says if this binary is unoptimised, so that nobody measures or deploys it by mistake, and what a
+/// node lacks on other systems than Linux.
+pub(crate) fn warn_of_limits() {
     if cfg!(debug_assertions) {
         tracing::warn!(
             "this is a development build, which is several times slower than a release build; to \
              measure or deploy Leasehold, build it with `cargo install --locked --path .`"
         );
     }
-}
-
-/// Says what a node lacks on other systems than Linux.
-pub(crate) fn warn_of_missing_limits() {
     if cfg!(any(not(target_os = "linux"), leasehold_portable)) {
         tracing::warn!(
             "the policy compiler's hard limits need Linux, so compiling an uploaded policy can \

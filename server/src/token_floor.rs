@@ -25,10 +25,8 @@ pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<UnknownFloo
             let why = format!(
                 "--token-floor {floor} is below {seen}, the highest token the storage has seen"
             );
-            (
-                TokenFloor::at(floor).having_seen(seen),
-                Some(UnknownFloor { why, exit_code: exit::USAGE }),
-            )
+            let unknown_floor = UnknownFloor { why, exit_code: exit::USAGE };
+            (TokenFloor::at(floor).having_seen(seen), Some(unknown_floor))
         }
         (Some(Floor::At(floor)), seen) => (TokenFloor::at(floor), seen.err()),
         (Some(Floor::Auto), Ok(seen)) => {

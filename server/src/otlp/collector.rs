@@ -124,15 +124,9 @@ impl Sender {
         if status.is_success() && rejected.is_none() {
             return Ok(());
         }
-        Err(Loss {
-            why: format!(
-                "the collector answered {status}: {:.200}",
-                String::from_utf8_lossy(&body)
-            ),
-            rejected,
-            retry_after,
-            transient,
-        })
+        let text = String::from_utf8_lossy(&body);
+        let why = format!("the collector answered {status}: {text:.200}");
+        Err(Loss { why, rejected, retry_after, transient })
     }
 }
 

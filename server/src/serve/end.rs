@@ -1,6 +1,6 @@
 //! Why a node ends, and the order in which its parts stop. `leasehold_process::exit` has the codes.
 
-use super::report::{complain, failed};
+use super::report::{exit_with, failed};
 use crate::logging;
 use crate::otlp::Exporter;
 use leasehold_http::Server;
@@ -9,6 +9,10 @@ use leasehold_process::{exit, systemd};
 use leasehold_util::error_chain;
 use std::process::ExitCode;
 use std::time::Duration;
+
+const EXPOSED: &str = "the cluster requires authentication, but this node would accept \
+    unauthenticated peers: give it --auth required, and a --cluster-key-file without the line `none`";
+const BROKEN: &str = "has stopped, and the node cannot serve without it: restart the node";
 
 /// Why a node ends in good order.
 pub(super) enum End {
@@ -26,33 +30,15 @@ impl End {
     pub(super) fn report(self) -> ExitCode {
         match self {
             Self::Signal => ExitCode::SUCCESS,
-            Self::Exposed => {
-                complain(
-                    "the cluster requires authentication, but this node would accept unauthenticated peers: give it \
-                 --auth required, and a --cluster-key-file without the line `none`",
-                );
-                ExitCode::from(exit::USAGE)
-            }
+            Self::Exposed => exit_with(exit::USAGE, EXPOSED),
             Self::NotAMember(error @ StartError::Barred(_)) => {
-                complain(&error.to_string());
-                ExitCode::from(exit::DIVERGED)
+                exit_with(exit::DIVERGED, &error.to_string())
             }
             Self::NotAMember(error) => failed(&error),
             Self::JoinRefused(error) => failed(&error),
-            Self::Removed(removed) => {
-                complain(&removed.to_string());
-                ExitCode::from(exit::REMOVED)
-            }
-            Self::Outdated(outdated) => {
-                complain(&outdated.to_string());
-                ExitCode::from(exit::OUTDATED)
-            }
-            Self::Broken(part) => {
-                complain(&format!(
-                    "{part} has stopped, and the node cannot serve without it: restart the node"
-                ));
-                ExitCode::from(exit::FAILED)
-            }
+            Self::Removed(removed) => exit_with(exit::REMOVED, &removed.to_string()),
+            Self::Outdated(outdated) => exit_with(exit::OUTDATED, &outdated.to_string()),
+            Self::Broken(part) => exit_with(exit::FAILED, &format!("{part} {BROKEN}")),
         }
     }
 }

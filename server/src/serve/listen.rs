@@ -40,10 +40,8 @@ pub(super) fn listen(
     if let Some(address) = server.addresses().first() {
         // Browsers refuse to open 0.0.0.0.
         let local = address.ip().is_unspecified().then(|| format!("localhost:{}", address.port()));
-        say(&format!(
-            "dashboard at {scheme}://{}/ui/",
-            local.unwrap_or_else(|| address.to_string())
-        ));
+        let host = local.unwrap_or_else(|| address.to_string());
+        say(&format!("dashboard at {scheme}://{host}/ui/"));
     }
     let dir = &settings.node.dir;
     say(&format!("data in {}", std::path::absolute(dir).as_ref().unwrap_or(dir).display()));

@@ -20,7 +20,7 @@ use leasehold_process::{exit, log, systemd};
 use leasehold_util::reload;
 use listen::{connections_possible, listen};
 use prometheus::Registry;
-use report::{complain, failed, say};
+use report::{complain, exit_with, failed, say};
 use std::error::Error;
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -67,6 +67,9 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     if !raw.unknown_variables().is_empty() {
         tracing::warn!(variables = ?raw.unknown_variables(), "these environment variables are not known settings and are ignored");
     }
+    for warning in &settings.warnings {
+        tracing::warn!("{warning}");
+    }
     if args.print_config {
         return ExitCode::SUCCESS;
     }
@@ -77,8 +80,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     let cache_bytes = settings.node.cache_bytes;
     let http_workers = settings.http.workers;
     tracing::info!(cache_bytes, http_workers, "starting");
-    platform::warn_of_development_build();
-    platform::warn_of_missing_limits();
+    platform::warn_of_limits();
     leasehold_process::owner::keep_new_files_private(&settings.node.dir);
     leasehold_process::memory::avoid_huge_pages();
     settings.http.connections_max = connections_possible(settings.http.connections_max);
@@ -96,8 +98,8 @@ fn check_config(settings: &Settings) -> ExitCode {
     // A real start reports this when it opens the directory.
     let dir = &settings.node.dir;
     if dir.exists() && !dir.is_dir() {
-        complain(&format!("data_dir: {} is a file, not a directory", dir.display()));
-        return ExitCode::from(exit::USAGE);
+        let why = format!("data_dir: {} is a file, not a directory", dir.display());
+        return exit_with(exit::USAGE, &why);
     }
     say("the settings are valid");
     ExitCode::SUCCESS
@@ -128,16 +130,11 @@ async fn serve(
         opened = open::open(&mut settings, metrics) => opened,
         _ = &mut stop => return Ok(ExitCode::SUCCESS),
     };
-    let opened = match opened {
-        Ok(opened) => opened,
-        Err(code) => return Ok(code),
+    let node = match &opened {
+        Ok(node) => node,
+        Err(code) => return Ok(*code),
     };
-    let node = &opened.node;
     let exporter = Exporter::start(settings.collector.as_ref(), node.id(), &registry)?;
-    if let Err(code) = opened.prepare(&mut settings) {
-        node.shutdown().await;
-        return Ok(code);
-    }
 
     starting.end().await;
     let spans = exporter.as_ref().map(|exporter| Arc::clone(&exporter.sink));

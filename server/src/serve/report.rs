@@ -7,8 +7,13 @@ use std::process::ExitCode;
 use tracing::Level;
 
 pub(super) fn failed(error: &dyn Error) -> ExitCode {
-    complain(&error_chain(error));
-    ExitCode::from(exit::FAILED)
+    exit_with(exit::FAILED, &error_chain(error))
+}
+
+/// Prints why the node ends, and returns `code`.
+pub(super) fn exit_with(code: u8, why: &str) -> ExitCode {
+    complain(why);
+    ExitCode::from(code)
 }
 
 pub(super) fn say(line: &str) {

@@ -8,7 +8,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Each setting, and the one without which it has no effect.
-const NEEDS: [(&str, &str); 9] = [
+const NEEDS: [(&str, &str); 10] = [
+    ("ca_file", "fence_url"),
     ("oidc_client_id", "oidc_issuer"),
     ("oidc_client_secret_file", "oidc_issuer"),
     ("oidc_redirect_url", "oidc_issuer"),
@@ -19,6 +20,9 @@ const NEEDS: [(&str, &str); 9] = [
     ("jwt_ca_file", "jwt_issuer"),
     ("jwt_bearer_file", "jwt_issuer"),
 ];
+/// These have no effect while authentication is off.
+const NEED_AUTH: [&str; 5] =
+    ["admin_credential_file", "tls_client_ca", "jwt_issuer", "jwt_issuers_file", "oidc_issuer"];
 
 impl Reader<'_> {
     pub(super) fn access(&mut self, Settings { node, http, .. }: &mut Settings) {
@@ -33,18 +37,10 @@ impl Reader<'_> {
                 self.wrong(name, &format!("this setting requires {needed}, which is not set"));
             }
         }
-        for name in [
-            "admin_credential_file",
-            "tls_client_ca",
-            "jwt_issuer",
-            "jwt_issuers_file",
-            "oidc_issuer",
-        ] {
+        for name in NEED_AUTH {
             if auth == Some(AuthMode::Off) && self.optional(name).is_some() {
-                self.wrong(
-                    name,
-                    "this setting has no effect without --auth required: add that flag",
-                );
+                let what = "this setting has no effect without --auth required: add that flag";
+                self.wrong(name, what);
             }
         }
         let is_required = access.auth == AuthMode::Required;
@@ -61,14 +57,10 @@ impl Reader<'_> {
 
         let has_keys = self.optional("cluster_key_file").is_some();
         if is_required && node.peers.is_some() && !has_keys {
-            let cure = "give each node the same --cluster-key-file; `leasehold generate cluster-key` makes one";
-            self.wrong(
-                "auth",
-                &format!(
-                    "authentication is required, but without a cluster key peer traffic would \
-                     still be unauthenticated: {cure}"
-                ),
-            );
+            let what = "authentication is required, but without a cluster key peer traffic would \
+                        still be unauthenticated: give each node the same --cluster-key-file; \
+                        `leasehold generate cluster-key` makes one";
+            self.wrong("auth", what);
         }
         if !has_keys && let Some(address) = node.join.iter().find(|item| !item.contains("://")) {
             let other = if node.has_auto_id() {
@@ -77,10 +69,8 @@ impl Reader<'_> {
                 "without a cluster key, reach a member's API instead: give a URL like \
                  http://10.0.0.1:7070"
             };
-            self.wrong(
-                "join",
-                &format!("the peer address {address} needs --cluster-key-file; {other}"),
-            );
+            let what = format!("the peer address {address} needs --cluster-key-file; {other}");
+            self.wrong("join", &what);
         }
         let peers_at = node
             .peers

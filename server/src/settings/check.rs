@@ -24,21 +24,16 @@ pub(super) fn check(name: &str, text: &str) -> Result<(), String> {
         }
         "advertise_peer" => items.try_for_each(address),
         // It is only shown, so it may be a name or a URL too.
-        "advertise_http" => at_most(
-            text.rsplit(':').next().unwrap_or_default(),
-            65_535,
-            "the number is not a valid port",
-        ),
+        "advertise_http" => {
+            let port = text.rsplit(':').next().unwrap_or_default();
+            at_most(port, 65_535, "the number is not a valid port")
+        }
         "head_max_bytes" => {
             at_most(text, 128 << 10, "the HTTP parser supports no larger request headers")
         }
         "team_reserve_percent" => at_most(text, 100, "the value is a percentage"),
         "http_workers" => at_most(text, 512, "more threads are not supported"),
-        "policy_recording_max" => at_most(
-            text,
-            1_000_000,
-            "the number is limited because recorded requests are kept in memory",
-        ),
+        "policy_recording_max" => at_most(text, 1_000_000, "recorded requests are kept in memory"),
         _ => Ok(()),
     }
 }

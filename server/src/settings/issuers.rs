@@ -34,10 +34,8 @@ impl Reader<'_> {
         let mut issuer = Issuer::new(Issuer::SSO, self.optional("oidc_issuer")?);
         issuer.audience = self.text("oidc_client_id");
         if issuer.audience.is_empty() {
-            self.wrong(
-                "oidc_issuer",
-                "OIDC sign-in needs --oidc-client-id, which the provider gives you",
-            );
+            let what = "OIDC sign-in needs --oidc-client-id, which the provider gives you";
+            self.wrong("oidc_issuer", what);
         }
         issuer.principal_claim = self.text("oidc_principal_claim");
         issuer.ca_file = self.path("oidc_ca_file");

@@ -7,11 +7,13 @@
 //! | `check` | checks of single values |
 //! | `resolve` | parsing, and checks across settings |
 //! | `access` | the same for credentials, keys and certificates |
+//! | `empty` | what is refused or warned of if a setting is empty |
 //! | `memory` | the memory limit, and the defaults that follow from it |
 //! | `reference` | the test that generates `docs/settings.md` |
 
 mod access;
 mod check;
+mod empty;
 mod issuers;
 mod keys;
 mod memory;

@@ -7,43 +7,53 @@ use leasehold_core::Limits;
 use leasehold_process::duration::duration;
 use leasehold_process::settings::{Environment, Origin, Sources};
 use leasehold_wire::api::Setting;
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 
 const PREFIX: &str = "LEASEHOLD_";
 
+type Origins = BTreeMap<&'static str, Origin>;
+
 #[derive(Debug, Clone)]
-pub(crate) struct Raw(pub(super) Sources);
+pub(crate) struct Raw {
+    pub(super) sources: Sources,
+    /// For each setting that a flag or a variable has emptied, the source that has a value for it.
+    pub(super) overridden: Origins,
+    /// Whether `LEASEHOLD_CONFIG` is empty, and no flag names the file instead.
+    pub(super) has_empty_config: bool,
+}
 
 impl Raw {
     pub(crate) fn gather(flags: &ArgMatches, environment: &Environment) -> Self {
-        let mut sources = Sources::read(&crate::args::serve(), flags, PREFIX, environment);
-        // The client, the log and the fence proxy use the same prefix.
-        sources.unknown_variables.retain(|variable| {
-            let name = &variable[PREFIX.len()..];
-            !matches!(
-                name,
-                "SERVER"
-                    | "SLOT"
-                    | "CREDENTIAL"
-                    | "CREDENTIAL_FILE"
-                    | "CREDENTIAL_COMMAND"
-                    | "SERVER_CA"
-                    | "SERVER_PROXY"
-                    | "CLIENT_CERT"
-                    | "CLIENT_KEY"
-                    | "LOG"
-            ) && !name.starts_with("FENCE_PROXY_")
-        });
-        Self(sources)
+        let has_empty_config = !flags.contains_id("config")
+            && environment.get("LEASEHOLD_CONFIG").is_some_and(String::is_empty);
+        // The merge keeps only the value that wins. So the empty ones are applied after the merge,
+        // when it shows what they override.
+        let (mut flags, mut environment) = (flags.clone(), environment.clone());
+        let empty = take_empty(&mut flags, &mut environment);
+        let mut sources = Sources::read(&crate::args::serve(), &flags, PREFIX, &environment);
+        let mut overridden = Origins::new();
+        for (name, origin) in empty {
+            match &sources.values[name] {
+                (_, Origin::Flag) => continue,
+                (values, other) if *other != Origin::Default && !values.iter().all(is_blank) => {
+                    overridden.insert(name, other.clone());
+                }
+                _ => {}
+            }
+            sources.values.insert(name.to_owned(), (Vec::new(), origin));
+        }
+        sources.unknown_variables.retain(|variable| !is_of_other_part(&variable[PREFIX.len()..]));
+        Self { sources, overridden, has_empty_config }
     }
 
     pub(crate) fn unknown_variables(&self) -> &[String] {
-        &self.0.unknown_variables
+        &self.sources.unknown_variables
     }
 
     /// Joins a list with commas, and converts a duration with a unit to milliseconds.
     pub(super) fn text(&self, name: &str) -> String {
-        let text = self.0.values[name].0.join(OsStr::new(",")).to_string_lossy().into_owned();
+        let text = self.sources.values[name].0.join(OsStr::new(",")).to_string_lossy().into_owned();
         match duration(text.trim()) {
             Ok(span) if name.ends_with("_ms") => span.as_millis().to_string(),
             _ => text,
@@ -51,7 +61,7 @@ impl Raw {
     }
 
     pub(super) fn origin(&self, name: &str) -> &Origin {
-        &self.0.values[name].1
+        &self.sources.values[name].1
     }
 
     /// The output of `--print-config`: TOML, with each origin in a comment.
@@ -90,4 +100,34 @@ impl Raw {
         });
         rows.collect()
     }
+}
+
+/// Removes the settings that are empty, and returns where each was given.
+fn take_empty(flags: &mut ArgMatches, variables: &mut Environment) -> Origins {
+    let mut empty = Origins::new();
+    for name in keys::all().map(|key| key.name) {
+        let variable = format!("{PREFIX}{}", name.to_ascii_uppercase());
+        if variables.get(&variable).is_some_and(is_blank) {
+            variables.remove(&variable);
+            empty.insert(name, Origin::Environment(variable));
+        }
+        if flags.get_raw(name).is_some_and(|mut values| values.all(is_blank)) {
+            flags.try_clear_id(name).expect("every setting has a flag");
+            empty.insert(name, Origin::Flag);
+        }
+    }
+    empty
+}
+
+/// A list of unset variables, such as `$A,$B`, leaves its commas behind.
+fn is_blank(value: impl AsRef<OsStr>) -> bool {
+    value.as_ref().to_string_lossy().chars().all(|it| it == ',' || it.is_whitespace())
+}
+
+/// The client, the log and the fence proxy use the same prefix.
+fn is_of_other_part(name: &str) -> bool {
+    matches!(name, "SERVER" | "SERVER_CA" | "SERVER_PROXY" | "CLIENT_CERT" | "CLIENT_KEY")
+        || matches!(name, "CREDENTIAL" | "CREDENTIAL_FILE" | "CREDENTIAL_COMMAND")
+        || matches!(name, "HEADERS" | "SLOT" | "LOG")
+        || name.starts_with("FENCE_PROXY_")
 }

@@ -9,6 +9,7 @@ use ipnet::IpNet;
 use leasehold_core::restore::FLOOR_MAX;
 use leasehold_node::{MemoryMeter, NodeConfig, PeerConfig, Timing, TokenJump};
 use leasehold_policy_host::Redaction;
+use leasehold_policy_host::sandbox::Cache;
 use leasehold_process::memory::Group;
 use leasehold_process::settings::Origin;
 use std::collections::BTreeMap;
@@ -37,6 +38,8 @@ pub(crate) struct Settings {
     pub(crate) token_floor: Option<Floor>,
     pub(crate) fence_urls: Vec<String>,
     pub(crate) fence_ca_file: Option<PathBuf>,
+    /// What may be a mistake, but can be meant.
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -60,6 +63,7 @@ impl Settings {
             token_floor: None,
             fence_urls: Vec::new(),
             fence_ca_file: None,
+            warnings: Vec::new(),
         }
     }
 }
@@ -67,12 +71,10 @@ impl Settings {
 impl Raw {
     /// Parses and checks every value. Returns all mistakes at once, each with its origin.
     pub(crate) fn resolve(&self) -> Result<Settings, Vec<String>> {
-        let mut read = Reader { raw: self, mistakes: self.0.mistakes.clone() };
+        let mut read = Reader { raw: self, mistakes: self.sources.mistakes.clone() };
         let mut settings = Settings::defaults();
         for key in keys::all() {
-            if let Err(why) = check(key.name, &self.text(key.name)) {
-                read.wrong(key.name, &why);
-            }
+            read.check(key.name, check(key.name, &self.text(key.name)));
             if let Kind::Number { min, field } = key.kind {
                 read.number(key.name, min, field(&mut settings));
             }
@@ -86,13 +88,14 @@ impl Raw {
         settings.collector = read.collector();
         settings.token_floor = read.token_floor();
         settings.fence_urls = read.fence_urls();
-        settings.fence_ca_file = read.optional("ca_file").map(PathBuf::from);
+        settings.fence_ca_file = read.path("ca_file");
+        settings.warnings = read.empty_settings(&settings.node);
         if read.mistakes.is_empty() { Ok(settings) } else { Err(read.mistakes) }
     }
 }
 
 pub(super) struct Reader<'a> {
-    raw: &'a Raw,
+    pub(super) raw: &'a Raw,
     mistakes: Vec<String>,
 }
 
@@ -206,13 +209,8 @@ impl Reader<'_> {
             parts.chunk_by(|_, next| !next.contains("://")).map(|url| url.join(",")).collect();
         let schemes = ["postgres://", "postgresql://", "redis://", "rediss://"];
         if !urls.iter().all(|url| schemes.iter().any(|scheme| url.starts_with(scheme))) {
-            self.wrong(
-                "fence_url",
-                &format!("each URL must start with one of {}", schemes.join(" ")),
-            );
-        }
-        if urls.is_empty() && !self.text("ca_file").is_empty() {
-            self.wrong("ca_file", "this setting requires fence_url, which is not set");
+            let what = format!("each URL must start with one of {}", schemes.join(" "));
+            self.wrong("fence_url", &what);
         }
         urls
     }
@@ -224,33 +222,12 @@ impl Reader<'_> {
                 .and_then(|(name, value)| headers.try_append(name, value).ok());
             if added.is_none() {
                 // Not quoted: it is probably a secret.
-                self.wrong(
-                    "otlp_headers",
-                    &format!(
-                        "header {number} must be NAME=VALUE, and not a reserved header (Content-* \
-                         or Transfer-Encoding)"
-                    ),
-                );
+                let rule = "NAME=VALUE, and not a reserved header (Content-* or Transfer-Encoding)";
+                self.wrong("otlp_headers", &format!("header {number} must be {rule}"));
             }
         }
         let url = otlp::parse_url(&self.optional("otlp_url")?);
-        Some(Collector { url: url.map_err(|why| self.wrong("otlp_url", &why)).ok()?, headers })
-    }
-
-    fn trusted_proxies(&mut self) -> Vec<IpNet> {
-        let mut networks = Vec::new();
-        for item in self.list("trusted_proxies") {
-            match item.parse().or_else(|_| item.parse::<IpAddr>().map(IpNet::from)) {
-                Ok(network) => networks.push(network),
-                Err(_) => self.wrong(
-                    "trusted_proxies",
-                    &format!(
-                        "{item:?} is not an IP address or CIDR range like 10.0.0.7 or 10.0.0.0/8"
-                    ),
-                ),
-            }
-        }
-        networks
+        Some(Collector { url: self.check("otlp_url", url)?, headers })
     }
 
     /// In a cluster a TTL must span two elections, or a leader change would end the lease.
@@ -278,11 +255,9 @@ impl Reader<'_> {
         let initial_members = self.initial_members();
         let ours = initial_members.get(&id).cloned();
         if !initial_members.is_empty() && id == NodeConfig::AUTO_ID {
-            self.wrong(
-                "peers",
-                "with node_id auto, `peers` cannot be used: list the peer addresses in the `join` \
-                 setting instead, without node ids",
-            );
+            let what = "with node_id auto, `peers` cannot be used: list the peer addresses in the \
+                        `join` setting instead, without node ids";
+            self.wrong("peers", what);
         } else if !initial_members.is_empty() && ours.is_none() {
             self.wrong("peers", &format!("the list does not include this node (node {id})"));
         }
@@ -307,46 +282,33 @@ impl Reader<'_> {
     fn join(&mut self, node: &NodeConfig) -> Vec<String> {
         let urls = self.list("join");
         if node.has_auto_id() && (urls.is_empty() || urls.iter().any(|it| it.contains("://"))) {
-            self.wrong(
-                "node_id",
-                "auto needs the peer address of every node in the `join` setting, and no URL",
-            );
+            let what =
+                "auto needs the peer address of every node in the `join` setting, and no URL";
+            self.wrong("node_id", what);
         }
-        if urls.is_empty() {
-            return urls;
-        }
-        match &node.peers {
-            None => self.wrong(
-                "join",
-                "a node that joins a cluster needs an address for peer traffic: set peer_listen",
-            ),
-            Some(peers) if !peers.initial_members.is_empty() => {
-                self.wrong(
-                    "join",
-                    "set either `join` (to join an existing cluster) or `peers` (to bootstrap a \
-                     new cluster), not both",
-                );
+        let what = match &node.peers {
+            _ if urls.is_empty() => return urls,
+            Some(peers) if peers.initial_members.is_empty() => return urls,
+            Some(_) => {
+                "set either `join` (to join an existing cluster) or `peers` (to bootstrap a new \
+                 cluster), not both"
             }
-            Some(_) => {}
-        }
+            None => {
+                "a node that joins a cluster needs an address for peer traffic: set peer_listen"
+            }
+        };
+        self.wrong("join", what);
         urls
     }
 
     fn initial_members(&mut self) -> BTreeMap<u64, String> {
-        let mut initial_members = BTreeMap::new();
-        for item in self.list("peers") {
-            let parts = item.split_once('=').map(|(id, at)| (id.trim().parse(), at.trim()));
-            match parts {
-                Some((Ok(id @ 1..=NODE_ID_MAX), address)) => {
-                    if initial_members.values().any(|known| known == address) {
-                        self.wrong("peers", &format!("{address} is the address of two nodes"));
-                    }
-                    if initial_members.insert(id, address.to_owned()).is_some() {
-                        self.wrong("peers", &format!("node {id} is listed twice"));
-                    }
-                }
-                _ => self
-                    .wrong("peers", &format!("{item:?} is not ID=HOST:PORT, like 1=10.0.0.1:7071")),
+        let mut initial_members = BTreeMap::<u64, String>::new();
+        for (id, address) in self.items("peers", "ID=HOST:PORT, like 1=10.0.0.1:7071", parse_peer) {
+            if initial_members.values().any(|known| *known == address) {
+                self.wrong("peers", &format!("{address} is the address of two nodes"));
+            }
+            if initial_members.insert(id, address).is_some() {
+                self.wrong("peers", &format!("node {id} is listed twice"));
             }
         }
         initial_members
@@ -362,19 +324,15 @@ impl Reader<'_> {
         let listen = self.addresses("listen");
         let ops_listen = self.addresses("ops_listen").into_iter().next();
         if let Some(ops) = ops_listen.filter(|ops| ops.port() != 0 && listen.contains(ops)) {
-            self.wrong(
-                "ops_listen",
-                &format!("the API already listens at {ops}: choose another port"),
-            );
+            let what = format!("the API already listens at {ops}: choose another port");
+            self.wrong("ops_listen", &what);
         }
         (http.listen, http.ops_listen) = (listen, ops_listen);
         http.hosts = self.list("hosts");
-        http.trusted_proxies = self.trusted_proxies();
+        let form = "an IP address or CIDR range like 10.0.0.7 or 10.0.0.0/8";
+        http.trusted_proxies = self.items("trusted_proxies", form, parse_network);
         http.large_policies = self.either("large_policies", ("false", false), ("true", true));
-        http.policy_cache_dir = match self.text("policy_cache_dir").as_str() {
-            "" => leasehold_policy_host::sandbox::Cache::usual_dir(),
-            dir => Some(dir.into()),
-        };
+        http.policy_cache_dir = self.path("policy_cache_dir").or_else(Cache::usual_dir);
         http.log_requests = self.either("log_requests", ("false", false), ("true", true));
         let ratio = self.text("trace_ratio");
         match ratio.parse() {
@@ -382,10 +340,8 @@ impl Reader<'_> {
             _ => self
                 .wrong("trace_ratio", &format!("{ratio:?} is not a number from 0 to 1, like 0.01")),
         }
-        match self.text("policy_redact").parse::<Redaction>() {
-            Ok(redact) => http.policy_redact = redact,
-            Err(why) => self.wrong("policy_redact", &why),
-        }
+        let redact = self.text("policy_redact").parse::<Redaction>();
+        http.policy_redact = self.check("policy_redact", redact).unwrap_or_default();
     }
 
     pub(super) fn text(&self, name: &str) -> String {
@@ -415,26 +371,38 @@ impl Reader<'_> {
         }
     }
 
-    fn list(&self, name: &'static str) -> Vec<String> {
+    pub(super) fn list(&self, name: &'static str) -> Vec<String> {
         let text = self.text(name);
         text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
     }
 
-    fn addresses(&mut self, name: &'static str) -> Vec<SocketAddr> {
-        let mut addresses = Vec::new();
-        for item in self.list(name) {
-            match item.parse() {
-                Ok(address) => addresses.push(address),
-                Err(_) => self.wrong(
-                    name,
-                    &format!("{item:?} is not an address like 127.0.0.1:7070 or [::1]:7070"),
-                ),
+    /// Parses each item of a list. `form` says what an item must be.
+    fn items<T>(&mut self, name: &'static str, form: &str, parse: fn(&str) -> Option<T>) -> Vec<T> {
+        let mut items = Vec::new();
+        for text in self.list(name) {
+            match parse(&text) {
+                Some(item) => items.push(item),
+                None => self.wrong(name, &format!("{text:?} is not {form}")),
             }
         }
-        addresses
+        items
+    }
+
+    fn addresses(&mut self, name: &'static str) -> Vec<SocketAddr> {
+        self.items(name, "an address like 127.0.0.1:7070 or [::1]:7070", |text| text.parse().ok())
     }
 
     pub(super) fn wrong(&mut self, name: &str, what: &str) {
         self.mistakes.push(format!("{}: {what}", self.raw.origin(name).naming(name)));
     }
+}
+
+fn parse_network(text: &str) -> Option<IpNet> {
+    text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).ok()
+}
+
+fn parse_peer(text: &str) -> Option<(u64, String)> {
+    let (id, address) = text.split_once('=')?;
+    let id: u64 = id.trim().parse().ok()?;
+    (1..=NODE_ID_MAX).contains(&id).then(|| (id, address.trim().to_owned()))
 }

@@ -270,3 +270,103 @@ fn the_command_version_cannot_be_kept_below_four() {
     assert_eq!(resolve("4").expect("no mistakes").node.command_version_max, Some(4));
     assert!(resolve("3").is_err_and(|mistakes| mistakes[0].contains("3 is below 4")));
 }
+
+/// Resolves the settings of a node whose data directory and file of settings are in `home`.
+fn resolve_in(
+    home: &std::path::Path,
+    file: &str,
+    args: &[&str],
+    environment: &[(&str, &str)],
+) -> Result<Settings, Vec<String>> {
+    let config = home.join("leasehold.toml");
+    std::fs::write(&config, file).expect("a file");
+    let [home, config] = [home, config.as_path()].map(|path| path.to_str().expect("text"));
+    raw(&[&["--data-dir", home, "--config", config][..], args].concat(), environment).resolve()
+}
+
+const THREE_PEERS: &str = "peers = ['1=127.0.0.1:7171', '2=127.0.0.1:7172', '3=127.0.0.1:7173']";
+
+#[test]
+fn an_empty_list_creates_no_cluster_beside_the_one_that_the_other_settings_describe() {
+    let home = tempfile::tempdir().expect("a directory");
+    let resolve_all = || {
+        let home = home.path();
+        [
+            resolve_in(home, "", &["--node-id", "2", "--peers", ""], &[]),
+            resolve_in(home, "", &["--node-id", "2", "--peers", " , "], &[]),
+            resolve_in(home, "", &["--node-id", "2", "--join", "", "--peer-listen", ""], &[]),
+            resolve_in(home, "node_id = 2", &[], &[("LEASEHOLD_PEERS", "")]),
+            resolve_in(home, "node_id = 2\npeers = []", &[], &[]),
+            resolve_in(home, THREE_PEERS, &[], &[("LEASEHOLD_PEERS", "")]),
+            resolve_in(home, THREE_PEERS, &["--peers", ""], &[("LEASEHOLD_PEERS", "")]),
+            resolve_in(home, "", &["--peers", ""], &[("LEASEHOLD_PEERS", "1=a:1,2=b:1")]),
+        ]
+    };
+    for resolved in resolve_all() {
+        let mistakes = resolved.expect_err("it would create a cluster");
+        assert!(mistakes[0].contains("is empty") && mistakes[0].contains("alone"), "{mistakes:?}");
+    }
+    // A node that has data goes on, such as the one that a recovery has left.
+    std::fs::write(home.path().join("format"), "").expect("a file");
+    for resolved in resolve_all() {
+        let warnings = resolved.expect("it creates no cluster").warnings;
+        assert!(warnings.concat().contains("runs alone"), "{warnings:?}");
+    }
+}
+
+#[test]
+fn an_empty_value_does_not_turn_off_the_encryption_that_the_file_asks_for() {
+    let home = tempfile::tempdir().expect("a directory");
+    let file = "tls_cert = 'node.pem'\ntls_key = 'node.key'\ncluster_key_file = 'cluster.key'";
+    let environment = [("LEASEHOLD_TLS_CERT", ""), ("LEASEHOLD_TLS_KEY", "")];
+    let resolved = resolve_in(home.path(), file, &["--cluster-key-file", ""], &environment);
+    let mistakes = resolved.expect_err("the sources contradict each other");
+    assert_eq!(mistakes.len(), 2, "{mistakes:?}");
+    assert!(mistakes[0].starts_with("--cluster-key-file: the value is empty"), "{mistakes:?}");
+    assert!(mistakes[1].starts_with("tls_cert (LEASEHOLD_TLS_CERT): "), "{mistakes:?}");
+    assert!(mistakes[1].contains("leasehold.toml"), "{mistakes:?}");
+}
+
+#[test]
+fn an_empty_setting_that_can_be_meant_gets_a_warning() {
+    let home = tempfile::tempdir().expect("a directory");
+    let home = home.path();
+    let waits_to_be_added = ["--node-id", "2", "--peers", "", "--peer-listen", "127.0.0.1:7172"];
+    for (resolved, expected) in [
+        (resolve_in(home, "", &["--peers", ""], &[]), "node 1 runs alone"),
+        (resolve_in(home, "join = ''", &[], &[("LEASEHOLD_JOIN", "")]), "node 1 runs alone"),
+        (resolve_in(home, "", &["--node-id", "2"], &[]), "node 2 runs alone"),
+        (resolve_in(home, THREE_PEERS, &waits_to_be_added, &[]), "overrides"),
+        (resolve_in(home, "tls_cert = ''", &[], &[]), "no TLS"),
+        (resolve_in(home, "token_floor = 7", &[], &[("LEASEHOLD_TOKEN_FLOOR", "")]), "overrides"),
+        (resolve_in(home, "", &["--admin-credential-file", ""], &[]), "not in effect"),
+        (raw(&[], &[("LEASEHOLD_CONFIG", "")]).resolve(), "no file of settings"),
+    ] {
+        let settings = resolved.expect(expected);
+        let warnings = &settings.warnings;
+        assert!(warnings.len() == 1 && warnings[0].contains(expected), "{expected}: {warnings:?}");
+        assert!(settings.token_floor.is_none(), "an empty value still overrides the file");
+    }
+}
+
+#[test]
+fn an_empty_value_that_nobody_gave_or_that_a_flag_overrides_gets_no_warning() {
+    let home = tempfile::tempdir().expect("a directory");
+    let home = home.path();
+    let environment = [("LEASEHOLD_PEERS", ""), ("LEASEHOLD_CONFIG", "")];
+    for resolved in [
+        resolve_in(home, "", &[], &[]),
+        resolve_in(home, &raw(&[], &[]).print(), &[], &[]),
+        resolve_in(home, "", &["--node-id", "2", "--peers", "1=a:1,2=b:1"], &environment),
+    ] {
+        let warnings = resolved.expect("no mistakes").warnings;
+        assert!(warnings.is_empty(), "{warnings:?}");
+    }
+}
+
+#[test]
+fn an_empty_value_never_falls_back_to_a_default() {
+    for flag in ["--auth", "--data-dir", "--listen", "--node-id", "--policy-redact", "--drain-ms"] {
+        raw(&[flag, ""], &[]).resolve().expect_err(flag);
+    }
+}

@@ -82,6 +82,20 @@ fn wrong_values_are_64_and_all_of_them_are_reported_at_once() {
 }
 
 #[test]
+fn a_start_and_a_check_both_refuse_a_second_node_with_an_empty_list_of_peers() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let data = dir.path().join("data");
+    let data = data.to_str().expect("a plain path");
+    let start = ["serve", "--listen", "127.0.0.1:0", "--data-dir", data, "--peers", ""];
+    let with = |more: &[&str]| plain(&[&start[..], more].concat());
+    let checked = complaint(&with(&["--node-id", "2", "--check-config"]), 64);
+    assert!(checked.contains("--peers: the value is empty"), "{checked}");
+    assert_eq!(complaint(&with(&["--node-id", "2"]), 64), checked);
+    let single = complaint(&with(&["--check-config"]), 0);
+    assert!(single.contains("node 1 runs alone"), "{single}");
+}
+
+#[test]
 fn an_environment_that_is_not_utf8_panics_nowhere() {
     let check = ["serve", "--check-config"].map(OsStr::new);
     // Unrelated variables may hold any bytes.

@@ -1,0 +1,58 @@
+//! Settings that are given, but empty.
+//!
+//! An unset variable in a script looks exactly like a template that leaves a setting empty on purpose.
+//! So an empty setting gets a warning, and is refused only where the other settings contradict it.
+
+use super::keys;
+use super::resolve::Reader;
+use leasehold_node::NodeConfig;
+use leasehold_process::settings::Origin;
+
+impl Reader<'_> {
+    /// Refuses the empty settings that cannot be meant, and returns warnings about the others.
+    pub(super) fn empty_settings(&mut self, node: &NodeConfig) -> Vec<String> {
+        let raw = self.raw;
+        // The file of `--print-config` lists every setting, also those that nobody has set.
+        let is_printed = keys::all().all(|key| *raw.origin(key.name) != Origin::Default);
+        // A node with data creates no cluster, whatever its settings say.
+        let is_new = node.dir.join("format").try_exists().is_ok_and(|exists| !exists);
+        let is_alone = node.peers.is_none();
+        // Nobody needs a second id for a single node.
+        let is_one_of_several = node.id != 1 && !node.has_auto_id();
+        let alone = format!("node {} runs alone, as a cluster of its own", node.id);
+
+        let mut warnings = Vec::new();
+        for name in keys::all().map(|key| key.name) {
+            let origin = raw.origin(name);
+            if *origin == Origin::Default || !self.list(name).is_empty() {
+                continue;
+            }
+            let mut what = "the value is empty".to_owned();
+            let overridden = raw.overridden.get(name);
+            if let Some(other) = overridden {
+                what += &format!(" and overrides the one in {other}");
+            }
+            let (effect, is_refused) = match name {
+                "peers" | "join" | "peer_listen" if is_alone => {
+                    (alone.as_str(), is_new && (is_one_of_several || overridden.is_some()))
+                }
+                "tls_cert" => ("the API has no TLS", overridden.is_some()),
+                "cluster_key_file" => ("peers need no key", overridden.is_some()),
+                _ => ("the setting is not in effect", false),
+            };
+            if is_refused {
+                let cure = "Give it a value, or leave the setting out everywhere if that is meant";
+                self.wrong(name, &format!("{what}, which would mean that {effect}. {cure}"));
+            } else if !(is_printed && matches!(origin, Origin::File(_))) {
+                warnings.push(format!("{}: {what}, so {effect}", origin.naming(name)));
+            }
+        }
+        if is_alone && is_new && is_one_of_several {
+            warnings.push(format!("none of peers, join and peer_listen is set, so {alone}"));
+        }
+        if raw.has_empty_config {
+            warnings.push("LEASEHOLD_CONFIG is empty, so no file of settings is read".to_owned());
+        }
+        warnings
+    }
+}
