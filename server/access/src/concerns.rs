@@ -62,18 +62,13 @@ impl Access {
             .into_values()
             .filter(|&(end, start, _)| end > now && end - now < threshold(end, start));
         let (end, start, id) = near.min()?;
-        let cure = format!(
-            "To extend it, repeat the `leasehold credential create` command that made it, with \
-             `--replace {id}`."
+        let message = format!(
+            "The credential {id} expires at {}. To extend it, repeat the `leasehold credential \
+             create` command that made it, with `--replace {id}`.",
+            Time(end)
         );
-        let message = format!("The credential {id} expires at {}. {cure}", Time(end));
-        Some(Concern::new(
-            Severity::Warning,
-            "credential_expires",
-            message,
-            end - now,
-            threshold(end, start),
-        ))
+        let (value, threshold) = (end - now, threshold(end, start));
+        Some(Concern::new(Severity::Warning, "credential_expires", message, value, threshold))
     }
 }
 

@@ -25,23 +25,24 @@ use tokio::net::TcpStream;
 
 /// A certificate needs attention in the last fifth of its life, and for this long at most.
 const WARNING_MS: u64 = 14 * 86_400_000;
+const OTHER_CA: &str =
+    "the new certificate is from another CA: clients that do not trust that CA cannot connect";
 
 /// The system's time. Certificates and JWTs are dated by their issuers, so no other clock will do.
 pub(crate) fn now_ms() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
 }
 
-type Chain = Vec<CertificateDer<'static>>;
-
 /// What the TLS files of a node say.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Tls {
     config: Arc<ServerConfig>,
     client_cas: Vec<ClientCa>,
     certificate: PathBuf,
     /// The one that expires first comes first.
     links: Vec<Link>,
-    chain: Chain,
+    chain: Vec<CertificateDer<'static>>,
+    issuer: String,
     names: Names,
     /// Why some clients refuse the chain, though not all.
     flaw: Option<String>,
@@ -57,16 +58,21 @@ impl Tls {
         client_ca: Option<PathBuf>,
     ) -> Result<Arc<Reloaded<Self>>, String> {
         let paths = [&certificate, &key].into_iter().chain(&client_ca).cloned().collect();
-        let in_force = RefCell::new(None);
-        let names_in_force = RefCell::new(None::<Names>);
+        let in_force = RefCell::new(None::<Self>);
         Reloaded::start(paths, move || {
             let mut tls = Self::load(&certificate, &key, client_ca.as_deref())?;
             tls.check_flaw(in_force.borrow().as_ref())?;
-            if let Some(old) = names_in_force.borrow().as_ref() {
-                tls.names.take_over_from(old).map_err(|why| file::wrong(&certificate, why))?;
+            if let Some(old) = in_force.borrow().as_ref() {
+                tls.names
+                    .take_over_from(&old.names)
+                    .map_err(|why| file::wrong(&certificate, why))?;
+                // This is no concern, because a node cannot know which CAs its clients trust, and
+                // some systems change their CA every day.
+                if tls.issuer != old.issuer {
+                    tracing::warn!(old = old.issuer, new = tls.issuer, "{OTHER_CA}");
+                }
             }
-            names_in_force.replace(Some(tls.names.clone()));
-            in_force.replace(Some((tls.chain.clone(), tls.flaw.clone())));
+            in_force.replace(Some(tls.clone()));
             Ok(tls)
         })
     }
@@ -83,7 +89,8 @@ impl Tls {
         let chain = pair.cert.clone();
         let (links, flaw) = x509::check_server_chain(&pair.cert, now_ms())
             .map_err(|why| file::wrong(certificate, why))?;
-        let names = Names::of(&x509::parse(&chain[0])?);
+        let leaf = x509::parse(&chain[0])?;
+        let (names, issuer) = (Names::of(&leaf), x509::issuer(&leaf));
         let start = links.iter().map(|link| link.validity.start).max().unwrap_or_default();
         let validity = start..links[0].validity.end;
         let mut client_cas = Vec::new();
@@ -100,15 +107,15 @@ impl Tls {
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(pair)));
         let certificate = certificate.to_owned();
         let config = Arc::new(config);
-        Ok(Self { config, client_cas, certificate, links, chain, names, flaw, validity })
+        Ok(Self { config, client_cas, certificate, links, chain, issuer, names, flaw, validity })
     }
 
     /// A node starts with a flaw, since its clients may not mind. But a new chain must bring no new one.
-    fn check_flaw(&self, in_force: Option<&(Chain, Option<String>)>) -> Result<(), String> {
+    fn check_flaw(&self, in_force: Option<&Self>) -> Result<(), String> {
         let Some(why) = self.flaw.as_ref().map(|why| file::wrong(&self.certificate, why)) else {
             return Ok(());
         };
-        if in_force.is_some_and(|(chain, flaw)| *chain != self.chain && flaw.is_none()) {
+        if in_force.is_some_and(|old| old.chain != self.chain && old.flaw.is_none()) {
             return Err(why);
         }
         tracing::warn!(why, "some clients will reject the node's TLS certificate");
@@ -160,7 +167,7 @@ impl Tls {
 
 /// One CA of `--tls-client-ca`. It has its own verifier, because a handshake does not tell which
 /// CA accepted the chain.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct ClientCa {
     anchor: [u8; 32],
     verifier: Arc<dyn ClientCertVerifier>,

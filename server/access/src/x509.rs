@@ -1,5 +1,6 @@
 //! What certificates say, and whether clients can use a node's chain.
 
+use leasehold_util::secret::to_hex;
 use leasehold_wire::api::Time;
 use rustls::pki_types::CertificateDer;
 use std::net::IpAddr;
@@ -8,11 +9,11 @@ use x509_cert::der::Decode as _;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 use x509_cert::der::oid::db::rfc5280::ID_KP_SERVER_AUTH;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{ExtendedKeyUsage, SubjectAltName};
+use x509_cert::ext::pkix::{AuthorityKeyIdentifier, ExtendedKeyUsage, SubjectAltName};
 use x509_cert::{Certificate, TbsCertificate};
 
 /// One certificate of a node's chain.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Link {
     /// What a message calls it, after "the".
     pub(crate) label: String,
@@ -29,6 +30,15 @@ pub(crate) fn parse(der: &CertificateDer<'_>) -> Result<TbsCertificate, String> 
 pub(crate) fn validity(certificate: &TbsCertificate) -> Range<u64> {
     let ms = |time: x509_cert::time::Time| time.to_unix_duration().as_millis() as u64;
     ms(certificate.validity.not_before)..ms(certificate.validity.not_after)
+}
+
+/// The name of a certificate's CA, with the id of its key, because two CAs may have the same name.
+pub(crate) fn issuer(certificate: &TbsCertificate) -> String {
+    let extension = certificate.get::<AuthorityKeyIdentifier>().ok().flatten();
+    match extension.and_then(|(_, authority)| authority.key_identifier) {
+        Some(id) => format!("{} (key id {})", certificate.issuer, to_hex(id.as_bytes())),
+        None => certificate.issuer.to_string(),
+    }
 }
 
 /// The links of a chain that clients can use, with the earliest expiry first, and a flaw that only

@@ -169,7 +169,7 @@ fn a_certificate_without_names_never_replaces_one_with_names() {
     let good = serving(&[&issue(named(), None)]).expect("loaded");
     let nameless = serving(&[&issue(params("nameless", -1..9), None)]).expect("loaded");
     assert_eq!(nameless.check_flaw(None), Ok(()));
-    let replaced = nameless.check_flaw(Some(&(good.chain, good.flaw)));
+    let replaced = nameless.check_flaw(Some(&good));
     assert!(replaced.is_err_and(|why| why.contains("subjectAltName")));
 }
 
