@@ -230,20 +230,38 @@ fn warnings(settings: &AccessSettings, credential: &Credential) -> Vec<String> {
         }
         _ => None,
     };
-    let bare = credential
-        .scopes
-        .iter()
-        .chain(&credential.read_scopes)
-        .filter(|scope| !scope.contains('/'));
-    let bare = bare.map(|scope| {
-        format!(
-            "the scope `{scope}` covers only the one resource with that name: `{scope}/` covers \
-             everything below it"
-        )
-    });
-    lacks
-        .map(|flag| format!("the credential cannot be used until the nodes have {flag}"))
-        .into_iter()
-        .chain(bare)
-        .collect()
+    let unusable =
+        lacks.map(|flag| format!("the credential cannot be used until the nodes have {flag}"));
+    let scopes = credential.scopes.iter().chain(&credential.read_scopes);
+    unusable.into_iter().chain(scopes.filter_map(|scope| scope_warning(scope))).collect()
+}
+
+/// Warns of a scope that is probably meant as a prefix, but names one resource.
+fn scope_warning(scope: &str) -> Option<String> {
+    // Names like `payments:7` are below no prefix, so adding a slash would not cover them.
+    let advice = if scope.ends_with([':', '.', '-', '_']) {
+        "a prefix must end with a slash, so separate the parts of your lock names with slashes"
+            .to_owned()
+    } else if scope.contains('/') {
+        return None;
+    } else {
+        format!("`{scope}/` covers everything below it")
+    };
+    Some(format!("the scope `{scope}` covers only the one resource with that name: {advice}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::scope_warning;
+
+    #[test]
+    fn a_slash_is_advised_only_where_it_would_help() {
+        let warning = |scope: &str| scope_warning(scope).unwrap_or_default();
+        assert!(warning("payments").ends_with("`payments/` covers everything below it"));
+        for scope in ["payments:", "payments.", "eu/payments-"] {
+            assert!(warning(scope).ends_with("your lock names with slashes"), "{scope}");
+        }
+        assert_eq!(scope_warning("payments/"), None);
+        assert_eq!(scope_warning("jobs/nightly"), None);
+    }
 }
