@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A refused write or seal. Its only possible effect is that T_max rose to its token.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
     /// A newer token was seen, so this writer has lost the lock.
     ///
     /// If fresh grants are refused too, a new service may be in front of used storage. It has to be
     /// founded with `leasehold serve --token-floor N`, at or above the highest token of the old one.
+    #[error("token {token} is stale: {resource} has seen token {highest}")]
     Stale {
         /// The resource of the write.
         resource: String,
@@ -22,6 +23,7 @@ pub enum Refused {
         highest: u64,
     },
     /// The token has written once already, and [`Usage::Once`](super::Usage::Once) was asked for.
+    #[error("token {token} may write only once, and has written to {resource} already")]
     Used {
         /// The resource of the write.
         resource: String,
@@ -31,12 +33,17 @@ pub enum Refused {
         highest: u64,
     },
     /// The resource or the token is invalid.
+    #[error("{detail}")]
     Invalid {
         /// Which one, and why.
         detail: String,
     },
     /// The write of an older token is in flight, or may be, and did not end within
     /// [`Options::wait_max`](super::Options::wait_max). The token is recorded.
+    #[error(
+        "token {token} is refused for now, because writes to {resource} with an older token may \
+         still be in flight: retry later"
+    )]
     OlderInFlight {
         /// The resource of the write.
         resource: String,
@@ -47,6 +54,7 @@ pub enum Refused {
     },
     /// More calls wait than [`Options::waiting_max`](super::Options::waiting_max) or
     /// [`Options::recording_max`](super::Options::recording_max) permits.
+    #[error("{waiting_max} writes are already waiting at the fence, which is the limit")]
     Full {
         /// The bound that is reached.
         waiting_max: usize,
@@ -54,6 +62,7 @@ pub enum Refused {
         retry_after: Duration,
     },
     /// T_max could not be read, or not be made durable.
+    #[error(transparent)]
     Storage(StorageFault),
 }
 
@@ -130,46 +139,6 @@ struct Document<'a> {
 
 fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
-}
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stale { resource, token, highest } => {
-                write!(f, "token {token} is stale: {resource} has seen token {highest}")
-            }
-            Self::Used { resource, token, .. } => {
-                write!(
-                    f,
-                    "token {token} may write only once, and has written to {resource} already"
-                )
-            }
-            Self::Invalid { detail } => f.write_str(detail),
-            Self::OlderInFlight { resource, token, .. } => {
-                write!(
-                    f,
-                    "token {token} is refused for now, because writes to {resource} with an older \
-                     token may still be in flight: retry later"
-                )
-            }
-            Self::Full { waiting_max, .. } => {
-                write!(
-                    f,
-                    "{waiting_max} writes are already waiting at the fence, which is the limit"
-                )
-            }
-            Self::Storage(fault) => fault.fmt(f),
-        }
-    }
-}
-
-impl Error for Refused {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        match self {
-            Self::Storage(fault) => fault.source(),
-            _ => None,
-        }
-    }
 }
 
 impl StorageFault {
