@@ -6,7 +6,6 @@ use crate::failure::Failure;
 use crate::transport;
 use bytes::Bytes;
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, HeaderValue};
 use std::fmt;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -67,9 +66,9 @@ impl Client {
 
     async fn begin_backup(&self) -> Result<Backup, Failure> {
         let choice = self.inner.servers.choice();
-        let mut request = transport::request(self.inner.servers.base(choice), "/v1/backup")?;
-        request.headers_mut().insert(ACCEPT, HeaderValue::from_static("application/octet-stream"));
-        let (headers, body) = self.open_stream(choice, request, self.inner.times.attempt).await?;
+        let patience = self.inner.times.attempt;
+        let (headers, body) =
+            self.open_stream(choice, "/v1/backup", "application/octet-stream", patience).await?;
         let revision = transport::header(&headers, "leasehold-revision").map(str::to_owned);
         Ok(Backup { body, silence: self.inner.times.silence, revision })
     }

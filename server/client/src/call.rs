@@ -13,7 +13,7 @@ use crate::transport::{self, FullResponse};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Request};
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use serde::Serialize;
@@ -301,14 +301,15 @@ impl Client {
     pub(crate) async fn open_stream(
         &self,
         choice: Choice,
-        request: Request<Full<Bytes>>,
+        target: &str,
+        media_type: &'static str,
         patience: Duration,
     ) -> Result<(HeaderMap, Incoming), Failure> {
+        let mut request = transport::request(self.inner.servers.base(choice), target)?;
+        request.headers_mut().insert(ACCEPT, HeaderValue::from_static(media_type));
         let opened = timeout(patience, self.inner.transport.stream(request)).await;
         opened
-            .unwrap_or_else(|_| {
-                Err(Failure::Silent(format!("no answer from the server within {patience:.1?}")))
-            })
+            .unwrap_or_else(|_| Err(Failure::timed_out(patience, patience)))
             .map_err(|failure| self.blame_dns(choice, failure))
             .inspect_err(|failure| self.fail_over(choice, failure))
     }

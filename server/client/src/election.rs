@@ -2,14 +2,12 @@
 
 use crate::acquire::{Acquire, SHED_PAUSE_MAX};
 use crate::backoff;
-use crate::call::{Call, Done, Repeat};
+use crate::call::{Call, Done};
 use crate::client::{Client, SPAN_MAX};
-use crate::encode::with_query;
 use crate::error::Error;
 use crate::failure::Failure;
 use crate::guard::Guard;
 use crate::nesting;
-use hyper::Method;
 use leasehold_wire::api::{Code, Lock, Mode};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,8 +46,7 @@ impl Client {
 
     /// The exclusive holder of a lock, if it has one. Fails like [`Client::lock`].
     pub async fn leader(&self, resource: &str) -> Result<Option<Leader>, Error> {
-        let target = with_query("/v1/lock", [("resource", resource)]);
-        let call = Call::new(Method::GET, target, Repeat::Reading);
+        let call = Call::get("/v1/lock", &[("resource", resource)]);
         let deadline = Instant::now() + self.budget;
         Ok(self.run_until(&call, deadline, &|done| read_leader(done, resource)).await?)
     }

@@ -12,7 +12,6 @@ use crate::wire::{Event, Gap};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _};
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, HeaderValue};
 use serde::de::DeserializeOwned;
 use std::collections::VecDeque;
 use std::fmt;
@@ -239,10 +238,9 @@ impl Reader {
         let from = self.position.as_deref().map(|position| ("from", position));
         let target = with_query("/v1/watch", filter.into_iter().chain(from));
         let (client, choice) = (&self.client, self.client.inner.servers.choice());
-        let mut request = transport::request(client.inner.servers.base(choice), &target)?;
-        request.headers_mut().insert(ACCEPT, HeaderValue::from_static("text/event-stream"));
         let patience = client.brief(self.failures);
-        let (headers, body) = client.open_stream(choice, request, patience).await?;
+        let (headers, body) =
+            client.open_stream(choice, &target, "text/event-stream", patience).await?;
         let text = |name| transport::header(&headers, name);
         if !text("content-type").is_some_and(|kind| kind.starts_with("text/event-stream")) {
             let failure = Failure::Malformed(
