@@ -3,8 +3,6 @@
 use crate::failure::Failure;
 use clap::{ArgMatches, Args as _, Command};
 use clap_complete::Shell;
-use std::io;
-use std::io::Write as _;
 
 const AFTER: &str = "\
 Example:
@@ -30,8 +28,5 @@ pub(crate) fn run(given: &ArgMatches, whole: &Command) -> Result<(), Failure> {
     // The generator panics on a write error such as a closed pipe, so it writes to memory.
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut whole, "leasehold", &mut text);
-    match io::stdout().write_all(&text) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        written => written.map_err(Failure::Output),
-    }
+    crate::output::part(&String::from_utf8_lossy(&text))
 }

@@ -67,6 +67,11 @@ impl Table {
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.len() == 1
     }
+
+    /// The table as text, or `empty` if it has no rows.
+    pub(crate) fn text_or(&self, empty: &str) -> String {
+        if self.is_empty() { empty.to_owned() } else { self.to_string() }
+    }
 }
 
 /// In the middle, because names differ at their ends.

@@ -241,8 +241,7 @@ fn coverage(covered: Option<&Coverage>) -> String {
 fn refused(head: &str, all: &[RefusedRequest], more: u64) -> Option<String> {
     let more = match more {
         0 => String::new(),
-        1 => "\nand 1 more request".to_owned(),
-        count => format!("\nand {count} more requests"),
+        _ => format!("\nand {}", count(more, "more request")),
     };
     let table = Table::of(all)
         .column("LAST", |one| when::ago(one.at))

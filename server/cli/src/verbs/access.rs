@@ -38,12 +38,10 @@ fn render(Access { denials, stragglers, missing_nodes }: &Access) -> String {
         .column("PLAIN", |one| one.plain)
         .column("USER AGENT", |one| &one.user_agent)
         .table();
-    let tables = [
-        (stragglers, "No client connected without a credential or without TLS."),
-        (denials, "No denials."),
+    let parts = [
+        stragglers.text_or("No client connected without a credential or without TLS."),
+        denials.text_or("No denials."),
     ];
-    let parts = tables
-        .map(|(table, none)| if table.is_empty() { none.to_owned() } else { table.to_string() });
     let missing = missing_nodes.iter().map(|id| format!("Node {id} did not report."));
     parts.into_iter().chain(missing).collect::<Vec<_>>().join("\n\n")
 }

@@ -29,11 +29,11 @@ pub(crate) async fn run(flags: &clap::ArgMatches, service: &Service) -> Result<(
             "The cluster reports no problem, but {count} of the servers could not be checked."
         ),
     };
-    service.show(&attention, |attention| render(attention, empty))
+    service.show(&attention, |attention| table(attention).text_or(&empty))
 }
 
-fn render(attention: &Attention<'_>, empty: String) -> String {
-    let table = Table::of(&attention.items)
+fn table(attention: &Attention<'_>) -> Table {
+    Table::of(&attention.items)
         .column(
             "SEVERITY",
             |one| if one.severity == Severity::Critical { "critical" } else { "warning" },
@@ -45,6 +45,5 @@ fn render(attention: &Attention<'_>, empty: String) -> String {
             Some(command) => format!("{}. Command: `{command}`", one.message.trim_end_matches('.')),
             None => one.message.to_string(),
         })
-        .table();
-    if table.is_empty() { empty } else { table.to_string() }
+        .table()
 }

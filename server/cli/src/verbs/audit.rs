@@ -20,8 +20,7 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> {
     let empty = "The audit log is empty.";
-    pages::show::<AuditRecord<'static>>(service, &given.paging, "/v1/audit", &[], empty, table)
-        .await
+    pages::show(service, &given.paging, "/v1/audit", &[], empty, table).await
 }
 
 fn table(records: &[AuditRecord<'static>]) -> Table {

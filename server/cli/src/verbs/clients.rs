@@ -24,15 +24,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> {
     let empty = "No client holds a lock, waits for one or has a lease.";
     let query = [("client_id", given.client_id.as_deref())];
-    pages::show::<ClientSummary<'static>>(
-        service,
-        &given.paging,
-        "/v1/clients",
-        &query,
-        empty,
-        table,
-    )
-    .await
+    pages::show(service, &given.paging, "/v1/clients", &query, empty, table).await
 }
 
 fn table(clients: &[ClientSummary<'static>]) -> Table {

@@ -73,7 +73,7 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
     match action {
         Action::List(paging) => {
             let empty = "No domain has settings of its own.";
-            pages::show::<Domain<'static>>(service, paging, "/v1/domains", &[], empty, table).await
+            pages::show(service, paging, "/v1/domains", &[], empty, table).await
         }
         Action::Get { domain } => {
             let query = [("domain", Some(domain.as_str()))];

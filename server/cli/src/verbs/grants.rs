@@ -60,8 +60,7 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
     ];
     let empty = "No such grant is on record: it never existed, or is no longer in the history. \
                  `leasehold retention show` says what is kept.";
-    pages::show::<GrantRecord<'static>>(service, &given.paging, "/v1/grants", &query, empty, table)
-        .await
+    pages::show(service, &given.paging, "/v1/grants", &query, empty, table).await
 }
 
 fn table(grants: &[GrantRecord<'static>]) -> Table {

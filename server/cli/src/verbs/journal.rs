@@ -89,11 +89,7 @@ fn render(journal: &Journal) -> String {
         .column("DETAILS", details)
         .table();
     let mut lines = vec![format!("From {} to {}:", journal.from, journal.to)];
-    lines.push(if table.is_empty() {
-        "Nothing is on record.".to_owned()
-    } else {
-        table.to_string()
-    });
+    lines.push(table.text_or("Nothing is on record."));
     lines.extend(journal.gaps.iter().map(gap));
     if journal.capped && !journal.entries.iter().any(|one| one.others) {
         lines.push(

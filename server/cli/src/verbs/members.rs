@@ -215,64 +215,44 @@ pub(super) fn pairs(
         let mut named = nodes.iter().filter(|it| new.is_none_or(|id| id == it.id));
         named.find(|it| it.voter && !is_lost(it) && it.peer_addr == lost.peer_addr)
     };
-    let (status, code, detail) = match (lost().next(), old, new) {
+    let not_found = |detail: String| Problem::new(404, Code::NotFound, detail);
+    let conflict = |detail: String| Problem::new(409, Code::Conflict, detail);
+    let problem = match (lost().next(), old, new) {
         _ if !pairs.is_empty() => return Ok(pairs),
         _ if leader.is_none() => {
             let advice = "if a majority of the voters is permanently lost, see `leasehold recover`";
-            (
-                404,
-                Code::NotFound,
-                format!("the cluster has no leader, so its members cannot be changed; {advice}"),
-            )
+            not_found(format!(
+                "the cluster has no leader, so its members cannot be changed; {advice}"
+            ))
         }
-        (Some(lost), ..) if let Some(voter) = voter_at_address_of(lost) => (
-            404,
-            Code::NotFound,
-            format!(
-                "node {new} has the peer address of the unreachable voter {old}, and is already a \
-                 voter; if it is the replacement, run `leasehold cluster remove {old}`",
-                new = voter.id,
-                old = lost.id
-            ),
-        ),
-        (Some(_), _, Some(new)) => (
-            404,
-            Code::NotFound,
-            format!("node {new} is unreachable, or is not a learner, so it cannot replace a voter"),
-        ),
+        (Some(lost), ..) if let Some(voter) = voter_at_address_of(lost) => not_found(format!(
+            "node {new} has the peer address of the unreachable voter {old}, and is already a \
+             voter; if it is the replacement, run `leasehold cluster remove {old}`",
+            new = voter.id,
+            old = lost.id
+        )),
+        (Some(_), _, Some(new)) => not_found(format!(
+            "node {new} is unreachable, or is not a learner, so it cannot replace a voter"
+        )),
         (Some(lost), ..) => {
             let (id, address) = (lost.id, &lost.peer_addr);
             let other =
                 format!("to use a learner at another address, run `replace {id} --by NODE`");
-            (
-                404,
-                Code::NotFound,
-                format!(
-                    "no learner has joined at {address}, the peer address of the unreachable \
-                     voter {id}; {other}"
-                ),
-            )
+            not_found(format!(
+                "no learner has joined at {address}, the peer address of the unreachable \
+                 voter {id}; {other}"
+            ))
         }
-        (None, Some(old), _) => (
-            409,
-            Code::Conflict,
-            format!(
-                "node {old} is reachable, or is not a voter, and only an unreachable voter can be \
-                 replaced: see `leasehold cluster status`"
-            ),
-        ),
+        (None, Some(old), _) => conflict(format!(
+            "node {old} is reachable, or is not a voter, and only an unreachable voter can be \
+             replaced: see `leasehold cluster status`"
+        )),
         (None, ..) => {
-            let advice = learners()
-                .map(|it| format!("; `leasehold cluster promote {}` adds a voter", it.id));
-            (
-                409,
-                Code::Conflict,
-                format!(
-                    "all voters are reachable, so there is none to replace{}",
-                    advice.collect::<String>()
-                ),
-            )
+            let advice: String = learners()
+                .map(|it| format!("; `leasehold cluster promote {}` adds a voter", it.id))
+                .collect();
+            conflict(format!("all voters are reachable, so there is none to replace{advice}"))
         }
     };
-    Err(Box::new(Problem::new(status, code, detail)))
+    Err(Box::new(problem))
 }
