@@ -57,7 +57,8 @@ fn durations() -> Vec<(&'static str, String, Expected)> {
         ("wait_ms", "1", Granted),
         ("wait_ms", "60000", Granted),
         ("wait_ms", "60001", Refused("wait_ms")),
-        ("wait_ms", "null", Refused("wait_ms")),
+        ("wait_ms", "null", Granted),
+        ("wait_ms", "1.0", Granted),
     ];
     cases.extend(limits.map(|(field, literal, expected)| (field, literal.to_owned(), expected)));
     cases

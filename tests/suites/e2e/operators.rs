@@ -248,7 +248,7 @@ fn what_no_operator_can_mean_is_named() {
         ("?domain=a", ("If-None-Match", "\"7\""), "{}", "If-None-Match"),
         ("?domain=a", ("If-Match", "*"), r#"{"queue_max":0}"#, "queue_max"),
         ("?domain=a", ("If-Match", "*"), r#"{"queue_max":4294967296}"#, "queue_max"),
-        ("?domain=a", ("If-Match", "*"), r#"{"queue_max":null}"#, "queue_max"),
+        ("?domain=a", ("If-Match", "*"), r#"{"queue_max":1.5}"#, "queue_max"),
         ("?domain=a&reason=", ("If-Match", "*"), "{}", "reason"),
     ] {
         let answer = client.call("PUT", &format!("/v1/domains{query}"), &[header], body.as_bytes());

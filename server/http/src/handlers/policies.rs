@@ -187,7 +187,7 @@ pub(crate) async fn test(app: &App, request: &Request<'_>) -> Answered {
     let mut asked: api::TestPolicy = api::parse(&request.body)?;
     let given: serde_json::Value =
         serde_json::from_slice(without_bom(&request.body)).unwrap_or_default();
-    asked.request.complete(|field| given["request"].get(field).is_some(), app.node.wall_clock_ms());
+    asked.request.complete(|field| !given["request"][field].is_null(), app.node.wall_clock_ms());
     from_wire::resource(&asked.request.resource)
         .map_err(|invalid| Invalid { field: Some("request.resource".into()), ..invalid })?;
     at_most("load.resource_holders", asked.load.resource_holders.len(), HOLDERS_MAX, "holders")?;

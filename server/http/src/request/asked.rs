@@ -30,7 +30,7 @@ pub(crate) struct Patience {
 #[serde(default)]
 struct AnyBody<Operation: Default = IgnoredAny> {
     resource: String,
-    client_id: String,
+    client_id: Lenient<String>,
     keep_place: Lenient<bool>,
     metadata: Lenient<BTreeMap<String, String>>,
     operations: Vec<Operation>,
@@ -56,7 +56,7 @@ impl Asked {
 
     /// Reads a body that may be invalid. It has at least one subject.
     pub(crate) fn read(body: &[u8]) -> Self {
-        let subject = |body: &AnyBody| Subject::parse(&body.resource, &body.client_id);
+        let subject = |body: &AnyBody| Subject::parse(&body.resource, &body.client_id.0);
         let bytes = without_bom(body);
         // This only counts the operations, so that too many take no memory.
         let body: AnyBody = serde_json::from_slice(bytes).unwrap_or_default();
@@ -109,6 +109,7 @@ mod tests {
         assert_eq!(locks("\u{feff}{\"resource\":\"a\\/b\"}"), ["a/b"]);
         assert_eq!(locks(r#"{"metadata":{"run":7},"keep_place":1,"resource":"a"}"#), ["a"]);
         assert_eq!(locks(r#"{"operations":[{"resource":"a"},{"resource":"\n"}]}"#), ["a", "-"]);
+        assert_eq!(locks(r#"{"resource":"a","token":1,"client_id":null}"#), ["a"]);
         assert_eq!(locks(r#"{"lease_ids":["1","2"]}"#), ["-", "-"]);
         let oversized = json!({ "operations": vec![json!({}); 100_000] }).to_string();
         for body in ["", "{", r#"{"resource":1}"#, r#"{"operations":[1]}"#, &oversized] {

@@ -16,32 +16,38 @@ impl<S: Stream<Item = Result<Bytes, PayloadError>> + Unpin> Chunks for S {}
 
 const READ_TYPES: &str = "application/json; charset=utf-8";
 
-/// Accepts no content type, JSON, or the default of `curl -d`.
+/// JSON, and the types that HTTP clients give a body on their own: `curl -d` and PHP a form, `fetch`
+/// text, and aiohttp bytes. The type is no defence against cross-site requests; `browser` is.
+const TYPES: [&str; 4] = [
+    "application/json",
+    "application/x-www-form-urlencoded",
+    "text/plain",
+    "application/octet-stream",
+];
+
+/// Accepts no content type, or one of [`TYPES`] in UTF-8.
 pub(crate) fn check_type(headers: &HeaderMap) -> Result<(), ApiError> {
     if headers.contains_key(header::CONTENT_ENCODING) {
         return Err(unsupported("Content-Encoding is not supported: send the body uncompressed"));
     }
     let Some(value) = headers.get(header::CONTENT_TYPE) else { return Ok(()) };
-    let known = match value.as_bytes() {
-        b"application/json" | b"application/x-www-form-urlencoded" => true,
-        _ => value.to_str().is_ok_and(is_json),
-    };
-    if known {
-        Ok(())
-    } else {
-        Err(unsupported(
-            "the request's Content-Type header is not supported: send the body as JSON in UTF-8, \
-             with `Content-Type: application/json`",
-        ))
+    // The first comparison only spares the usual types the parsing.
+    if TYPES.iter().any(|known| value.as_bytes() == known.as_bytes())
+        || value.to_str().is_ok_and(is_json)
+    {
+        return Ok(());
     }
+    Err(unsupported(
+        "the request's Content-Type header is not supported: send the body as JSON in UTF-8, with \
+         `Content-Type: application/json`",
+    ))
 }
 
 fn is_json(value: &str) -> bool {
     let mut parts = value.split(';').map(str::trim);
     let essence = parts.next().unwrap_or_default();
-    let known = essence.eq_ignore_ascii_case("application/json")
-        || essence.eq_ignore_ascii_case("application/x-www-form-urlencoded");
-    known && parts.all(|part| part.is_empty() || is_utf8(part))
+    let is_known = TYPES.iter().any(|known| essence.eq_ignore_ascii_case(known));
+    is_known && parts.all(|part| part.is_empty() || is_utf8(part))
 }
 
 fn is_utf8(parameter: &str) -> bool {
@@ -221,6 +227,8 @@ mod tests {
             "application/json; charset=utf-8",
             "Application/JSON;charset=\"UTF-8\"",
             "application/x-www-form-urlencoded",
+            "text/plain;charset=UTF-8",
+            "application/octet-stream",
         ] {
             assert!(typed(value).is_ok(), "{value}");
         }
@@ -229,7 +237,7 @@ mod tests {
     #[test]
     fn what_is_not() {
         for value in [
-            "text/plain",
+            "text/plain; charset=utf-16",
             "text/json",
             "application/jsonx",
             "application/json; charset=latin-1",

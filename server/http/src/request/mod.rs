@@ -75,9 +75,10 @@ impl<'a> Request<'a> {
         Query::parse(head::query(self.head), &self.route.query)
     }
 
-    /// Parses a body that may be left out.
+    /// Parses a body that may be left out. Go writes `null` for a body that is nil.
     pub(crate) fn body_or_default<T: Shape<'a> + Default>(&'a self) -> Result<T, Invalid> {
-        if self.body.is_empty() { Ok(T::default()) } else { leasehold_wire::api::parse(&self.body) }
+        let is_absent = matches!(self.body.trim_ascii(), b"" | b"null");
+        if is_absent { Ok(T::default()) } else { leasehold_wire::api::parse(&self.body) }
     }
 
     /// A variable segment of the path, such as `{id}`.

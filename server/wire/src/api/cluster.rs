@@ -286,8 +286,6 @@ pub struct Empty {}
 
 impl Shape<'_> for Empty {
     const FIELDS: &'static [Field] = &[];
-    /// The typed parse would take an empty list too.
-    const NESTED: bool = true;
 }
 
 /// The result of bootstrapping a cluster.

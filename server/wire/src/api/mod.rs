@@ -9,14 +9,14 @@
 //! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
 //! | [`event`], [`history`], [`audit`], [`journal`], [`stats`], [`performance`], [`refusals`], [`stale`], [`health_report`], [`gate`] | what happened, and how things are |
 //! | [`code`], [`problem`] | the one error shape |
-//! | [`parse()`], `diagnose` | strict reading: first fast, then, only after a failure, precise |
+//! | [`parse()`], `loose` | reading a request: first fast, then, only after a failure, lenient and precise |
 //! | [`mode`], [`metadata`], [`semaphore`], [`id`], [`time`], `words` | the pieces that several shapes share |
 //! | [`schema`] | all of it as JSON Schema, for descriptions of the API |
 //!
 //! Invariants:
 //!
 //! - Doc comments on types that derive `JsonSchema` are served in the OpenAPI document.
-//! - A request with an unknown or repeated field, a `null`, or a value of the wrong kind is never
+//! - A request with an unknown or repeated field, or with a value of the wrong kind, is never
 //!   read as something else. The error names the field and says what is allowed.
 //! - Answers may gain fields, so readers ignore unknown ones.
 //! - Tokens, versions of policies and revisions of bindings are numbers below 2^53; every other
@@ -35,7 +35,6 @@ pub mod client;
 pub mod closed;
 pub mod cluster;
 pub mod code;
-mod diagnose;
 pub mod domain;
 pub mod event;
 pub mod facts;
@@ -49,6 +48,7 @@ pub mod id;
 pub mod journal;
 pub mod lease;
 pub mod lock;
+mod loose;
 pub mod metadata;
 pub mod mode;
 pub mod order;

@@ -1,11 +1,11 @@
-//! Strict reading of a request body.
+//! Reads a request body.
 //!
-//! The typed parse is fast and says little about what is wrong. Only when it fails is the body
-//! read again, loosely, and compared with the table of fields of its shape, so that the error
-//! names the field and says what is allowed there.
+//! The typed parse is fast, takes only the plain form of each value, and says little about what is
+//! wrong. Only when it fails is the body read again, loosely, and compared with the table of fields
+//! of its shape. That takes the forms that serialisers write, or names the field that is wrong.
 
-use crate::api::diagnose;
-use serde::{Deserialize, Deserializer, de};
+use crate::api::loose;
+use serde::{Deserialize, Deserializer};
 use std::borrow::Cow;
 use std::fmt;
 
@@ -19,6 +19,9 @@ pub trait Shape<'a>: Deserialize<'a> {
     /// Whether it has a [`Kind::Object`] or [`Kind::Settings`]. The typed parse lets a list for
     /// the one and a repeated key in the other pass, so such a body is always read twice.
     const NESTED: bool = false;
+    /// The optional fields that limit a credential. They cannot be `null`, because an unset variable
+    /// would then lift the limit.
+    const LIMITS: &'static [&'static str] = &[];
 }
 
 /// One field of a shape.
@@ -39,7 +42,7 @@ impl Field {
         Self { name, required: true, kind }
     }
 
-    /// A field that may be left out. It may not be `null`: that could mean too many things.
+    /// A field that may be left out. `null` means the same, unless it is among [`Shape::LIMITS`].
     #[must_use]
     pub const fn optional(name: &'static str, kind: Kind) -> Self {
         Self { name, required: false, kind }
@@ -130,19 +133,18 @@ impl std::error::Error for Invalid {}
 /// Parses a body, borrowing strings without escapes. The error names the first wrong field.
 pub fn parse<'a, T: Shape<'a>>(body: &'a [u8]) -> Result<T, Invalid> {
     let body = without_bom(body);
-    if T::NESTED
-        && let Some(wrong) = diagnose::find(body, T::FIELDS)
-    {
-        return Err(wrong);
+    // One check of the whole text is quicker than serde's of each string. If the check fails, so
+    // does the typed parse.
+    let text = str::from_utf8(body).unwrap_or_default();
+    let read_loosely = || loose::read(body, T::FIELDS, T::LIMITS);
+    match serde_json::from_str::<T>(text) {
+        Ok(read) if T::NESTED || may_have_list_for_object(text) => read_loosely().map(|_| read),
+        Ok(read) => Ok(read),
+        // The typed parse takes whatever fits the table. Tests keep the two in step.
+        Err(_) => T::deserialize(read_loosely()?).map_err(|cause| {
+            Invalid::body(format!("does not have the expected JSON structure: {cause}"))
+        }),
     }
-    // One check of the whole text is quicker than serde's of each string.
-    let text = str::from_utf8(body).map_err(de::Error::custom);
-    let read = match text.and_then(serde_json::from_str) {
-        // Serde takes the values of a struct as a list too, in the order of its fields.
-        Ok(_) if has_list_for_object(body) => Err(de::Error::custom("an object was expected")),
-        read => read,
-    };
-    read.map_err(|cause| diagnose::explain(body, T::FIELDS, &cause))
 }
 
 /// The body without the UTF-8 byte order mark that some Windows tools put before it.
@@ -151,29 +153,14 @@ pub fn without_bom(body: &[u8]) -> &[u8] {
     body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body)
 }
 
-/// Whether the body is a list or has a list of lists. No shape allows either.
-fn has_list_for_object(body: &[u8]) -> bool {
-    if !body.contains(&b'[') {
-        return false;
-    }
-    // Valid JSON by now, so brackets match.
-    let (mut lists, mut in_text, mut escaped) = (Vec::new(), false, false);
-    for byte in body {
-        match byte {
-            _ if escaped => escaped = false,
-            b'\\' if in_text => escaped = true,
-            b'"' => in_text = !in_text,
-            _ if in_text => {}
-            b'[' if lists.last().is_none_or(|in_list| *in_list) => return true,
-            b'[' | b'{' => lists.push(*byte == b'['),
-            b']' | b'}' => drop(lists.pop()),
-            _ => {}
-        }
-    }
-    false
+/// Whether the body may be a list or have a list of lists. Serde takes a list for a struct, as its
+/// values in the order of its fields. A false alarm from within a string only costs time.
+fn may_have_list_for_object(text: &str) -> bool {
+    let mut before = text.match_indices('[').map(|(at, _)| text[..at].trim_end());
+    before.any(|before| before.is_empty() || before.ends_with(['[', ',']))
 }
 
-/// Reads an optional field that is there: `null` is an error, not an absence.
+/// Reads an optional field that is there. `null` is an error, which leaves it to the loose reading.
 pub(crate) fn given<'de, T, D>(source: D) -> Result<Option<T>, D::Error>
 where
     T: Deserialize<'de>,

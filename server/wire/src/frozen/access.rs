@@ -52,6 +52,7 @@ impl CreateCredential {
 }
 
 impl Shape<'_> for CreateCredential {
+    const LIMITS: &'static [&'static str] = crate::api::CreateCredential::LIMITS;
     /// All but the four that [`CredentialRequest`] adds.
     const FIELDS: &'static [Field] =
         CredentialRequest::FIELDS.split_at(CredentialRequest::FIELDS.len() - 4).0;
@@ -93,6 +94,7 @@ impl From<CreateCredential> for CredentialRequest {
 }
 
 impl Shape<'_> for CredentialRequest {
+    const LIMITS: &'static [&'static str] = crate::api::CreateCredential::LIMITS;
     const FIELDS: &'static [Field] = &[
         Field::required("role", Kind::Choice(Role::WORDS)),
         Field::optional("scopes", Kind::Texts),

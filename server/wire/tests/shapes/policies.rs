@@ -41,7 +41,7 @@ fn a_fault_within_an_object_is_named() {
         (r#""load":[1]"#, "load", "must be an object"),
         (r#""load":{"depth":1}"#, "load.depth", "is not a field"),
         (r#""load":{"queue_depth":4294967296}"#, "load.queue_depth", "0 to 4294967295"),
-        (r#""settings":null"#, "settings", "must be an object"),
+        (r#""settings":["a"]"#, "settings", "must be an object"),
         (r#""settings":{"a":1,"a":2}"#, "settings.a", "more than once"),
         (r#""settings":{"a":1.5}"#, "settings.a", "a fraction"),
         (r#""settings":{"a":9223372036854775808}"#, "settings.a", "too large"),

@@ -140,7 +140,7 @@ fn admits_null(schema: &Value) -> bool {
 }
 
 #[test]
-fn no_request_takes_null() {
+fn no_field_of_a_request_is_described_as_nullable() {
     for (schema, all) in [
         request::<Acquire<'static>>(),
         request::<Batch<'static>>(),

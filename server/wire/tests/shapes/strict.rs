@@ -1,10 +1,12 @@
-//! A request that is not exactly as allowed is refused, and the error names the field.
+//! A request is read as serialisers write it. An ambiguous one is refused, and the error names the
+//! field.
 
 use leasehold_wire::{
     Acquire, AddNode, Batch, CancelWait, ChangeNode, FenceCheck, ForceRelease, ForceWhen, Invalid,
-    KeepAlive, KeepAliveMany, OpenLease, Release, Renew, SetDomain, Shape, TransferLeadership,
+    KeepAlive, KeepAliveMany, OpenLease, Release, Renew, SetDomain, Shape, TransferLeadership, api,
     parse,
 };
+use std::fmt::Debug;
 
 fn refusal(body: &[u8]) -> Invalid {
     parse::<Acquire<'_>>(body).expect_err(&format!("refused: {}", String::from_utf8_lossy(body)))
@@ -84,15 +86,16 @@ fn a_number_is_a_whole_number_and_nothing_else() {
         for value in [
             r#""60""#,
             "60.5",
-            "6e1",
+            "6e-1",
             "1e400",
             "-1",
-            "null",
+            "-1.0",
             "true",
             "[]",
             "{}",
             "18446744073709551616",
-            "-0.0",
+            "9007199254740993.0",
+            "1e15",
         ] {
             refused(with(&format!(r#""{field}":{value}"#)), Some(field), "");
             let allowed = refusal(with(&format!(r#""{field}":{value}"#)).as_bytes()).allowed;
@@ -107,17 +110,79 @@ fn a_number_is_a_whole_number_and_nothing_else() {
 }
 
 #[test]
-fn null_is_never_an_absence() {
-    for field in Acquire::FIELDS.iter().map(|field| field.name) {
-        let body = if field == "resource" {
-            r#"{"resource":null}"#.to_owned()
-        } else if field == "client_id" {
-            r#"{"resource":"r","client_id":null}"#.to_owned()
-        } else {
-            with(&format!(r#""{field}":null"#))
-        };
-        refused(body, Some(field), "not null");
+fn a_whole_number_may_have_a_point_or_an_exponent() {
+    for (written, meant) in [
+        ("10000.0", 10_000),
+        ("1e4", 10_000),
+        ("1.0E+4", 10_000),
+        ("0.0", 0),
+        ("3.602071009E9", 3_602_071_009),
+        ("999999999999999.0", 999_999_999_999_999),
+    ] {
+        let body = format!(r#"{{"resource":"r","token":{written}}}"#);
+        assert_eq!(parse::<Release<'_>>(body.as_bytes()).expect(written).token, meant);
     }
+}
+
+#[test]
+fn null_is_an_absence() {
+    let least = with(r#""ttl_ms":500"#);
+    let least: api::Acquire<'_> = parse(least.as_bytes()).expect("valid");
+    let optional = api::Acquire::FIELDS.iter().filter(|field| !field.required);
+    for name in optional.map(|field| field.name).filter(|name| *name != "ttl_ms") {
+        let body = with(&format!(r#""ttl_ms":500,"{name}":null"#));
+        assert_eq!(parse::<api::Acquire<'_>>(body.as_bytes()).expect(name), least);
+    }
+    refused(r#"{"resource":null,"client_id":"c"}"#, Some("resource"), "not null");
+    refused(with(r#""ttl":null"#), Some("ttl"), "is not a field");
+    refused(with(r#""ttl_ms":null,"ttl_ms":500"#), Some("ttl_ms"), "more than once");
+    refused(with(r#""holding":[null]"#), Some("holding[0]"), "not null");
+}
+
+/// Asserts that both bodies are the same `T`.
+fn same<'a, T: Shape<'a> + PartialEq + Debug>(written: &'a str, plain: &'a str) {
+    let read = |body: &'a str| parse::<T>(body.as_bytes()).expect(body);
+    assert_eq!(read(written), read(plain));
+}
+
+#[test]
+fn what_serialisers_write_is_read_at_every_depth() {
+    same::<api::KeepAlive<'_>>("[]", "{}");
+    same::<api::Empty>("[]", "{}");
+    same::<api::SetDomain>(r#"{"queue_max":null,"share":2.0}"#, r#"{"share":2}"#);
+    same::<api::OpenLease<'_>>(
+        r#"{"client_id":"c","ttl_ms":5e2,"metadata":{"a":"1","b":null}}"#,
+        r#"{"client_id":"c","ttl_ms":500,"metadata":{"a":"1"}}"#,
+    );
+    same::<api::Batch<'_>>(
+        r#"{"operations":[{"op":"acquire","resource":"r","token":null,"metadata":[],
+            "mode":"shared","holding":[{"resource":"a","token":7.0}]}]}"#,
+        r#"{"operations":[{"op":"acquire","resource":"r","metadata":{},
+            "mode":"shared","holding":[{"resource":"a","token":7}]}]}"#,
+    );
+    same::<api::SetBinding>(
+        r#"{"pattern":"a","policy":"p","role":null,"order":1.0,
+            "settings":{"a":-2.0,"b":null,"c":[],"d":true}}"#,
+        r#"{"pattern":"a","policy":"p","order":1,"settings":{"a":-2,"c":[],"d":true}}"#,
+    );
+    same::<api::TestPolicy>(
+        r#"{"request":{"resource":"r","metadata":[]},"load":[],"settings":[],"facts":null}"#,
+        r#"{"request":{"resource":"r"},"settings":{}}"#,
+    );
+}
+
+#[test]
+fn null_never_lifts_a_limit_of_a_credential() {
+    for field in ["scopes", "expires_in_ms"] {
+        let body = format!(r#"{{"role":"client","{field}":null}}"#);
+        refused_as::<api::CreateCredential>(&body, field, "cannot be null");
+        refused_as::<leasehold_wire::CreateCredential>(&body, field, "cannot be null");
+        refused_as::<leasehold_wire::CredentialRequest>(&body, field, "cannot be null");
+    }
+    same::<api::CreateCredential>(
+        r#"{"role":"client","scopes":["a/"],"read_scopes":null,"jwt_subject":null,"claims":null}"#,
+        r#"{"role":"client","scopes":["a/"]}"#,
+    );
 }
 
 #[test]
@@ -134,7 +199,7 @@ fn words_lists_and_maps_are_checked() {
     );
     refused(with(r#""holding":[{"resource":"a"}]"#), Some("holding[0].token"), "is missing");
     refused(with(r#""metadata":{"a":1}"#), Some("metadata.a"), "a string");
-    refused(with(r#""metadata":[]"#), Some("metadata"), "strings");
+    refused(with(r#""metadata":["a"]"#), Some("metadata"), "strings");
 }
 
 #[test]
@@ -152,7 +217,7 @@ fn metadata_is_bounded() {
 
 #[test]
 fn a_body_that_is_no_object_is_refused_as_a_whole() {
-    for body in ["", " \n", "[]", "null", "1", "\"x\"", "true", "{", "}", "\u{feff}"] {
+    for body in ["", " \n", "[1]", "null", "1", "\"x\"", "true", "{", "}", "\u{feff}"] {
         refused(body, None, "");
     }
     refused("", None, "is empty");
@@ -209,7 +274,6 @@ fn a_forced_release_says_exactly_what_it_ends_and_why() {
         (r#"{"resource":"r","token":1,"reason":null}"#, "reason", "string"),
         (r#"{"resource":"r","token":1,"reason":"w","when":"later"}"#, "when", "drain, now"),
         (r#"{"resource":"r","token":1,"reason":"w","when":"Now"}"#, "when", "drain, now"),
-        (r#"{"resource":"r","token":1,"reason":"w","when":null}"#, "when", "drain, now"),
         (r#"{"resource":"r","token":1,"reason":"w","force":true}"#, "force", "is not a field"),
         (r#"{"resource":"r","token":1,"token":2,"reason":"w"}"#, "token", "more than once"),
     ] {
@@ -223,7 +287,6 @@ fn the_settings_of_a_domain_are_given_or_left_out() {
     assert_eq!(read("{}").queue_max, None);
     assert_eq!(read(r#"{"queue_max":16}"#).queue_max, Some(16));
     for (body, field, says) in [
-        (r#"{"queue_max":null}"#, "queue_max", "whole number"),
         (r#"{"queue_max":-1}"#, "queue_max", "whole number"),
         (r#"{"queue_max":1.5}"#, "queue_max", "whole number"),
         (r#"{"queue_max":"16"}"#, "queue_max", "whole number"),
@@ -250,14 +313,14 @@ fn a_change_of_the_cluster_names_its_node() {
         (r#"{"id":4}"#, "peer_addr", "is missing"),
         (r#"{"id":"4","peer_addr":"a:1"}"#, "id", "whole number"),
         (r#"{"id":4,"peer_addr":7}"#, "peer_addr", "string"),
-        (r#"{"id":4,"peer_addr":"a:1","reason":null}"#, "reason", "string"),
+        (r#"{"id":4,"peer_addr":"a:1","reason":7}"#, "reason", "string"),
         (r#"{"id":4,"peer_addr":"a:1","voter":true}"#, "voter", "is not a field"),
         (r#"{"id":4,"id":5,"peer_addr":"a:1"}"#, "id", "more than once"),
     ] {
         refused_as::<AddNode<'_>>(body, field, says);
     }
     refused_as::<ChangeNode<'_>>(r#"{"id":4,"force":true}"#, "force", "is not a field");
-    refused_as::<TransferLeadership<'_>>(r#"{"to":null}"#, "to", "whole number");
+    refused_as::<TransferLeadership<'_>>(r#"{"to":"2"}"#, "to", "whole number");
     refused_as::<TransferLeadership<'_>>(r#"{"id":2}"#, "id", "is not a field");
 }
 
@@ -283,13 +346,9 @@ fn the_table_of_fields_explains_whatever_the_types_refuse() {
         "{\"a\":1}",
     ];
     fn all<'a, T: leasehold_wire::Shape<'a>>(body: &'a [u8]) {
-        match parse::<T>(body) {
-            Ok(_) => assert!(serde_json::from_slice::<T>(body).is_ok()),
-            Err(invalid) => assert!(
-                !invalid.problem.contains("the expected JSON structure"),
-                "{invalid} for {}",
-                String::from_utf8_lossy(body)
-            ),
+        if let Err(invalid) = parse::<T>(body) {
+            let is_vague = invalid.problem.contains("the expected JSON structure");
+            assert!(!is_vague, "{invalid} for {}", String::from_utf8_lossy(body));
         }
     }
     let fields = [Acquire::FIELDS, Batch::FIELDS, KeepAliveMany::FIELDS, ForceRelease::FIELDS];
@@ -332,10 +391,12 @@ fn the_table_of_fields_explains_whatever_the_types_refuse() {
 fn a_list_is_no_object_wherever_it_stands() {
     refused(r#"["r","c",5000]"#, None, "must be an object");
     refused(with(r#""ttl_ms":1,"holding":[["r",1]]"#), Some("holding[0]"), "must be an object");
+    let second = r#""ttl_ms":1,"holding":[{"resource":"r","token":1}, ["r",1]]"#;
+    refused(with(second), Some("holding[1]"), "must be an object");
     let text = r#"{"operations":[["release","r",null,1]]}"#;
     let invalid = parse::<Batch<'_>>(text.as_bytes()).expect_err("a list is no operation");
     assert_eq!(invalid.field.as_deref(), Some("operations[0]"), "{invalid:?}");
-    for body in [r#"["r",1]"#, "[]", " [9]"] {
+    for body in [r#"["r",1]"#, " [9]"] {
         assert!(parse::<SetDomain>(body.as_bytes()).is_err(), "{body}");
         assert!(parse::<KeepAlive<'_>>(body.as_bytes()).is_err(), "{body}");
         assert!(parse::<Release<'_>>(body.as_bytes()).is_err(), "{body}");

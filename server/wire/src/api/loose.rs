@@ -1,0 +1,329 @@
+//! Reads a body that the typed parse has refused: as plain JSON, or with an error that names a field.
+//!
+//! The body is read into a loose tree that keeps order and repeated keys, and notes where it is,
+//! so that a fault of the text itself (a number out of range, bytes that are not UTF-8) is
+//! attributed to a field as well. Then the tree is compared with the table of fields, and what
+//! serialisers write in their own way becomes what the typed parse takes:
+//!
+//! - A field that is `null` is left out.
+//! - `10000.0` and `1e4` become `10000`.
+//! - `[]`, which PHP writes for an empty object, becomes `{}`.
+
+use crate::api::metadata::{self, Metadata};
+use crate::api::parse::{Field, Invalid, Kind};
+use serde::de::{
+    self, Deserialize as _, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor,
+};
+use serde_json::{Map, Value};
+use std::cell::RefCell;
+use std::fmt;
+
+/// Names from a body are cut to this many characters before they go into an error.
+const NAME_SHOWN: usize = 64;
+
+/// A number with a point or an exponent is read as an `f64`. From here on, its rounding could turn
+/// one token into another.
+const DECIMAL_LIMIT: f64 = 1e15;
+
+/// The body as the typed parse takes it, or the first thing in it that does not fit the table.
+#[cold]
+pub(crate) fn read(
+    body: &[u8],
+    fields: &'static [Field],
+    limits: &[&str],
+) -> Result<Value, Invalid> {
+    if body.iter().all(u8::is_ascii_whitespace) {
+        return Err(Invalid::body("is empty"));
+    }
+    if matches!(body, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{', 0, _, 0, ..] | [0, b'{', 0, ..])
+    {
+        return Err(Invalid::body("is UTF-16: send it as UTF-8"));
+    }
+    let trail = Trail::default();
+    let mut source = serde_json::Deserializer::from_slice(body);
+    let tree = Look { trail: &trail }.deserialize(&mut source);
+    let tree = tree.and_then(|tree| source.end().map(|()| tree));
+    let tree = tree.map_err(|fault| unreadable(body, fields, &trail, &fault))?;
+    for (name, value) in tree.entries().unwrap_or_default() {
+        if matches!(value, Loose::Null) && limits.contains(&name.as_str()) {
+            let problem = "cannot be null: leave it out if there is to be no limit";
+            return Err(Invalid::field(name.clone(), problem, "a value, or no such field"));
+        }
+    }
+    fit(&tree, Kind::Object(fields), "")
+}
+
+fn unreadable(body: &[u8], fields: &[Field], trail: &Trail, fault: &serde_json::Error) -> Invalid {
+    let what = match std::str::from_utf8(body) {
+        Err(bad) => format!("is not UTF-8 (byte {})", bad.valid_up_to()),
+        Ok(_) => format!("is not valid JSON: {fault}"),
+    };
+    match (trail.path(), trail.kind(fields)) {
+        (None, _) => Invalid::body(what),
+        (Some(path), Some(kind)) => Invalid::field(path, what, kind.to_string()),
+        (Some(path), None) => Invalid { allowed: None, ..Invalid::field(path, what, "") },
+    }
+}
+
+/// A JSON value, as far as a comparison needs it.
+enum Loose {
+    Null,
+    Flag(bool),
+    Count(u64),
+    Negative(i64),
+    Fraction,
+    Text(String),
+    List(Vec<Loose>),
+    Object(Vec<(String, Loose)>),
+}
+
+impl Loose {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Flag(_) => "a boolean",
+            Self::Count(_) => "a number",
+            Self::Negative(_) => "a negative number",
+            Self::Fraction => "a number with a fraction, or one too large to be read exactly",
+            Self::Text(_) => "a string",
+            Self::List(_) => "a list",
+            Self::Object(_) => "an object",
+        }
+    }
+
+    /// The entries, if this value can stand for an object.
+    fn entries(&self) -> Option<&[(String, Self)]> {
+        match self {
+            Self::Object(entries) => Some(entries.as_slice()),
+            Self::List(items) if items.is_empty() => Some(&[]),
+            _ => None,
+        }
+    }
+}
+
+/// Reads the value at `path` as this kind. The path of the body itself is empty.
+fn fit(value: &Loose, kind: Kind, path: &str) -> Result<Value, Invalid> {
+    match (kind, value) {
+        (Kind::Text, Loose::Text(text)) => Ok(text.as_str().into()),
+        (Kind::Count, Loose::Count(number)) => Ok((*number).into()),
+        (Kind::Flag, Loose::Flag(flag)) => Ok((*flag).into()),
+        (Kind::Choice(words), Loose::Text(text)) if words.contains(&text.as_str()) => {
+            Ok(text.as_str().into())
+        }
+        (Kind::UpTo(max), Loose::Count(number)) if *number <= u64::from(max) => {
+            Ok((*number).into())
+        }
+        (Kind::Choice(_), Loose::Text(_)) | (Kind::UpTo(_), Loose::Count(_)) => {
+            Err(Invalid::field(path.to_owned(), format!("must be {kind}"), kind.to_string()))
+        }
+        (Kind::Texts, Loose::List(items)) => list(items, Kind::Text, path),
+        (Kind::Objects(fields), Loose::List(items)) => list(items, Kind::Object(fields), path),
+        (Kind::Object(fields), _) => shape(value, fields, path),
+        (Kind::TextMap, _) => text_map(value, path),
+        (Kind::Settings, _) => object(value, kind, path, |_, entry, at| setting(entry, at)),
+        _ => Err(misfit(value, kind, path)),
+    }
+}
+
+fn misfit(value: &Loose, kind: Kind, path: &str) -> Invalid {
+    let problem = format!("must be {kind}, not {}", value.name());
+    match path {
+        "" => Invalid::body(problem),
+        _ => Invalid::field(path.to_owned(), problem, kind.to_string()),
+    }
+}
+
+fn list(items: &[Loose], kind: Kind, path: &str) -> Result<Value, Invalid> {
+    let items = items.iter().enumerate();
+    items.map(|(index, item)| fit(item, kind, &format!("{path}[{index}]"))).collect()
+}
+
+/// Reads each entry with `read_entry`, which gets its name, value and path. Leaves out each `null`.
+fn object(
+    value: &Loose,
+    kind: Kind,
+    path: &str,
+    read_entry: impl Fn(&str, &Loose, &str) -> Result<Value, Invalid>,
+) -> Result<Value, Invalid> {
+    let mut all: Map<String, Value> = Map::new();
+    for (name, entry) in value.entries().ok_or_else(|| misfit(value, kind, path))? {
+        let at = join(path, name);
+        if all.insert(name.clone(), read_entry(name, entry, &at)?).is_some() {
+            return Err(Invalid::field(at, "appears more than once", "one value"));
+        }
+    }
+    all.retain(|_, entry| !entry.is_null());
+    Ok(Value::Object(all))
+}
+
+fn shape(value: &Loose, fields: &'static [Field], path: &str) -> Result<Value, Invalid> {
+    let all = object(value, Kind::Object(fields), path, |name, entry, at| {
+        match fields.iter().find(|field| field.name == name) {
+            Some(field) if !field.required && matches!(entry, Loose::Null) => Ok(Value::Null),
+            Some(field) => fit(entry, field.kind, at),
+            None => Err(unknown(at.to_owned(), fields)),
+        }
+    })?;
+    let missing = fields.iter().find(|field| field.required && all.get(field.name).is_none());
+    let Some(missing) = missing else { return Ok(all) };
+    Err(Invalid::field(join(path, missing.name), "is missing", missing.kind.to_string()))
+}
+
+fn unknown(path: String, fields: &[Field]) -> Invalid {
+    let names: Vec<&str> = fields.iter().map(|field| field.name).collect();
+    Invalid::field(path, "is not a field of this request", names.join(", "))
+}
+
+fn text_map(value: &Loose, path: &str) -> Result<Value, Invalid> {
+    let all = object(value, Kind::TextMap, path, |_, entry, at| match entry {
+        Loose::Null => Ok(Value::Null),
+        _ => fit(entry, Kind::Text, at),
+    })?;
+    // Its entries are distinct strings by now, so only the size can be wrong.
+    if Metadata::deserialize(&all).is_err() {
+        let problem = "is too large: it has too many entries or bytes";
+        return Err(Invalid::field(path.to_owned(), problem, metadata::ALLOWED));
+    }
+    Ok(all)
+}
+
+fn setting(value: &Loose, path: &str) -> Result<Value, Invalid> {
+    const ALLOWED: &str = "true, false, a whole number below 2^63, a string or a list of strings";
+    match value {
+        Loose::Count(number) if i64::try_from(*number).is_err() => {
+            let problem = "is too large for a signed 64-bit integer";
+            Err(Invalid::field(path.to_owned(), problem, ALLOWED))
+        }
+        Loose::Null => Ok(Value::Null),
+        Loose::Flag(flag) => Ok((*flag).into()),
+        Loose::Count(number) => Ok((*number).into()),
+        Loose::Negative(number) => Ok((*number).into()),
+        Loose::Text(text) => Ok(text.as_str().into()),
+        Loose::List(items) => list(items, Kind::Text, path),
+        _ => Err(Invalid::field(path.to_owned(), format!("cannot be {}", value.name()), ALLOWED)),
+    }
+}
+
+fn join(at: &str, name: &str) -> String {
+    let mut path = at.to_owned();
+    if !at.is_empty() {
+        path.push('.');
+    }
+    path.extend(name.chars().take(NAME_SHOWN));
+    path
+}
+
+/// The reader's path in the body. After an error it points at the faulty value.
+#[derive(Default)]
+struct Trail(RefCell<Vec<Step>>);
+
+enum Step {
+    Key(String),
+    Index(usize),
+}
+
+impl Trail {
+    fn within<T, E>(&self, step: Step, read: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+        self.0.borrow_mut().push(step);
+        let value = read()?;
+        self.0.borrow_mut().pop();
+        Ok(value)
+    }
+
+    /// `None` if the body is a list.
+    fn path(&self) -> Option<String> {
+        let steps = self.0.borrow();
+        if matches!(steps.first(), Some(Step::Index(_))) {
+            return None;
+        }
+        let path = steps.iter().fold(String::new(), |path, step| match step {
+            Step::Key(name) => join(&path, name),
+            Step::Index(index) => format!("{path}[{index}]"),
+        });
+        (!path.is_empty()).then_some(path)
+    }
+
+    fn kind(&self, fields: &[Field]) -> Option<Kind> {
+        let mut fields = fields;
+        let mut kind = None;
+        for step in self.0.borrow().iter() {
+            if let Step::Key(name) = step {
+                let field = fields.iter().find(|field| field.name == name)?;
+                kind = Some(field.kind);
+                fields = if let Kind::Objects(inner) | Kind::Object(inner) = field.kind {
+                    inner
+                } else {
+                    &[]
+                };
+            }
+        }
+        kind
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Look<'t> {
+    trail: &'t Trail,
+}
+
+impl<'de> DeserializeSeed<'de> for Look<'_> {
+    type Value = Loose;
+
+    fn deserialize<D: Deserializer<'de>>(self, source: D) -> Result<Loose, D::Error> {
+        source.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Look<'_> {
+    type Value = Loose;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("any JSON value")
+    }
+
+    fn visit_unit<E: de::Error>(self) -> Result<Loose, E> {
+        Ok(Loose::Null)
+    }
+
+    fn visit_bool<E: de::Error>(self, flag: bool) -> Result<Loose, E> {
+        Ok(Loose::Flag(flag))
+    }
+
+    fn visit_u64<E: de::Error>(self, number: u64) -> Result<Loose, E> {
+        Ok(Loose::Count(number))
+    }
+
+    fn visit_i64<E: de::Error>(self, number: i64) -> Result<Loose, E> {
+        Ok(u64::try_from(number).map_or(Loose::Negative(number), Loose::Count))
+    }
+
+    fn visit_f64<E: de::Error>(self, number: f64) -> Result<Loose, E> {
+        let is_whole = number.fract() == 0.0 && number.abs() < DECIMAL_LIMIT;
+        if is_whole { self.visit_i64(number as i64) } else { Ok(Loose::Fraction) }
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Loose, E> {
+        Ok(Loose::Text(text.to_owned()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Loose, A::Error> {
+        let mut list = Vec::new();
+        loop {
+            let step = Step::Index(list.len());
+            match self.trail.within(step, || items.next_element_seed(self))? {
+                Some(item) => list.push(item),
+                None => return Ok(Loose::List(list)),
+            }
+        }
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Loose, A::Error> {
+        let mut object = Vec::new();
+        while let Some(name) = entries.next_key::<String>()? {
+            let step = Step::Key(name.clone());
+            let value = self.trail.within(step, || entries.next_value_seed(self))?;
+            object.push((name, value));
+        }
+        Ok(Loose::Object(object))
+    }
+}
