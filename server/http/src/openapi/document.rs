@@ -10,11 +10,10 @@ use serde_json::{Map, Value, json};
 const DESCRIPTION: &str = "A lock service with fencing tokens. A grant carries a token that is \
     strictly larger than every one before it for the same resource; storage that remembers the \
     largest token it saw refuses writes of a holder that has lost its lock without noticing.\n\n\
-    Request bodies with an unknown or repeated field, or with a `null`, are refused. Answers may \
-    gain fields. Tokens, versions of policies and revisions of bindings are numbers below 2^53; \
-    other revisions, cursors and ids are opaque strings. \
-    Lengths of names count bytes of UTF-8. Whole numbers have \
-    neither a fraction nor an exponent, not even `4.0`.\n\n\
+    Request bodies with an unknown or repeated field are refused. An optional field that is `null` \
+    counts as absent, except `scopes` and `expires_in_ms` of a credential. Answers may gain fields. \
+    Tokens, versions of policies and revisions of bindings are numbers below 2^53; other revisions, \
+    cursors and ids are opaque strings. Lengths of names count bytes of UTF-8.\n\n\
     A field of the body in the query of a POST is refused. Other input that has no effect, such \
     as a credential that the node does not check, is named in a `Leasehold-Warning` header.";
 
@@ -210,5 +209,9 @@ fn leader() -> Value {
 }
 
 fn header(required: bool, kind: &str, description: &str) -> Value {
-    json!({ "required": required, "description": description, "schema": { "type": kind } })
+    let mut schema = json!({ "type": kind });
+    if kind == "integer" {
+        schema["format"] = "int64".into();
+    }
+    json!({ "required": required, "description": description, "schema": schema })
 }

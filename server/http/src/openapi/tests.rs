@@ -105,6 +105,24 @@ fn the_document_holds_together() {
     });
 }
 
+/// Without a format, generators choose a signed integer of 32 bits, and Java wraps a larger token.
+#[test]
+fn every_integer_that_can_exceed_32_bits_says_so() {
+    let mut wide = 0;
+    walk(&served(), &mut |map| {
+        let Some(kind) = map.get("type") else { return };
+        let is_nullable_integer =
+            kind.as_array().is_some_and(|all| all.contains(&"integer".into()));
+        let maximum = map.get("maximum").and_then(Value::as_u64);
+        let is_narrow = maximum.is_some_and(|maximum| i32::try_from(maximum).is_ok());
+        if (kind == "integer" || is_nullable_integer) && !is_narrow {
+            assert_eq!(map.get("format").and_then(Value::as_str), Some("int64"), "{map:?}");
+            wide += 1;
+        }
+    });
+    assert!(wide > 0, "there are such integers");
+}
+
 /// Pronouns, question words and prepositions. "Whether" is the usual opening for a boolean.
 const RIDDLE_OPENINGS: &str = "it its they their those these that nobody somebody everybody \
     what which who whom whose why how when where \

@@ -20,7 +20,7 @@ pub(super) fn rows() -> Vec<Row> {
          reconnects.",
         json!({ "type": "string" }),
     );
-    let exact = json!({ "type": "integer", "minimum": 1, "maximum": schema::EXACT_MAX });
+    let token = schema::token(&mut schemars::SchemaGenerator::default()).to_value();
     vec![
         Route::new("GET /v1/watch", "watch", Permission::Read, Class::Read)
             .scoped()
@@ -63,7 +63,7 @@ pub(super) fn rows() -> Vec<Row> {
                     "A prefix that the lock's name must start with. This filter may read the whole \
                      history.",
                 ),
-                query("token", "The fencing token of the one grant to return.", exact),
+                query("token", "The fencing token of the one grant to return.", token),
                 client_filter(),
                 time(
                     "at",

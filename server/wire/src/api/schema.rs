@@ -84,27 +84,27 @@ impl Schemas {
 
 /// Removes the artefacts of Rust's types from a schema.
 fn plain(schema: &mut Schema) {
-    refuse_null(schema);
+    omit_null(schema);
     join_words(schema);
     if let Some(Value::String(text)) = schema.get_mut("description") {
         *text = without_links(text);
     }
-    // Formats such as `uint64` are not standard.
-    if schema.get("format").and_then(Value::as_str).is_some_and(|name| name.starts_with("uint")) {
-        schema.remove("format");
-    }
+    // The unsigned formats are not standard. Without a format, generators choose a signed integer
+    // of 32 bits, which silently wraps a token.
+    match schema.get("format").and_then(Value::as_str) {
+        Some("uint8" | "uint16") => schema.remove("format"),
+        Some("uint" | "uint32" | "uint64") => schema.insert("format".to_owned(), "int64".into()),
+        _ => None,
+    };
 }
 
-/// A field that may be left out is never `null`: requests refuse it and answers do not have it.
-fn refuse_null(schema: &mut Schema) {
-    let required: Vec<String> = schema
-        .get("required")
-        .and_then(Value::as_array)
-        .map(|names| names.iter().filter_map(Value::as_str).map(str::to_owned).collect())
-        .unwrap_or_default();
+/// A field that may be left out is never `null` in an answer. A request may have `null` there, but
+/// saying so would wrap each such field of a generated client in a type of its own.
+fn omit_null(schema: &mut Schema) {
+    let required = schema.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
     let Some(Value::Object(properties)) = schema.get_mut("properties") else { return };
     for (name, property) in properties {
-        if !required.contains(name) {
+        if !required.contains(&Value::from(name.as_str())) {
             without_null(property);
         }
     }
@@ -196,7 +196,7 @@ pub fn hex_id(_: &mut SchemaGenerator) -> Schema {
 
 /// A token.
 pub fn token(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({ "type": "integer", "minimum": 1, "maximum": EXACT_MAX })
+    json_schema!({ "type": "integer", "format": "int64", "minimum": 1, "maximum": EXACT_MAX })
 }
 
 /// The name of a policy or a binding.
