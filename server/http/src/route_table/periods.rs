@@ -23,10 +23,8 @@ pub(super) fn rows() -> Vec<Row> {
                  `search`, each attempt has its own entry. A period before the journal's start \
                  gets a problem whose `reason` is `forgotten`.",
             )
+            .with(period())
             .with([
-                window(api::Journal::KEPT_MS),
-                from(),
-                to(),
                 domain("The domain to filter by."),
                 resource("The name of the lock to filter by."),
                 client_id("The client id to filter by."),
@@ -52,10 +50,8 @@ pub(super) fn rows() -> Vec<Row> {
                 "Returns latency percentiles by operation, stage and domain, from the merged \
                  histograms of all nodes. They may be two seconds old.",
             )
+            .with(period())
             .with([
-                window(api::Journal::KEPT_MS),
-                from(),
-                to(),
                 domain("The domain to filter `acquire`, `release`, `renew` and `wait` by."),
                 query(
                     "stage",
@@ -74,10 +70,8 @@ pub(super) fn rows() -> Vec<Row> {
                 "Returns the numbers of refused requests by reason and domain, and recent \
                  examples, from all nodes. They may be two seconds old.",
             )
+            .with(period())
             .with([
-                window(api::Journal::KEPT_MS),
-                from(),
-                to(),
                 domain("The domain to filter by. The list `domains` is not filtered."),
                 resource("The lock to filter the examples in `recent` by."),
                 client_id("The client id to filter the examples in `recent` by."),
@@ -101,10 +95,8 @@ pub(super) fn rows() -> Vec<Row> {
                 "Lists the grants that were used after they had ended: by late renewals, late \
                  releases or failed fence checks, on any node.",
             )
+            .with(period())
             .with([
-                window(api::Journal::KEPT_MS),
-                from(),
-                to(),
                 domain("The domain to filter by."),
                 resource("The name of the lock to filter by."),
                 client_id("The client id to filter by."),
@@ -140,12 +132,12 @@ fn window(max_ms: u64) -> Parameter {
     )
 }
 
-fn from() -> Parameter {
-    let about = "The start of the period, with a time zone. Use it instead of `window_ms`.";
-    query("from", about, json!({ "type": "string", "format": "date-time" }))
-}
-
-fn to() -> Parameter {
-    let about = "The end of the period that starts at `from`. Default: now.";
-    query("to", about, json!({ "type": "string", "format": "date-time" }))
+/// The two ways to name a period of the last week.
+fn period() -> [Parameter; 3] {
+    let time = |name, about| query(name, about, json!({ "type": "string", "format": "date-time" }));
+    [
+        window(api::Journal::KEPT_MS),
+        time("from", "The start of the period, with a time zone. Use it instead of `window_ms`."),
+        time("to", "The end of the period that starts at `from`. Default: now."),
+    ]
 }
