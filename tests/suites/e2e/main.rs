@@ -54,6 +54,7 @@ mod rust_recipes;
 mod semaphores;
 mod stale_holders;
 mod status;
+mod stock_clients;
 mod stopping;
 mod storage;
 mod streams;

@@ -1,7 +1,7 @@
 //! Validates the request line, `Host` and framing.
 
 use crate::problem::{Code, Problem};
-use hyper::header::{EXPECT, HOST, HeaderMap, HeaderValue, TRANSFER_ENCODING, UPGRADE};
+use hyper::header::{EXPECT, HOST, HeaderMap, HeaderValue, TRANSFER_ENCODING};
 use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Uri, Version};
@@ -21,13 +21,6 @@ impl Origin {
                 Code::NotSupported,
                 "the CONNECT method is not supported: the proxy cannot check fencing tokens \
                  inside a tunnel",
-            ));
-        }
-        if head.headers.contains_key(UPGRADE) {
-            return Err(Problem::new(
-                Code::NotSupported,
-                "the Upgrade header is not supported: the proxy cannot check fencing tokens after \
-                 a switch to another protocol",
             ));
         }
         check_framing(&head.headers)?;
@@ -160,7 +153,6 @@ mod tests {
     fn what_is_no_request_to_storage_is_refused() {
         let host = ("host", "a");
         assert_eq!(of("CONNECT", "a:80", Version::HTTP_11, &[host]), Err(Code::NotSupported));
-        assert_eq!(plain("/a", &[host, ("upgrade", "websocket")]), Err(Code::NotSupported));
         assert_eq!(plain("/a", &[host, ("expect", "200-ok")]), Err(Code::ExpectationFailed));
         assert!(plain("/a", &[host, ("expect", "100-Continue")]).is_ok());
     }

@@ -64,7 +64,7 @@ codes! {
     RequestTimeout = "request_timeout", 408, "The request did not arrive in time";
     /// An unsupported `Expect` header.
     ExpectationFailed = "expectation_failed", 417, "The expectation cannot be met";
-    /// CONNECT or Upgrade, which cannot be fenced.
+    /// CONNECT, which cannot be fenced, or a `Transfer-Encoding` other than chunked.
     NotSupported = "not_supported", 501, "The proxy does not support this request";
     /// An older write was still in flight when the wait was over.
     OlderInFlight = "older_in_flight", 503, "An older write is in flight";

@@ -187,7 +187,7 @@ impl Connection {
     /// Looks at the bytes that a read has added to `into` from `start` on.
     fn received(&mut self, into: &mut ReadBuf<'_>, start: usize) -> io::Result<()> {
         const NO_BODY: &[u8] = b"Content-Length: 0\r\n\r\n";
-        let bytes = &into.filled()[start..];
+        let bytes = &mut into.filled_mut()[start..];
         if bytes.is_empty() {
             self.progress.hung_up.set(into.remaining() > 0);
             return Ok(());
@@ -197,6 +197,9 @@ impl Connection {
         }
         self.progress.received();
         if self.progress.head_since().is_some() {
+            if self.line.is_empty() {
+                request_line::ignore_upgrade(bytes);
+            }
             self.line.push(bytes);
         }
         if std::mem::take(&mut self.fresh)

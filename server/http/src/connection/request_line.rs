@@ -1,4 +1,4 @@
-//! Requests that the HTTP layer refuses before a handler sees them: says why, or repairs them.
+//! Requests that the HTTP layer refuses or mishandles: says why, or repairs them.
 
 /// How much of a request line is kept for the error message.
 const KEPT_MAX: usize = 2 << 10;
@@ -70,9 +70,39 @@ pub(crate) fn is_post_without_length(bytes: &[u8]) -> bool {
         && lines.all(is_other_header)
 }
 
+/// Overwrites an offer to upgrade the protocol in the head with which `bytes` begin.
+///
+/// Java's `HttpClient` offers h2c with every request, and a server may ignore that (RFC 9110, 7.8).
+/// The HTTP layer would close the connection after the answer, and no handler can keep it open.
+pub(crate) fn ignore_upgrade(bytes: &mut [u8]) {
+    let lines = bytes.split_mut(|byte| *byte == b'\n');
+    for line in lines.take_while(|line| !line.trim_ascii().is_empty()) {
+        let name = line.split(|byte| *byte == b':').next().unwrap_or_default();
+        if name.eq_ignore_ascii_case(b"connection") || name.eq_ignore_ascii_case(b"upgrade") {
+            let words = line.split_mut(|byte| b":, \t\r".contains(byte));
+            for word in words.filter(|word| word.eq_ignore_ascii_case(b"upgrade")) {
+                word.copy_from_slice(b"ignored");
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_upgrade_is_overwritten_in_its_two_headers_and_nowhere_else() {
+        let request = |word: &str| {
+            format!(
+                "POST /upgrade HTTP/1.1\r\nConnection: {word}, HTTP2-Settings\r\n{word}: h2c\r\n\
+                 Idempotency-Key: upgrade\r\n\r\nConnection: upgrade\r\n"
+            )
+        };
+        let mut bytes = request("Upgrade").into_bytes();
+        ignore_upgrade(&mut bytes);
+        assert_eq!(String::from_utf8_lossy(&bytes), request("ignored"));
+    }
 
     #[test]
     fn a_line_is_put_together_from_pieces_and_bounded() {

@@ -120,7 +120,7 @@ impl Listener {
             Box::pin(tokio::time::sleep(delay)).await;
         }
         let answer = answer.correlated(head::correlation_id(head).cloned());
-        let mut response = respond(answer, head.version, progress, charge);
+        let mut response = respond(answer, head, progress, charge);
         if problem == Some(Code::NoLeader) || !is_kept || !has_room {
             // Behind one address for all nodes, only a new connection leads to another.
             response.head_mut().set_connection_type(ConnectionType::Close);
@@ -311,15 +311,18 @@ impl Exchange<'_> {
 
 fn respond(
     Answer { status, headers, body, .. }: Answer,
-    version: Version,
+    request: &RequestHead,
     progress: Rc<Progress>,
     charge: Option<Charge>,
 ) -> Response<Outgoing> {
     // HTTP/1.0 has no chunks, so a stream ends with its connection.
-    let ends_by_close = version < Version::HTTP_11 && matches!(body, Content::Stream(_));
+    let ends_by_close = request.version < Version::HTTP_11 && matches!(body, Content::Stream(_));
     // A new connection may show a new certificate.
     let is_outdated = status == 401 && progress.channel.has_certificate();
-    let closes = ends_by_close || progress.surplus || is_outdated;
+    // The connection hides an offer to upgrade only if the head arrives in one piece. After any
+    // other offer, the HTTP layer closes without saying so, and a proxy would reuse the connection.
+    let offers_upgrade = request.connection_type() == ConnectionType::Upgrade;
+    let closes = ends_by_close || progress.surplus || is_outdated || offers_upgrade;
     if ends_by_close {
         progress.ends_by_close.set(true);
     }

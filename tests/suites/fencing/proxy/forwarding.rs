@@ -90,7 +90,6 @@ fn what_could_be_read_as_two_requests_is_refused() {
         (format!("PUT /a HTTP/1.1\r\n{UNDER}Content-Length: 0\r\n\r\n"), 400),
         (format!("PUT /a HTTP/1.1\r\nHost : a\r\n{UNDER}\r\n"), 400),
         (put("X: 1\r\n folded\r\n\r\n"), 400),
-        (put("Upgrade: websocket\r\nConnection: upgrade\r\n\r\n"), 501),
         (put("Expect: miracles\r\nContent-Length: 0\r\n\r\n"), 417),
         ("CONNECT a:80 HTTP/1.1\r\nHost: a:80\r\n\r\n".to_owned(), 501),
         (format!("GET /a HTTP/1.1\r\nHost: a\r\nX: {}\r\n\r\n", "x".repeat(70_000)), 431),

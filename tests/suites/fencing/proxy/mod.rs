@@ -12,6 +12,7 @@ mod restored;
 mod rule;
 mod scripted;
 mod short_ttl;
+mod stock_clients;
 mod succession;
 mod surroundings;
 mod tokens;
