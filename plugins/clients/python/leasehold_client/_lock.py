@@ -2,12 +2,12 @@
 
 import functools
 import inspect
-import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import Any, Generic, TypeVar, cast
 
-from ._blocks import current_task, enclosing_guards
+from ._blocks import enclosing_guards
+from ._entries import Entries
 from ._errors import Reentered
 from ._guard import BaseGuard, Guard
 from ._requests import LockOptions, make_problem
@@ -18,7 +18,7 @@ G = TypeVar("G", bound=BaseGuard)
 
 
 class BaseLock(ABC, Generic[G]):
-    """Makes blocks and decorators out of an acquire."""
+    """Makes blocks and decorators out of an acquire. Each block has a guard of its own."""
 
     def __init__(
         self, runtime: Callable[[], Runtime], options: LockOptions, holding: Sequence[Guard]
@@ -27,9 +27,7 @@ class BaseLock(ABC, Generic[G]):
         self._runtime = runtime
         self._options = options
         self._holding = holding
-        self._in_use = threading.Lock()
-        self._user: object = None
-        self._guard: G | None = None
+        self._entries: Entries[G] = Entries()
 
     @abstractmethod
     def acquire(self) -> G: ...
@@ -38,37 +36,34 @@ class BaseLock(ABC, Generic[G]):
     async def acquire_async(self) -> G: ...
 
     def __enter__(self) -> G:
-        self._begin_use()
+        self._refuse_reentry()
+        guard = self.acquire()
         try:
-            self._guard = self.acquire()
-            return self._guard.__enter__()
+            entered = guard.__enter__()
+            self._entries.add(guard)
         except BaseException as error:
-            self.__exit__(type(error), error, None)
+            # `self.__exit__` could take the guard of another caller here.
+            guard.__exit__(type(error), error, None)
             raise
+        return entered
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        try:
-            if self._guard:
-                self._guard.__exit__(kind, error, trace)
-        finally:
-            self._end_use()
+        self._entries.take().__exit__(kind, error, trace)
 
     async def __aenter__(self) -> G:
         """A loss cancels the block, which then raises LockLost."""
-        self._begin_use()
+        self._refuse_reentry()
+        guard = await self.acquire_async()
         try:
-            self._guard = await self.acquire_async()
-            return await self._guard.__aenter__()
+            entered = await guard.__aenter__()
+            self._entries.add(guard)
         except BaseException as error:
-            await self.__aexit__(type(error), error, None)
+            await guard.__aexit__(type(error), error, None)
             raise
+        return entered
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        try:
-            if self._guard:
-                await self._guard.__aexit__(kind, error, trace)
-        finally:
-            self._end_use()
+        await self._entries.take().__aexit__(kind, error, trace)
 
     def __call__(self, function: F) -> F:
         """Makes each call of the function a block. `Client.current_guard` has its guard."""
@@ -96,25 +91,17 @@ class BaseLock(ABC, Generic[G]):
     def _all_holding(self, runtime: Runtime) -> list[Guard]:
         return [*self._holding, *enclosing_guards(runtime.keeper)]
 
-    def _begin_use(self) -> None:
-        user = current_task() or threading.current_thread()
-        if self._in_use.acquire(blocking=False):
-            self._user = user
-            return
-        message = "this lock request is in use and is not reentrant: call lock() for each block"
-        if user is self._user:
+    def _refuse_reentry(self) -> None:
+        """The same thread proves nothing: a pool's thread enters for one caller after another."""
+        enclosing = enclosing_guards(self._runtime().keeper)
+        if any(map(self._entries.has, enclosing)):
+            message = "this lock request is entered inside its own block, and is not reentrant"
             code = "would_deadlock" if self._options.wait else "held"
             raise Reentered(message, make_problem(409, code, message))
-        raise RuntimeError(message)
-
-    def _end_use(self) -> None:
-        self._guard = None
-        self._user = None
-        self._in_use.release()
 
 
 class Lock(BaseLock[Guard]):
-    """A request for a lock, for one block at a time. Leaving it after a loss raises LockLost."""
+    """A request for a lock. Callers may share it. Leaving it after a loss raises LockLost."""
 
     def acquire(self) -> Guard:
         """Takes the lock without a block. The caller must release it."""

@@ -57,7 +57,7 @@ class MultiGuard(BaseGuard, Mapping[str, Guard]):
 
 
 class MultiLock(BaseLock[MultiGuard]):
-    """A request for several locks, all or none, for one block at a time."""
+    """A request for several locks, all or none. Callers may share it."""
 
     def __init__(
         self,

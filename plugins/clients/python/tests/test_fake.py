@@ -194,16 +194,6 @@ def test_a_refusal_says_that_this_client_is_the_holder(fake: FakeClient, wait: f
     guard.release()
 
 
-def test_a_request_in_use_is_not_acquired_only_for_its_own_thread(fake: FakeClient) -> None:
-    lock = fake.lock("a")
-    with lock as guard, ThreadPoolExecutor() as pool:
-        with pytest.raises(NotAcquired) as raised, lock:
-            pass
-        assert isinstance(raised.value, RuntimeError)
-        assert type(pool.submit(lock.__enter__).exception()) is RuntimeError
-        guard.check()
-
-
 def test_it_refuses_with_an_error_class(fake: FakeClient) -> None:
     fake.refuse("a", Denied)
     with pytest.raises(Denied):
