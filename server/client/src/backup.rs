@@ -38,7 +38,7 @@ impl Backup {
         transport::next_chunk(&mut self.body, self.silence).await.map_err(|failure| {
             Error::transport(match failure {
                 Failure::Silent(_) => format!("no backup data arrived for {:?}", self.silence),
-                other => format!("the backup was cut off: {}", other.into_parts().0),
+                other => format!("the backup was cut off: {}", other.detail()),
             })
         })
     }

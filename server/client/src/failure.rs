@@ -141,20 +141,14 @@ impl Failure {
         }
     }
 
-    pub(crate) fn into_parts(self) -> (String, Option<Box<Problem<'static>>>) {
-        let detail = self.detail().to_owned();
-        match self {
-            Self::Refused(problem) => (detail, Some(problem)),
-            _ => (detail, None),
-        }
-    }
-
     /// The final error of a call. `doubt` means that some attempt may have changed something.
     pub(crate) fn into_error(self, request_id: Option<&str>, doubt: bool) -> Error {
-        let (detail, problem) = match self {
-            Self::Malformed(detail) => return Error::Transport { detail },
+        let detail = self.detail().to_owned();
+        let problem = match self {
+            Self::Malformed(_) => return Error::Transport { detail },
             Self::Refused(problem) if problem.status != 503 => return (*problem).into(),
-            other => other.into_parts(),
+            Self::Refused(problem) => Some(problem),
+            _ => None,
         };
         if doubt {
             Error::OutcomeUnknown { detail, problem, request_id: request_id.map(str::to_owned) }

@@ -201,9 +201,8 @@ impl Reader {
             self.client.fail_over(link.choice, &failure);
         }
         self.failures = failures_after(self.failures, lasted);
-        let (why, _) = failure.into_parts();
         tracing::debug!(
-            why,
+            why = failure.detail(),
             position = ?self.position,
             "a watch was disconnected and is reconnecting"
         );

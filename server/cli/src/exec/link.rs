@@ -18,7 +18,7 @@ const MESSAGE_MAX: usize = 4096;
 const DESCRIPTORS_MAX: usize = 3;
 
 #[derive(Debug)]
-pub(crate) struct Link(OwnedFd);
+pub(crate) struct Link(pub(super) OwnedFd);
 
 impl Link {
     /// Both ends are close-on-exec; a child gets one only as its standard input.
@@ -90,12 +90,6 @@ impl Link {
     }
 }
 
-impl From<OwnedFd> for Link {
-    fn from(end: OwnedFd) -> Self {
-        Self(end)
-    }
-}
-
 impl AsFd for Link {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
@@ -116,7 +110,7 @@ mod tests {
     #[test]
     fn messages_arrive_whole_with_their_descriptors_and_the_end_is_seen() {
         let (ours, theirs) = Link::pair().expect("a pair");
-        let theirs = Link::from(theirs);
+        let theirs = Link(theirs);
         let (reader, mut writer) = io::pipe().expect("a pipe");
         ours.send(&"first", &[reader.as_fd()]).expect("there is room");
         ours.send(&"second", &[]).expect("there is room");
@@ -140,7 +134,7 @@ mod tests {
     #[test]
     fn what_was_said_last_is_heard_although_the_answer_to_it_was_not_read() {
         let (ours, theirs) = Link::pair().expect("a pair");
-        let theirs = Link::from(theirs);
+        let theirs = Link(theirs);
         theirs.send(&"never read", &[]).expect("there is room");
         ours.send(&"farewell", &[]).expect("there is room");
         drop(ours);

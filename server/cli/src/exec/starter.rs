@@ -120,7 +120,7 @@ mod tests {
         ours.send(&Order::Start { schedule, terminal: false, guardian }, &descriptors)?;
         // Simulates a guardian that died after sending.
         drop(ours);
-        permission(&Link::from(theirs))
+        permission(&Link(theirs))
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::{args, complain, pages};
 use clap::ArgGroup;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use leasehold_util::{file, secret};
-use leasehold_wire::api::{CreateCredential, Credential, CredentialCreated, Page, Role};
+use leasehold_wire::api::{Caller, CreateCredential, Credential, CredentialCreated, Page, Role};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -171,12 +171,7 @@ async fn ids_of(principal: &str, service: &Service) -> Result<Vec<String>, Failu
             "no credential has the principal {principal:?}: {advice}"
         )));
     }
-    let own = service
-        .client
-        .get::<leasehold_wire::api::Caller>("/v1/whoami", &[])
-        .await?
-        .value
-        .credential;
+    let own = service.client.get::<Caller>("/v1/whoami", &[]).await?.value.credential;
     ids.sort_by_key(|id| Some(id) == own.as_ref());
     Ok(ids)
 }
