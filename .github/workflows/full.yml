@@ -49,8 +49,9 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95-bookworm
-      # The tests make network namespaces and mount file systems.
-      options: --privileged --init
+      # The tests make network namespaces and mount file systems. `memory` also makes control groups
+      # below the root group, which in a container's own namespace cannot pass on a memory limit.
+      options: --privileged --init ${{ matrix.part == 'memory' && '--cgroupns=host' || '' }}
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
@@ -64,3 +65,5 @@ jobs:
       - run: .ci/run --tier full "$PART"
         env:
           PART: ${{ matrix.part }}
+          # As in release.yml: the runners of a private repository have too little memory for it.
+          CARGO_PROFILE_DIST_LTO: ${{ github.event.repository.private && 'off' || 'fat' }}
