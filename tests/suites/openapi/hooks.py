@@ -61,7 +61,7 @@ def fit_metadata(pairs):
 
 def fit_field(name, value):
     if isinstance(value, float) and value.is_integer():
-        # The schema's integers include 4.0; the service wants 4.
+        # The schema's integers include 1e15, which the service does not take for exact.
         value = int(value)
     if isinstance(value, str) and name in NAME_BYTES:
         return cut(value, NAME_BYTES[name])
@@ -87,6 +87,17 @@ def fit(value):
         return {name: fit_field(name, inner) for name, inner in value.items()}
     if isinstance(value, list):
         return [fit(inner) for inner in value]
+    return value
+
+
+def spoil(value: object) -> object:
+    """Keeps a defect from being `null` or `[]`, which the service reads beyond the schema."""
+    if value is None or value == []:
+        return [None]
+    if isinstance(value, dict):
+        return {name: spoil(inner) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [spoil(inner) for inner in value]
     return value
 
 
@@ -262,6 +273,8 @@ def before_call(context, case, kwargs):
             if case.path.endswith("/versions"):
                 # As the body of the case, bytes would be checked against the schema of a string.
                 kwargs["data"] = POLICY
+    else:
+        case.body = spoil(case.body)
     lengthen_timeout(case.headers)
     if case.path.endswith("/watch"):
         # An accepted watch never ends, so force a refusal with two filters.

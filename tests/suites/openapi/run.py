@@ -1,11 +1,13 @@
 """Checks the served OpenAPI document against the running service.
 
-    tests/suites/openapi/run [--binary PATH] [--cases N] [--seed 1] [--only client|schemathesis]
+    tests/suites/openapi/run [--binary PATH] [--cases N] [--seed 1] [--only PART]
 
-First a generated Python client drives the service. Then schemathesis sends valid and invalid
-requests to every operation and checks each response: --cases random ones, and if LEASEHOLD_FULL is
-set also all boundary cases. Generating cases is CPU-bound Python, so the operations are split
-between one process per core, each with its own server.
+The part `client` drives the service with a generated Python client. Then `schemathesis` sends valid
+and invalid requests to every operation and checks each response: --cases random ones, and if
+LEASEHOLD_FULL is set also all boundary cases. Generating cases is CPU-bound Python, so the
+operations are split between one process per core, each with its own server.
+
+With LEASEHOLD_FULL, the part `java-and-go` also generates and runs clients in those languages.
 """
 
 import argparse
@@ -21,6 +23,7 @@ import time
 import urllib.request
 from pathlib import Path
 
+import generated
 from local_node import LocalNode
 
 HERE = Path(__file__).parent
@@ -164,15 +167,20 @@ def schemathesis(options):
         return all(list(pool.map(lambda ids: fuzz(options, ids), hands)))
 
 
+def java_and_go(options: argparse.Namespace) -> bool:
+    return generated.check(options.binary)
+
+
 def main():
+    parts = {"client": client, "schemathesis": schemathesis, "java-and-go": java_and_go}
+    of_tier = list(parts) if IS_FULL else ["client", "schemathesis"]
     parser = argparse.ArgumentParser()
     parser.add_argument("--binary", required=True)
     parser.add_argument("--cases", type=int, default=CASES)
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--only", choices=["client", "schemathesis"])
+    parser.add_argument("--only", choices=parts)
     options = parser.parse_args()
-    parts = {"client": client, "schemathesis": schemathesis}
-    chosen = [options.only] if options.only else list(parts)
+    chosen = [options.only] if options.only else of_tier
     outcomes = [parts[name](options) for name in chosen]
     sys.exit(0 if all(outcomes) else 1)
 

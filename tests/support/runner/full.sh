@@ -187,7 +187,7 @@ run_long_tests() {
 
 run_full_part() {
     case "$1" in
-        long-openapi) LEASEHOLD_FULL=1 suite "$1" Python tests/suites/openapi/run --seed "${LEASEHOLD_SEED:-$RANDOM}" ;;
+        long-openapi) LEASEHOLD_FULL=1 suite "$1" "Python, Java, Go" tests/suites/openapi/run --seed "${LEASEHOLD_SEED:-$RANDOM}" ;;
         long-browser)
             LEASEHOLD_FULL=1 browser_suite "$1"
             LEASEHOLD_FULL=1 browser_suite healthy-traffic

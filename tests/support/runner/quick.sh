@@ -52,7 +52,7 @@ python_lints() {
     done
     MYPYPATH=plugins/clients/conformance \
         mypy tests/suites/{bite,kubernetes,memory} tests/suites/packaging/{rig,runbooks,test_runbooks}.py \
-        tests/suites/clients/test_tutorial.py || return
+        tests/suites/clients/test_tutorial.py tests/suites/openapi/generated.py || return
     MYPYPATH=plugins/clients/python:plugins/clients/conformance:tests/suites/clients:tests/suites/packaging \
         mypy tests/suites/clients/transactions || return
     mypy plugins/clients/spring/trial || return
