@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Network, Server, ask, eventually, json, with, within};
+use leasehold_harness::{Cluster, Network, Server, ask, eventually, json, slow_sync, with, within};
+use tempfile::TempDir;
 
 use crate::nodes;
 
@@ -110,4 +111,63 @@ fn a_leader_that_is_stopped_has_an_heir_before_it_is_gone() {
     waiter.begin_acquire(&waits);
     client.let_go("r", held);
     assert!(waiter.finish().token() > held);
+}
+
+/// Three nodes whose followers need over a second to save a vote. That is longer than Raft's leader
+/// waits for its successor.
+fn with_slow_followers() -> (Cluster, u64, TempDir) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let library = slow_sync(dir.path());
+    let delay = |id: u64| dir.path().join(format!("delay-{id}"));
+    let slow = (1..=3).fold(nodes(), |nodes, id| {
+        nodes.with(id, "LD_PRELOAD", &library).with(id, "SLOW_SYNC_FILE", &delay(id))
+    });
+    let cluster = slow.start(3);
+    let leader = cluster.leader();
+    for id in cluster.others(leader) {
+        std::fs::write(delay(id), "400").expect("a file");
+    }
+    (cluster, leader, dir)
+}
+
+#[test]
+fn a_leader_that_is_stopped_does_not_stand_against_its_slow_successor() {
+    let (mut cluster, leader, _dir) = with_slow_followers();
+    assert!(cluster.stop(leader, DRAIN).success());
+    let log = cluster.node(leader).read_log();
+    assert!(log.contains("leadership was handed over"), "{log}");
+}
+
+#[test]
+fn a_transfer_waits_for_the_election_of_a_slow_successor() {
+    let (cluster, leader, _dir) = with_slow_followers();
+    let transferred = cluster.client(leader).post("/v1/cluster/transfer", &json!({})).ok();
+    assert_ne!(transferred["leader"], leader);
+}
+
+#[test]
+fn the_log_warns_of_a_dead_member_but_not_of_a_planned_hand_over() {
+    // No busy machine takes as long for a hand-over as this profile waits for a leader.
+    let mut cluster = nodes().flag("--raft-profile", "wan").start(3);
+    cluster.hand_over(None);
+    let leader = cluster.leader();
+    for id in cluster.ids() {
+        let log = cluster.node(id).read_log();
+        assert!(!log.contains("leader lost") && !log.contains("no longer the leader"), "{log}");
+    }
+
+    let follower = cluster.follower();
+    let answered_at = |cluster: &Cluster| cluster.client(leader).get("/metrics").to_string();
+    eventually("the leader has heard of the follower", || {
+        answered_at(&cluster).contains("leasehold_members_unreachable 0")
+    });
+    let logged_before = cluster.node(leader).read_log().len();
+    let has_logged = |cluster: &Cluster, what: &str| {
+        cluster.node(leader).read_log()[logged_before..]
+            .contains(&format!("{what} node={follower}"))
+    };
+    cluster.kill9(follower);
+    eventually("it logs the death", || has_logged(&cluster, "a member is unreachable"));
+    cluster.restart(follower);
+    eventually("it logs the return", || has_logged(&cluster, "a member is reachable"));
 }

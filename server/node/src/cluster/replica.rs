@@ -40,8 +40,6 @@ pub(crate) struct Replica {
     pub(crate) leading: watch::Receiver<Option<CommittedLeader>>,
     /// Held from reading the limits until their change commits: `SetLimits` replaces all of them.
     pub(crate) limits_turn: tokio::sync::Mutex<()>,
-    /// The node hands over before a shutdown, so the loss of its leadership is no fault.
-    pub(crate) departing: Latch,
     /// The node drains: new requests are refused and waits end.
     pub(crate) refusing: Latch,
     /// Nothing is proposed any more.
@@ -233,8 +231,10 @@ impl Replica {
         runtime::timeout_at(runtime::now() + within, again).await.unwrap_or(false)
     }
 
-    /// Logs each change of leader and records when one was last known.
+    /// Logs each change of leader and records when one was last known. A hand-over also has a moment
+    /// without a leader, so only a gap that would start an election gets a warning.
     pub(crate) fn note_leader(&self) {
+        let is_long_gap = runtime::since(self.contact.touched()) >= self.timing.election_begins();
         let mut last = self.last_leader.lock();
         match (self.leader(), *last) {
             (Some(leader), before) => {
@@ -244,9 +244,7 @@ impl Replica {
                 }
                 *last = Some((runtime::now(), Some(leader)));
             }
-            (None, Some((at, Some(last_leader))))
-                if !self.refusing.is_set() && !self.departing.is_set() =>
-            {
+            (None, Some((at, Some(last_leader)))) if is_long_gap && !self.refusing.is_set() => {
                 tracing::warn!(
                     last_leader,
                     "leader lost: nothing is granted or renewed until a quorum elects one"

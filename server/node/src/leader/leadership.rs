@@ -86,7 +86,7 @@ impl Leadership {
         }
         let Some(leader) = now else { return };
         if *over == Some(leader) {
-            return step_down(&self.replica, leader).await;
+            return step_down(&self.replica, leader, None).await;
         }
         let won_now = won.get_or_insert_with(|| {
             let campaign = self.replica.witnesses.campaigned_for(leader.term);
@@ -99,7 +99,7 @@ impl Leadership {
                 self.lose();
             }
             (*won, *over) = (None, Some(leader));
-            return step_down(&self.replica, leader).await;
+            return step_down(&self.replica, leader, None).await;
         }
         if self.lacks_admitted_quorum() {
             tracing::info!(
@@ -222,10 +222,11 @@ impl Leadership {
     }
 
     fn lose(&self) {
+        let is_planned = self.replica.stopped.is_set() || self.batcher.is_held();
         let led = self.leading.send_replace(None).is_some();
         self.metrics.leading.set(0);
         self.hub.end();
-        match (led, self.replica.stopped.is_set() || self.replica.departing.is_set()) {
+        match (led, is_planned) {
             (false, _) => {}
             (true, true) => tracing::info!("stopped leading"),
             (true, false) => tracing::warn!("this node is no longer the leader"),
@@ -270,9 +271,10 @@ impl Silence {
 ///
 /// openraft has no call for this. Its leader stays until it sees a higher vote, or wins a pre-vote
 /// after a failed transfer.
-pub(crate) async fn step_down(replica: &Replica, of: CommittedLeader) {
+pub(crate) async fn step_down(replica: &Replica, of: CommittedLeader, in_favour_of: Option<u64>) {
     let raft = &replica.raft;
-    let Some(other) = raft.voter_ids().find(|voter| *voter != replica.id) else { return };
+    let any_other = raft.voter_ids().find(|voter| *voter != replica.id);
+    let Some(other) = in_favour_of.or(any_other) else { return };
     let voting = force_vote(raft, of.term.saturating_add(1), other);
     if runtime::timeout_at(runtime::now() + STEP_DOWN_WITHIN, voting).await.is_none() {
         tracing::warn!("the leader is stepping down, but is delayed by a pending disk write");

@@ -457,7 +457,6 @@ async fn start_raft(
         membership: MembershipState::new(),
         leading,
         limits_turn: Default::default(),
-        departing: Default::default(),
         refusing: Default::default(),
         stopped: Default::default(),
         last_leader: Default::default(),

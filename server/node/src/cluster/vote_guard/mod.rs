@@ -54,12 +54,22 @@ pub(crate) struct VoteGuard {
     /// A sole voter that peers can reach waits until then: it may be a copy from before its cluster
     /// grew, and the leader will call.
     alone_until: Instant,
-    /// This node stands for no election, although its log would allow it.
-    sits_out: Mutex<bool>,
+    /// The number of [`SittingOut`] guards.
+    sits_out: Mutex<usize>,
     /// The voters whose term is adopted.
     heard: Mutex<BTreeSet<u64>>,
     /// An entry that the leader has committed in its own term. It covers all earlier commits.
     confirming: Mutex<Option<LogId>>,
+}
+
+/// While this lives, the node stands for no election, although its log would allow it.
+pub(crate) struct SittingOut<'a>(&'a VoteGuard);
+
+impl Drop for SittingOut<'_> {
+    fn drop(&mut self) {
+        *self.0.sits_out.lock() -= 1;
+        self.0.tell_raft_whether_to_stand();
+    }
 }
 
 impl VoteGuard {
@@ -134,15 +144,21 @@ impl VoteGuard {
     }
 
     pub(crate) fn lets_stand(&self) -> bool {
-        let sits_out = *self.sits_out.lock();
+        let sits_out = *self.sits_out.lock() > 0;
         !sits_out && self.stance.borrow().supports(self.log_end().last)
     }
 
-    pub(crate) fn sit_out(&self, is_wanted: bool) {
-        let mut sits_out = self.sits_out.lock();
-        *sits_out = is_wanted;
-        let stance = *self.stance.borrow();
-        self.raft.runtime_config().elect(!is_wanted && stance.supports(self.log_end().last));
+    pub(crate) fn sit_out(&self) -> SittingOut<'_> {
+        *self.sits_out.lock() += 1;
+        self.tell_raft_whether_to_stand();
+        SittingOut(self)
+    }
+
+    fn tell_raft_whether_to_stand(&self) {
+        // The lock is held, so that of two concurrent changes Raft is told the later one last.
+        let sits_out = self.sits_out.lock();
+        let is_supported = self.stance.borrow().supports(self.log_end().last);
+        self.raft.runtime_config().elect(*sits_out == 0 && is_supported);
     }
 
     /// Takes what the other voters have just reported; `None` for one that does not answer.
@@ -223,7 +239,7 @@ impl VoteGuard {
 
     fn take(&self, stance: Stance) {
         let sits_out = self.sits_out.lock();
-        self.raft.runtime_config().elect(!*sits_out && stance.supports(self.log_end().last));
+        self.raft.runtime_config().elect(*sits_out == 0 && stance.supports(self.log_end().last));
         self.stance.send_replace(stance);
     }
 

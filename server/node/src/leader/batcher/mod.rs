@@ -192,6 +192,11 @@ impl Batcher {
         (!was_held).then(|| Held(self.clone()))
     }
 
+    /// Whether a transfer of leadership is in progress.
+    pub(crate) fn is_held(&self) -> bool {
+        self.flight.lock().held
+    }
+
     fn hand_over_ready(self: &Arc<Self>) {
         let mut flight = self.flight.lock();
         loop {

@@ -80,7 +80,6 @@ impl Succession {
             return;
         }
         let ranked = self.candidates().await.rank(Occasion::Departure);
-        self.replica.departing.set();
         self.hub.leave();
         let transferred = match ranked.first() {
             Some(successor) => self.transfer_to(*successor).await,

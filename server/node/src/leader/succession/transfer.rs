@@ -3,6 +3,7 @@
 use super::error::TransferError;
 use super::{Succession, is_running};
 use crate::cluster::peers::PeerClient;
+use crate::cluster::status::Round;
 use crate::leader::leadership::step_down;
 use crate::types::{CommittedLeader, TransferRequest, Vote};
 use crate::{codec, runtime};
@@ -12,30 +13,39 @@ use std::time::Duration;
 /// For this many elections a leader that has resigned does not stand. Its log is the longest, and would win.
 const ELECTIONS_SAT_OUT: u32 = 3;
 
+/// How long a leader that has left its term waits for the next one. The voters save four votes in a
+/// row, which takes seconds on slow disks.
+const ELECTED_WITHIN: Duration = Duration::from_secs(10);
+
 impl Succession {
     /// Pauses the proposals, finishes those in flight, and then triggers the target's election. Returns the
     /// new leader. Requests that queue meanwhile fail with `NoLeader`, so they are safe to retry.
     pub(crate) async fn transfer_to(&self, target: u64) -> Result<u64, TransferError> {
         let leader = self.term()?;
         let held = self.batcher.hold().ok_or(TransferError::UnderWay)?;
+        // Raft would stand against the target after one election time-out, and split the vote.
+        let _sitting_out = self.replica.guard.sit_out();
         let began = runtime::now();
         // An entry that is still uncommitted then stays in the log for the next leader.
         let election = self.replica.timing.election();
         let _ = runtime::timeout_at(began + election / 2, held.idle()).await;
-        self.replica
-            .raft
-            .trigger()
-            .transfer_leader(target)
-            .await
-            .map_err(|_| TransferError::Stopping)?;
+        let trigger = self.replica.raft.trigger();
+        trigger.transfer_leader(target).await.map_err(|_| TransferError::Stopping)?;
         tracing::info!(to = target, "handing leadership over");
-        match runtime::timeout_at(began + election, self.await_successor(leader)).await {
-            Some(Ok(successor)) if successor != self.replica.id => Ok(successor),
-            Some(Err(error)) => Err(error),
-            // After a failed transfer, Raft stands for election by itself.
-            Some(Ok(_)) | None => {
-                step_down(&self.replica, leader).await;
-                Err(TransferError::NotDone { id: target, within_ms: runtime::ms(election) })
+
+        let elected = runtime::timeout_at(runtime::now() + election, self.await_successor(leader));
+        if let Some(successor) = elected.await {
+            return successor;
+        }
+        // Raft takes no entry after a transfer, so this node must leave its term. It votes for the
+        // target, whose request may still be waiting for a slow disk.
+        step_down(&self.replica, leader, Some(target)).await;
+        tokio::select! {
+            biased;
+            successor = self.await_successor(leader) => successor,
+            () = self.wait_while(ELECTED_WITHIN, |round| is_running(round, target)) => {
+                let within_ms = runtime::ms(runtime::since(began));
+                Err(TransferError::NotDone { id: target, within_ms })
             }
         }
     }
@@ -74,14 +84,14 @@ impl Succession {
         let Ok(leader) = self.replica.raft.as_leader() else { return };
         self.metrics.step_downs.inc();
         let vote = self.replica.raft.server_metrics().borrow_watched().vote;
-        self.replica.guard.sit_out(true);
-        step_down(&self.replica, leader.to_committed_leader_id()).await;
+        let _sitting_out = self.replica.guard.sit_out();
+        step_down(&self.replica, leader.to_committed_leader_id(), None).await;
         self.ask_to_stand(successor, vote).await;
-        let until = runtime::now() + ELECTIONS_SAT_OUT * self.replica.timing.election();
-        while runtime::now() < until && self.others_are_quorum().await {
-            runtime::sleep(self.heartbeat()).await;
-        }
-        self.replica.guard.sit_out(false);
+        let others_are_quorum = |round: &Round| {
+            self.replica.quorum().is_met_by(|id| id != self.replica.id && is_running(round, id))
+        };
+        self.wait_while(ELECTIONS_SAT_OUT * self.replica.timing.election(), others_are_quorum)
+            .await;
     }
 
     async fn ask_to_stand(&self, successor: u64, vote: Vote) {
@@ -92,9 +102,12 @@ impl Succession {
         let _ = client.call(message, self.replica.timing.awake()).await;
     }
 
-    async fn others_are_quorum(&self) -> bool {
-        let round = self.survey.round().await;
-        self.replica.quorum().is_met_by(|id| id != self.replica.id && is_running(&round, id))
+    /// Asks the members how they are, again and again, until `holds` fails or the time is over.
+    async fn wait_while(&self, time: Duration, holds: impl Fn(&Round) -> bool) {
+        let until = runtime::now() + time;
+        while runtime::now() < until && holds(&self.survey.round().await) {
+            runtime::sleep(self.heartbeat()).await;
+        }
     }
 
     fn heartbeat(&self) -> Duration {
