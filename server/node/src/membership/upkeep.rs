@@ -41,8 +41,8 @@ pub(crate) struct Upkeep {
     reserve: Reserve,
     metrics: Metrics,
     was_member: bool,
-    /// The other members when they were last asked.
-    asked: Vec<u64>,
+    /// Whether each other member answered when it was last asked.
+    answered: BTreeMap<u64, bool>,
     /// The leader does not list this node as a member.
     is_stranger: bool,
     /// Voters whose disk is full (`short`) or nearly full. An unreachable voter keeps its last
@@ -63,7 +63,7 @@ impl Upkeep {
             reserve,
             metrics,
             was_member: false,
-            asked: Vec::new(),
+            answered: BTreeMap::new(),
             is_stranger: false,
             short: BTreeSet::new(),
             near: BTreeSet::new(),
@@ -120,7 +120,7 @@ impl Upkeep {
         }
         let again = self.compare_space(&round);
         self.log_stranger(&round);
-        self.count(&round);
+        self.note_answers(&round);
         if self.replica.is_leading() {
             self.audit_moves(&round).await;
             self.update_addresses().await;
@@ -157,14 +157,20 @@ impl Upkeep {
         if self.near.is_empty() && !is_short { ASK_AGAIN } else { ASK_SOON }
     }
 
-    fn count(&mut self, round: &BTreeMap<u64, Surveyed>) {
-        let metrics = &self.metrics;
-        let answers: Vec<(u64, bool)> =
-            round.iter().map(|(id, answered)| (*id, answered.reply.is_ok())).collect();
-        metrics.set_reachable(&answers);
-        let gone = self.asked.iter().filter(|id| !round.contains_key(id));
-        gone.for_each(|id| metrics.forget_member(*id));
-        self.asked = round.keys().copied().collect();
+    /// Exports which members answer, and logs each change.
+    fn note_answers(&mut self, round: &BTreeMap<u64, Surveyed>) {
+        let answered = round.iter().map(|(id, one)| (*id, one.reply.is_ok())).collect();
+        self.metrics.set_reachable(&answered);
+        for (node, has_answered) in std::mem::replace(&mut self.answered, answered) {
+            match round.get(&node).map(|one| &one.reply) {
+                None => self.metrics.forget_member(node),
+                Some(Err(why)) if has_answered => {
+                    tracing::warn!(node, %why, "a member is unreachable")
+                }
+                Some(Ok(_)) if !has_answered => tracing::info!(node, "a member is reachable"),
+                Some(_) => {}
+            }
+        }
     }
 
     /// Logs once that the leader does not list this node.

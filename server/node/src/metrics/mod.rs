@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use prometheus::{
     Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry, exponential_buckets,
 };
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -213,12 +214,12 @@ impl Metrics {
     }
 
     /// Records which members replied to the last status request.
-    pub(crate) fn set_reachable(&self, members: &[(u64, bool)]) {
+    pub(crate) fn set_reachable(&self, members: &BTreeMap<u64, bool>) {
         let now = i64::try_from(runtime::wall_clock_ms() / 1_000).unwrap_or(i64::MAX);
-        for (id, _) in members.iter().filter(|(_, answered)| *answered) {
+        for (id, _) in members.iter().filter(|(_, answered)| **answered) {
             self.answered_at.with_label_values(&[&id.to_string(); 2]).set(now);
         }
-        let silent = members.iter().filter(|(_, answered)| !answered);
+        let silent = members.iter().filter(|(_, answered)| !**answered);
         let silent: Vec<u64> = silent.map(|(id, _)| *id).collect();
         self.unreachable.set(silent.len() as i64);
         *self.silent.lock() = silent;
