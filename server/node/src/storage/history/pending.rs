@@ -275,7 +275,7 @@ impl Pending {
         };
         let last = job.changes.iter().rev().find_map(|batch| batch.last());
         if let Some(last) = last {
-            self.tail.lock().mark_written(last.revision);
+            self.tail.lock().mark_written(last.revision, self.batch);
         }
         let changes: usize = job.changes.iter().map(|batch| batch.len()).sum();
         self.len.fetch_sub(job.generation.records().len() + changes, Ordering::AcqRel);

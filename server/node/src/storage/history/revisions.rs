@@ -14,8 +14,6 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Changes that stay in memory after they are in the file.
-const TAIL: usize = 32_768;
 /// Changes in one block of the file: a reader decodes a block at a time.
 pub(super) const BLOCK: usize = 256;
 
@@ -42,9 +40,10 @@ impl Tail {
         self.audits.extend(audits.iter().cloned());
     }
 
-    /// The file is complete up to this revision.
-    pub(super) fn mark_written(&mut self, upto: u64) {
-        while self.len > TAIL
+    /// The file is complete up to the revision `upto`. The newest `kept` changes stay in memory even
+    /// so, for watchers that lag a little.
+    pub(super) fn mark_written(&mut self, upto: u64, kept: usize) {
+        while self.len > kept
             && let Some(front) = self.batches.front()
             && front.last().is_none_or(|last| last.revision <= upto)
         {
