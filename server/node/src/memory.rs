@@ -1,8 +1,10 @@
 //! Tells when a node must take on no more, because the kernel would soon kill it.
 //!
-//! The measured use alone cannot tell: the allocator keeps most of what a flood has freed, so the node
-//! would refuse for ever. An estimate alone would be wrong for long names, and for short ones.
-//! [`Verdict::of`] combines the two. `docs/operating.md` has the estimate as a formula.
+//! Two figures tell how much memory the node needs, and each alone can be too high. The measured use
+//! includes freed memory that the allocator keeps, so a node would refuse for ever after a flood. The
+//! estimate, which is the formula of `docs/operating.md`, is too high for locks with short names.
+//! So [`Verdict::of`] takes the lower figure, and a load that the formula allows is served. Only when
+//! the measured use comes very near the limit does it decide alone.
 
 use crate::runtime;
 use leasehold_core::view::Counts;
@@ -11,8 +13,9 @@ use prometheus::IntGauge;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// A busy node without locks and caches. `tests/suites/memory` checks these sizes.
-const BASE_BYTES: u64 = 32 << 20;
+/// A busy node with policies and backups, but without locks and caches. `tests/suites/memory` checks
+/// these sizes.
+const BASE_BYTES: u64 = 40 << 20;
 /// A grant or a ticket, with its request id and its part of a snapshot.
 const GRANT_BYTES: u64 = 1_280;
 /// A lease, a client or a remembered request.
@@ -52,7 +55,7 @@ pub enum MemoryLevel {
     Ample,
     /// New acquires and leases are refused.
     Short,
-    /// Half of the margin is used too, so connections are closed after their answer.
+    /// Half of the margin is in use too, so connections are closed after their answer.
     Exhausted,
 }
 
@@ -83,52 +86,31 @@ impl Load {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Verdict {
     pub(crate) level: MemoryLevel,
-    /// The bytes in use, and those that a snapshot would add.
+    /// The bytes that the node needs, with the room for a snapshot.
     pub(crate) needed: u64,
     /// The limit without the margin. The node is short of memory when it needs this much.
     pub(crate) max: u64,
-    /// The highest load since the node last needed less than `max`; 0 while it does.
-    peak_load: u64,
-    /// The highest load since the start.
-    record_load: u64,
 }
 
 impl Verdict {
-    fn of(limit: u64, used: u64, cache_bytes: u64, load: &Load, before: Option<Self>) -> Self {
+    fn of(limit: u64, used: u64, cache_bytes: u64, load: &Load) -> Self {
         let margin = limit / MARGIN_PARTS + CODE_BYTES;
         let max = limit.saturating_sub(margin).max(1);
         let promised = load.queued * GRANT_BYTES;
+        let load_bytes = load.bytes() + promised;
+        let used = used + promised;
+
+        let is_harmless = load_bytes < limit / HARMLESS_PARTS;
+        if used >= max + margin / 2 && !is_harmless {
+            return Self { level: MemoryLevel::Exhausted, needed: used, max };
+        }
         // The allocator holds about twice what the caches count.
-        let estimate = cache_bytes.saturating_mul(2).saturating_add(BASE_BYTES + load.bytes());
-        // Use beyond the estimate is mostly freed memory, which a snapshot takes first.
-        let with_snapshot = used + load.table_bytes() / SNAPSHOT_PARTS;
-        let mut needed = estimate.clamp(used, with_snapshot).max(used + promised);
-
-        let earlier_peak = before.map_or(0, |verdict| verdict.peak_load);
-        let peak_load = if needed < max { 0 } else { earlier_peak.max(load.bytes()) };
-        let harmless = limit / HARMLESS_PARTS;
-        let has_margin = used + promised < max + margin / 2;
-        let has_receded = load.bytes() + promised + harmless < peak_load;
-        let can_reuse_freed = has_receded && has_margin && estimate < max;
-        let is_harmless = load.bytes() + promised < harmless;
-        if is_harmless || can_reuse_freed {
-            needed = needed.min(max - 1);
-        }
-        let level = if needed < max {
-            MemoryLevel::Ample
-        } else if has_margin {
-            MemoryLevel::Short
-        } else {
-            MemoryLevel::Exhausted
-        };
-
-        // What a past load has freed is not reported, or the warning would outlast every flood.
-        let record_load = before.map_or(0, |verdict| verdict.record_load).max(load.bytes());
-        if level == MemoryLevel::Ample {
-            let freed = record_load - load.bytes();
-            needed = estimate.clamp(needed.saturating_sub(freed), needed);
-        }
-        Self { level, needed, max, peak_load, record_load }
+        let estimate = cache_bytes.saturating_mul(2).saturating_add(BASE_BYTES + load_bytes);
+        let measured = used + load.table_bytes() / SNAPSHOT_PARTS;
+        let needed = estimate.min(measured);
+        let is_short = needed >= max && !is_harmless;
+        let level = if is_short { MemoryLevel::Short } else { MemoryLevel::Ample };
+        Self { level, needed, max }
     }
 }
 
@@ -164,19 +146,18 @@ impl MemoryWatch {
     pub(crate) fn verdict(&self, load: impl FnOnce() -> Load) -> Option<Verdict> {
         let meter = self.meter.as_deref()?;
         let mut last = self.last.lock();
-        let old = last.take_if(|it| it.uses_left == 0 || runtime::since(it.at) > SAMPLE_AGE_MAX);
-        let before = old.and_then(|old| old.verdict);
-        let sample = last.get_or_insert_with(|| self.sample(meter, &load(), before));
+        last.take_if(|it| it.uses_left == 0 || runtime::since(it.at) > SAMPLE_AGE_MAX);
+        let sample = last.get_or_insert_with(|| self.sample(meter, &load()));
         sample.uses_left = sample.uses_left.saturating_sub(1);
         sample.verdict
     }
 
-    fn sample(&self, meter: &dyn MemoryMeter, load: &Load, before: Option<Verdict>) -> Sample {
+    fn sample(&self, meter: &dyn MemoryMeter, load: &Load) -> Sample {
         let at = runtime::now();
         let Some((limit, used)) = meter.limit().zip(meter.used(load.connections)) else {
             return Sample { at, verdict: None, uses_left: u64::MAX };
         };
-        let verdict = Verdict::of(limit, used, self.cache_bytes, load, before);
+        let verdict = Verdict::of(limit, used, self.cache_bytes, load);
         self.log_change(verdict.level, limit, used);
         Sample { at, verdict: Some(verdict), uses_left: limit / UNSAMPLED_PARTS / CONNECTION_BYTES }
     }
@@ -210,45 +191,31 @@ mod tests {
         Load { counts, ..Load::default() }
     }
 
-    fn verdict(used_percent: u64, count: usize, before: Option<Verdict>) -> Verdict {
-        Verdict::of(LIMIT, LIMIT * used_percent / 100, 64 << 20, &locks(count), before)
+    fn verdict(used_percent: u64, count: usize) -> Verdict {
+        Verdict::of(LIMIT, LIMIT * used_percent / 100, 64 << 20, &locks(count))
     }
 
     #[test]
     fn the_level_follows_the_use_and_the_load() {
         for (story, used_percent, count, expected) in [
             ("a snapshot would not fit", 72, 550_000, Short),
-            ("the allocator keeps what the flood has freed", 90, 400_000, Ample),
+            (
+                "the formula allows the load, and the allocator keeps freed memory",
+                95,
+                450_000,
+                Ample,
+            ),
             ("the locks are smaller than estimated", 60, 650_000, Ample),
-            ("the locks are larger than estimated", 94, 300_000, Short),
-            ("the margin is going too", 97, 300_000, Exhausted),
+            ("the locks are much larger than estimated", 97, 300_000, Exhausted),
             ("other processes fill the group", 99, 10_000, Ample),
         ] {
-            assert_eq!(verdict(used_percent, count, None).level, expected, "{story}");
+            assert_eq!(verdict(used_percent, count).level, expected, "{story}");
         }
     }
 
     #[test]
-    fn a_node_grants_again_when_its_load_recedes_although_its_use_does_not() {
-        let mut before = None;
-        for (used_percent, count, expected) in [
-            (94, 300_000, Short),
-            (94, 250_000, Ample),
-            (94, 270_000, Ample),
-            (94, 290_000, Short),
-            (97, 250_000, Exhausted),
-        ] {
-            let now = verdict(used_percent, count, before);
-            assert_eq!(now.level, expected, "{count} locks in {used_percent} %");
-            before = Some(now);
-        }
-    }
-
-    #[test]
-    fn memory_that_a_flood_has_freed_is_not_reported_but_that_of_other_processes_is() {
-        let flood = verdict(85, 550_000, None);
-        assert!(verdict(85, 100_000, Some(flood)).needed < LIMIT / 2);
-        assert_eq!(verdict(85, 100_000, None).needed, LIMIT * 85 / 100);
+    fn memory_that_a_flood_has_freed_raises_no_warning() {
+        assert!(verdict(85, 100_000).needed < LIMIT / 2);
     }
 
     #[derive(Debug, Default)]
@@ -272,6 +239,6 @@ mod tests {
         while level() == Ample {
             meter.0.fetch_add(CONNECTION_BYTES, Relaxed);
         }
-        assert_eq!(level(), Short);
+        assert!(meter.0.load(Relaxed) < LIMIT - CODE_BYTES);
     }
 }

@@ -76,10 +76,11 @@ semaphores() {
         tests/benchmarks/semaphores/run --binary target/dist/leasehold
 }
 
-memory_floods() {
+# Takes the name of a script in tests/suites/memory.
+under_memory_limits() {
     cargo build --profile dist --locked -q -p leasehold &&
         tests/support/runner/as-root env PYTHONPATH=plugins/clients/conformance \
-            python3 -B tests/suites/memory/floods.py --binary target/dist/leasehold
+            python3 -B "tests/suites/memory/$1.py" --binary target/dist/leasehold
 }
 
 # The benchmarks need no other test, so this one is built alone.
@@ -205,7 +206,10 @@ run_full_part() {
         stores) suite "$1" "$(needs_of "$1")" tests/suites/stores/run ;;
         kubernetes) suite "$1" "Python tools, $PACKAGING_NEEDS, CAP_SYS_ADMIN" tests/suites/kubernetes/run ;;
         systemd) suite "$1" "$PACKAGING_NEEDS, nspawn, CAP_SYS_ADMIN" tests/suites/systemd/run ;;
-        memory) suite "$1" "Python, CAP_SYS_ADMIN" memory_floods ;;
+        memory)
+            suite memory-floods "Python, CAP_SYS_ADMIN" under_memory_limits floods
+            suite steady-load "Python, CAP_SYS_ADMIN" under_memory_limits steady
+            ;;
         postgres) suite "$1" "Node.js, PostgreSQL" tests/suites/fencing/postgres/versions ;;
         bite) suite "$1" "$RUST_TEST_NEEDS, example policies, CAP_SYS_ADMIN" tests/suites/bite/run.py ;;
         portable)

@@ -71,7 +71,7 @@ storageClassName: {{ quote . }}
 {{- end }}
 
 {{- /*
-The grants_max that fits the memory limit, by the formula in docs/operating.md, with an eighth of
+The grants_max that fits the memory limit, by the formula in docs/operating.md, with about an eighth of
 the room left for connections and request ids. Empty if the server's default fits, or if the limit
 is missing or in another unit.
 */}}
