@@ -1,5 +1,6 @@
-//! The memory limit of the process's control group, and how much of it is in use.
+//! The memory of the machine and the limit of the process's control group, and how much is in use.
 
+use std::cmp::Reverse;
 use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
@@ -38,7 +39,8 @@ pub struct Group {
 }
 
 impl Group {
-    /// Of the process's group and those above it, the one with the lowest limit.
+    /// Of the process's group and those above it, the one with the lowest limit. If several have that
+    /// limit, it is the outermost, whose use includes that of the others.
     #[must_use]
     pub fn tightest() -> Option<Self> {
         Self::tightest_of(&read_to_string("/proc/self/cgroup").ok()?, Path::new("/sys/fs/cgroup"))
@@ -57,7 +59,9 @@ impl Group {
             let mount = root.join(controllers);
             Some(Path::new(group).ancestors().map(move |it| Self { dir: mount.join(it), version }))
         });
-        hierarchies.flatten().filter(|group| group.limit().is_some()).min_by_key(Self::limit)
+        let limited = hierarchies.flatten().filter(|group| group.limit().is_some());
+        // Unlike `min_by_key`, this returns the last of equal elements.
+        limited.max_by_key(|group| Reverse(group.limit()))
     }
 
     /// Its present limit, in bytes.
@@ -65,7 +69,9 @@ impl Group {
     pub fn limit(&self) -> Option<u64> {
         let files = self.version.limit_files.iter().map(|name| self.dir.join(name));
         let limits = files.filter_map(|file| read_to_string(file).ok()?.trim().parse::<u64>().ok());
-        limits.min().filter(|limit| *limit < UNLIMITED)
+        // In version 1, this line shows the limit of a parent that a container cannot see, as under ECS.
+        let inherited = sum_of_lines(&self.dir.join("memory.stat"), &["hierarchical_memory_limit"]);
+        limits.chain(inherited).min().filter(|limit| *limit < UNLIMITED)
     }
 
     /// The bytes that its processes use without the page cache, while so many `sockets` are open.
@@ -76,11 +82,22 @@ impl Group {
     }
 }
 
+/// The memory of the machine, in bytes. Only Linux tells.
+#[must_use]
+pub fn of_machine() -> Option<u64> {
+    Some(sum_of_lines(Path::new("/proc/meminfo"), &["MemTotal:"])? * 1_024)
+}
+
 /// As [`Group::used`], for this process alone. Only Linux tells.
 #[must_use]
 pub fn used_by_process(sockets: u64) -> Option<u64> {
-    let kib = sum_of_lines(Path::new("/proc/self/status"), &["RssAnon:", "RssShmem:", "VmPTE:"])?;
-    Some(kib * 1_024 + sockets * SOCKET_BYTES)
+    Some(kib_in_status(Path::new("/proc/self/status"))? * 1_024 + sockets * SOCKET_BYTES)
+}
+
+/// gVisor tells only the whole resident size, which includes the program's code.
+fn kib_in_status(file: &Path) -> Option<u64> {
+    let unreclaimable = sum_of_lines(file, &["RssAnon:", "RssShmem:", "VmPTE:"]);
+    unreclaimable.or_else(|| sum_of_lines(file, &["VmRSS:"]))
 }
 
 /// The allocator asks for huge pages, of which each thread then fills several: 30 MiB in all.
@@ -88,7 +105,7 @@ pub fn avoid_huge_pages() {
     crate::platform::avoid_huge_pages();
 }
 
-/// Adds up the numbers that follow these names.
+/// Adds up the numbers that follow these names; `None` if the file has none of them.
 fn sum_of_lines(file: &Path, names: &[&str]) -> Option<u64> {
     let text = read_to_string(file).ok()?;
     let numbers = text.lines().filter_map(|line| {
@@ -96,7 +113,7 @@ fn sum_of_lines(file: &Path, names: &[&str]) -> Option<u64> {
         words.next().filter(|name| names.contains(name))?;
         words.next()?.parse::<u64>().ok()
     });
-    Some(numbers.sum())
+    numbers.reduce(u64::saturating_add)
 }
 
 #[cfg(test)]
@@ -129,6 +146,32 @@ mod tests {
         let used = |groups| Group::tightest_of(groups, root.path())?.used(1);
         assert_eq!(used("0::/a/b\n"), Some(7));
         assert_eq!(used("4:memory:/\n"), Some(6 + SOCKET_BYTES));
+    }
+
+    #[test]
+    fn the_limit_of_a_parent_counts_whether_the_process_can_see_that_group_or_not() {
+        let hidden = [
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/memory.stat", "hierarchical_memory_limit 512\ntotal_rss 2\n"),
+        ];
+        assert_eq!(limit_with("4:memory:/ecs/task/container\n", &hidden), Some(512));
+
+        let root = root_with(&[
+            ("memory/task/memory.stat", "hierarchical_memory_limit 512\ntotal_rss 30\n"),
+            ("memory/task/node/memory.stat", "hierarchical_memory_limit 512\ntotal_rss 2\n"),
+        ]);
+        let group = Group::tightest_of("4:memory:/task/node\n", root.path()).expect("a group");
+        assert_eq!(group.used(0), Some(30));
+    }
+
+    #[test]
+    fn without_the_anonymous_memory_the_whole_resident_size_counts() {
+        let root = root_with(&[
+            ("linux", "VmRSS:\t 90 kB\nRssAnon:\t 60 kB\nRssFile:\t 30 kB\nVmPTE:\t 1 kB\n"),
+            ("gvisor", "VmSize:\t500 kB\nVmRSS:\t90 kB\nVmData:\t70 kB\n"),
+        ]);
+        assert_eq!(kib_in_status(&root.path().join("linux")), Some(61));
+        assert_eq!(kib_in_status(&root.path().join("gvisor")), Some(90));
     }
 
     #[test]

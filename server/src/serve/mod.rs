@@ -79,7 +79,8 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     leasehold_process::init::reap_orphans();
     let cache_bytes = settings.node.cache_bytes;
     let http_workers = settings.http.workers;
-    tracing::info!(cache_bytes, http_workers, "starting");
+    let memory_limit_bytes = settings.node.memory.as_ref().and_then(|meter| meter.limit());
+    tracing::info!(memory_limit_bytes, cache_bytes, http_workers, "starting");
     platform::warn_of_limits();
     leasehold_process::owner::keep_new_files_private(&settings.node.dir);
     leasehold_process::memory::avoid_huge_pages();

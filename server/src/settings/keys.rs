@@ -279,7 +279,7 @@ pub(super) const GROUPS: &[Group] = &[
         text("client_grants_max", "N", "",
             "Per-client limit on held plus queued locks, and also on leases; must be the same on every node [default: half of --grants-max and of --leases-max, at least 100]"),
         text("memory_max_bytes", "BYTES", "",
-            "Memory limit of this process, near which new acquires and leases are refused; at least 67108864, or 0 to never refuse [default: the cgroup's limit, for all its processes]"),
+            "Memory limit of this process, near which new acquires and leases are refused; at least 67108864, or 0 to never refuse [default: the cgroup's limit, for all its processes, or the machine's memory]"),
         tuning("team_reserve_percent", "N", 0, |it| &mut it.http.team_reserve_percent,
             "Percentage of each shared limit that is reserved in equal parts for teams (callers with the same scope); 0 disables these quotas; must be the same on every node"),
         number("propose_delay_max_ms", "MS", 1, |it| &mut it.node.queue.delay_max,

@@ -13,21 +13,31 @@ pub(super) enum MemoryLimit {
     /// For all processes of the control group together.
     OfGroup(Group),
     /// So many bytes for this process alone.
-    Given(u64),
+    OfProcess(u64),
+}
+
+impl MemoryLimit {
+    /// The limit of the control group or the memory of the machine, whichever is lower.
+    pub(super) fn detect() -> Option<Self> {
+        let group = Group::tightest().map(Self::OfGroup);
+        let machine = memory::of_machine().map(Self::OfProcess);
+        group.into_iter().chain(machine).min_by_key(Self::limit)
+    }
 }
 
 impl MemoryMeter for MemoryLimit {
     fn limit(&self) -> Option<u64> {
         match self {
             Self::OfGroup(group) => group.limit(),
-            Self::Given(bytes) => Some(*bytes),
+            Self::OfProcess(bytes) => Some(*bytes),
         }
     }
 
     fn used(&self, sockets: u64) -> Option<u64> {
         match self {
-            Self::OfGroup(group) => group.used(sockets),
-            Self::Given(_) => memory::used_by_process(sockets),
+            Self::OfGroup(group) if let Some(bytes) = group.used(sockets) => Some(bytes),
+            // Under gVisor a group has a limit, but does not tell its use.
+            _ => memory::used_by_process(sockets),
         }
     }
 }

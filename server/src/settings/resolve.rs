@@ -10,7 +10,6 @@ use leasehold_core::restore::FLOOR_MAX;
 use leasehold_node::{MemoryMeter, NodeConfig, PeerConfig, Timing, TokenJump};
 use leasehold_policy_host::Redaction;
 use leasehold_policy_host::sandbox::Cache;
-use leasehold_process::memory::Group;
 use leasehold_process::settings::Origin;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -153,18 +152,18 @@ impl Reader<'_> {
         if http.connections_max == 0 {
             http.connections_max = connections_within(limit);
         }
-        // The caches must fit the group even if nothing is refused.
-        let limit = limit.or_else(|| Group::tightest()?.limit());
+        // The caches must fit even if nothing is refused.
+        let limit = limit.or_else(|| MemoryLimit::detect()?.limit());
         node.cache_bytes = self.cache_bytes(node.cache_bytes, limit);
     }
 
     fn memory_limit(&mut self) -> Option<MemoryLimit> {
         let Some(text) = self.optional("memory_max_bytes") else {
-            return Group::tightest().map(MemoryLimit::OfGroup);
+            return MemoryLimit::detect();
         };
         match text.parse::<u64>() {
             Ok(0) => None,
-            Ok(bytes @ LIMIT_BYTES_MIN..) => Some(MemoryLimit::Given(bytes)),
+            Ok(bytes @ LIMIT_BYTES_MIN..) => Some(MemoryLimit::OfProcess(bytes)),
             _ => {
                 let what = format!(
                     "{text:?} is not a whole number of at least {LIMIT_BYTES_MIN}, or 0 to never refuse"

@@ -61,6 +61,14 @@ fn a_node_short_of_memory_refuses_only_what_is_new_and_grants_again_afterwards()
 }
 
 #[test]
+fn a_node_finds_a_memory_limit_without_a_setting_and_logs_it() {
+    let server = configured().start();
+    let max = server.client().metric(r#"leasehold_bound_max{bound="memory_max_bytes"}"#);
+    assert!(max > 64 << 20, "{max}");
+    assert!(server.read_log().contains("memory_limit_bytes="));
+}
+
+#[test]
 fn new_waiters_leave_an_eighth_of_the_connections_to_others() {
     let server = configured().flag("--connections-max", 40).start();
     let mut holder = server.client();
