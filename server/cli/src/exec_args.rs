@@ -69,7 +69,7 @@ Exit codes are those of CMD (128 + N if signal N killed it), or:
 -E replaces 75 only if another client holds the lock, not if the service is down.
 
 Example for the crontab of several machines, of which only one should run the job:
-  0 3 * * * leasehold exec -r job -E 0 --hold-at-least 1m -- ./job.sh";
+  0 3 * * * leasehold exec -r job -E 0 --hold-at-least 1m -- timeout -k 1m 1h ./job.sh";
 
 /// `exec` and its hidden parts.
 pub(crate) fn commands() -> [Command; 3] {
