@@ -230,6 +230,7 @@ impl Import {
         lock.shared = grant.mode == Mode::Shared;
         lock.holders.add(grant.token);
         self.state.slots.take(&grant);
+        self.state.name_bytes += grant.name_bytes();
         self.state.grants.insert(grant.token, grant);
         Ok(())
     }

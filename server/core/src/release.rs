@@ -54,6 +54,7 @@ impl Step<'_> {
     /// Ends a grant. The caller must call `grant_waiters`.
     pub(crate) fn end_grant(&mut self, grant: &Arc<Grant>, how: EndedHow) {
         self.state.grants.remove(&grant.token);
+        self.state.name_bytes -= grant.name_bytes();
         self.state.metadata_bytes -= metadata_bytes(grant.metadata.as_ref());
         self.state.principals.uncount(&grant.owner, Used::grant(grant.metadata.as_ref()));
         if let Some(lock) = self.state.locks.get_mut(&grant.resource) {

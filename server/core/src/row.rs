@@ -232,6 +232,12 @@ impl Ticket {
 }
 
 impl Grant {
+    /// The length of its resource name and its request id, which its memory depends on.
+    pub(crate) fn name_bytes(&self) -> u64 {
+        let id_bytes = self.request_id.as_ref().map_or(0, |id| id.as_str().len());
+        (self.resource.as_str().len() + id_bytes) as u64
+    }
+
     /// Whether its holder won a leader election, and so may keep it for good.
     #[must_use]
     pub fn is_elected(&self) -> bool {

@@ -328,6 +328,10 @@ impl LockTable {
         if metadata.chain(waiting).chain(leases).sum::<u64>() != state.metadata_bytes {
             found.push(Breach::Metadata);
         }
+        if state.grants.iter().map(|(_, grant)| grant.name_bytes()).sum::<u64>() != state.name_bytes
+        {
+            found.push(Breach::Counter("name_bytes"));
+        }
         if self.recount_principals() != state.principals {
             found.push(Breach::Counter("principals"));
         }

@@ -43,6 +43,8 @@ pub(crate) struct State {
     pub(crate) ended: CowMap<u64, Arc<EndedRow>>,
     pub(crate) ended_leases: CowMap<LeaseId, u64>,
     pub(crate) metadata_bytes: u64,
+    /// The sum of [`Grant::name_bytes`](crate::outcome::Grant::name_bytes) over the grants.
+    pub(crate) name_bytes: u64,
     /// Partly ended leases.
     pub(crate) ending: BTreeSet<LeaseId>,
     pub(crate) index: Index,

@@ -85,6 +85,8 @@ pub struct Counts {
     pub ended: usize,
     /// Bytes of metadata.
     pub metadata_bytes: u64,
+    /// Bytes of the resource names and request ids of the grants.
+    pub name_bytes: u64,
 }
 
 impl LockTable {
@@ -149,6 +151,7 @@ impl LockTable {
             clients: state.clients.len(),
             ended: state.ended.len(),
             metadata_bytes: state.metadata_bytes,
+            name_bytes: state.name_bytes,
         }
     }
 

@@ -13,11 +13,12 @@ use prometheus::IntGauge;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// A busy node with policies and backups, but without locks and caches. `tests/suites/memory` checks
-/// these sizes.
-const BASE_BYTES: u64 = 40 << 20;
+/// A busy node without locks and caches. `tests/suites/memory` checks these sizes.
+const BASE_BYTES: u64 = 32 << 20;
 /// A grant or a ticket, with its request id and its part of a snapshot.
 const GRANT_BYTES: u64 = 1_280;
+/// So much of that is for its resource name and its request id.
+const NAME_BYTES: u64 = 80;
 /// A lease, a client or a remembered request.
 const ROW_BYTES: u64 = 512;
 /// A connection with TLS, and its socket.
@@ -73,8 +74,9 @@ impl Load {
         let Counts { grants, tickets, leases, clients, ended, metadata_bytes, .. } = self.counts;
         let grants = (grants + tickets) as u64;
         let rows = (leases + clients + ended) as u64;
+        let long_names = self.counts.name_bytes.saturating_sub(grants * NAME_BYTES);
         // Each key and value is an allocation of its own.
-        grants * GRANT_BYTES + rows * ROW_BYTES + 2 * metadata_bytes
+        grants * GRANT_BYTES + rows * ROW_BYTES + long_names + 2 * metadata_bytes
     }
 
     fn bytes(&self) -> u64 {
@@ -110,6 +112,8 @@ impl Verdict {
         let needed = estimate.min(measured);
         let is_short = needed >= max && !is_harmless;
         let level = if is_short { MemoryLevel::Short } else { MemoryLevel::Ample };
+        // A use that has reached the margin gets the warning, whatever has caused it.
+        let needed = if used >= max { needed.max(max - 1) } else { needed };
         Self { level, needed, max }
     }
 }
@@ -214,8 +218,17 @@ mod tests {
     }
 
     #[test]
-    fn memory_that_a_flood_has_freed_raises_no_warning() {
+    fn long_names_are_refused_before_the_margin_is_used() {
+        let mut load = locks(380_000);
+        assert_eq!(Verdict::of(LIMIT, LIMIT * 80 / 100, 64 << 20, &load).level, Ample);
+        load.counts.name_bytes = 380_000 * 600;
+        assert_eq!(Verdict::of(LIMIT, LIMIT * 80 / 100, 64 << 20, &load).level, Short);
+    }
+
+    #[test]
+    fn memory_that_a_flood_has_freed_raises_no_warning_unless_it_reaches_the_margin() {
         assert!(verdict(85, 100_000).needed < LIMIT / 2);
+        assert!(verdict(94, 100_000).needed > LIMIT * 90 / 100);
     }
 
     #[derive(Debug, Default)]
