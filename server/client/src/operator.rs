@@ -16,6 +16,7 @@ use crate::wire::{
     NodeChanged, SetDomain, SetDomainSettings, TransferLeadership, WithRule,
 };
 use hyper::Method;
+use std::time::Duration;
 
 impl Client {
     /// Ends the grant with this token against its holder's will.
@@ -90,7 +91,10 @@ impl Client {
         &self,
         request: &TransferLeadership<'_>,
     ) -> Result<Answer<LeadershipTransferred>, Error> {
-        self.post_once("/v1/cluster/transfer", request).await
+        /// On slow disks, the leader waits for up to 19 s for its successor.
+        const ELECTION_MAX: Duration = Duration::from_secs(20);
+        let call = Call::change(Method::POST, "/v1/cluster/transfer", []).slow(ELECTION_MAX);
+        self.run(call.json(request)?).await
     }
 
     /// Ends the hold after a restore or a lost end of the log, so that locks are granted again.

@@ -92,7 +92,8 @@ impl Leadership {
             let campaign = self.replica.witnesses.campaigned_for(leader.term);
             Won::now(leader, self.replica.timing, campaign)
         });
-        if self.is_cut_off(won_now) {
+        // A transfer stops the heartbeats, and steps down by itself if it fails.
+        if self.is_cut_off(won_now) && !self.batcher.is_held() {
             tracing::warn!(term = leader.term, "no quorum is reachable: stepping down");
             self.metrics.step_downs.inc();
             if won_now.began {

@@ -3,11 +3,12 @@
 use super::error::TransferError;
 use super::{Succession, is_running};
 use crate::cluster::peers::PeerClient;
-use crate::cluster::status::Round;
+use crate::cluster::status::{Round, Surveyed};
 use crate::leader::leadership::step_down;
 use crate::types::{CommittedLeader, TransferRequest, Vote};
 use crate::{codec, runtime};
 use openraft::async_runtime::WatchReceiver as _;
+use std::pin::pin;
 use std::time::Duration;
 
 /// For this many elections a leader that has resigned does not stand. Its log is the longest, and would win.
@@ -33,8 +34,10 @@ impl Succession {
         trigger.transfer_leader(target).await.map_err(|_| TransferError::Stopping)?;
         tracing::info!(to = target, "handing leadership over");
 
-        let elected = runtime::timeout_at(runtime::now() + election, self.await_successor(leader));
-        if let Some(successor) = elected.await {
+        let mut successor = pin!(self.await_successor(leader));
+        if let Some(successor) =
+            runtime::timeout_at(runtime::now() + election, &mut successor).await
+        {
             return successor;
         }
         // Raft takes no entry after a transfer, so this node must leave its term. It votes for the
@@ -42,15 +45,24 @@ impl Succession {
         step_down(&self.replica, leader, Some(target)).await;
         tokio::select! {
             biased;
-            successor = self.await_successor(leader) => successor,
-            () = self.wait_while(ELECTED_WITHIN, |round| is_running(round, target)) => {
+            successor = successor => successor,
+            () = self.wait_while(ELECTED_WITHIN, |round| self.can_win(target, round)) => {
                 let within_ms = runtime::ms(runtime::since(began));
                 Err(TransferError::NotDone { id: target, within_ms })
             }
         }
     }
 
-    /// Waits for the leader of a term after `before`.
+    /// Whether the target runs and has this node's whole log. Otherwise this node may be the only one
+    /// that can be elected.
+    fn can_win(&self, target: u64, round: &Round) -> bool {
+        let own_last = self.replica.identity.log.last_id().map(|id| id.index);
+        let report = round.get(&target).and_then(Surveyed::report);
+        let is_behind = report.is_some_and(|report| report.status.log_index < own_last);
+        is_running(round, target) && !is_behind
+    }
+
+    /// Waits until another node leads a term after `before`.
     async fn await_successor(&self, before: CommittedLeader) -> Result<u64, TransferError> {
         // Raft knows first. A caller that is told of the successor must not find this node leading.
         let mut leading = self.replica.leading.clone();
@@ -60,7 +72,8 @@ impl Succession {
             {
                 let now = metrics.borrow_watched();
                 let is_later_term = now.vote.leader_id.term > before.term;
-                if is_later_term && let Some(leader) = now.current_leader {
+                let other = now.current_leader.filter(|leader| *leader != self.replica.id);
+                if is_later_term && let Some(leader) = other {
                     return Ok(leader);
                 }
             }
