@@ -14,7 +14,7 @@ impl Reader<'_> {
         let raw = self.raw;
         // The file of `--print-config` lists every setting, also those that nobody has set.
         let is_printed = keys::all().all(|key| *raw.origin(key.name) != Origin::Default);
-        // A node with data creates no cluster, whatever its settings say.
+        // A node with data has run with its settings, and must come back after an upgrade.
         let is_new = node.dir.join("format").try_exists().is_ok_and(|exists| !exists);
         let is_alone = node.peers.is_none();
         // Nobody needs a second id for a single node.
@@ -24,7 +24,9 @@ impl Reader<'_> {
         let mut warnings = Vec::new();
         for name in keys::all().map(|key| key.name) {
             let origin = raw.origin(name);
-            if *origin == Origin::Default || !self.list(name).is_empty() {
+            let is_unset =
+                *origin == Origin::Default || (is_printed && matches!(origin, Origin::File(_)));
+            if is_unset || !self.list(name).is_empty() {
                 continue;
             }
             let mut what = "the value is empty".to_owned();
@@ -32,18 +34,18 @@ impl Reader<'_> {
             if let Some(other) = overridden {
                 what += &format!(" and overrides the one in {other}");
             }
-            let (effect, is_refused) = match name {
+            let (effect, is_contradicted) = match name {
                 "peers" | "join" | "peer_listen" if is_alone => {
-                    (alone.as_str(), is_new && (is_one_of_several || overridden.is_some()))
+                    (alone.as_str(), is_one_of_several || overridden.is_some())
                 }
                 "tls_cert" => ("the API has no TLS", overridden.is_some()),
                 "cluster_key_file" => ("peers need no key", overridden.is_some()),
                 _ => ("the setting is not in effect", false),
             };
-            if is_refused {
+            if is_new && is_contradicted {
                 let cure = "Give it a value, or leave the setting out everywhere if that is meant";
                 self.wrong(name, &format!("{what}, which would mean that {effect}. {cure}"));
-            } else if !(is_printed && matches!(origin, Origin::File(_))) {
+            } else {
                 warnings.push(format!("{}: {what}, so {effect}", origin.naming(name)));
             }
         }

@@ -12,15 +12,17 @@ const LIMIT_BYTES_PER_CONNECTION: u64 = 64 << 10;
 pub(super) enum MemoryLimit {
     /// For all processes of the control group together.
     OfGroup(Group),
+    /// The machine's memory, for this process alone. A virtual machine can gain more while it runs.
+    OfMachine,
     /// So many bytes for this process alone.
-    OfProcess(u64),
+    Given(u64),
 }
 
 impl MemoryLimit {
     /// The limit of the control group or the memory of the machine, whichever is lower.
     pub(super) fn detect() -> Option<Self> {
         let group = Group::tightest().map(Self::OfGroup);
-        let machine = memory::of_machine().map(Self::OfProcess);
+        let machine = memory::of_machine().map(|_bytes| Self::OfMachine);
         group.into_iter().chain(machine).min_by_key(Self::limit)
     }
 }
@@ -29,7 +31,8 @@ impl MemoryMeter for MemoryLimit {
     fn limit(&self) -> Option<u64> {
         match self {
             Self::OfGroup(group) => group.limit(),
-            Self::OfProcess(bytes) => Some(*bytes),
+            Self::OfMachine => memory::of_machine(),
+            Self::Given(bytes) => Some(*bytes),
         }
     }
 

@@ -28,7 +28,7 @@ warns of it. These empty values are errors:
 
 - `peers`, `join` or `peer_listen`, if a node without data would then run alone, although its id is
   not 1 or another source has a value. That node would create a second cluster.
-- `tls_cert` or `cluster_key_file`, if another source has a value.
+- `tls_cert` or `cluster_key_file`, if the node has no data and another source has a value.
 - A setting that needs a value, such as `auth`, `data_dir` or `listen`.
 ";
 

@@ -163,7 +163,7 @@ impl Reader<'_> {
         };
         match text.parse::<u64>() {
             Ok(0) => None,
-            Ok(bytes @ LIMIT_BYTES_MIN..) => Some(MemoryLimit::OfProcess(bytes)),
+            Ok(bytes @ LIMIT_BYTES_MIN..) => Some(MemoryLimit::Given(bytes)),
             _ => {
                 let what = format!(
                     "{text:?} is not a whole number of at least {LIMIT_BYTES_MIN}, or 0 to never refuse"

@@ -325,6 +325,10 @@ fn an_empty_value_does_not_turn_off_the_encryption_that_the_file_asks_for() {
     assert!(mistakes[0].starts_with("--cluster-key-file: the value is empty"), "{mistakes:?}");
     assert!(mistakes[1].starts_with("tls_cert (LEASEHOLD_TLS_CERT): "), "{mistakes:?}");
     assert!(mistakes[1].contains("leasehold.toml"), "{mistakes:?}");
+    // A node that has run that way goes on.
+    std::fs::write(home.path().join("format"), "").expect("a file");
+    let resolved = resolve_in(home.path(), file, &["--cluster-key-file", ""], &environment);
+    assert!(resolved.expect("it starts").warnings.concat().contains("no TLS"));
 }
 
 #[test]
@@ -336,6 +340,7 @@ fn an_empty_setting_that_can_be_meant_gets_a_warning() {
         (resolve_in(home, "", &["--peers", ""], &[]), "node 1 runs alone"),
         (resolve_in(home, "join = ''", &[], &[("LEASEHOLD_JOIN", "")]), "node 1 runs alone"),
         (resolve_in(home, "", &["--node-id", "2"], &[]), "node 2 runs alone"),
+        (resolve_in(home, &raw(&["--node-id", "2"], &[]).print(), &[], &[]), "node 2 runs alone"),
         (resolve_in(home, THREE_PEERS, &waits_to_be_added, &[]), "overrides"),
         (resolve_in(home, "tls_cert = ''", &[], &[]), "no TLS"),
         (resolve_in(home, "token_floor = 7", &[], &[("LEASEHOLD_TOKEN_FLOOR", "")]), "overrides"),
