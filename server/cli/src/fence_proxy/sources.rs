@@ -2,7 +2,7 @@
 
 use super::args::command;
 use crate::failure::Failure;
-use crate::service::{CREDENTIAL, CREDENTIAL_COMMAND, SERVER};
+use crate::service::{CREDENTIAL, CREDENTIAL_COMMAND, HEADERS, SERVER};
 use crate::settings::{Environment, Origin, Sources, keys};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use std::ffi::OsString;
@@ -20,7 +20,8 @@ const CLIENT_VARIABLES: [(&str, &str); 4] = [
 ];
 /// Flags that have no variable with our prefix, and what to use. These stay errors: a proxy that
 /// ignored them would ask another service, or run without its rules.
-const MISPLACED: [(&str, &str); 2] = [("server", SERVER), ("credential_file", "--credential-file")];
+const MISPLACED: [(&str, &str); 3] =
+    [("server", SERVER), ("credential_file", "--credential-file"), ("header", HEADERS)];
 
 /// Returns the settings from all sources, and the unknown variables to warn about.
 pub(super) fn complete(
