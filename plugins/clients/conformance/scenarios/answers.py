@@ -46,7 +46,8 @@ async def the_failures_are_told_apart(s: Scene) -> None:
     await client.hear(kind="not_acquired", code="wait_timeout")
     assert proxy.seen("acquire")[-1].body["shed_early"]
     client.tell("acquire", **s.ask(ttl_ms=1))
-    assert "ttl_ms" in (await client.hear(kind="invalid"))["detail"]
+    # A client may name its own option in place of the field `ttl_ms`.
+    assert "ttl" in (await client.hear(kind="invalid"))["detail"].lower()
     alone = await s.driver(LEASEHOLD_SERVER=f"http://127.0.0.1:{free_port()}", TIMEOUT_MS=300)
     alone.tell("acquire", **s.ask())
     await alone.hear(kind="unavailable")
