@@ -71,6 +71,9 @@ func (c *Client) acquire(
 	if problem, ok := api.AsProblem(err); ok && isReentry && problem.Code == api.CodeHeld {
 		return nil, problemError(ErrNotAcquired, problem, reentryDetail(resource))
 	}
+	if problem, ok := api.AsProblem(err); ok && problem.Field == "ttl_ms" {
+		return nil, problemError(ErrInvalid, problem, options.explainTTL(atLeast, problem))
+	}
 	return guard, publicError(err)
 }
 

@@ -48,6 +48,8 @@ type Config struct {
 	// A RoundTripper that does not call base must see to TLS, the proxy and DNS itself, and should
 	// have the method CloseIdleConnections, which the client calls after a failure.
 	WrapTransport func(base http.RoundTripper) http.RoundTripper
+	// Headers go with every request to the servers, such as the key for an identity proxy.
+	Headers http.Header
 }
 
 // logger is asked for each line, so that a later slog.SetDefault takes effect.
@@ -77,11 +79,16 @@ func (c Config) transport() (*transport.Transport, error) {
 	if err != nil {
 		return nil, err
 	}
+	headers, err := c.headers()
+	if err != nil {
+		return nil, err
+	}
 	return transport.New(transport.Config{
 		Servers:    servers,
 		Credential: credential,
 		TLS:        tlsConfig,
 		Proxy:      proxy,
+		Headers:    headers,
 		Wrap:       c.WrapTransport,
 		Log:        c.logger,
 	})

@@ -132,6 +132,12 @@ func (g *Guard) update(event func(lease *renewal.Lease, now clock.Instant)) snap
 	return s
 }
 
+// lose has the effect of a renewal that is answered with the problem.
+func (g *Guard) lose(problem *api.Problem) {
+	g.update(func(lease *renewal.Lease, now clock.Instant) { lease.Refused(now, problem, 0) })
+	g.client.scheduler.pass()
+}
+
 func (g *Guard) endError() error {
 	if g.client == nil {
 		return neverAcquiredError()

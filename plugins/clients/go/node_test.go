@@ -55,7 +55,8 @@ type node struct {
 type request struct {
 	api.Acquire
 	api.Batch
-	peer string
+	peer   string
+	header http.Header
 }
 
 func startNode(t *testing.T) *node {
@@ -80,7 +81,7 @@ func connect(t *testing.T, config leasehold.Config) *leasehold.Client {
 }
 
 func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	got := request{peer: r.RemoteAddr}
+	got := request{peer: r.RemoteAddr, header: r.Header}
 	data, _ := io.ReadAll(r.Body)
 	_ = json.Unmarshal(data, &got)
 	r.Body = io.NopCloser(bytes.NewReader(data))

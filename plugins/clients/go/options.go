@@ -2,6 +2,7 @@ package leasehold
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -81,4 +82,18 @@ func (o Options) permits() int {
 func (o Options) ttl(atLeast time.Duration) time.Duration {
 	atLeast = min(atLeast, api.Forever)
 	return max(cmp.Or(o.TTL, defaultTTL), atLeast+atLeast/25)
+}
+
+// explainTTL puts the service's refusal of the TTL into the terms of the caller's arguments.
+func (o Options) explainTTL(atLeast time.Duration, refusal *api.Problem) string {
+	var least, most api.Millis
+	if _, err := fmt.Sscanf(refusal.Allowed, "%d to %d", &least, &most); err != nil {
+		return refusal.Detail
+	}
+	given := fmt.Sprintf("TTL is %v", o.ttl(0))
+	if needed := o.ttl(atLeast); needed > o.ttl(0) {
+		given = fmt.Sprintf("atLeast is %v, which needs a TTL of %v", atLeast, needed)
+	}
+	return fmt.Sprintf("%s, but the service allows a TTL of %v to %v",
+		given, least.Duration(), most.Duration())
 }

@@ -12,6 +12,51 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/transport"
 )
 
+// Release frees a lock by its name and token, also if another process has taken it. It reports
+// false if the grant was released before, perhaps by a retry within this call. It returns [ErrLost]
+// if the grant has ended in another way, or the token is not that of this lock and principal.
+// Nothing is repeated in the background, so call again after [ErrUnavailable].
+//
+// A guard of the grant is lost: at once in this client, and elsewhere at its next renewal.
+func (c *Client) Release(ctx context.Context, resource string, token int64) (bool, error) {
+	if token < 1 {
+		return false, invalidf("the token is %d, and must be at least 1", token)
+	}
+	if err := cmp.Or(c.validate(resource, 0), ctx.Err()); err != nil {
+		return false, err
+	}
+	if c.activity.isClosed() {
+		return false, closedError()
+	}
+	grant := api.GrantID{Resource: resource, Token: token}
+	if own := c.scheduler.find(grant); own != nil {
+		// The guard is lost first, so that it is never valid beside a successor.
+		own.lose(api.ReleasedByToken())
+		if errors.Is(context.Cause(ctx), own.Check()) {
+			// The context is that guard's own, and its end must not stop the release.
+			var cancel context.CancelFunc
+			ctx, cancel = withDeadlineOnly(ctx)
+			defer cancel()
+		}
+	}
+	isReleased, err := c.service.ReleaseByToken(ctx, grant, time.Now().Add(c.timeout))
+	if err != nil {
+		return false, cmp.Or(ctx.Err(), releaseError(resource, err))
+	}
+	return isReleased, nil
+}
+
+func releaseError(resource string, err error) error {
+	problem, ok := api.AsProblem(err)
+	switch {
+	case ok && problem.EndsGrant():
+		return lostError(resource, problem)
+	case ok && problem.Code == api.CodeShed:
+		return problemError(ErrUnavailable, problem, problem.Detail)
+	}
+	return publicError(err)
+}
+
 // Release frees the lock, and returns [ErrLost] if it was lost first. A second call does nothing.
 // If the service cannot be reached within 5 s, that is logged, and the release is repeated in the
 // background until the service answers or the client has closed.

@@ -74,6 +74,18 @@ func (s *scheduler) add(g *Guard) bool {
 	return true
 }
 
+// find returns the guard of the grant, or nil.
+func (s *scheduler) find(grant api.GrantID) *Guard {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for g := range s.guards {
+		if g.grant.GrantID == grant {
+			return g
+		}
+	}
+	return nil
+}
+
 // reschedule takes note that the holder has changed the guard's phase.
 func (s *scheduler) reschedule(g *Guard) {
 	s.mu.Lock()

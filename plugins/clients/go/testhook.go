@@ -2,8 +2,6 @@ package leasehold
 
 import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/renewal"
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/testhook"
 )
 
@@ -14,10 +12,4 @@ func init() {
 		client.onGuard = func(g *Guard) { onGuard(g.Token(), g.lose) }
 		return client
 	}
-}
-
-// lose has the effect of a renewal that is answered with the problem.
-func (g *Guard) lose(problem *api.Problem) {
-	g.update(func(lease *renewal.Lease, now clock.Instant) { lease.Refused(now, problem, 0) })
-	g.client.scheduler.pass()
 }

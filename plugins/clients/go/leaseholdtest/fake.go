@@ -28,6 +28,8 @@ type Fake struct {
 	// claims has the holders and waiters of all locks, in order of arrival.
 	claims   []*claim
 	refusals map[string]error
+	// released has the last grants that were released, the oldest first.
+	released []api.GrantID
 }
 
 // Grant is a lock that is held.
@@ -85,7 +87,9 @@ func (f *Fake) Lose(resource string) bool {
 			How:    "expired",
 			Detail: "the test has ended the grant",
 		})
-		f.release(c.token)
+		f.mu.Lock()
+		f.endLocked(c.grant())
+		f.mu.Unlock()
 	}
 	return len(lost) > 0
 }

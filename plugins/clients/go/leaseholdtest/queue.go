@@ -11,6 +11,9 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/testhook"
 )
 
+// Like the service, the fake forgets old grants.
+const maxReleased = 10_000
+
 // All fakes with clock tokens share it, since several grants fit into one step of the clock.
 var clockTokens struct {
 	mu   sync.Mutex
@@ -74,11 +77,46 @@ func (f *Fake) attachGuard(token int64, lose testhook.Lose) {
 	}
 }
 
-func (f *Fake) release(token int64) {
+func (c *claim) grant() api.GrantID { return api.GrantID{Resource: c.Resource, Token: c.token} }
+
+// holderOf returns nil if the grant is not held.
+func (f *Fake) holderOf(grant api.GrantID) *claim {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.claims = slices.DeleteFunc(f.claims, func(c *claim) bool { return c.token == token })
+	for _, c := range f.claims {
+		if c.grant() == grant {
+			return c
+		}
+	}
+	return nil
+}
+
+// release reports whether the grant was held.
+func (f *Fake) release(grant api.GrantID) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.endLocked(grant) {
+		return false
+	}
+	if len(f.released) == maxReleased {
+		f.released = f.released[1:]
+	}
+	f.released = append(f.released, grant)
+	return true
+}
+
+func (f *Fake) wasReleased(grant api.GrantID) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Contains(f.released, grant)
+}
+
+// endLocked reports whether the grant was held.
+func (f *Fake) endLocked(grant api.GrantID) bool {
+	before := len(f.claims)
+	f.claims = slices.DeleteFunc(f.claims, func(c *claim) bool { return c.grant() == grant })
 	f.grantLocked()
+	return len(f.claims) < before
 }
 
 // grantLocked grants in order of arrival, so nobody overtakes a waiter.

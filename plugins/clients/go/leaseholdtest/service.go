@@ -3,6 +3,8 @@ package leaseholdtest
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"net/http"
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
@@ -29,7 +31,7 @@ func (s service) Acquire(
 		return api.Grant{}, api.Delivery{}, cmp.Or(ctx.Err(), err)
 	}
 	grant := api.Grant{
-		GrantID:  api.GrantID{Resource: c.Resource, Token: c.token},
+		GrantID:  c.grant(),
 		Mode:     c.Mode,
 		TTL:      c.TTL,
 		ValidFor: validity,
@@ -62,8 +64,24 @@ func (service) CancelWait(context.Context, api.CancelWait, time.Time) (bool, err
 }
 
 func (s service) Release(_ context.Context, grant api.GrantID, _ time.Time) error {
-	s.fake.release(grant.Token)
+	s.fake.release(grant)
 	return nil
+}
+
+// ReleaseByToken tells the holder at once, because the fake has no renewals that would.
+func (s service) ReleaseByToken(_ context.Context, grant api.GrantID, _ time.Time) (bool, error) {
+	if holder := s.fake.holderOf(grant); holder != nil {
+		<-holder.hasGuard
+		holder.lose(api.ReleasedByToken())
+	}
+	if s.fake.release(grant) {
+		return true, nil
+	}
+	if s.fake.wasReleased(grant) {
+		return false, nil
+	}
+	detail := fmt.Sprintf("token %d does not hold %s", grant.Token, grant.Resource)
+	return false, &api.Problem{Status: http.StatusConflict, Code: "not_holder", Detail: detail}
 }
 
 func (s service) Holders(
@@ -90,7 +108,7 @@ func (s service) Batch(
 	results := make([]api.Result, len(batch.Operations))
 	for i, operation := range batch.Operations {
 		if operation.Verb == api.Release {
-			s.fake.release(operation.Token)
+			s.fake.release(operation.GrantID)
 		}
 		results[i].ValidFor = validity
 	}

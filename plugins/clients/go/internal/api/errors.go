@@ -31,6 +31,7 @@ type Problem struct {
 	Code       string   `json:"code"`
 	Detail     string   `json:"detail"`
 	Field      string   `json:"field"`
+	Allowed    string   `json:"allowed"`
 	Reason     string   `json:"reason"`
 	How        string   `json:"how"`
 	Policy     string   `json:"policy"`
@@ -74,6 +75,16 @@ func IsPassingStatus(status int) bool {
 	return status >= http.StatusInternalServerError ||
 		status == http.StatusRequestTimeout ||
 		status == http.StatusTooManyRequests
+}
+
+// ReleasedByToken is what ends the guard of a grant that somebody else has released.
+func ReleasedByToken() *Problem {
+	return &Problem{
+		Status: http.StatusGone,
+		Code:   CodeGrantEnded,
+		How:    "released",
+		Detail: "the grant was released by its token",
+	}
 }
 
 // AsProblem finds a refusal in the error's chain.

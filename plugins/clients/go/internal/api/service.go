@@ -24,6 +24,8 @@ type Service interface {
 	// CancelWait reports whether the request was in the queue.
 	CancelWait(ctx context.Context, request CancelWait, deadline time.Time) (bool, error)
 	Release(ctx context.Context, grant GrantID, deadline time.Time) error
+	// ReleaseByToken is for a grant of any client. It reports false if that was released before.
+	ReleaseByToken(ctx context.Context, grant GrantID, deadline time.Time) (bool, error)
 	Holders(ctx context.Context, resource string, deadline time.Time) ([]LockHolder, error)
 	// GapBefore returns the time between the grant and the one before it in its lock's history.
 	// That is [NoEarlierGrant] if there is none, and zero if the grant is not the newest.

@@ -126,12 +126,12 @@ type renewAnswer struct {
 	ValidFor *api.Millis `json:"valid_for_ms"`
 }
 
-func decodeReleased(data []byte) error {
+func decodeReleased(data []byte) (bool, error) {
 	var answer releaseAnswer
 	if err := json.Unmarshal(data, &answer); err != nil || answer.Released == nil {
-		return errForeignOK
+		return false, errForeignOK
 	}
-	return nil
+	return *answer.Released, nil
 }
 
 func decodeResults(data []byte, operations []api.Operation) ([]api.Result, error) {

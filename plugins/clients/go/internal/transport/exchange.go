@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -141,10 +142,13 @@ func announceTimeout(request *http.Request, wait, timeout time.Duration) {
 }
 
 // roundTrip returns the header of the answer, if one came, and what read makes of the answer.
-// It follows no redirect, so the credential goes to the configured servers alone.
+// It follows no redirect, so the credential and the application's headers go to the configured
+// servers alone.
 func (s *server) roundTrip(
 	request *http.Request, read func(*http.Request, *http.Response, []byte) error,
 ) (http.Header, error) {
+	// The application's RoundTripper may change the values that it gets.
+	maps.Copy(request.Header, s.headers.Clone())
 	response, err := s.roundTripper.RoundTrip(request)
 	if err != nil {
 		return nil, err

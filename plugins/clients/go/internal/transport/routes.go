@@ -82,8 +82,15 @@ func (t *Transport) CancelWait(
 
 // Release implements [api.Service].
 func (t *Transport) Release(ctx context.Context, grant api.GrantID, deadline time.Time) error {
-	c := call{path: "/v1/release-lock", body: fixedBody(grant), decode: decodeReleased}
-	return t.retry(ctx, &c, deadline)
+	_, err := t.ReleaseByToken(ctx, grant, deadline)
+	return err
+}
+
+// ReleaseByToken implements [api.Service].
+func (t *Transport) ReleaseByToken(
+	ctx context.Context, grant api.GrantID, deadline time.Time,
+) (bool, error) {
+	return ask(ctx, t, "/v1/release-lock", grant, decodeReleased, deadline)
 }
 
 // Holders implements [api.Service].

@@ -10,6 +10,7 @@ import (
 // server is one configured URL. It has connections of its own, which are dropped when it fails.
 type server struct {
 	url         string
+	headers     http.Header
 	log         func() *slog.Logger
 	connections *connections
 	// roundTripper is connections, or what the application has made of it.
@@ -20,7 +21,12 @@ type server struct {
 }
 
 func newServer(base *url.URL, config Config) *server {
-	s := &server{url: base.String(), log: config.Log, connections: newConnections(config)}
+	s := &server{
+		url:         base.String(),
+		headers:     config.Headers,
+		log:         config.Log,
+		connections: newConnections(config),
+	}
 	s.roundTripper = s.connections
 	if config.Wrap != nil {
 		s.roundTripper = config.Wrap(s.connections)

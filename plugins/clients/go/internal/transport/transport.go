@@ -40,6 +40,7 @@ type Config struct {
 	Credential *Credential
 	TLS        *tls.Config
 	Proxy      *url.URL
+	Headers    http.Header
 	Wrap       func(http.RoundTripper) http.RoundTripper
 	Log        func() *slog.Logger
 }
