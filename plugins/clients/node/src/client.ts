@@ -1,7 +1,14 @@
 // The client: the ways to take a lock, and the shutdown.
 
 import { Candidate, electionRequest, type Leader, leaderAmong } from "./election.js";
-import { ignoreLoss, isAbortBy, NotAcquired, Unavailable } from "./errors.js";
+import {
+  ignoreLoss,
+  isAbortBy,
+  LeaseholdError,
+  LockLost,
+  NotAcquired,
+  Unavailable,
+} from "./errors.js";
 import { type Guard, LockGuard, type Permit, type Task } from "./guard.js";
 import type { Hold } from "./hold.js";
 import { HttpService } from "./http/service.js";
@@ -10,9 +17,11 @@ import { createLog, quote } from "./log.js";
 import {
   checkClientOptions,
   checkResource,
+  checkToken,
   type ClientOptions,
   type CloseOptions,
   closeTimeoutMs,
+  explainJobTtl,
   jobOptions,
   type LeadOptions,
   type LockOptions,
@@ -22,9 +31,22 @@ import {
   sortedResources,
 } from "./options.js";
 import { Scheduler } from "./scheduler.js";
-import { type Grant, type LockRequest, saysNotFree, type Service } from "./service.js";
+import {
+  type Grant,
+  type LockRequest,
+  saysGrantHasEnded,
+  saysNotFree,
+  type Service,
+  TtlRefused,
+} from "./service.js";
 import { acquireInOrder, type Guards, runUnder } from "./several.js";
 import { startTimer, stopTimer } from "./timers.js";
+
+const RELEASED_BY_TOKEN = {
+  code: "grant_ended",
+  how: "released",
+  detail: "the grant was released by its token",
+};
 
 /** Make one for a process. */
 export class Client implements AsyncDisposable {
@@ -112,6 +134,7 @@ export class Client implements AsyncDisposable {
     try {
       guard = await this.acquire(resource, lockOptions);
     } catch (error) {
+      if (error instanceof TtlRefused) throw explainJobTtl(error, lockOptions.ttlMs, atLeastMs);
       if (!(error instanceof NotAcquired)) throw error;
       // A job that would wait for its own caller is not free either.
       if (saysNotFree(error.problem) || error.code === "would_deadlock") return false;
@@ -203,6 +226,37 @@ export class Client implements AsyncDisposable {
     refuseUnknown(options, ["signal"]);
     const read = (signal: AbortSignal) => this.#service.holders(resource, signal);
     return leaderAmong(await this.#untilClosed(options.signal, read));
+  }
+
+  /**
+   * Frees a lock by its name and token, also if another process has taken it. Returns false if it
+   * was released before, perhaps by a retry within this call. Throws LockLost if the grant has
+   * ended in another way, or the token is not that of this lock and principal. Nothing is repeated
+   * in the background, so call again after Unavailable.
+   *
+   * A guard of the grant is lost: at once in this client, and elsewhere at its next renewal.
+   */
+  async release(
+    resource: string,
+    token: number,
+    options: { signal?: AbortSignal } = {},
+  ): Promise<boolean> {
+    checkResource(resource);
+    checkToken(token);
+    refuseUnknown(options, ["signal"]);
+    options.signal?.throwIfAborted();
+    if (this.#closing) throw closedError();
+    // The guard is lost first, so that it is never valid beside a successor.
+    const own = this.#scheduler.holdsOf(resource).find(({ grant }) => grant.token === token);
+    if (own) this.#scheduler.revoke(own, RELEASED_BY_TOKEN);
+    // A signal that this loss has aborted is the guard's own, and must not stop the release.
+    const callerSignal = options.signal?.aborted ? undefined : options.signal;
+    const send = (signal: AbortSignal) => this.#service.releaseByToken({ resource, token }, signal);
+    try {
+      return await this.#untilClosed(callerSignal, send);
+    } catch (error) {
+      throw releaseError(resource, error);
+    }
   }
 
   /**
@@ -339,6 +393,14 @@ function httpScheduler(options: ClientOptions): Scheduler {
   checkClientOptions(options);
   const log = createLog(options.logger);
   return new Scheduler(new HttpService(options, log), log);
+}
+
+function releaseError(resource: string, error: unknown): unknown {
+  if (error instanceof LeaseholdError && saysGrantHasEnded(error.problem)) {
+    return new LockLost(`the lock ${quote(resource)} is lost: ${error.message}`, error.problem);
+  }
+  // The service has shed the request.
+  return error instanceof NotAcquired ? new Unavailable(error.message, error.problem) : error;
 }
 
 function closedError(): Unavailable {

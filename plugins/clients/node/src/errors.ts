@@ -5,6 +5,7 @@ export interface Problem {
   readonly code?: string;
   readonly detail?: string;
   readonly field?: string;
+  readonly allowed?: string;
   readonly reason?: string;
   readonly how?: string;
   readonly policy?: string;

@@ -26,6 +26,9 @@ interface Lock {
   readonly queue: Set<Waiter>;
 }
 
+/** Like the service, the fake forgets old grants. */
+const RELEASES_REMEMBERED = 10_000;
+
 /** All fakes with clock tokens share it, since several grants fit into one step of the clock. */
 let lastClockToken = 0;
 
@@ -35,6 +38,8 @@ export class MemoryService implements Service {
   readonly refusals = new Map<string, Error | "held">();
   /** Only locks with a holder are here. */
   readonly #locks = new Map<string, Lock>();
+  /** The resource of each released token, the oldest first. */
+  readonly #released = new Map<number, string>();
   readonly #hasClockTokens: boolean;
   #lastToken = 0;
 
@@ -63,7 +68,14 @@ export class MemoryService implements Service {
   }
 
   async release(grant: Grant): Promise<void> {
-    this.free(grant);
+    this.#release(grant);
+  }
+
+  async releaseByToken({ resource, token }: GrantId): Promise<boolean> {
+    if (this.#release({ resource, token })) return true;
+    if (this.#released.get(token) === resource) return false;
+    const detail = `token ${token} does not hold ${resource}`;
+    throw new NotAcquired(detail, { code: "not_holder", detail });
   }
 
   async holders(resource: string): Promise<Holder[]> {
@@ -78,17 +90,28 @@ export class MemoryService implements Service {
   async batch(operations: readonly Operation[]): Promise<Outcome[]> {
     return operations.map((operation) => {
       if (operation.op === "renew") return { kind: "renewed", validity: this.#endlessValidity() };
-      this.free(operation);
+      this.#release(operation);
       return { kind: "released" };
     });
   }
 
-  free({ resource, token }: GrantId): void {
+  /** Ends the grant, and returns whether it was held. */
+  free({ resource, token }: GrantId): boolean {
     const lock = this.#locks.get(resource);
-    if (!lock) return;
-    lock.holders.delete(token);
+    if (!lock?.holders.delete(token)) return false;
     admitWaiters(lock);
     if (lock.holders.size === 0) this.#locks.delete(resource);
+    return true;
+  }
+
+  #release(grant: GrantId): boolean {
+    if (!this.free(grant)) return false;
+    this.#released.set(grant.token, grant.resource);
+    if (this.#released.size > RELEASES_REMEMBERED) {
+      const [oldest] = this.#released.keys();
+      this.#released.delete(oldest!);
+    }
+    return true;
   }
 
   #grant(lock: Lock, { resource, mode, permits, ttlMs, metadata }: LockRequest): Grant {

@@ -6,7 +6,7 @@ import type { SecureContextOptions } from "node:tls";
 import { inspect } from "node:util";
 import type { Guard } from "./guard.js";
 import { type Logger, quote } from "./log.js";
-import type { LockRequest } from "./service.js";
+import { type LockRequest, TtlRefused } from "./service.js";
 
 /** What is left out comes from the LEASEHOLD_* variables. */
 export interface ClientOptions {
@@ -23,6 +23,8 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** `http://[user:password@]host:port`. HTTP_PROXY and its kin are ignored. */
   proxy?: string;
+  /** They go with every request to the servers, such as the key for an identity proxy. */
+  headers?: Readonly<Record<string, string>>;
   /** Without one, the client logs only under NODE_DEBUG=leasehold. */
   logger?: Logger;
 }
@@ -73,6 +75,7 @@ const CLIENT_OPTIONS: (keyof ClientOptions)[] = [
   "tls",
   "timeoutMs",
   "proxy",
+  "headers",
   "logger",
 ];
 const LOCK_OPTIONS: (keyof LockOptions)[] = [
@@ -152,11 +155,26 @@ export function jobOptions(options: LockOptions & { atLeastMs: number }): typeof
   return { ...lockOptions, ttlMs, atLeastMs };
 }
 
+/** @internal The caller of `runIfFree` has not given a TTL that `jobOptions` has raised. */
+export function explainJobTtl(refusal: TtlRefused, ttlMs: unknown, atLeastMs: number): TtlRefused {
+  const neededMs = atLeastMs * AT_LEAST_MARGIN;
+  if (ttlMs !== neededMs) return refusal;
+  const given = `atLeastMs is ${atLeastMs}, which needs a TTL of ${Math.round(neededMs)} ms`;
+  return new TtlRefused(given, refusal.allowed);
+}
+
 /** @internal */
 export function checkResource(resource: string): void {
   // Half of a surrogate pair has no form in UTF-8.
   if (typeof resource !== "string" || resource === "" || /\p{Surrogate}/u.test(resource)) {
     throw new RangeError(`resource is ${inspect(resource)}, and must be the name of a lock`);
+  }
+}
+
+/** @internal */
+export function checkToken(token: number): void {
+  if (!Number.isSafeInteger(token) || token < 1) {
+    throw new RangeError(`token is ${inspect(token)}, and must be a whole number of at least 1`);
   }
 }
 

@@ -2,7 +2,7 @@
 
 import { type Instant, steadyNow } from "./clock.js";
 import { withoutCaller } from "./context.js";
-import { LeaseholdError, LockLost, messageOf } from "./errors.js";
+import { LeaseholdError, LockLost, messageOf, type Problem } from "./errors.js";
 import { Hold, type Limits } from "./hold.js";
 import { type Logger, quote } from "./log.js";
 import {
@@ -75,6 +75,14 @@ export class Scheduler {
 
   holdsOf(resource: string): Hold[] {
     return [...this.#holds].filter((hold) => hold.grant.resource === resource);
+  }
+
+  /** Takes the news that the grant has ended. */
+  revoke(hold: Hold, problem: Problem): void {
+    const at = this.service.now();
+    hold.renewal.apply({ kind: "failed", problem }, at, 0);
+    hold.advance(at);
+    this.#remove(hold);
   }
 
   /** Ends the work, and throws a LockLost if the lock has not lasted through it. */

@@ -73,6 +73,8 @@ export interface Service {
   now(): Instant;
   acquire(request: LockRequest, signal: AbortSignal): Promise<Grant>;
   release(grant: Grant): Promise<void>;
+  /** Takes the time of a whole call, and returns false if the grant was released before. */
+  releaseByToken(grant: GrantId, signal: AbortSignal): Promise<boolean>;
   holders(resource: string, signal: AbortSignal): Promise<Holder[]>;
   /**
    * The time between a grant and the one before it, by the service's clock. It is infinite for the
@@ -90,6 +92,17 @@ export interface Service {
   finishCleanUps?(releasing: Promise<unknown>): Promise<boolean>;
   /** Ends the repeats, and closes the idle connections. */
   close?(): void;
+}
+
+/** The service's bounds exclude the TTL. */
+export class TtlRefused extends RangeError {
+  /** `given` names the option behind the TTL, and `allowed` is like "500 to 86400000". */
+  constructor(
+    given: string,
+    readonly allowed: string,
+  ) {
+    super(`${given}, but the service allows a TTL of ${allowed} ms`);
+  }
 }
 
 /** The Unavailable errors of a client that has met nothing but lasting failures. */

@@ -23,8 +23,11 @@ export class FakeClient extends Client {
   readonly #service: MemoryService;
   readonly #scheduler: Scheduler;
 
-  constructor(options: FakeOptions = {}) {
-    const service = new MemoryService(options.clockTokens);
+  // The first overload lets the class fit any factory, such as `new (name: string) => Client`.
+  constructor();
+  constructor(options?: FakeOptions);
+  constructor(options?: FakeOptions) {
+    const service = new MemoryService(options?.clockTokens);
     const scheduler = new Scheduler(service, createLog());
     super(scheduler);
     this.#service = service;
@@ -51,10 +54,8 @@ export class FakeClient extends Client {
     const holds = this.#scheduler.holdsOf(resource).filter((hold) => !hold.renewal.isOver);
     if (holds.length === 0) throw new RangeError(`the lock ${quote(resource)} is not held`);
     const problem = { code: "grant_ended", how: "forced", detail: "the test has ended the grant" };
-    const at = this.#service.now();
     for (const hold of holds) {
-      hold.renewal.apply({ kind: "failed", problem }, at, 0);
-      hold.advance(at);
+      this.#scheduler.revoke(hold, problem);
       this.#service.free(hold.grant);
     }
   }

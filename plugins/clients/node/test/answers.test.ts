@@ -95,3 +95,23 @@ for (const doubts of [0, 1]) {
     assert.equal(warnings.filter((line) => line.includes('"r"')).length, doubts);
   });
 }
+
+test("a refused TTL is named by the option behind it", async (t) => {
+  const node = await MockNode.start(t);
+  const client = new Client({ servers: node.url });
+  const refusal = problem("invalid_request", { field: "ttl_ms", allowed: "500 to 86400000" });
+  const cases = [
+    [{ atLeastMs: 518_400_000 }, "atLeastMs is 518400000, which needs a TTL of 539136000 ms"],
+    [{ atLeastMs: 0, ttlMs: 100 }, "ttlMs is 100"],
+    [{ atLeastMs: 1000, ttlMs: Infinity }, "ttlMs is Infinity"],
+  ] as const;
+  for (const [options, given] of cases) {
+    node.next("acquire-lock", answer(400, refusal));
+    const message = `${given}, but the service allows a TTL of 500 to 86400000 ms`;
+    await assert.rejects(
+      client.runIfFree("r", options, () => {}),
+      { name: "RangeError", message },
+    );
+    assert.equal(typeof node.calls.at(-1)!.body.ttl_ms, "number");
+  }
+});

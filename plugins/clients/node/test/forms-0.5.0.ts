@@ -2,11 +2,13 @@
 
 import {
   Client,
+  type ClientOptions,
   type Guard,
   type LockOptions,
   type Permit,
   type PermitOptions,
 } from "../src/index.js";
+import { FakeClient } from "../src/testing.js";
 
 declare const client: Client;
 declare function render(permit: Permit): number;
@@ -69,3 +71,6 @@ export class Overloading extends Client {
     return super.acquire(resource, options);
   }
 }
+
+export const byName: new (name: string) => Client = FakeClient;
+export const byOptions: new (options: ClientOptions, shard: number) => Client = FakeClient;

@@ -5,7 +5,7 @@ import { now, steadyNow } from "../clock.js";
 import { Denied, NotAcquired, Unavailable } from "../errors.js";
 import { type Logger, quote } from "../log.js";
 import { validityLeftMs } from "../renewal.js";
-import type { Grant, LockRequest } from "../service.js";
+import { type Grant, type LockRequest, TtlRefused } from "../service.js";
 import { sleep } from "../timers.js";
 import { UnknownRoute } from "./failure.js";
 import {
@@ -68,6 +68,9 @@ export class Acquisition {
         // If the validity has ended on the way, a repeat renews the grant.
         if (validityLeftMs(grant.validity, now()) > 0) return grant;
       } catch (error) {
+        if (error instanceof TtlRefused) {
+          throw new TtlRefused(`ttlMs is ${this.#request.ttlMs}`, error.allowed);
+        }
         if (signal.aborted || !(error instanceof NotAcquired)) throw error;
         await this.#prepareRepeat(error, signal);
       }
@@ -164,7 +167,8 @@ export class Acquisition {
       request_id: this.#requestId,
       mode,
       permits,
-      ttl_ms: ttlMs,
+      // JSON has no Infinity.
+      ttl_ms: Math.min(ttlMs, Number.MAX_SAFE_INTEGER),
       metadata,
       holding: holding.length > 0 ? holding : undefined,
     };

@@ -10,6 +10,7 @@ import {
   type Mode,
   type Operation,
   type Outcome,
+  TtlRefused,
 } from "../service.js";
 import type { HttpResponse } from "./exchange.js";
 import { AttemptFailure, kindOfStatus, ProxyLoginRefused, UnknownRoute } from "./failure.js";
@@ -176,6 +177,9 @@ export function refusalError(status: number, problem: Problem): Error {
   if (status === 400 && problem.field === "permits") {
     // The client has checked the value, so it is the field that the service refuses.
     return new RangeError(`semaphores need every node upgraded to 0.4.0 or newer: ${detail}`);
+  }
+  if (status === 400 && problem.field === "ttl_ms" && isText(problem.allowed)) {
+    return new TtlRefused(detail, problem.allowed);
   }
   if ([400, 413, 422].includes(status)) return new RangeError(detail);
   return new Unavailable(detail, problem);

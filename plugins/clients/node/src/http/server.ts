@@ -30,12 +30,19 @@ export class Server {
   readonly #peer: http.RequestOptions;
   readonly #pathPrefix: string;
   readonly #proxyHeaders: http.OutgoingHttpHeaders | undefined;
+  readonly #customHeaders: http.OutgoingHttpHeaders;
   readonly #addresses = new Addresses();
   readonly #waits = new Set<Exchange>();
   #isProbing = false;
   #drops = 0;
 
-  constructor(url: URL, tls: SecureContextOptions, proxy: HttpProxy | undefined) {
+  constructor(
+    url: URL,
+    tls: SecureContextOptions,
+    proxy: HttpProxy | undefined,
+    customHeaders: http.OutgoingHttpHeaders,
+  ) {
+    this.#customHeaders = customHeaders;
     const basePath = url.pathname.replace(/\/+$/, "");
     this.url = url.origin + basePath;
     this.#agent = createAgent(url, tls, proxy);
@@ -56,7 +63,7 @@ export class Server {
       port: this.#peer.port,
       method: request.method,
       path: this.#pathPrefix + request.path,
-      headers: { ...request.headers, ...this.#proxyHeaders },
+      headers: { ...this.#customHeaders, ...request.headers, ...this.#proxyHeaders },
       lookup: this.#addresses.lookup(request.isUrgent),
       autoSelectFamily: true,
     };

@@ -22,7 +22,7 @@ import { Acquisition } from "./acquisition.js";
 import { type Leftover, Leftovers } from "./leftovers.js";
 import { batchRequest, gapRequest, holdersRequest, releaseRequest } from "./protocol.js";
 import { Server } from "./server.js";
-import { readCredential, readProxy, readServers, readTls } from "./settings.js";
+import { readCredential, readHeaders, readProxy, readServers, readTls } from "./settings.js";
 import { ATTEMPT_MAX_MS, type CallLimits, Transport, withRoomForRetry } from "./transport.js";
 
 /** Each takes a connection. This is enough for a thousand waits that are cancelled together. */
@@ -43,7 +43,8 @@ export class HttpService implements Service {
   constructor(options: ClientOptions, log: Logger) {
     const tls = readTls(options);
     const proxy = readProxy(options);
-    const servers = readServers(options).map((url) => new Server(url, tls, proxy));
+    const headers = readHeaders(options);
+    const servers = readServers(options).map((url) => new Server(url, tls, proxy, headers));
     this.clientId = options.clientId ?? `${hostname()}/${process.pid}`;
     this.#transport = new Transport(servers, readCredential(options, log), log);
     this.timeoutMs = callTimeoutMs(options);
@@ -64,6 +65,12 @@ export class HttpService implements Service {
   async release(grant: Grant): Promise<void> {
     const limits = withRoomForRetry(Math.min(grant.ttlMs, ATTEMPT_MAX_MS));
     await this.#transport.call({ request: () => releaseRequest(grant), ...limits });
+  }
+
+  async releaseByToken(grant: GrantId, signal: AbortSignal): Promise<boolean> {
+    const request = () => releaseRequest(grant);
+    const deadline = steadyNow() + this.timeoutMs;
+    return await this.#transport.call({ request, deadline, signal });
   }
 
   async holders(resource: string, signal: AbortSignal): Promise<Holder[]> {

@@ -8,6 +8,28 @@ import type { ClientOptions } from "../options.js";
 import { Credential } from "./credential.js";
 
 const DEFAULT_SERVER = "http://127.0.0.1:7070";
+const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
+const HEADER_VALUE = /^[\t -~]*$/;
+/** Gateways commonly refuse more. */
+const HEADER_BYTES_MAX = 16 * 1024;
+/** The client sets these, or they would change how a request is framed. */
+const RESERVED_HEADERS = new Set([
+  "accept-encoding",
+  "authorization",
+  "connection",
+  "content-encoding",
+  "content-length",
+  "content-type",
+  "expect",
+  "host",
+  "leasehold-correlation-id",
+  "leasehold-timeout-ms",
+  "proxy-authorization",
+  "trailer",
+  "transfer-encoding",
+  "upgrade",
+  "user-agent",
+]);
 
 export interface HttpProxy {
   /** It has no user and no password. */
@@ -68,6 +90,44 @@ export function readProxy({ proxy }: ClientOptions): HttpProxy | undefined {
   if (!username && !password) return { url, headers: {} };
   const login = Buffer.from(unescape(`${username}:${password}`)).toString("base64");
   return { url, headers: { "Proxy-Authorization": `Basic ${login}` } };
+}
+
+/** Returns a copy. No error shows a value, which may be a secret. */
+export function readHeaders({ headers = {} }: ClientOptions): Record<string, string> {
+  // A Map, a Headers or a Promise would pass for an empty object.
+  if (Object.prototype.toString.call(headers) !== "[object Object]") {
+    throw new TypeError('headers must be a plain object, like { "X-Api-Key": key }');
+  }
+  const pairs = Object.entries(headers);
+  const names = new Set<string>();
+  let bytes = 0;
+  for (const [name, value] of pairs) {
+    checkHeader(name, value);
+    if (names.has(name.toLowerCase())) throw new RangeError(`headers has ${quote(name)} twice`);
+    names.add(name.toLowerCase());
+    bytes += name.length + value.length;
+  }
+  if (bytes > HEADER_BYTES_MAX) {
+    throw new RangeError(`headers has ${bytes} bytes, and may have at most ${HEADER_BYTES_MAX}`);
+  }
+  return Object.fromEntries(pairs);
+}
+
+function checkHeader(name: string, value: unknown): void {
+  // A whole line may have been given as the name.
+  const shown = quote(name.replace(/:.+/s, ":..."));
+  if (!HEADER_NAME.test(name)) {
+    throw new RangeError(`headers has the key ${shown}, which is not the name of a header`);
+  }
+  if (RESERVED_HEADERS.has(name.toLowerCase())) {
+    throw new RangeError(`headers has ${shown}, which only the client itself may set`);
+  }
+  if (typeof value !== "string") {
+    throw new TypeError(`the value of the header ${shown} must be a string, not ${typeof value}`);
+  }
+  if (!HEADER_VALUE.test(value)) {
+    throw new RangeError(`the value of the header ${shown} is not one line of printable ASCII`);
+  }
 }
 
 function redact(url: string): string {

@@ -64,9 +64,13 @@ class Overriding extends Client {
   }
 }
 
+function create(kind: new (name: string) => Client): Client {
+  return new kind("typed");
+}
+
 async function main(): Promise<void> {
   await using client = new Overriding({ logger: console });
-  for (const locks of [client, new FakeClient()]) {
+  for (const locks of [client, create(FakeClient)]) {
     const first = await update(locks);
     ok((await update(locks)) > first);
     deepEqual(await render(locks), [0, 1, 1]);
