@@ -17,7 +17,7 @@ from ._lock import Lock
 from ._multi_lock import MultiLock, lock_order
 from ._options import JobOptions, LockAllOptions
 from ._process import Process, current_process
-from ._requests import Leader, LockOptions, ReadLeader
+from ._requests import AT_LEAST_MARGIN, GrantId, Leader, LockOptions, ReadLeader
 from ._runtime import HOLDING_MAX, Runtime
 from ._settings import (
     FOREVER,
@@ -46,8 +46,6 @@ DEFAULT_TTL = 10
 JOB_NOT_FREE = (*NOT_FREE, "would_deadlock")
 # The service takes no more.
 PERMITS_MAX = 1024
-# A validity is a little shorter than its TTL, and has to cover `at_least`.
-AT_LEAST_MARGIN = 1.04
 # These versions start no thread once the main thread has returned.
 MUST_START_EARLY = (3, 12) <= sys.version_info < (3, 12, 3)
 
@@ -242,6 +240,21 @@ class Client:
             await task(guard)
         return True
 
+    def release(self, resource: str, token: int) -> bool:
+        """Frees a lock by its name and token, also if another process has taken it.
+
+        Returns False if it was released before, perhaps by a retry within this call. Raises
+        LockLost if the grant has ended in another way, or the token is not that of this lock and
+        principal. Nothing is repeated in the background, so call again after Unavailable.
+
+        A guard of the grant is lost: at once in this client, and elsewhere at its next renewal.
+        """
+        return self._runtime().release(_grant_id(resource, token))
+
+    async def release_async(self, resource: str, token: int) -> bool:
+        """Like `release`. If it is cancelled, the call goes on in the background."""
+        return await self._runtime().release_async(_grant_id(resource, token))
+
     def current_guard(self, resource: str | None = None) -> Guard:
         """The guard of the innermost block or decorated function that the caller is inside.
 
@@ -310,7 +323,7 @@ class Client:
         return self._runtimes[process]
 
     def _new_service(self, process: Process) -> Service:
-        return Transport(self._settings, process)
+        return Transport(self._settings, self._extra_headers, process)
 
 
 def _ttl_covering(ttl: Duration, at_least: float) -> float:
@@ -331,6 +344,13 @@ def _keep_at_least(guard: object, at_least: float) -> None:
 def _check_resource(resource: object) -> None:
     if not isinstance(resource, str):
         raise ValueError(f"resource={resource!r} is not a string")
+
+
+def _grant_id(resource: str, token: object) -> GrantId:
+    _check_resource(resource)
+    if isinstance(token, bool) or not isinstance(token, int) or token < 1:
+        raise ValueError(f"token={token!r} must be an int, at least 1")
+    return GrantId(resource, token)
 
 
 def _check_permits(permits: object, shared: bool | None) -> None:

@@ -121,7 +121,9 @@ def _checked(headers: Headers) -> Headers:
     copy = dict(headers)
     for name, value in copy.items():
         if not isinstance(name, str) or not NAME.fullmatch(name):
-            raise ValueError(f"headers has the key {name!r}, which is not the name of a header")
+            # A whole line may have been given as the name.
+            shown = re.sub("(?s):.+", ":...", name) if isinstance(name, str) else name
+            raise ValueError(f"headers has the key {shown!r}, which is not the name of a header")
         if name.lower() in RESERVED:
             raise ValueError(f"headers has {name!r}, which only the client itself may set")
         if not isinstance(value, str) or not VALUE.fullmatch(value):

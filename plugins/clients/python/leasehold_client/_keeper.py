@@ -112,9 +112,10 @@ class Keeper:
             hold.callbacks.append(callback)
         self._report([hold])
 
-    def revoke(self, resource: str, why: LeaseholdError) -> list[GrantId]:
-        """Takes the news that the grants of a resource have ended, and returns them."""
+    def revoke(self, resource: str, why: LeaseholdError, token: int | None = None) -> list[GrantId]:
+        """Takes the news that one or all grants of a resource have ended, and returns them."""
         holds = [hold for hold in self._holds.copy() if hold.grant.id.resource == resource]
+        holds = [hold for hold in holds if token in (None, hold.grant.id.token)]
         with self._mutex:
             at = self._service.now()
             for hold in holds:

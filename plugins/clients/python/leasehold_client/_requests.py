@@ -1,6 +1,7 @@
 """The requests of the HTTP API. Each knows its body, and checks its answer."""
 
 import math
+import re
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
@@ -20,6 +21,8 @@ PROBLEM_PREFIX = "urn:leasehold:problem:"
 PART_MAX = 25.0
 # By this key in the metadata the service knows a standby, and raises no alert for its wait.
 ELECTION_KEY = "leasehold.election"
+# A validity is a little shorter than its TTL, and has to cover `at_least`.
+AT_LEAST_MARGIN = 1.04
 
 
 class ForeignAnswer(Exception):
@@ -100,6 +103,10 @@ class Request(ABC, Generic[T]):
     def read(self, answer: object, sent: Instant) -> T:
         """Reads the JSON of a 200, or raises ForeignAnswer."""
 
+    def reword(self, problem: Json) -> Json:
+        """Puts a refusal into the terms of the caller's arguments."""
+        return problem
+
 
 @dataclass
 class Acquire(Request[Grant]):
@@ -150,6 +157,19 @@ class Acquire(Request[Grant]):
         if granted != (self.options.resource, self.client_id, self.options.mode):
             raise MisdirectedAnswer
         return Grant(grant, self.options.shared, ttl, validity, self._slot(answer))
+
+    def reword(self, problem: Json) -> Json:
+        bounds = re.fullmatch("([0-9]{1,20}) to ([0-9]{1,20})", str(problem.get("allowed")))
+        if problem.get("field") != "ttl_ms" or not bounds:
+            return problem
+        least, most = (int(ms) / 1000 for ms in bounds.groups())
+        ttl = self.options.ttl
+        at_least = self.options.at_least
+        given = f"ttl is {ttl:.10g} s"
+        if ttl == at_least * AT_LEAST_MARGIN:
+            given = f"at_least is {at_least:.10g} s, which needs a TTL of {ttl:.10g} s"
+        allowed = f"the service allows a TTL of {least:.10g} to {most:.10g} s"
+        return problem | {"detail": f"{given}, but {allowed}"}
 
     def _slot(self, answer: object) -> int | None:
         """A permit without a slot would be a shared lock without a limit."""

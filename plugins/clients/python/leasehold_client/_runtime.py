@@ -8,12 +8,12 @@ from typing import TypeVar
 from ._acquisition import Acquisition
 from ._call import Call
 from ._clock import boot
-from ._errors import NOT_FREE, NotAcquired, Unavailable
+from ._errors import ENDED, NOT_FREE, LeaseholdError, LockLost, NotAcquired, Unavailable
 from ._guard import Guard
 from ._headers import ExtraHeaders
 from ._keeper import Keeper
 from ._process import CLEAN_UP_WAIT, Process
-from ._requests import Acquire, GrantId, LockOptions, Request, make_problem
+from ._requests import Acquire, GrantId, LockOptions, Release, Request, make_problem
 from ._steps import Flag, Steps, Wait, run_blocking
 from ._transport import Service
 from ._worker import run_async
@@ -110,6 +110,31 @@ class Runtime:
             return await run_async(self._read(request, call), self.process.calls.spawn)
         finally:
             call.abort()
+
+    def release(self, grant: GrantId) -> bool:
+        with self._releasing(grant):
+            return self.read(Release(grant))
+
+    async def release_async(self, grant: GrantId) -> bool:
+        with self._releasing(grant):
+            # A cancellation must not stop it, since the guard's own block is cancelled by the loss.
+            steps = self._read(Release(grant), self._new_call())
+            return await run_async(steps, self.keeper.clean_ups.spawn)
+
+    @contextlib.contextmanager
+    def _releasing(self, grant: GrantId) -> Iterator[None]:
+        """A guard of this client is lost first, so that it is never valid beside a successor."""
+        if self.stopped.is_set:
+            raise Unavailable("the client is shut down")
+        detail = "the grant was released by its token"
+        problem = make_problem(410, "grant_ended", detail, how="released")
+        self.keeper.revoke(grant.resource, LeaseholdError(detail, problem), grant.token)
+        try:
+            yield
+        except Unavailable as error:
+            if error.code not in ENDED:
+                raise
+            raise LockLost(f"the lock {grant.resource} is lost: {error}", error.problem) from None
 
     def _new_call(self) -> Call:
         return Call(boot() + self._timeout, self.keeper.headers.for_caller())

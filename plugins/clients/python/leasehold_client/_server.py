@@ -8,6 +8,7 @@ from collections import deque
 from ._call import Call
 from ._clock import boot
 from ._connection import Address, Connection, NetworkError, Response, TimedOut, encode_request
+from ._headers import ExtraHeaders
 from ._log import log
 from ._process import Process
 from ._resolver import Resolver
@@ -32,13 +33,19 @@ class TunnelRefused(NetworkError):
 
 class Server:
     def __init__(
-        self, url: Url, tls: ssl.SSLContext | None, proxy: Proxy | None, process: Process
+        self,
+        url: Url,
+        tls: ssl.SSLContext | None,
+        proxy: Proxy | None,
+        headers: ExtraHeaders,
+        process: Process,
     ) -> None:
         self.url = url
         self.failed_at = -math.inf
         self._is_failing = False
         self._tls = tls if url.is_tls else None
         self._proxy = proxy
+        self._headers = headers
         self._process = process
         self._resolver = Resolver(proxy.url if proxy else url, process)
         self._idle: deque[Connection] = deque()
@@ -155,10 +162,12 @@ class Server:
                     wait.hang_up()
 
     def _is_frozen(self) -> Steps[bool]:
+        # A gateway would refuse a probe without its key, and that answer would be a sign of life.
+        probe = self.encode("GET", "/livez", dict(self._headers.for_caller_or_none()))
         connection = self.take_idle()
         try:
             connection = connection or (yield from self.dial(Call(), PROBE))
-            yield from connection.exchange(self.encode("GET", "/livez", {}), PROBE)
+            yield from connection.exchange(probe, PROBE)
         except NetworkError as error:
             if connection:
                 connection.close()

@@ -10,6 +10,7 @@ from ._call import Call
 from ._clock import Instant, boot, now
 from ._connection import Connection, NetworkError, Response, TimedOut
 from ._errors import POLICY_FAILED, Json, LeaseholdError, Unavailable, refusal
+from ._headers import ExtraHeaders
 from ._log import log
 from ._process import Process
 from ._requests import ForeignAnswer, MisdirectedAnswer, Request, read_problem
@@ -84,11 +85,13 @@ class Exchange(NamedTuple):
 
 
 class Transport:
-    def __init__(self, settings: Settings, process: Process) -> None:
+    def __init__(self, settings: Settings, headers: ExtraHeaders, process: Process) -> None:
         process.renewals.enable_sockets()
         process.calls.enable_sockets()
         tls = settings.tls_context()
-        self._servers = [Server(url, tls, settings.proxy, process) for url in settings.servers]
+        self._servers = [
+            Server(url, tls, settings.proxy, headers, process) for url in settings.servers
+        ]
         self._current = self._servers[0]
         self._credential = settings.credential
         self._process = process
@@ -267,7 +270,7 @@ class Transport:
             raise NoSuchRoute(problem["detail"])
         if self._is_worth_repeating(problem, exchange.credential):
             raise Retryable(problem["detail"], problem)
-        raise refusal(problem)
+        raise refusal(request.reword(problem))
 
     def _is_worth_repeating(self, problem: Json, credential: str) -> bool:
         if problem["status"] == 401:

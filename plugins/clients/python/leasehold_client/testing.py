@@ -3,6 +3,7 @@
 import itertools
 import ssl
 import threading
+from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TypeVar
@@ -23,6 +24,8 @@ T = TypeVar("T")
 
 # So far beyond any TTL that no renewal is ever due, and a breakpoint loses no lock.
 _VALID_FOR_MS = int(2 * FOREVER * 1000)
+# Like the service, the fake forgets old grants.
+_RELEASES_REMEMBERED = 10_000
 
 
 class FakeClient(Client):
@@ -58,7 +61,7 @@ class FakeClient(Client):
         if not grants:
             raise ValueError(f"the lock {resource!r} is not held")
         for grant in grants:
-            self._memory.release(grant)
+            self._memory.end(grant)
 
     def held(self) -> set[str]:
         """The resources that are held now."""
@@ -101,6 +104,7 @@ class _MemoryService:
         self._tokens = tokens
         # The holders of a resource come first in its line, and then its waiters.
         self._lines: dict[str, list[_Ticket]] = {}
+        self._released: deque[GrantId] = deque(maxlen=_RELEASES_REMEMBERED)
 
     def now(self) -> Instant:
         """It leaves out the wall clock, which tests shift."""
@@ -122,19 +126,30 @@ class _MemoryService:
         with self._mutex:
             return set(self._lines)
 
-    def release(self, grant: GrantId) -> Json:
+    def end(self, grant: GrantId) -> bool:
+        """Returns whether the grant was held."""
         with self._mutex:
             for ticket in self._lines.get(grant.resource, []):
                 if ticket.token == grant.token:
                     self._leave(ticket)
-                    return {"released": True}
-        return {"released": False}
+                    return True
+        return False
+
+    def _release(self, grant: GrantId) -> Json:
+        with self._mutex:
+            if self.end(grant):
+                self._released.append(grant)
+                return {"released": True}
+            if grant in self._released:
+                return {"released": False}
+        detail = f"token {grant.token} does not hold {grant.resource}"
+        raise NotAcquired(detail, make_problem(409, "not_holder", detail))
 
     def _answer(self, request: Request[T], call: Call) -> Steps[Json]:
         if isinstance(request, Acquire):
             return (yield from self._acquire(request, call))
         if isinstance(request, Release):
-            return self.release(request.grant)
+            return self._release(request.grant)
         if isinstance(request, ReadLeader):
             call.check()
             return self._read_lock(request.resource)
@@ -143,8 +158,13 @@ class _MemoryService:
             return {"items": [{**request.grant._asdict(), "granted_at": "1970-01-01T00:00:00Z"}]}
         # No request is ever in doubt and no grant needs a renewal, which leaves late releases.
         assert isinstance(request, Batch)
-        released = [self.release(grant) for _, grant in request.operations]
-        return {"results": [{"status": 200, "released": each} for each in released]}
+        return {"results": [self._late_release(grant) for _, grant in request.operations]}
+
+    def _late_release(self, grant: GrantId) -> Json:
+        try:
+            return {"status": 200, "released": self._release(grant)}
+        except NotAcquired as refusal:
+            return {"status": 409, "problem": refusal.problem}
 
     def _read_lock(self, resource: str) -> Json:
         with self._mutex:

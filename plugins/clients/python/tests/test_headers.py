@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from leasehold_client import Client, Unavailable
-from scripted import HOUR, PATIENCE, Scripted, due_soon, problem, reply
+from scripted import HOUR, PATIENCE, Scripted, due_soon, problem, reply, silence
 
 pytestmark = pytest.mark.usefixtures("long_limits")
 trace: ContextVar[str] = ContextVar("trace")
@@ -31,6 +31,23 @@ def test_a_mapping_goes_with_every_request(server: Scripted) -> None:
         server.wait_for("renew")
     for verb in ("acquire", "lock", "renew", "release"):
         assert set(traces(server, verb)) == {"fixed"}
+
+
+def test_the_probe_of_a_wait_has_the_headers_but_not_its_trace(
+    server: Scripted, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leasehold_client._server.PROBE", 0.2)
+
+    async def main() -> None:
+        trace.set("caller")
+        async with Client([server.url, server.url], headers=add_trace) as client:
+            waiter = asyncio.create_task(client.lock("a", wait=HOUR).acquire_async())
+            await asyncio.to_thread(server.wait_for, "livez")
+            waiter.cancel()
+
+    server.script("acquire", *[silence] * 100)
+    asyncio.run(main())
+    assert set(traces(server, "livez")) == {"nobody"}
 
 
 def test_the_function_runs_once_for_all_attempts_of_a_call(server: Scripted) -> None:
@@ -112,6 +129,7 @@ BAD_HEADERS = [
     ({"Key": "secret ü"}, "the value of the header 'Key'"),
     ({"Key": b"secret"}, "the value of the header 'Key'"),
     ({"Key\r\nOther": "secret"}, r"'Key\\r\\nOther', which is not the name"),
+    ({"Key: secret": ""}, "'Key:...', which is not the name"),
     ({"": "secret"}, "'', which is not the name"),
     ({7: "secret"}, "7, which is not the name"),
     ({"Baggage": "secret" * 3000}, "18007 bytes, and may have at most 16384"),
