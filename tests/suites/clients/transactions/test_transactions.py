@@ -15,7 +15,7 @@ from leasehold_client import Client
 from local_node import local_node
 from local_postgres import Database, local_postgres
 from rig import full_tier_only, get, run, until
-from tools import CLIENTS, DJANGO, DRIZZLE, JPA, PGX, SQLALCHEMY, Edit, Tool
+from tools import CLIENTS, DJANGO, DRIZZLE, JPA, PGX, SQLALCHEMY, SQLALCHEMY_ASYNC, Edit, Tool
 from workers import Place, Worker
 
 BINARY = os.environ["BINARY"]
@@ -39,7 +39,7 @@ def at_the_read(message: bytes) -> bool:
 
 class Pages(unittest.TestCase):
     def test_the_only_guards_on_a_page_are_the_tested_snippets(self) -> None:
-        for tools in [[SQLALCHEMY, DJANGO], [DRIZZLE], [PGX], [JPA]]:
+        for tools in [[SQLALCHEMY, SQLALCHEMY_ASYNC, DJANGO], [DRIZZLE], [PGX], [JPA]]:
             with self.subTest(tools[0].client):
                 page = (CLIENTS / tools[0].client / "README.md").read_text()
                 blocks = re.findall(r"(?s)```\w+\n(.*?)```", page)
@@ -201,6 +201,31 @@ class SqlAlchemy(Scenarios):
     tool = SQLALCHEMY
     no_fresh_read = ("session.expire_all()", "session.scalars(select(Account)).all()")
     after_its_session_ended = "^failed (Internal|Operational)Error"
+
+
+class AsyncSqlAlchemy(Scenarios):
+    tool = SQLALCHEMY_ASYNC
+    no_fresh_read = ("session.expire_all()", "")
+    # The cancellation of the block races with the database's answer.
+    after_its_session_ended = "^(lost|failed (Internal|Operational)Error)"
+    after_a_late_guard = "^(stale|lost)"
+    # A plain `with` is not cancelled. The odd indentation leaves the body as it is.
+    unaware = [
+        (
+            "async with locks.lock(resource, wait=60) as guard, ",
+            "with await locks.lock(resource, wait=60).acquire_async() as guard:\n      async with ",
+        )
+    ]
+
+    @full_tier_only
+    def test_the_guard_stops_a_worker_whose_block_is_not_cancelled(self) -> None:
+        self.assertRegex(self.overtake(self.start(*self.unaware), before_the_guard), "^stale")
+        self.assertEqual(self.booked(), 100)
+
+    @full_tier_only
+    def test_control_without_the_query_an_expired_object_cannot_be_read(self) -> None:
+        worker = self.start(("payment = (await session.scalars(read_again)).one()", ""))
+        self.assertRegex(worker.pay(self.payment), "^failed .*MissingGreenlet")
 
 
 @full_tier_only

@@ -70,6 +70,7 @@ def java(copy: Path) -> Command:
 
 
 SQLALCHEMY = Tool("python", "pay_sqlalchemy.py", python)
+SQLALCHEMY_ASYNC = Tool("python", "pay_sqlalchemy_async.py", python)
 DJANGO = Tool("python", "pay_django.py", python)
 DRIZZLE = Tool("node", "pay.ts", node)
 PGX = Tool("go", "pay.go", go)

@@ -17,7 +17,7 @@ class Account(Row):
 class Payment(Row):
     __tablename__ = "payment"
     account_id: Mapped[int] = mapped_column(ForeignKey("account.id"))
-    account: Mapped[Account] = relationship(lazy="joined")
+    account: Mapped[Account] = relationship()
     amount: Mapped[int]
     paid: Mapped[bool]
 
