@@ -86,6 +86,46 @@ public final class Client implements AutoCloseable {
     return Query.callBlocking(session, request, session.caller());
   }
 
+  /**
+   * Frees a lock by its name and token, also if another process has taken it. With authentication,
+   * that process must have had the same principal. A guard of the grant is lost: at once in this
+   * client, and elsewhere at its next renewal. An interrupt does not stop the call, and stays set.
+   *
+   * @return false if the grant was released before, perhaps by a retry within this call
+   * @throws LockLostException if the grant has ended in another way, or the token is not that of
+   *     this lock and principal
+   * @throws DeniedException if the credential may not use the lock
+   * @throws UnavailableException if no server could serve, or the client is closed. The release is
+   *     not repeated in the background, so call again.
+   */
+  public boolean release(String resource, long token) {
+    if (token < 1) {
+      throw new IllegalArgumentException("token: " + token + " is below the minimum of 1");
+    }
+    var request = new Request.Release(Names.checked(resource), token);
+    session.keeper().beforeReleaseByToken(request);
+    var released =
+        session.submit(new Query<>(session, request, session.releasingCaller(), Runnable::run));
+    if (!Futures.awaitUninterruptibly(released, session.callMaxMs())) {
+      released.completeExceptionally(
+          new UnavailableException("no server could serve the request in time"));
+    }
+    try {
+      return Futures.join(released);
+    } catch (LeaseholdException error) {
+      throw releaseError(resource, error);
+    }
+  }
+
+  private static LeaseholdException releaseError(String resource, LeaseholdException error) {
+    if (error.problem().endsGrant()) {
+      String message = "the lock " + resource + " is lost: " + error.getMessage();
+      return new LockLostException(message, error.problem(), null);
+    }
+    boolean isShed = error instanceof NotAcquiredException;
+    return isShed ? new UnavailableException(error.getMessage(), error.problem(), null) : error;
+  }
+
   /** Like {@link #close(Duration)} with a limit of 5 s. */
   @Override
   public void close() {

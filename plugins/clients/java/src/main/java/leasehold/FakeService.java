@@ -31,7 +31,7 @@ public final class FakeService {
   }
 
   private FakeService(LongSupplier tokens) {
-    service = new MemoryService(loop, tokens);
+    service = new MemoryService(loop, tokens, this::tellHolder);
   }
 
   /**
@@ -99,11 +99,11 @@ public final class FakeService {
     if (grants.isEmpty()) {
       throw new IllegalStateException("nobody holds the lock " + Json.write(resource));
     }
-    var how =
-        new Operation.Failed("the test has ended the grant", Problem.of(Problem.GRANT_ENDED), null);
-    for (Grant grant : grants) {
-      keepers.forEach(keeper -> keeper.onEnded(grant, how));
-      service.release(grant);
-    }
+    grants.forEach(service::end);
+  }
+
+  private void tellHolder(Grant grant) {
+    var ended = new Request.Release(grant);
+    keepers.forEach(keeper -> keeper.onEnded(ended, "the test has ended the grant"));
   }
 }

@@ -140,10 +140,19 @@ final class Keeper {
     loop.execute(this::tick);
   }
 
-  /** Learns of the end of a grant without a renewal, as only the fake can tell it. */
-  synchronized void onEnded(Grant grant, Operation.Failed how) {
+  /** Loses the grant's guard first, so that the guard is never valid beside a successor. */
+  synchronized void beforeReleaseByToken(Request.Release release) {
+    if (isClosing) {
+      throw UnavailableException.closed();
+    }
+    onEnded(release, "the grant was released by its token");
+  }
+
+  /** Learns of the end of a grant without a renewal. A guard that is being closed ignores it. */
+  synchronized void onEnded(Request.Release grant, String why) {
     Moment now = service.now();
-    List<Hold> ended = holds.stream().filter(hold -> hold.grant.equals(grant)).toList();
+    var how = new Operation.Failed(why, Problem.of(Problem.GRANT_ENDED), null);
+    List<Hold> ended = holds.stream().filter(hold -> grant.names(hold.grant)).toList();
     ended.forEach(hold -> hold.renewal.onOutcome(how, now, now, 0));
     publish(ended);
   }

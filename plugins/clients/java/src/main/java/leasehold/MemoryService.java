@@ -5,6 +5,7 @@ import java.util.ArrayList;
 import java.util.BitSet;
 import java.util.Comparator;
 import java.util.HashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -19,16 +20,23 @@ import java.util.stream.Collectors;
 final class MemoryService implements Service {
   private record Waiter(Request.Acquire request, CompletableFuture<Object> answer) {}
 
+  /** Like the service, the fake forgets old grants. */
+  private static final int RELEASES_REMEMBERED = 10_000;
+
   private final EventLoop loop;
   private final LongSupplier tokens;
+  private final Consumer<Grant> tellHolder;
+  private final Set<Request.Release> released = new LinkedHashSet<>();
   private final Map<String, Grant> grantsByRequestId = new HashMap<>();
   private final Map<Grant, Map<String, String>> metadata = new HashMap<>();
   private final Map<String, RuntimeException> refusals = new HashMap<>();
   private final List<Waiter> waiters = new ArrayList<>();
 
-  MemoryService(EventLoop loop, LongSupplier tokens) {
+  /** No guard of the fake is renewed, so {@code tellHolder} reports the end of its grant. */
+  MemoryService(EventLoop loop, LongSupplier tokens, Consumer<Grant> tellHolder) {
     this.loop = loop;
     this.tokens = tokens;
+    this.tellHolder = tellHolder;
   }
 
   @Override
@@ -80,18 +88,39 @@ final class MemoryService implements Service {
         .toList();
   }
 
-  boolean release(Grant grant) {
+  /** Returns whether the grant was held. */
+  boolean end(Grant grant) {
+    tellHolder.accept(grant);
     boolean wasHeld = grantsByRequestId.values().remove(grant);
     metadata.remove(grant);
     serveQueue(grant.resource());
     return wasHeld;
   }
 
+  private void release(Grant grant) {
+    if (end(grant)) {
+      released.add(new Request.Release(grant));
+    }
+    if (released.size() > RELEASES_REMEMBERED) {
+      released.remove(released.iterator().next());
+    }
+  }
+
+  private boolean release(Request.Release request) {
+    Optional<Grant> held = holders(request.resource()).stream().filter(request::names).findAny();
+    if (held.isEmpty() && !released.contains(request)) {
+      String message = "token " + request.token() + " does not hold " + request.resource();
+      throw new NotAcquiredException(message, Problem.of(Problem.NOT_HOLDER));
+    }
+    held.ifPresent(this::release);
+    return held.isPresent();
+  }
+
   private void serve(Request<?> request, CompletableFuture<Object> answer, long deadlineMs) {
     if (request instanceof Request.Acquire acquire) {
       acquire(new Waiter(acquire, answer), deadlineMs);
     } else if (request instanceof Request.Release release) {
-      answer.complete(release(release.grant()));
+      answer.complete(release(release));
     } else if (request instanceof Request.Withdraw withdraw) {
       withdraw(withdraw.requestId());
       answer.complete(true);

@@ -21,12 +21,13 @@ record Problem(
   static final String WAIT_TIMEOUT = "wait_timeout";
   static final String WOULD_DEADLOCK = "would_deadlock";
   static final String GRANT_ENDED = "grant_ended";
+  static final String NOT_HOLDER = "not_holder";
   static final String POLICY_DENIED = "policy_denied";
   static final String NOT_FOUND = "not_found";
   static final String SHED = "shed";
 
   private static final Set<String> ENDED =
-      Set.of(GRANT_ENDED, "lease_ended", "not_holder", NOT_FOUND);
+      Set.of(GRANT_ENDED, "lease_ended", NOT_HOLDER, NOT_FOUND);
   private static final Set<String> OTHER_SERVER =
       Set.of("no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full");
   private static final Set<String> POLICY_FAILURES =

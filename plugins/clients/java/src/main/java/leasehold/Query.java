@@ -2,7 +2,7 @@ package leasehold;
 
 import java.util.concurrent.Executor;
 
-/** A call that only reads. */
+/** A call that leaves nothing to clean up if it fails: a read, or a release by token. */
 final class Query<T> extends Call<T> {
   private final Service.Source<T> source;
 

@@ -245,7 +245,15 @@ sealed interface Request<T> {
   }
 
   /** Its answer is false for a repeat. */
-  record Release(Grant grant) implements Request<Boolean> {
+  record Release(String resource, long token) implements Request<Boolean> {
+    Release(Grant grant) {
+      this(grant.resource(), grant.token());
+    }
+
+    boolean names(Grant grant) {
+      return grant.token() == token && grant.resource().equals(resource);
+    }
+
     @Override
     public String path() {
       return "/v1/release-lock";
@@ -253,7 +261,8 @@ sealed interface Request<T> {
 
     @Override
     public Map<String, Object> body() {
-      return grant.reference();
+      // With a client id, the service would refuse the grant of another process.
+      return Map.of("resource", resource, "token", token);
     }
 
     @Override

@@ -86,6 +86,34 @@ class FakeServiceTest {
   }
 
   @Test
+  void anotherClientReleasesOneGrantByItsToken() throws Exception {
+    Guard released = client.lock("a").permits(2).acquire();
+    Guard kept = client.lock("a").permits(2).acquire();
+    var waiter = client.lock("a").permits(2).waitUpTo(ofHours(1)).acquireAsync();
+    Client other = fake.client("other");
+    assertTrue(other.release("a", released.token()));
+    assertThrows(LockLostException.class, released::check);
+    assertFalse(other.release("a", released.token()));
+    waiter.get().check();
+    kept.check();
+  }
+
+  @Test
+  void aWrongOrLostTokenReleasesNothing() throws Exception {
+    long lost = client.lock("a").acquire().token();
+    fake.lose("a");
+    long ofAnotherLock = client.lock("b").acquire().token();
+    client.lock("a").acquire();
+    assertEquals("not_holder", codeOfRelease("a", lost));
+    assertEquals("not_holder", codeOfRelease("a", ofAnotherLock));
+    assertEquals(Set.of("a", "b"), fake.held());
+  }
+
+  private String codeOfRelease(String resource, long token) {
+    return assertThrows(LockLostException.class, () -> client.release(resource, token)).code();
+  }
+
+  @Test
   void aRefusalSaysThatThisClientIsTheHolder() throws Exception {
     Guard guard = client.lock("a").acquire();
     assertTrue(hasHint(client.lock("a")));

@@ -171,7 +171,7 @@ class GuardTest {
   @Test
   void aCallThatMissedItsGrantEndsOutsideTheKeepersMonitor() throws Exception {
     EventLoop loop = new EventLoop();
-    Service service = new MemoryService(loop, () -> 1);
+    Service service = new MemoryService(loop, () -> 1, grant -> {});
     Session session = new Session(loop, new Workers(loop), service, "me", 60_000, Map::of);
     var terms = new Request.Terms("a", "me", Mode.EXCLUSIVE, 60_000, Map.of(), OptionalInt.empty());
     var options =

@@ -40,6 +40,8 @@ class HeadersTest extends WithServer {
     expect("call 2").confirmRelease();
     expect("call 2").confirmRelease();
     assertEquals(List.of(Thread.currentThread(), Thread.currentThread()), askers);
+    onThread(() -> locks.release("c", 7));
+    expect("call 3").confirmRelease();
     locks.close(Duration.ZERO);
   }
 
