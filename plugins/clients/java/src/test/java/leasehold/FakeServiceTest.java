@@ -114,6 +114,25 @@ class FakeServiceTest {
   }
 
   @Test
+  void callersThatShareARequestWaitAndNeverReleaseEachOthersGuard() throws Exception {
+    LockRequest shared = client.lock("a").waitUpTo(ofHours(1));
+    Guard holder = shared.acquire();
+    var cancelled = shared.acquireAsync();
+    var next = shared.acquireAsync();
+    // The fake answers in order, so both are in line after this.
+    assertEquals(Set.of("a"), fake.held());
+    cancelled.cancel(false);
+    Thread.currentThread().interrupt();
+    assertThrows(InterruptedException.class, () -> shared.run(Guard::check));
+    shared.waitUpTo(Duration.ofMillis(10));
+    assertThrows(NotAcquiredException.class, () -> shared.run(Guard::check));
+
+    assertEquals(holder.token(), client.leader("a").orElseThrow().token());
+    holder.close();
+    next.get().check();
+  }
+
+  @Test
   void aRefusalSaysThatThisClientIsTheHolder() throws Exception {
     Guard guard = client.lock("a").acquire();
     assertTrue(hasHint(client.lock("a")));

@@ -45,6 +45,19 @@ class HeadersTest extends WithServer {
     locks.close(Duration.ZERO);
   }
 
+  @ParameterizedTest
+  @ValueSource(strings = {"locks.test", "app_locks_1"})
+  void noRedirectTakesTheHeadersToAnotherHost(String host) throws Exception {
+    Client.Builder builder = Client.builder().servers("http://" + host + ":" + server.port());
+    try (ScriptedServer login = new ScriptedServer();
+        Client locks = builder.headers(Map.of("Key", "secret")).build()) {
+      var leader = locks.leaderAsync("a");
+      server.next().answer(307, Map.of(), "Location: " + login.url());
+      assertTrue(failure(UnavailableException.class, leader).getMessage().contains("HTTP 307"));
+      assertFalse(login.hasCall());
+    }
+  }
+
   @Test
   void badCallHeadersFailAnAcquireAndNoRelease() throws Exception {
     var value = new AtomicReference<>("good");
