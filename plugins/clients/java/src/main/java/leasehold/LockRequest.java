@@ -160,7 +160,7 @@ public final class LockRequest {
     Acquisition.Options options =
         options(Math.max(ttlMs, atLeastMs + marginMs), holdingOnThisThread());
     long beganMs = Moment.steadyMs();
-    Optional<Guard> guard = tryAcquire(options);
+    Optional<Guard> guard = tryAcquireForAtLeast(options, atLeast);
     if (guard.isEmpty()) {
       return false;
     }
@@ -173,6 +173,22 @@ public final class LockRequest {
     guard.get().keepAtLeast(atLeastMs);
     session.blocks().run(guard.get(), task);
     return true;
+  }
+
+  /** The service's refusal names only the TTL, which the caller has not given if it was raised. */
+  private Optional<Guard> tryAcquireForAtLeast(Acquisition.Options options, Duration atLeast)
+      throws InterruptedException {
+    try {
+      return tryAcquire(options);
+    } catch (IllegalArgumentException refusal) {
+      boolean isTtlRaised = options.terms().ttlMs() > ttlMs;
+      if (isTtlRaised && String.valueOf(refusal.getMessage()).contains("ttl_ms")) {
+        String message = "atLeast: %s needs a TTL of %s ms, which the service refuses: %s";
+        throw new IllegalArgumentException(
+            message.formatted(atLeast, options.terms().ttlMs(), refusal.getMessage()), refusal);
+      }
+      throw refusal;
+    }
   }
 
   /**

@@ -1,5 +1,6 @@
 package leasehold;
 
+import static java.time.Duration.ofDays;
 import static java.time.Duration.ofMinutes;
 import static java.time.Duration.ofSeconds;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -54,6 +55,18 @@ class BlockingCallsTest extends WithServer {
 
     onThread(request::acquire);
     assertEquals(5_000, server.next().body().number("ttl_ms"));
+  }
+
+  @ParameterizedTest
+  @CsvSource({"`ttl_ms` is too high,true", "`resource` is too long,false"})
+  void theRefusalOfARaisedTtlNamesAtLeast(String detail, boolean isNamed) throws Exception {
+    var ran = onThread(() -> client.lock("a").runIfFree(ofDays(6), Guard::check));
+    String code = "invalid_request";
+    var problem = Map.of("type", "urn:leasehold:problem:" + code, "code", code, "detail", detail);
+    server.next().answer(400, problem);
+    String message = failure(IllegalArgumentException.class, ran).getMessage();
+    assertEquals(isNamed, message.startsWith("atLeast: PT144H"), message);
+    assertTrue(message.endsWith(detail), message);
   }
 
   @ParameterizedTest
