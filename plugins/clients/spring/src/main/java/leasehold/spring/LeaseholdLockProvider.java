@@ -1,9 +1,12 @@
 package leasehold.spring;
 
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import leasehold.Client;
 import leasehold.Guard;
 import leasehold.spring.Jobs.Outcome;
@@ -28,6 +31,12 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
   /** Each try takes several calls, to a service that has only just recovered. */
   private static final Duration RETRY_PAUSE = Duration.ofMillis(400);
 
+  /** An application may make up a name for each run. Further names get no warning. */
+  private static final int WARNED_JOBS_MAX = 200;
+
+  private static final System.Logger LOG = System.getLogger("leasehold");
+
+  private final Set<String> warnedJobs = ConcurrentHashMap.newKeySet();
   private final Client client;
   private final String prefix;
   private final Markers markers;
@@ -72,6 +81,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
   private Optional<Run> begin(String resource, LockConfiguration configuration, Tick tick)
       throws InterruptedException {
     refuseReservedName(resource);
+    warnOnceOfLongAtLeast(resource, configuration.getLockAtLeastFor());
     var admission = new Admission(markers, resource, configuration.getLockAtLeastFor(), tick);
     Optional<Run> run = tryBegin(resource, configuration, admission);
     // A stall also holds up the releases of the last run, and this request can overtake them.
@@ -113,6 +123,17 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     }
   }
 
+  /** A marker lasts for one TTL, and only a running process can set its successor. */
+  private void warnOnceOfLongAtLeast(String resource, Duration atLeast) {
+    boolean outlastsATtl = atLeast.compareTo(Markers.TTL_MAX) > 0;
+    if (outlastsATtl && warnedJobs.size() < WARNED_JOBS_MAX && warnedJobs.add(resource)) {
+      String message =
+          "the lockAtLeastFor of \"%s\" is %s, above the limit of %s: if this process ends,"
+              + " the job stays locked for at most that limit, and can then run again early";
+      LOG.log(Level.WARNING, message.formatted(resource, atLeast, Markers.TTL_MAX));
+    }
+  }
+
   /** Renewals cover a job that outlasts the longest TTL. */
   private static Duration ttlFor(Duration atMost) {
     if (atMost.compareTo(Markers.TTL_USUAL) < 0) {
@@ -137,6 +158,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
 
     @Override
     protected Optional<SimpleLock> doExtend(LockConfiguration next) {
+      warnOnceOfLongAtLeast(run.resource(), next.getLockAtLeastFor());
       if (run.extend(next)) {
         return Optional.of(new Handle(next, run));
       }

@@ -1,6 +1,7 @@
 package leasehold.spring;
 
 import static java.time.Duration.ZERO;
+import static java.time.Duration.ofDays;
 import static java.time.Duration.ofHours;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofSeconds;
@@ -9,6 +10,8 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.logging.Logger;
@@ -142,6 +145,31 @@ class ProviderTest {
     } finally {
       log.setFilter(null);
     }
+  }
+
+  @Test
+  void eachJobWhoseLockAtLeastForExceedsADayGetsOneWarning() {
+    Duration week = ofDays(7);
+    List<String> lines = new ArrayList<>();
+    Thread test = Thread.currentThread();
+    Logger log = Logger.getLogger("leasehold");
+    log.setFilter(
+        line ->
+            Thread.currentThread() != test || lines.add(line.getLevel() + " " + line.getMessage()));
+    try {
+      lock("daily", week, ofDays(1)).unlock();
+      lock("weekly", week, ofDays(6)).unlock();
+      fake.lose("jobs/weekly#at-least");
+      lock("weekly", week, ofDays(6)).unlock();
+      lock("extended", week, ZERO).extend(week, ofDays(2)).orElseThrow().unlock();
+    } finally {
+      log.setFilter(null);
+    }
+    assertThat(lines)
+        .filteredOn(line -> line.contains("lockAtLeastFor of"))
+        .satisfiesExactly(
+            line -> assertThat(line).contains("WARNING", "\"jobs/weekly\"", "PT144H", "PT24H"),
+            line -> assertThat(line).contains("WARNING", "\"jobs/extended\"", "PT48H"));
   }
 
   @Test
