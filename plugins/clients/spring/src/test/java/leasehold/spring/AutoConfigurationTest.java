@@ -2,7 +2,13 @@ package leasehold.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import com.sun.net.httpserver.Headers;
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetSocketAddress;
 import java.nio.file.Path;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import leasehold.Client;
 import leasehold.FakeService;
 import org.junit.jupiter.api.Test;
@@ -10,6 +16,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
 
 class AutoConfigurationTest {
   private final ApplicationContextRunner runner =
@@ -33,6 +40,7 @@ class AutoConfigurationTest {
     "servers=ftp://127.0.0.1, ftp://127.0.0.1",
     "proxy=ftp://127.0.0.1, ftp://127.0.0.1",
     "timeout=0s, PT0S",
+    "request-headers.Content-Length=1, Content-Length",
     "ca-file=absent.pem, absent.pem",
     "credential-file=absent.secret, absent.secret"
   })
@@ -40,6 +48,42 @@ class AutoConfigurationTest {
     runner
         .withPropertyValues("leasehold." + property)
         .run(context -> assertThat(context).getFailure().hasMessageContaining(named));
+  }
+
+  @Test
+  void theHeadersOfThePropertiesAreSent() throws IOException {
+    var received = new CompletableFuture<Headers>();
+    HttpServer gateway = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+    gateway.createContext("/", request -> received.complete(request.getRequestHeaders()));
+    gateway.start();
+    try {
+      runner
+          .withPropertyValues(
+              "leasehold.servers=http://127.0.0.1:" + gateway.getAddress().getPort(),
+              "leasehold.request-headers.X-Api-Key=${gateway.key}",
+              "leasehold.request-headers.X_Tenant=billing",
+              "gateway.key=a, b")
+          .run(
+              context -> {
+                context.getBean(Client.class).leaderAsync("a");
+                assertThat(received.get().get("X-Api-Key")).containsExactly("a, b");
+                assertThat(received.get().get("X_Tenant")).containsExactly("billing");
+              });
+    } finally {
+      gateway.stop(0);
+    }
+  }
+
+  /** An application that {@code leasehold exec} starts inherits this variable. */
+  @Test
+  void theHeadersOfTheCommandsDoNotStopTheStart() {
+    var variables =
+        new SystemEnvironmentPropertySource(
+            "systemEnvironment", Map.of("LEASEHOLD_HEADERS", "X-Api-Key: key"));
+    runner
+        .withInitializer(
+            context -> context.getEnvironment().getPropertySources().addFirst(variables))
+        .run(context -> assertThat(context).hasSingleBean(Client.class));
   }
 
   @Test
