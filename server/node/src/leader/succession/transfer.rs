@@ -118,7 +118,7 @@ impl Succession {
     /// Asks the members how they are, again and again, until `holds` fails or the time is over.
     async fn wait_while(&self, time: Duration, holds: impl Fn(&Round) -> bool) {
         let until = runtime::now() + time;
-        while runtime::now() < until && holds(&self.survey.round().await) {
+        while runtime::now() < until && holds(&*self.survey.round().await) {
             runtime::sleep(self.heartbeat()).await;
         }
     }
