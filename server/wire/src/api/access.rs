@@ -130,7 +130,7 @@ impl CreateCredential {
 }
 
 impl Shape<'_> for CreateCredential {
-    const LIMITS: &'static [&'static str] = &["scopes", "expires_in_ms"];
+    const LIMITS: &'static [&'static str] = &["scopes", "expires_in_ms", "issuer", "replace"];
     const FIELDS: &'static [Field] = &[
         Field::required("role", Kind::Choice(Role::WORDS)),
         Field::optional("scopes", Kind::Texts),

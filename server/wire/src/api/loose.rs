@@ -8,14 +8,16 @@
 //! - A field that is `null` is left out.
 //! - `10000.0` and `1e4` become `10000`.
 //! - `[]`, which PHP writes for an empty object, becomes `{}`.
+//!
+//! The result is text, because a [`Value`] would sort the metadata. A repeat of the request in its plain
+//! form would then count as another request.
 
 use crate::api::metadata::{self, Metadata};
 use crate::api::parse::{Field, Invalid, Kind};
-use serde::de::{
-    self, Deserialize as _, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor,
-};
-use serde_json::{Map, Value};
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// Names from a body are cut to this many characters before they go into an error.
@@ -25,13 +27,16 @@ const NAME_SHOWN: usize = 64;
 /// one token into another.
 const DECIMAL_LIMIT: f64 = 1e15;
 
+/// The plain form of an entry that is left out.
+const ABSENT: &str = "";
+
 /// The body as the typed parse takes it, or the first thing in it that does not fit the table.
 #[cold]
 pub(crate) fn read(
     body: &[u8],
     fields: &'static [Field],
     limits: &[&str],
-) -> Result<Value, Invalid> {
+) -> Result<String, Invalid> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Err(Invalid::body("is empty"));
     }
@@ -46,7 +51,7 @@ pub(crate) fn read(
     let tree = tree.map_err(|fault| unreadable(body, fields, &trail, &fault))?;
     for (name, value) in tree.entries().unwrap_or_default() {
         if matches!(value, Loose::Null) && limits.contains(&name.as_str()) {
-            let problem = "cannot be null: leave it out if there is to be no limit";
+            let problem = "cannot be null, which could widen the rights: give a value or leave it out";
             return Err(Invalid::field(name.clone(), problem, "a value, or no such field"));
         }
     }
@@ -102,16 +107,16 @@ impl Loose {
 }
 
 /// Reads the value at `path` as this kind. The path of the body itself is empty.
-fn fit(value: &Loose, kind: Kind, path: &str) -> Result<Value, Invalid> {
+fn fit(value: &Loose, kind: Kind, path: &str) -> Result<String, Invalid> {
     match (kind, value) {
-        (Kind::Text, Loose::Text(text)) => Ok(text.as_str().into()),
-        (Kind::Count, Loose::Count(number)) => Ok((*number).into()),
-        (Kind::Flag, Loose::Flag(flag)) => Ok((*flag).into()),
+        (Kind::Text, Loose::Text(text)) => Ok(quoted(text)),
+        (Kind::Count, Loose::Count(number)) => Ok(number.to_string()),
+        (Kind::Flag, Loose::Flag(flag)) => Ok(flag.to_string()),
         (Kind::Choice(words), Loose::Text(text)) if words.contains(&text.as_str()) => {
-            Ok(text.as_str().into())
+            Ok(quoted(text))
         }
         (Kind::UpTo(max), Loose::Count(number)) if *number <= u64::from(max) => {
-            Ok((*number).into())
+            Ok(number.to_string())
         }
         (Kind::Choice(_), Loose::Text(_)) | (Kind::UpTo(_), Loose::Count(_)) => {
             Err(Invalid::field(path.to_owned(), format!("must be {kind}"), kind.to_string()))
@@ -125,6 +130,10 @@ fn fit(value: &Loose, kind: Kind, path: &str) -> Result<Value, Invalid> {
     }
 }
 
+fn quoted(text: &str) -> String {
+    Value::from(text).to_string()
+}
+
 fn misfit(value: &Loose, kind: Kind, path: &str) -> Invalid {
     let problem = format!("must be {kind}, not {}", value.name());
     match path {
@@ -133,38 +142,46 @@ fn misfit(value: &Loose, kind: Kind, path: &str) -> Invalid {
     }
 }
 
-fn list(items: &[Loose], kind: Kind, path: &str) -> Result<Value, Invalid> {
+fn list(items: &[Loose], kind: Kind, path: &str) -> Result<String, Invalid> {
     let items = items.iter().enumerate();
-    items.map(|(index, item)| fit(item, kind, &format!("{path}[{index}]"))).collect()
+    let plain: Result<Vec<_>, _> =
+        items.map(|(index, item)| fit(item, kind, &format!("{path}[{index}]"))).collect();
+    Ok(format!("[{}]", plain?.join(",")))
 }
 
-/// Reads each entry with `read_entry`, which gets its name, value and path. Leaves out each `null`.
+/// Reads each entry with `read_entry`, which gets its name, value and path.
 fn object(
     value: &Loose,
     kind: Kind,
     path: &str,
-    read_entry: impl Fn(&str, &Loose, &str) -> Result<Value, Invalid>,
-) -> Result<Value, Invalid> {
-    let mut all: Map<String, Value> = Map::new();
+    read_entry: impl Fn(&str, &Loose, &str) -> Result<String, Invalid>,
+) -> Result<String, Invalid> {
+    let mut names = BTreeSet::new();
+    let mut pairs = Vec::new();
     for (name, entry) in value.entries().ok_or_else(|| misfit(value, kind, path))? {
         let at = join(path, name);
-        if all.insert(name.clone(), read_entry(name, entry, &at)?).is_some() {
+        let plain = read_entry(name, entry, &at)?;
+        if !names.insert(name) {
             return Err(Invalid::field(at, "appears more than once", "one value"));
         }
+        if plain != ABSENT {
+            pairs.push(format!("{}:{plain}", quoted(name)));
+        }
     }
-    all.retain(|_, entry| !entry.is_null());
-    Ok(Value::Object(all))
+    Ok(format!("{{{}}}", pairs.join(",")))
 }
 
-fn shape(value: &Loose, fields: &'static [Field], path: &str) -> Result<Value, Invalid> {
+fn shape(value: &Loose, fields: &'static [Field], path: &str) -> Result<String, Invalid> {
     let all = object(value, Kind::Object(fields), path, |name, entry, at| {
         match fields.iter().find(|field| field.name == name) {
-            Some(field) if !field.required && matches!(entry, Loose::Null) => Ok(Value::Null),
+            Some(field) if !field.required && matches!(entry, Loose::Null) => Ok(ABSENT.into()),
             Some(field) => fit(entry, field.kind, at),
             None => Err(unknown(at.to_owned(), fields)),
         }
     })?;
-    let missing = fields.iter().find(|field| field.required && all.get(field.name).is_none());
+    let entries = value.entries().unwrap_or_default();
+    let is_given = |field: &Field| entries.iter().any(|(name, _)| name == field.name);
+    let missing = fields.iter().find(|field| field.required && !is_given(field));
     let Some(missing) = missing else { return Ok(all) };
     Err(Invalid::field(join(path, missing.name), "is missing", missing.kind.to_string()))
 }
@@ -174,31 +191,31 @@ fn unknown(path: String, fields: &[Field]) -> Invalid {
     Invalid::field(path, "is not a field of this request", names.join(", "))
 }
 
-fn text_map(value: &Loose, path: &str) -> Result<Value, Invalid> {
+fn text_map(value: &Loose, path: &str) -> Result<String, Invalid> {
     let all = object(value, Kind::TextMap, path, |_, entry, at| match entry {
-        Loose::Null => Ok(Value::Null),
+        Loose::Null => Ok(ABSENT.into()),
         _ => fit(entry, Kind::Text, at),
     })?;
     // Its entries are distinct strings by now, so only the size can be wrong.
-    if Metadata::deserialize(&all).is_err() {
+    if serde_json::from_str::<Metadata<'_>>(&all).is_err() {
         let problem = "is too large: it has too many entries or bytes";
         return Err(Invalid::field(path.to_owned(), problem, metadata::ALLOWED));
     }
     Ok(all)
 }
 
-fn setting(value: &Loose, path: &str) -> Result<Value, Invalid> {
+/// A setting cannot be `null`, because an unset variable would then lift a policy's restriction.
+fn setting(value: &Loose, path: &str) -> Result<String, Invalid> {
     const ALLOWED: &str = "true, false, a whole number below 2^63, a string or a list of strings";
     match value {
         Loose::Count(number) if i64::try_from(*number).is_err() => {
             let problem = "is too large for a signed 64-bit integer";
             Err(Invalid::field(path.to_owned(), problem, ALLOWED))
         }
-        Loose::Null => Ok(Value::Null),
-        Loose::Flag(flag) => Ok((*flag).into()),
-        Loose::Count(number) => Ok((*number).into()),
-        Loose::Negative(number) => Ok((*number).into()),
-        Loose::Text(text) => Ok(text.as_str().into()),
+        Loose::Flag(flag) => Ok(flag.to_string()),
+        Loose::Count(number) => Ok(number.to_string()),
+        Loose::Negative(number) => Ok(number.to_string()),
+        Loose::Text(text) => Ok(quoted(text)),
         Loose::List(items) => list(items, Kind::Text, path),
         _ => Err(Invalid::field(path.to_owned(), format!("cannot be {}", value.name()), ALLOWED)),
     }

@@ -141,9 +141,14 @@ pub fn parse<'a, T: Shape<'a>>(body: &'a [u8]) -> Result<T, Invalid> {
         Ok(read) if T::NESTED || may_have_list_for_object(text) => read_loosely().map(|_| read),
         Ok(read) => Ok(read),
         // The typed parse takes whatever fits the table. Tests keep the two in step.
-        Err(_) => T::deserialize(read_loosely()?).map_err(|cause| {
-            Invalid::body(format!("does not have the expected JSON structure: {cause}"))
-        }),
+        Err(_) => {
+            let plain = read_loosely()?;
+            // A reader lends no text, so the result may outlive `plain`.
+            let mut source = serde_json::Deserializer::from_reader(plain.as_bytes());
+            T::deserialize(&mut source).map_err(|cause| {
+                Invalid::body(format!("does not have the expected JSON structure: {cause}"))
+            })
+        }
     }
 }
 

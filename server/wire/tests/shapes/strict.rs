@@ -151,8 +151,8 @@ fn what_serialisers_write_is_read_at_every_depth() {
     same::<api::Empty>("[]", "{}");
     same::<api::SetDomain>(r#"{"queue_max":null,"share":2.0}"#, r#"{"share":2}"#);
     same::<api::OpenLease<'_>>(
-        r#"{"client_id":"c","ttl_ms":5e2,"metadata":{"a":"1","b":null}}"#,
-        r#"{"client_id":"c","ttl_ms":500,"metadata":{"a":"1"}}"#,
+        r#"{"client_id":"c","ttl_ms":5e2,"metadata":{"z":"\"","b":null,"a":"1"}}"#,
+        r#"{"client_id":"c","ttl_ms":500,"metadata":{"z":"\"","a":"1"}}"#,
     );
     same::<api::Batch<'_>>(
         r#"{"operations":[{"op":"acquire","resource":"r","token":null,"metadata":[],
@@ -162,7 +162,7 @@ fn what_serialisers_write_is_read_at_every_depth() {
     );
     same::<api::SetBinding>(
         r#"{"pattern":"a","policy":"p","role":null,"order":1.0,
-            "settings":{"a":-2.0,"b":null,"c":[],"d":true}}"#,
+            "settings":{"a":-2.0,"c":[],"d":true}}"#,
         r#"{"pattern":"a","policy":"p","order":1,"settings":{"a":-2,"c":[],"d":true}}"#,
     );
     same::<api::TestPolicy>(
@@ -172,8 +172,14 @@ fn what_serialisers_write_is_read_at_every_depth() {
 }
 
 #[test]
+fn null_never_lifts_a_restriction_of_a_policy() {
+    let body = r#"{"pattern":"a","policy":"allow-list","settings":{"principals":null}}"#;
+    refused_as::<api::SetBinding>(body, "settings.principals", "cannot be null");
+}
+
+#[test]
 fn null_never_lifts_a_limit_of_a_credential() {
-    for field in ["scopes", "expires_in_ms"] {
+    for field in ["scopes", "expires_in_ms", "issuer", "replace"] {
         let body = format!(r#"{{"role":"client","{field}":null}}"#);
         refused_as::<api::CreateCredential>(&body, field, "cannot be null");
         refused_as::<leasehold_wire::CreateCredential>(&body, field, "cannot be null");
