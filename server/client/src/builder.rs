@@ -217,7 +217,8 @@ impl Builder {
     /// Whoever names a CA or a client certificate expects TLS.
     fn warn_of_plain_text(&self, servers: &Servers) {
         let expects_tls = self.ca_file.is_some() || self.certificate.is_some();
-        if !expects_tls || self.credential.is_none() {
+        let may_send_secret = self.credential.is_some() || !self.headers.is_empty();
+        if !expects_tls || !may_send_secret {
             return;
         }
         if let Some(url) = servers.bases().iter().find(|base| base.starts_with("http://")) {
