@@ -1,7 +1,7 @@
 //! The error of a call of the API.
 
 use crate::problem::SOON_MS;
-use leasehold_wire::api::{Code, Invalid, Problem};
+use leasehold_wire::api::{BatchResult, Code, Invalid, Problem};
 use std::any::Any;
 
 /// A problem with its headers and its cause for the log.
@@ -42,6 +42,18 @@ impl From<Invalid> for ApiError {
 }
 
 impl ApiError {
+    /// Whether it is no refusal, but sends an operation of a batch on to a request of its own.
+    #[must_use]
+    pub fn continues_alone(&self) -> bool {
+        self.problem.status == BatchResult::CONTINUE_ALONE
+    }
+
+    /// Makes the problem ready to be sent: spreads its retry delay, and names its trace.
+    pub fn finish(&mut self, trace_id: String) {
+        crate::problem::spread(&mut self.problem);
+        self.problem.trace_id = Some(trace_id.into());
+    }
+
     /// No route has this path.
     pub fn not_found() -> Self {
         Problem::new(404, Code::NotFound, "there is nothing at this address").into()

@@ -16,6 +16,10 @@ const COMPILE_WAIT: Duration = Duration::from_secs(2);
 /// How long an acquire waits behind others that count against the same quota. Each takes about one
 /// commit, so a wait this long means overload.
 const QUOTA_WAIT: Duration = Duration::from_secs(2);
+/// The same in an independent batch. It outlasts the verdicts of a batch on another thread.
+const SHARED_QUOTA_WAIT: Duration = Duration::from_millis(5);
+/// For an operation of an independent batch that would wait for something other than its lock.
+const NODE_IS_BUSY: Failure = Failure::ContinueAlone { is_held: false };
 
 impl Evaluator {
     /// Acquires a lock on the terms of its policies. The command is boxed, or each of the futures
@@ -27,12 +31,16 @@ impl Evaluator {
         wait: Wait,
     ) -> Result<Granted, ApiError> {
         acquire.approval.catalog_version = self.node.catalog_version();
-        if self.may_have_policies()? {
+        let may_have_policies = self.may_have_policies()?;
+        if call.shares_answer {
+            self.node.check_no_wait(call, &acquire)?;
+        }
+        if may_have_policies {
             self.node.check_gate(call, &acquire)?;
             // Boxed, so that the future of an acquire without policies stays small.
             return Box::pin(self.evaluate_and_acquire(call, acquire, wait)).await;
         }
-        let attempt = if wait.ms == 0 {
+        let attempt = if wait.ms == 0 || call.shares_answer {
             conclude(
                 self.node.acquire_reviewed(call, acquire, wait, (), &mut ()).await,
                 &Terms::default(),
@@ -80,6 +88,7 @@ impl Evaluator {
         self.policies.sync().await?;
         let (verdict, quota_mutexes) = match self.cap_unless_new(asked) {
             None => self.evaluate_new(call, &mut acquire, wait.ms).await?,
+            Some(_) if call.shares_answer => return Err(NODE_IS_BUSY.into()),
             // Rare paths are boxed: their size would be copied with every request.
             Some(_) => Box::pin(self.evaluate_repeat(call, &mut acquire, wait.ms)).await?,
         };
@@ -114,9 +123,13 @@ impl Evaluator {
     ) -> Result<(Verdict<Terms>, Vec<QuotaMutexGuard>), ApiError> {
         let chain = self.policies.engine.chain(acquire.resource.as_str(), PolicyOperation::Acquire);
         let Some(chain) = chain else { return Ok((Ok(Terms::default()), Vec::new())) };
+        // A large policy waits for a thread of its own.
+        if call.shares_answer && (chain.is_compiling() || chain.is_large()) {
+            return Err(NODE_IS_BUSY.into());
+        }
         wait_until_compiled(call, &chain).await;
         let counted = input::enforced_counts(&chain, acquire);
-        let quota_mutexes = self.lock_counts(counted).await?;
+        let quota_mutexes = self.lock_counts(call, counted).await?;
         let question = self.of_acquire(&chain, acquire, wait_ms, |_| 0);
         Ok((self.terms(call, chain, question, acquire).await, quota_mutexes))
     }
@@ -160,14 +173,20 @@ impl Evaluator {
     /// concurrent acquires would see the same count, and together exceed a quota.
     pub(crate) async fn lock_counts(
         &self,
+        call: Call,
         counted: Vec<QuotaKey>,
     ) -> Result<Vec<QuotaMutexGuard>, Failure> {
         if counted.is_empty() {
             return Ok(Vec::new());
         }
+        let (patience, failure) = if call.shares_answer {
+            (SHARED_QUOTA_WAIT, NODE_IS_BUSY)
+        } else {
+            (QUOTA_WAIT, Failure::Overloaded)
+        };
         let quota_mutexes =
-            tokio::time::timeout(QUOTA_WAIT, self.quota_mutexes.take_on_arrival(&counted)).await;
-        quota_mutexes.map_err(|_| Failure::Overloaded)
+            tokio::time::timeout(patience, self.quota_mutexes.take_on_arrival(&counted)).await;
+        quota_mutexes.map_err(|_| failure)
     }
 
     /// The TTL cap for an acquire that is not new. Under it the core grants nothing new.

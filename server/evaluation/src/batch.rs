@@ -162,7 +162,7 @@ impl Evaluator {
                 counted.extend(input::enforced_counts(chain, acquire));
             }
         }
-        let quota_mutexes = self.lock_counts(counted).await?;
+        let quota_mutexes = self.lock_counts(call, counted).await?;
         self.evaluate_candidates(call, candidates, wait_ms, is_batch).await;
         Ok((verdicts, quota_mutexes))
     }

@@ -67,9 +67,10 @@ impl Evaluator {
         quota_mutexes: impl Send,
     ) -> Result<Attempt, ApiError> {
         let Allowed { acquire, wait, mut terms } = allowed;
-        let _waiting = (wait.ms > 0).then(|| GaugeGuard::new(&self.waiting));
+        let may_queue = wait.ms > 0 && !call.shares_answer;
+        let _waiting = may_queue.then(|| GaugeGuard::new(&self.waiting));
         // The repeat of a granted request is no waiter.
-        let may_wait = wait.ms > 0 && self.node.token_of(&acquire).is_none();
+        let may_wait = may_queue && self.node.token_of(&acquire).is_none();
         if !may_wait {
             let acquired =
                 self.node.acquire_reviewed(call, acquire, wait, quota_mutexes, &mut ()).await;

@@ -74,6 +74,12 @@ impl<T> Gate<T> {
         self.check(&Request { share, strict, deadline, ..Request::of(domain) }, now)
     }
 
+    /// Whether the requests of a domain are paced, because it floods beside other domains.
+    #[must_use]
+    pub fn throttles(&self, domain: &str) -> bool {
+        self.domains.beside().is_some() && self.domains.standing(domain, None).floods
+    }
+
     /// Takes a request out of its queue; `None` if it has left it already.
     pub fn withdraw(&mut self, place: &Place) -> Option<T> {
         self.domains.withdraw(place)

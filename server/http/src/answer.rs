@@ -7,7 +7,7 @@ use actix_web::http::header::{self, HeaderName, HeaderValue};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{BoxStream, Stream, StreamExt as _};
-use leasehold_convert::{ApiError, problem};
+use leasehold_convert::ApiError;
 use leasehold_node::ForwardedAnswer;
 use leasehold_wire::api::{Code, Problem};
 use serde::Serialize;
@@ -216,12 +216,11 @@ impl From<Answer> for ForwardedAnswer {
 }
 
 impl Answer {
-    pub(crate) fn of_error(error: ApiError, trace: TraceId) -> Self {
-        let ApiError { mut problem, allow, warnings, .. } = error;
-        problem::spread(&mut problem);
+    pub(crate) fn of_error(mut error: ApiError, trace: TraceId) -> Self {
         let trace = trace.to_string();
         let traced = HeaderValue::from_str(&trace).ok();
-        problem.trace_id = Some(trace.into());
+        error.finish(trace);
+        let ApiError { problem, allow, warnings, .. } = error;
         let mut answer = Answer::bytes(write(&*problem), PROBLEM)
             .no_store()
             .with(header::X_CONTENT_TYPE_OPTIONS, Some(HeaderValue::from_static("nosniff")))
@@ -280,7 +279,7 @@ mod tests {
             let sent = Answer::of_error(full().into(), TraceId::random());
             serde_json::from_slice::<Problem<'_>>(sent.whole()).expect("a problem").retry_after_ms
         };
-        let in_batch = || problem::of(full()).retry_after_ms;
+        let in_batch = || leasehold_convert::problem::of(full()).retry_after_ms;
         for pause in [&alone as &dyn Fn() -> Option<u64>, &in_batch] {
             let pauses: std::collections::BTreeSet<_> = (0..100).filter_map(|_| pause()).collect();
             assert!(pauses.len() > 50, "{pauses:?}");

@@ -44,6 +44,7 @@ mod metrics;
 mod openapi;
 mod origins;
 mod platform;
+mod refusals;
 mod request;
 mod request_log;
 mod room;

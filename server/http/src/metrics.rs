@@ -184,6 +184,11 @@ pub(crate) struct Timer<'a> {
 }
 
 impl Timer<'_> {
+    /// Counts nothing.
+    pub(crate) fn discard(mut self) {
+        self.ended = true;
+    }
+
     /// Records success, or the problem's code.
     pub(crate) fn end(mut self, problem: Option<Code>) {
         self.ended = true;

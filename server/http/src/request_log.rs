@@ -64,6 +64,13 @@ pub struct SpanRecord {
     pub outcome: &'static str,
 }
 
+/// How a request has reached this node, in the terms of [`SpanRecord`].
+#[derive(Clone, Copy)]
+pub(crate) struct Via {
+    pub(crate) forwarded: bool,
+    pub(crate) is_tls: bool,
+}
+
 /// Where the records go.
 pub(crate) struct Spans {
     sink: Option<SpanSink>,
@@ -97,8 +104,7 @@ impl Spans {
         received: Instant,
         head: &RequestHead,
         route: Option<&Route>,
-        forwarded: bool,
-        is_tls: bool,
+        Via { forwarded, is_tls }: Via,
     ) -> Span<'_> {
         let parent = head::trace_parent(head);
         let mut context = parent.unwrap_or_else(|| TraceContext::root(self.ratio));
@@ -135,6 +141,9 @@ impl Span<'_> {
     /// Notes who asks for what. Metadata and other fields of the body are never recorded.
     pub(crate) fn describe(&mut self, request: &Request<'_>) {
         let Some(record) = &mut self.record else { return };
+        if request.call.shares_answer {
+            record.path = request.route.path.to_owned();
+        }
         let query = Query::<Names>::from_query(head::query(request.head));
         let query = query.map(Query::into_inner).unwrap_or_default();
         let body = match request.route.body {
@@ -150,12 +159,22 @@ impl Span<'_> {
         record.source = request.caller.source.map(|source| source.ip());
     }
 
-    pub(crate) fn end(mut self, answer: &Answer, problem: Option<Code>) {
+    pub(crate) fn end(self, answer: &Answer, problem: Option<Code>) {
+        let token = || answer.header(&FENCING_TOKEN)?.to_str().ok()?.parse().ok();
+        let token = self.record.as_ref().and_then(|_| token());
+        self.end_with(answer.status.as_u16(), token, problem);
+    }
+
+    pub(crate) fn end_with(mut self, status: u16, token: Option<u64>, problem: Option<Code>) {
         let Some(record) = &mut self.record else { return };
-        let token = answer.header(&FENCING_TOKEN);
-        record.token = token.and_then(|token| token.to_str().ok()?.parse().ok());
-        record.status = Some(answer.status.as_u16());
+        record.token = token;
+        record.status = Some(status);
         record.outcome = problem.map_or("ok", |code| code.as_str());
+    }
+
+    /// Leaves no record.
+    pub(crate) fn discard(mut self) {
+        self.record = None;
     }
 }
 

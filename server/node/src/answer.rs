@@ -2,6 +2,7 @@
 
 use crate::runtime;
 use crate::team::Team;
+use crate::verbs::pending::Unanswered;
 use leasehold_core::command::{Holding, Metadata, Mode};
 use leasehold_core::outcome::{Grant, GrantRecord, Refusal};
 use leasehold_core::row::LostGrant;
@@ -25,13 +26,22 @@ pub struct Call {
     pub deadline: Option<Instant>,
     /// The team whose quota a new grant or lease counts against.
     pub team: Option<Team>,
+    /// It is an operation of an independent batch, whose one answer it must not hold up. So it fails with
+    /// [`Failure::ContinueAlone`] where it would wait, and its grant needs [`Granted::hand_out`].
+    pub shares_answer: bool,
 }
 
 impl Call {
     /// A call received now, without a deadline.
     #[must_use]
     pub fn now() -> Self {
-        Self { received: runtime::now(), deadline: None, team: None }
+        Self::new(runtime::now(), None)
+    }
+
+    /// A call that has a request of its own, and no team.
+    #[must_use]
+    pub fn new(received: Instant, deadline: Option<Instant>) -> Self {
+        Self { received, deadline, team: None, shares_answer: false }
     }
 
     /// When the caller gets an answer at the latest, unless it waits for a lock.
@@ -110,7 +120,7 @@ impl Validity {
 }
 
 /// A lock that was granted.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Granted {
     /// The grant.
     pub grant: Arc<Grant>,
@@ -124,6 +134,17 @@ pub struct Granted {
     pub waited: Duration,
     /// The state's revision at the grant or later.
     pub revision: u64,
+    /// While this is set, dropping the grant counts as a hang-up.
+    pub(crate) unanswered: Option<Unanswered>,
+}
+
+impl Granted {
+    /// Call it when the answer that the grant shares is ready. Until then the grant can pass on.
+    pub fn hand_out(&mut self) {
+        if let Some(unanswered) = self.unanswered.take() {
+            unanswered.mark_answered();
+        }
+    }
 }
 
 /// An acquire whose wait timed out.
@@ -233,6 +254,11 @@ pub enum Failure {
         holders_total: usize,
         /// The number of waiters.
         queue_length: usize,
+    },
+    /// The call shares its answer, and would have to wait. Nothing was done.
+    ContinueAlone {
+        /// It would wait for its lock, and not for the node.
+        is_held: bool,
     },
     /// The wait is over without a grant.
     WaitTimeout(Box<WaitTimeout>),

@@ -155,7 +155,7 @@ pub fn keep_alive_many(
 pub fn batch(shape: api::Batch<'_>, rules: &Rules<'_>) -> Result<Vec<Operation>, Invalid> {
     bounded("operations", shape.operations.len(), api::Batch::OPERATIONS_MAX)?;
     let operations = shape.operations.into_iter().enumerate().map(|(index, raw)| {
-        let read = raw.shaped().and_then(|shape| operation(shape, rules));
+        let read = raw.in_order().and_then(|shape| operation(shape, rules));
         read.map_err(|invalid| within(&format!("operations[{index}]."), invalid))
     });
     operations.collect()

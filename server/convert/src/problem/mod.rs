@@ -10,7 +10,7 @@ use crate::{ApiError, to_wire};
 use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, CycleStep, Grant, Refusal};
 use leasehold_node::{CATALOG_WAITERS_MAX, Failure, Gone, Holder, OverQuota, WaitTimeout};
-use leasehold_wire::api::{Code, Problem};
+use leasehold_wire::api::{BatchResult, Code, Problem};
 
 /// Retry delay for a short-lived cause.
 pub(crate) const SOON_MS: u64 = 1_000;
@@ -58,6 +58,10 @@ fn unspread(failure: Failure) -> Problem<'static> {
         Failure::Refused(refusal) => refused(refusal),
         Failure::Held { holders, holders_total, queue_length } => {
             held(&holders, holders_total, queue_length)
+        }
+        Failure::ContinueAlone { is_held } => {
+            let code = if is_held { Code::Held } else { Code::NotReady };
+            Problem::new(BatchResult::CONTINUE_ALONE, code, "send it as a request of its own")
         }
         Failure::WaitTimeout(timeout) => wait_timeout(&timeout),
 Failure::Denied => Problem::new(403, Code::PolicyDenied, "a policy denied another attempt of this request, which ends the wait"),

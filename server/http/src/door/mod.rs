@@ -12,6 +12,7 @@ use crate::request::body::Chunks;
 use crate::request::{
     self, Request, accept, body, browser, credentials, deadline, head, ignored, upload,
 };
+use crate::request_log::Via;
 use crate::router::{Body, Class, Gives, Mark, Route};
 use crate::trace_context::{TraceContext, TraceId};
 use actix_http::RequestHead;
@@ -52,6 +53,16 @@ pub(crate) enum Origin<'a> {
     Peer { caller: &'a Caller, call: Call, body: &'a Bytes },
 }
 
+impl Origin<'_> {
+    pub(crate) fn via(self, app: &App) -> Via {
+        let is_tls = match self {
+            Self::Socket { channel, .. } => channel.is_tls(),
+            Self::Dashboard(_) | Self::Peer { .. } => app.settings.access.tls.is_some(),
+        };
+        Via { forwarded: matches!(self, Self::Peer { .. }), is_tls }
+    }
+}
+
 /// Takes a request to its handler, here or on the leader. `complete` sees it once its body is there,
 /// and says whether its client still is.
 #[expect(clippy::disallowed_methods, reason = "this is the door")]
@@ -82,7 +93,8 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
         // The caller may have lost its rights while the body arrived.
         caller = authenticate(app, origin, route, head)?;
     }
-    let request = &Request::new(route, head, segments, body, caller, call, trace, asked);
+    let via = origin.via(app);
+    let request = &Request::new(route, head, segments, body, caller, call, trace, via, asked);
     if !complete(request) && request.class() == Class::Acquire {
         // The connection drops this future. A grant would reach nobody.
         return std::future::pending().await;
@@ -289,6 +301,22 @@ pub(crate) fn refusal(
     path: &str,
     since: Instant,
 ) -> Answer {
+    log_refusal(app, &mut error, trace, method, path, since);
+    // Never name this node: it has just failed to act as the leader.
+    let needs_leader = matches!(error.problem.code, Code::NoLeader | Code::OutcomeUnknown);
+    let leader = needs_leader.then(|| app.forwarder.other_leader());
+    Answer::of_error(error, trace).led_by(leader.flatten())
+}
+
+/// Logs an error, and times it if it sheds its request at once.
+pub(crate) fn log_refusal(
+    app: &App,
+    error: &mut ApiError,
+    trace: TraceId,
+    method: &str,
+    path: &str,
+    since: Instant,
+) {
     let path = || crate::request_log::without_lease_id(path);
     if let Some(cause) = error.internal.take() {
         tracing::error!(%trace, method, path = path(), cause, "request failed");
@@ -300,15 +328,10 @@ pub(crate) fn refusal(
         target: "leasehold_http::refused",
         %trace, method, path = path(), status, ?code, "request refused"
     );
-    // Never name this node: it has just failed to act as the leader.
-    let leader =
-        matches!(code, Code::NoLeader | Code::OutcomeUnknown).then(|| app.forwarder.other_leader());
     let is_at_once = matches!(code, Code::Shed | Code::Overloaded) && !error.was_queued;
-    let answer = Answer::of_error(error, trace).led_by(leader.flatten());
     if is_at_once {
         app.metrics.refusal_seconds.observe(since.elapsed().as_secs_f64());
     }
-    answer
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use leasehold_core::{Command, ResourceName};
 use leasehold_node::{Failure, Granted, Wait};
 use leasehold_statistics::Subject;
 use leasehold_wire::api::{self, Invalid};
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// A valid acquire.
@@ -23,21 +24,39 @@ struct Validated {
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::Acquire<'_> = api::parse(&request.body)?;
+    let key = head::idempotency_key(request.head, shape.request_id.as_deref());
+    let (granted, warnings) = run(app, request, shape, key).await?;
+    app.statistics.granted(&granted, request.call.received.elapsed());
+    answer::with_warnings(Ok(render(&granted)), warnings)
+}
+
+/// Returns the grant and the warnings. The caller counts the grant, once it is handed out.
+pub(super) async fn run(
+    app: &App,
+    request: &Request<'_>,
+    shape: api::Acquire<'_>,
+    key: Result<Option<Cow<'_, str>>, Invalid>,
+) -> Result<(Granted, Vec<String>), ApiError> {
     let note_names = || {
         let subject = Subject::parse(&shape.resource, &shape.client_id);
         request.note(Asked::One(subject, Patience::default()));
     };
     check_scope(&request.caller, &shape).inspect_err(|_denied| note_names())?;
-    let key = head::idempotency_key(request.head, shape.request_id.as_deref())?;
+    let key = key?;
     shed_if_overloaded(app, request, &shape, key.as_deref()).inspect_err(|_shed| note_names())?;
     let Validated { command, wait, warnings } = validate(app, request, shape, key.as_deref())?;
     let asked = request.note(asked(&command));
 
-    let mut acquired = acquire_while_permitted(app, request, command, wait).await;
-
-    hide_foreign_locks(&request.caller, &mut acquired);
-    count(app, request, asked, &acquired);
-    answer::with_warnings(acquired.map(|granted| render(&granted)), warnings)
+    match acquire_while_permitted(app, request, command, wait).await {
+        Ok(granted) => Ok((granted, warnings)),
+        Err(mut error) => {
+            // The cycle of a deadlock may lead through locks outside of the caller's scope.
+            request.caller.hide_foreign(error.problem.cycle.as_mut());
+            count_refusal(app, asked, &error);
+            error.warnings = warnings;
+            Err(error)
+        }
+    }
 }
 
 fn check_scope(caller: &Caller, shape: &api::Acquire<'_>) -> Result<(), Denied> {
@@ -99,7 +118,8 @@ async fn acquire_while_permitted(
 ) -> Result<Granted, ApiError> {
     let resource = command.resource.clone();
     let acquiring = app.evaluator.acquire(app.teams.call(request), command, wait);
-    let may_lose_permission = wait.ms > 0 && request.caller.is_revocable();
+    let may_queue = wait.ms > 0 && !request.call.shares_answer;
+    let may_lose_permission = may_queue && request.caller.is_revocable();
     if !may_lose_permission {
         return acquiring.await;
     }
@@ -116,21 +136,11 @@ async fn acquire_while_permitted(
     }
 }
 
-/// The cycle of a deadlock may lead through locks outside of the caller's scope.
-fn hide_foreign_locks(caller: &Caller, acquired: &mut Result<Granted, ApiError>) {
-    if let Err(error) = acquired {
-        caller.hide_foreign(error.problem.cycle.as_mut());
-    }
-}
-
-fn count(app: &App, request: &Request<'_>, asked: &Asked, acquired: &Result<Granted, ApiError>) {
-    match acquired {
-        Ok(granted) => app.statistics.granted(granted, request.call.received.elapsed()),
-        Err(error) => {
-            if let Some(cause) = asked.refused_by(&error.problem) {
-                app.statistics.note_refusal(&asked.subjects()[0], &cause);
-            }
-        }
+fn count_refusal(app: &App, asked: &Asked, error: &ApiError) {
+    if !error.continues_alone()
+        && let Some(cause) = asked.refused_by(&error.problem)
+    {
+        app.statistics.note_refusal(&asked.subjects()[0], &cause);
     }
 }
 

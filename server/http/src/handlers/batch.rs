@@ -1,5 +1,6 @@
 //! `POST /v1/batch`
 
+use super::independent;
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::request::asked::Asked;
@@ -8,9 +9,12 @@ use leasehold_convert::{from_wire, to_wire};
 use leasehold_evaluation::Verdict;
 use leasehold_node::{Operated, Operation};
 use leasehold_statistics::{Cause, Measure, Subject};
-use leasehold_wire::api::{self, BatchResult};
+use leasehold_wire::api::{self, BatchResult, Problem};
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
+    if let Some(operations) = independent::operations_of(&request.body) {
+        return independent::post(app, request, &operations).await;
+    }
     let shape: api::Batch<'_> = api::parse(&request.body)?;
     let operations = from_wire::batch(shape, &request.rules(&app.node))?;
     let subjects = request.note(Asked::Many(operations.iter().map(subject).collect())).subjects();
@@ -77,15 +81,21 @@ fn measure(operated: &Operated) -> Measure {
 }
 
 fn result(operated: &Verdict<Operated>) -> BatchResult<'_> {
+    operated.as_ref().map_or_else(|problem| failure(problem.clone()), success)
+}
+
+pub(super) fn success(operated: &Operated) -> BatchResult<'_> {
     let mut result = BatchResult::new(200);
     match operated {
-        Ok(Operated::Granted(granted)) => result.grant = Some(to_wire::granted(granted)),
-        Ok(Operated::Renewed(renewed)) => result.renewed = Some(to_wire::renewed(renewed)),
-        Ok(Operated::Released(released)) => result.released = Some(to_wire::released(released)),
-        Err(problem) => {
-            result.status = problem.status;
-            result.problem = Some(problem.clone());
-        }
+        Operated::Granted(granted) => result.grant = Some(to_wire::granted(granted)),
+        Operated::Renewed(renewed) => result.renewed = Some(to_wire::renewed(renewed)),
+        Operated::Released(released) => result.released = Some(to_wire::released(released)),
     }
+    result
+}
+
+pub(super) fn failure(problem: Box<Problem<'_>>) -> BatchResult<'_> {
+    let mut result = BatchResult::new(problem.status);
+    result.problem = Some(problem);
     result
 }

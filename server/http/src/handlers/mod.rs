@@ -15,6 +15,7 @@ pub(crate) mod domains;
 pub(crate) mod fence;
 pub(crate) mod force_release;
 pub(crate) mod grants;
+mod independent;
 pub(crate) mod journal;
 pub(crate) mod leases;
 pub(crate) mod lift_hold;

@@ -4,18 +4,27 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use crate::request::asked::Asked;
-use leasehold_convert::{from_wire, to_wire};
+use leasehold_convert::{ApiError, from_wire, to_wire};
+use leasehold_node::{AtRevision, Released};
 use leasehold_statistics::Measure;
 use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: api::Release<'_> = api::parse(&request.body)?;
-    let grant = from_wire::release(&shape, request.caller.sender())?;
+    let released = run(app, request, &api::parse(&request.body)?).await?;
+    Ok(Answer::json(&to_wire::released(&released.value)).at(released.revision))
+}
+
+pub(super) async fn run(
+    app: &App,
+    request: &Request<'_>,
+    shape: &api::Release<'_>,
+) -> Result<AtRevision<Released>, ApiError> {
+    let grant = from_wire::release(shape, request.caller.sender())?;
     let resource = grant.resource.clone();
     request.note(Asked::one(Some(&resource), grant.caller.client.as_ref()));
     request.caller.may_change(resource.as_str())?;
     let released = app.node.release(request.call, grant).await?;
     let timing = (Measure::Release, request.call.received.elapsed());
     app.statistics.served(Some(resource.domain()), &[timing]);
-    Ok(Answer::json(&to_wire::released(&released.value)).at(released.revision))
+    Ok(released)
 }

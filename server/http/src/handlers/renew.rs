@@ -4,13 +4,22 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use crate::request::asked::Asked;
-use leasehold_convert::{from_wire, to_wire};
+use leasehold_convert::{ApiError, from_wire, to_wire};
+use leasehold_node::Renewed;
 use leasehold_statistics::Measure;
 use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: api::Renew<'_> = api::parse(&request.body)?;
-    let (grant, ttl_ms) = from_wire::renew(&shape, &request.rules(&app.node))?;
+    let renewed = run(app, request, &api::parse(&request.body)?).await?;
+    Ok(Answer::json(&to_wire::renewed(&renewed)).at(renewed.revision))
+}
+
+pub(super) async fn run(
+    app: &App,
+    request: &Request<'_>,
+    shape: &api::Renew<'_>,
+) -> Result<Renewed, ApiError> {
+    let (grant, ttl_ms) = from_wire::renew(shape, &request.rules(&app.node))?;
     let resource = grant.resource.clone();
     request.note(Asked::one(Some(&resource), grant.caller.client.as_ref()));
     request.caller.may_change(resource.as_str())?;
@@ -19,5 +28,5 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let renewed = app.evaluator.renew(request.call, grant, ttl_ms).await?;
     let timing = (Measure::Renew, request.call.received.elapsed());
     app.statistics.served(Some(resource.domain()), &[timing]);
-    Ok(Answer::json(&to_wire::renewed(&renewed)).at(renewed.revision))
+    Ok(renewed)
 }

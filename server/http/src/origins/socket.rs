@@ -1,4 +1,5 @@
-//! Requests on a client's connection. Only these count in the metrics of routes and refusals.
+//! Requests on a client's connection. Only these, and the operations of independent batches, count
+//! in the metrics of routes and refusals.
 
 use super::dashboard;
 use crate::answer::{self, Answer, Answered, Content};
@@ -8,6 +9,7 @@ use crate::connection::outgoing::Outgoing;
 use crate::connection::progress::Progress;
 use crate::door::{self, Arrival, Origin};
 use crate::metrics::{RouteMetrics, UNKNOWN_ROUTE};
+use crate::refusals::{Refused, is_denial};
 use crate::request::asked::Asked;
 use crate::request::body::Chunks;
 use crate::request::{Request, body, credentials, head, ignored, source};
@@ -58,7 +60,8 @@ impl Listener {
         let at = index.as_ref().map_or(app.routes.len(), |index| *index);
         let route = app.routes.get(at).map(|row| &row.route);
         let timer = self.metrics[at].timer(received);
-        let mut span = app.spans.begin(received, head, route, false, progress.channel.is_tls());
+        let origin = self.origin(received, &progress);
+        let mut span = app.spans.begin(received, head, route, origin.via(app));
         let trace = span.context;
         let asked = &OnceLock::new();
         let mut exchange = Exchange {
@@ -76,7 +79,6 @@ impl Listener {
 
         let mut answered = match index {
             Ok(index) => {
-                let origin = self.origin(received, &progress);
                 let arrival = Arrival {
                     origin,
                     row: &app.routes[index],
@@ -158,11 +160,6 @@ struct Exchange<'a> {
     turned_away: Option<Arc<Identity>>,
     /// When the request was complete. Until then, when its head arrived.
     since: Instant,
-}
-
-/// Whether it is a 401 or a 403 that no policy gave.
-fn is_denial(problem: &Problem<'_>) -> bool {
-    matches!(problem.code, Code::Unauthenticated | Code::Forbidden)
 }
 
 impl Exchange<'_> {
@@ -250,45 +247,12 @@ impl Exchange<'_> {
         self.asked.get_or_init(|| Asked::read(self.body.as_deref().unwrap_or_default()))
     }
 
-    /// Records a denial of access or a refusal. Returns how long the answer must be delayed, so that
-    /// guessing credentials is slow.
+    /// Returns how long the answer must be delayed, so that guessing credentials is slow.
     fn record_failure(&self, problem: &Problem<'_>) -> Option<Duration> {
-        if is_denial(problem) {
-            return self.record_denial(problem);
-        }
-        if self.is_counted()
-            && let Some(cause) = self.asked().refused_by(problem)
-        {
-            let scope = self.sender().map(|caller| &caller.scope);
-            self.app.statistics.refused(self.asked().subjects(), &cause, scope);
-        }
-        None
-    }
-
-    fn record_denial(&self, problem: &Problem<'_>) -> Option<Duration> {
-        if self.is_counted() {
-            self.note_in_journal(problem);
-        }
         let source = source::of_head(self.head, &self.app.settings.trusted_proxies);
-        let address = source.map(|source| source.ip().to_canonical());
-        let reason = problem.reason.as_deref().unwrap_or_default();
-        self.app.access.denied(address, reason, &problem.detail, Some(&self.trace))
-    }
-
-    /// Notes a denial. Of an unknown caller it keeps no names, nor the words, which may quote it.
-    fn note_in_journal(&self, denial: &Problem<'_>) {
-        let statistics = &self.app.statistics;
-        let Some(caller) = self.sender().filter(|caller| caller.credential().is_some()) else {
-            let told =
-                Problem::new(denial.status, denial.code, "the caller has no known credential");
-            return statistics.kept_out(&[], &told, None);
-        };
-        let told = Problem::new(denial.status, denial.code, caller.explain(denial));
-        statistics.kept_out(
-            self.asked().subjects(),
-            &told,
-            Some((&caller.principal, &caller.scope)),
-        );
+        let asked = self.is_counted().then(|| self.asked());
+        Refused { asked, sender: self.sender(), source, trace: self.trace }
+            .record(self.app, problem)
     }
 
     /// Turns an error into a problem document or an error page, and warns of ignored input.

@@ -108,7 +108,7 @@ pub(crate) async fn read(
     Ok(if rest.is_empty() { first } else { [&first[..], &rest[..]].concat().into() })
 }
 
-fn too_large(size_max: usize) -> ApiError {
+pub(crate) fn too_large(size_max: usize) -> ApiError {
     let mut problem = Problem::new(
         413,
         Code::TooLarge,

@@ -15,6 +15,7 @@ pub(crate) mod upload;
 
 use crate::request::asked::Asked;
 use crate::request::query::Query;
+use crate::request_log::Via;
 use crate::router::{AnsweredBy, Class, Mark, Route};
 use crate::trace_context::TraceContext;
 use actix_http::RequestHead;
@@ -42,6 +43,7 @@ pub(crate) struct Request<'a> {
     pub(crate) caller: Caller,
     pub(crate) call: Call,
     pub(crate) trace: TraceContext,
+    pub(crate) via: Via,
     asked: &'a OnceLock<Asked>,
 }
 
@@ -55,9 +57,22 @@ impl<'a> Request<'a> {
         caller: Caller,
         call: Call,
         trace: TraceContext,
+        via: Via,
         asked: &'a OnceLock<Asked>,
     ) -> Self {
-        Self { route, head, segments, body, caller, call, trace, asked }
+        Self { route, head, segments, body, caller, call, trace, via, asked }
+    }
+
+    /// An operation of this batch, as a request to its own route.
+    pub(crate) fn part(
+        &self,
+        route: &'static Route,
+        body: Bytes,
+        trace: TraceContext,
+        asked: &'a OnceLock<Asked>,
+    ) -> Self {
+        let call = Call { shares_answer: true, ..self.call };
+        Self { route, body, caller: self.caller.clone(), call, trace, asked, ..*self }
     }
 
     /// Leaves its names for the origin, which records a refusal.
@@ -125,19 +140,18 @@ pub(crate) const TIMEOUT_MS_MAX: u64 = 86_400_000;
 
 /// Reads the client's deadline, counted from `received`.
 pub(crate) fn call(headers: &HeaderMap, received: Instant) -> Result<Call, Invalid> {
-    let Some(value) = headers.get(head::TIMEOUT_MS) else {
-        return Ok(Call { received, deadline: None, team: None });
-    };
-    match value.to_str().ok().filter(|text| text.len() <= 20).and_then(query::digits) {
-        Some(ms @ 1..=TIMEOUT_MS_MAX) => {
-            Ok(Call { received, deadline: Some(received + Duration::from_millis(ms)), team: None })
-        }
-        _ => Err(Invalid::field(
-            TIMEOUT,
-            "must be a number of milliseconds from 1 to 86400000",
-            "1 to 86400000",
-        )),
+    let Some(value) = headers.get(head::TIMEOUT_MS) else { return Ok(Call::new(received, None)) };
+    let ms = value.to_str().ok().filter(|text| text.len() <= 20).and_then(query::digits);
+    Ok(Call::new(received, Some(received + timeout(TIMEOUT, ms.unwrap_or(0))?)))
+}
+
+/// Checks a time-out that came in `field`.
+pub(crate) fn timeout(field: &'static str, ms: u64) -> Result<Duration, Invalid> {
+    if (1..=TIMEOUT_MS_MAX).contains(&ms) {
+        return Ok(Duration::from_millis(ms));
     }
+    let problem = "must be a number of milliseconds from 1 to 86400000";
+    Err(Invalid::field(field, problem, "1 to 86400000"))
 }
 
 #[cfg(test)]

@@ -107,7 +107,8 @@ pub(super) fn rows() -> Vec<Row> {
             .about(
                 "Run a batch",
                 "Runs acquires, renewals and releases in order, without waiting for locks. Each \
-                 has its own result. If any operation is invalid, none is run.",
+                 has its own result. If any operation is invalid, none is run. With \
+                 `independent`, each is served as if it had come alone.",
             )
             .takes_bulk::<api::Batch<'_>>()
             .gives::<api::BatchResults<'_>>()

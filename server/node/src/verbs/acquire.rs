@@ -23,7 +23,8 @@
 //! 6. If the command cannot be committed, nobody knows which came first. The client gets a 503, and
 //!    the request ends like one whose client has hung up.
 //!
-//! A grant is *handed out* by [`PendingAcquire::mark_answered`]. Until then it can pass on.
+//! A grant is *handed out* by [`PendingAcquire::mark_answered`], or in an independent batch by
+//! [`Granted::hand_out`]. Until then it can pass on.
 //!
 //! A hang-up drops the future at any of these steps, and with it the [`PendingAcquire`]. Its `Drop`
 //! changes the request's `Cell`, and so does the hub when an entry is applied. Whichever comes
@@ -124,7 +125,8 @@ impl Node {
         if !request.holding.is_empty() {
             Box::pin(self.check_holding(&request)).await?;
         }
-        request.wait = wait.ms > 0;
+        let may_queue = wait.ms > 0 && !call.shares_answer;
+        request.wait = may_queue;
         let request_id = request.request_id.clone();
         let keep_place = request.keep_place;
         let resource = request.resource.clone();
@@ -132,7 +134,7 @@ impl Node {
         let queued = self.queue_acquire(call, request, resource.domain(), Sent::Alone(wait)).await;
         drop(until_counted);
         let granted = match queued {
-            Ok(pending) if wait.ms == 0 => self.try_once(call, pending).await,
+            Ok(pending) if !may_queue => self.try_once(call, pending).await,
             Ok(pending) => {
                 let until = call.received + Duration::from_millis(wait.ms);
                 let until = call.deadline.map_or(until, |deadline| deadline.min(until));
@@ -140,7 +142,10 @@ impl Node {
             }
             Err(failure) => Err(failure),
         };
-        granted.map_err(|failure| failure.of_request(request_id.as_ref()))
+        granted.map_err(|failure| match failure {
+            Failure::Held { .. } if wait.ms > 0 && !may_queue => Failure::ContinueAlone { is_held: true },
+            failure => failure.of_request(request_id.as_ref()),
+        })
     }
 
     /// If the log grants after the time-out, the grant finds no client and passes on.
@@ -151,8 +156,12 @@ impl Node {
     ) -> Result<Granted, Failure> {
         self.batcher().gather();
         let resolution = pending.resolve_by(call.give_up_at()).await?;
-        pending.mark_answered();
-        self.finish_acquire(call, resolution)
+        let mut granted = self.finish_acquire(call, resolution);
+        match &mut granted {
+            Ok(grant) if call.shares_answer => grant.unanswered = Some(pending.into_unanswered()),
+            _ => pending.mark_answered(),
+        }
+        granted
     }
 
     /// Each `?` drops `pending` without an answer, which counts as a hang-up.
@@ -181,7 +190,7 @@ impl Node {
         reviewer: &mut impl WaitReviewer,
     ) -> Result<Woken, Failure> {
         let shutdown = &self.inner.replica.refusing;
-        let cell = Arc::clone(&pending.cell);
+        let cell = Arc::clone(&pending.client.cell);
         loop {
             let woken = tokio::select! {
                 biased;
@@ -229,7 +238,7 @@ impl Node {
                 None => {}
             }
         }
-        let fate = end.ticket_fate(pending.has_request_id);
+        let fate = end.ticket_fate(pending.client.has_request_id);
         let answer = match end {
             WaitEnd::ShuttingDown => Failure::ShuttingDown,
             WaitEnd::Denied => Failure::Denied,
@@ -267,7 +276,7 @@ impl Node {
             _ => return Ok(resolution),
         };
         // So the grant is not kept for a repeat.
-        pending.has_request_id = false;
+        pending.client.has_request_id = false;
         Err(refusal)
     }
 
@@ -341,6 +350,7 @@ impl Node {
                 waited_ms: runtime::ms(at.handed.saturating_duration_since(call.received)),
                 waited: at.handed.saturating_duration_since(call.received),
                 revision: at.revision,
+                unanswered: None,
             }),
             Resolution::Outcome(entry) => Err(self.explain_outcome("an acquire", entry.outcome)),
             Resolution::Failed(failure) => Err(failure),

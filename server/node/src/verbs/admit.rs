@@ -12,7 +12,7 @@ use crate::leader::hub::cell::{Acquirer, Cell, ReplyTo};
 use crate::leader::propose::Proposal;
 use crate::leader::quota::{Demand, QuotaCheck};
 use crate::node::Node;
-use crate::verbs::pending::PendingAcquire;
+use crate::verbs::pending::{PendingAcquire, Unanswered};
 use leasehold_core::command::Acquire;
 use leasehold_core::{Command, LockTable};
 use leasehold_gate::Request;
@@ -58,6 +58,24 @@ impl Node {
         self.batcher().check(&asked)
     }
 
+    /// Fails with [`Failure::ContinueAlone`] if the acquire would wait for its lock or in the gate. It
+    /// comes before the policies, so that they are not asked twice.
+    pub fn check_no_wait(&self, call: Call, request: &Acquire) -> Result<(), Failure> {
+        let table = self.table();
+        let is_free = || table.admits(&request.resource, request.mode, request.permits);
+        // A repeat without its wait would not attach to its ticket.
+        let would_queue = request.wait && (!is_free() || is_repeat(&table, request));
+        drop(table);
+        if would_queue {
+            return Err(Failure::ContinueAlone { is_held: true });
+        }
+        if self.batcher().throttles(request.resource.domain()) {
+            self.check_gate(call, request)?;
+            return Err(Failure::ContinueAlone { is_held: false });
+        }
+        Ok(())
+    }
+
     /// Queues the command for `domain`, unless memory is short, or the table, the token floor, a quota
     /// or the gate refuses it.
     pub(crate) async fn queue_acquire(
@@ -88,7 +106,8 @@ impl Node {
         let reply = ReplyTo::Acquire(Acquirer { cell: cell.clone(), answer, has_request_id });
         let proposal = Proposal::new(Command::Acquire(request), reply);
         let admission = self.inner.leader.batcher.offer(&asked, proposal)?;
-        Ok(PendingAcquire { node: self, admission, cell, resolution, has_request_id })
+        let client = Unanswered { node: self.clone(), cell, has_request_id };
+        Ok(PendingAcquire { client, resolution, admission })
     }
 
     /// A refusal promises nothing, so it needs no log entry, and contention costs the log nothing.

@@ -29,7 +29,7 @@ pub enum Operation {
 }
 
 /// The result of one operation.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub enum Operated {
     /// The lock is the caller's.
     Granted(Granted),
@@ -143,6 +143,11 @@ impl Node {
         results.iter_mut().flatten().for_each(|it| it.bring_up_to_date(call));
         let revision = self.table().revision();
         Ok(AtRevision { value: results, revision })
+    }
+
+    /// Lets the operations that this thread starts next share their log entry.
+    pub fn expect_batch(&self) {
+        self.batcher().expect_company();
     }
 
     /// The renewals that can go first, and those of the others that can go last.

@@ -14,7 +14,7 @@ pub(crate) mod lists;
 pub(crate) mod load;
 mod observe;
 pub(crate) mod oldest;
-mod pending;
+pub(crate) mod pending;
 pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod renew;

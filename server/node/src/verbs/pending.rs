@@ -7,15 +7,22 @@ use crate::leader::hub::due::Due;
 use crate::node::Node;
 use crate::runtime;
 use leasehold_core::TicketId;
+use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// An admitted acquire. Dropping it before it is answered reports the client as gone.
 pub(crate) struct PendingAcquire<'a> {
+    /// It is dropped first, so the hub knows of the hang-up before the receiver closes.
+    pub(super) client: Unanswered,
     pub(super) resolution: oneshot::Receiver<Resolution>,
-    pub(super) node: &'a Node,
     pub(super) admission: Admission<'a>,
+}
+
+/// The client of an acquire, which is reported as gone unless it is marked as answered.
+pub(crate) struct Unanswered {
+    pub(super) node: Node,
     pub(super) cell: Arc<Cell>,
     /// With an id, its ticket or its grant waits for a repeat during the claim window.
     pub(super) has_request_id: bool,
@@ -43,7 +50,7 @@ impl PendingAcquire<'_> {
         deadline: Instant,
     ) -> Result<Option<Applied>, Failure> {
         loop {
-            if let Phase::Queued { ticket, attachment } = self.cell.phase() {
+            if let Phase::Queued { ticket, attachment } = self.client.cell.phase() {
                 return Ok(Some(Applied::Queued { ticket, attachment }));
             }
             tokio::select! {
@@ -52,7 +59,7 @@ impl PendingAcquire<'_> {
                     let resolution = sent.map_err(|_| Failure::UNKNOWN)?;
                     return Ok(Some(Applied::Resolved(resolution)));
                 }
-                () = self.cell.changed() => {}
+                () = self.client.cell.changed() => {}
                 () = runtime::sleep_until(deadline) => return Ok(None),
             }
         }
@@ -60,12 +67,30 @@ impl PendingAcquire<'_> {
 
     /// From here on a grant counts as handed out.
     pub(super) fn mark_answered(&mut self) {
-        self.cell.advance(Phase::Over);
+        self.client.mark_answered();
         self.admission.leave();
+    }
+
+    /// Ends the acquire's time in the gate, but does not hand its grant out yet.
+    pub(super) fn into_unanswered(mut self) -> Unanswered {
+        self.admission.leave();
+        self.client
     }
 }
 
-impl Drop for PendingAcquire<'_> {
+impl Unanswered {
+    pub(crate) fn mark_answered(&self) {
+        self.cell.advance(Phase::Over);
+    }
+}
+
+impl fmt::Debug for Unanswered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Unanswered")
+    }
+}
+
+impl Drop for Unanswered {
     fn drop(&mut self) {
         let now = runtime::now();
         match self.cell.abandon(now) {
@@ -150,6 +175,25 @@ mod tests {
         drop(unanswered(&node, &abandoned).await);
         drop(unanswered(&node, &abandoned).await);
         assert!(will_pass_on(&node, &abandoned));
+        node.shutdown().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_grant_that_shares_its_answer_passes_on_unless_it_is_handed_out() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let node = start(dir.path()).await;
+        for is_handed_out in [false, true] {
+            let name = format!("r/{is_handed_out}");
+            let request_id = RequestId::parse(&name).ok();
+            let request = command::Acquire { request_id, ..acquire(&node, &name) };
+            let call = Call { shares_answer: true, ..Call::now() };
+            let mut granted = node.acquire(call, request.clone(), 0).await.expect("it is free");
+            if is_handed_out {
+                granted.hand_out();
+            }
+            drop(granted);
+            assert_eq!(will_pass_on(&node, &request), !is_handed_out);
+        }
         node.shutdown().await;
     }
 }

@@ -87,7 +87,7 @@ pub(super) enum Woken {
 impl Node {
     /// The request's ticket, if it has one now.
     pub(super) fn ticket_of_pending(&self, pending: &PendingAcquire<'_>) -> Option<Arc<Ticket>> {
-        let Phase::Queued { ticket, .. } = pending.cell.phase() else { return None };
+        let Phase::Queued { ticket, .. } = pending.client.cell.phase() else { return None };
         self.table().ticket(ticket).cloned()
     }
 

@@ -10,13 +10,18 @@ use crate::api::renew::{Renew, Renewed};
 use crate::api::schema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::borrow::Cow;
 
-/// A batch of operations, which run in order and succeed or fail independently.
+/// A batch of operations, each with its own result. They run in order, unless they are `independent`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Batch<'a> {
+    /// Whether each operation is served as if it had come alone, in any order. An invalid or
+    /// forbidden operation then fails by itself, and an acquire may declare its wait.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub independent: bool,
     /// The operations to run, at most 256.
     #[serde(borrow)]
     #[schemars(length(max = 256))]
@@ -30,13 +35,14 @@ impl<'a> Batch<'a> {
     /// A batch of these operations.
     #[must_use]
     pub fn new(operations: Vec<Operation<'a>>) -> Self {
-        Self { operations: operations.into_iter().map(RawOperation::from).collect() }
+        let operations = operations.into_iter().map(RawOperation::from).collect();
+        Self { independent: false, operations }
     }
 }
 
 impl<'a> Shape<'a> for Batch<'a> {
     const FIELDS: &'static [Field] =
-        &[Field::required("operations", Kind::Objects(RawOperation::FIELDS))];
+        &[Field::required("operations", Kind::Objects(RawOperation::FIELDS)), Field::optional("independent", Kind::Flag)];
 }
 
 /// One operation, before it is known which fields its verb takes.
@@ -82,6 +88,18 @@ pub struct RawOperation<'a> {
     /// The [`Acquire::permits`] of an acquire.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub permits: Option<u64>,
+    /// The [`Acquire::wait_ms`] of an acquire in an independent batch.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub wait_ms: Option<u64>,
+    /// The [`Acquire::keep_place`] of an acquire in an independent batch.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub keep_place: Option<bool>,
+    /// The [`Acquire::shed_early`] of an acquire in an independent batch.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub shed_early: Option<bool>,
+    /// The operation's own `Leasehold-Timeout-Ms` in an independent batch.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
 }
 
 /// The verbs of a batch.
@@ -96,7 +114,7 @@ pub enum Verb {
     Release,
 }
 
-impl RawOperation<'_> {
+impl<'a> Shape<'a> for RawOperation<'a> {
     const FIELDS: &'static [Field] = &[
         Field::required("op", Kind::Choice(&["acquire", "renew", "release"])),
         Field::required("resource", Kind::Text),
@@ -110,7 +128,24 @@ impl RawOperation<'_> {
         Field::optional("holding", Kind::Objects(HOLDING_FIELDS)),
         Field::optional("metadata", Kind::TextMap),
         Field::optional("permits", Kind::Count),
+        Field::optional("wait_ms", Kind::Count),
+        Field::optional("keep_place", Kind::Flag),
+        Field::optional("shed_early", Kind::Flag),
+        Field::optional("timeout_ms", Kind::Count),
     ];
+}
+
+impl RawOperation<'_> {
+    /// The first field that is set and that describes a wait.
+    fn of_wait(&self) -> Option<&'static str> {
+        [
+            ("wait_ms", self.wait_ms.is_some()),
+            ("keep_place", self.keep_place.is_some()),
+            ("shed_early", self.shed_early.is_some()),
+        ]
+        .into_iter()
+        .find_map(|(name, there)| there.then_some(name))
+    }
 
     /// The first field that is set and that only an acquire takes.
     fn only_of_acquire(&self) -> Option<&'static str> {
@@ -125,6 +160,7 @@ impl RawOperation<'_> {
         ]
         .into_iter()
         .find_map(|(name, there)| there.then_some(name))
+        .or(self.of_wait())
     }
 }
 
@@ -150,6 +186,14 @@ impl<'a> RawOperation<'a> {
         }
     }
 
+    /// Like [`RawOperation::shaped`], in a batch that is not independent.
+    pub fn in_order(self) -> Result<Operation<'a>, Invalid> {
+        let Some(name) = self.of_wait().or(self.timeout_ms.map(|_| "timeout_ms")) else {
+            return self.shaped();
+        };
+        Err(Invalid::field(name, "is not a field of a batch without `independent`", "nothing"))
+    }
+
     fn into_acquire(self) -> Result<Acquire<'a>, Invalid> {
         if self.token.is_some() {
             return Err(not_taken("token", "acquire"));
@@ -160,13 +204,13 @@ impl<'a> RawOperation<'a> {
             ttl_ms: self.ttl_ms,
             lease_id: self.lease_id,
             mode: self.mode.unwrap_or_default(),
-            wait_ms: 0,
+            wait_ms: self.wait_ms.unwrap_or(0),
             request_id: self.request_id,
             claim_ms: self.claim_ms,
-            keep_place: false,
+            keep_place: self.keep_place.unwrap_or(false),
             holding: self.holding.unwrap_or_default(),
             metadata: self.metadata,
-            shed_early: false,
+            shed_early: self.shed_early.unwrap_or(false),
             permits: self.permits,
         })
     }
@@ -189,7 +233,7 @@ impl<'a> RawOperation<'a> {
     }
 }
 
-/// An acquire in a batch never waits, so it loses `wait_ms`, `keep_place` and `shed_early`.
+/// For a batch that runs in order, so an acquire loses `wait_ms`, `keep_place` and `shed_early`.
 impl<'a> From<Operation<'a>> for RawOperation<'a> {
     fn from(operation: Operation<'a>) -> Self {
         let bare = |op, resource| Self {
@@ -205,6 +249,10 @@ impl<'a> From<Operation<'a>> for RawOperation<'a> {
             holding: None,
             metadata: None,
             permits: None,
+            wait_ms: None,
+            keep_place: None,
+            shed_early: None,
+            timeout_ms: None,
         };
         match operation {
             Operation::Acquire(request) => Self {
@@ -252,8 +300,21 @@ impl JsonSchema for RawOperation<'_> {
     }
 }
 
+fn with_timeout(mut operation: Schema) -> Schema {
+    if let Some(Value::Object(properties)) = operation.get_mut("properties") {
+        let timeout = json!({
+            "type": "integer",
+            "minimum": 1,
+            "maximum": 86_400_000,
+            "description": "The operation's own `Leasehold-Timeout-Ms`, in an independent batch.",
+        });
+        properties.insert("timeout_ms".to_owned(), timeout);
+    }
+    operation
+}
+
 macro_rules! operation_schemas {
-    ($($name:ident $verb:literal $of:ty, without $without:expr;)+) => {$(
+    ($($name:ident $verb:literal $of:ty;)+) => {$(
         /// Stands for the schema only; the operation is read as a [`RawOperation`].
         struct $name;
 
@@ -263,16 +324,16 @@ macro_rules! operation_schemas {
             }
 
             fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-                schema::operation::<$of>(generator, $verb, $without)
+                with_timeout(schema::operation::<$of>(generator, $verb, &[]))
             }
         }
     )+};
 }
 
 operation_schemas! {
-    BatchAcquire "acquire" Acquire<'_>, without &["wait_ms", "keep_place", "shed_early"];
-    BatchRenew "renew" Renew<'_>, without &[];
-    BatchRelease "release" Release<'_>, without &[];
+    BatchAcquire "acquire" Acquire<'_>;
+    BatchRenew "renew" Renew<'_>;
+    BatchRelease "release" Release<'_>;
 }
 
 pub(crate) fn missing(name: &'static str, kind: Kind) -> Invalid {
@@ -303,7 +364,8 @@ impl<'a> BatchResults<'a> {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct BatchResult<'a> {
-    /// The HTTP status that the operation would have had as a request of its own.
+    /// The HTTP status that the operation would have had as a request of its own. In an independent
+    /// batch, 307 says that it would have to wait: nothing was done, so send it alone.
     #[schemars(range(min = 200, max = 599))]
     pub status: u16,
     /// The grant. Present only for a successful acquire.
@@ -318,12 +380,24 @@ pub struct BatchResult<'a> {
     /// The error. Present only if the operation failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<Box<Problem<'a>>>,
+    /// Whether the cause of a 307 is that the lock is held. Absent otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
+    /// The operation's own `Leasehold-Revision`. Present only for a success in an independent batch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Cow<'a, str>>,
+    /// The operation's own `Leasehold-Warning` headers. Present only in an independent batch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl<'a> BatchResult<'a> {
+    /// The status of an operation that must be sent as a request of its own.
+    pub const CONTINUE_ALONE: u16 = 307;
+
     /// A result whose other field is still to be set.
     #[must_use]
     pub fn new(status: u16) -> Self {
-        Self { status, grant: None, renewed: None, released: None, problem: None }
+        Self { status, grant: None, renewed: None, released: None, problem: None, held: false, revision: None, warnings: Vec::new() }
     }
 }

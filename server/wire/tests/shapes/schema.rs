@@ -104,13 +104,10 @@ fn an_operation_of_a_batch_has_the_fields_of_its_verb() {
         all[name]["properties"].as_object().expect("an object").keys().cloned().collect()
     };
     let of = |fields: &[Field]| -> BTreeSet<String> {
-        fields.iter().map(|field| field.name.to_owned()).chain(["op".to_owned()]).collect()
+        let names = fields.iter().map(|field| field.name);
+        names.chain(["op", "timeout_ms"]).map(str::to_owned).collect()
     };
-    let mut acquire = of(Acquire::FIELDS);
-    acquire.remove("wait_ms");
-    acquire.remove("keep_place");
-    acquire.remove("shed_early");
-    assert_eq!(names("BatchAcquire"), acquire);
+    assert_eq!(names("BatchAcquire"), of(Acquire::FIELDS));
     assert_eq!(names("BatchRenew"), of(Renew::FIELDS));
     assert_eq!(names("BatchRelease"), of(Release::FIELDS));
     for (name, verb) in

@@ -60,18 +60,16 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     };
     // This ignores the transit time between the nodes. That is safe: the client's validity ends
     // slightly earlier, and its deadline slightly later.
-    let call = Call {
-        team: None,
-        received: now.checked_sub(*elapsed).unwrap_or(now),
-        deadline: remaining.and_then(|remaining| now.checked_add(remaining)),
-    };
+    let received = now.checked_sub(*elapsed).unwrap_or(now);
+    let call = Call::new(received, remaining.and_then(|remaining| now.checked_add(remaining)));
     // The followers know a new leader a moment before it serves.
     crate::forward::await_election(&*app.forwarder, call).await;
     let found = app.find(Serves::Calls, &head);
     let row = found.index.map(|index| &app.routes[index]);
     let route = row.as_ref().ok().map(|row| &row.route);
-    let mut span = app.spans.begin(now, &head, route, true, app.settings.access.tls.is_some());
-    let (origin, trace) = (Origin::Peer { caller: &caller, call, body }, span.context);
+    let origin = Origin::Peer { caller: &caller, call, body };
+    let mut span = app.spans.begin(now, &head, route, origin.via(&app));
+    let trace = span.context;
     let answered = match row {
         Ok(row) => {
             let asked = &OnceLock::new();

@@ -87,6 +87,10 @@ impl Batcher {
         checked.map_err(|refusal| self.refused(refusal))
     }
 
+    pub(crate) fn throttles(&self, domain: &str) -> bool {
+        self.gate.lock().throttles(domain)
+    }
+
     pub(crate) fn is_shedding(&self) -> bool {
         self.is_shedding.load(Ordering::Relaxed)
     }

@@ -34,6 +34,11 @@ impl Batcher {
         runtime::spawn(Gathering { batcher: self.clone(), thread }.run());
     }
 
+    /// Makes the next command gather, although the last batch had only one.
+    pub(crate) fn expect_company(&self) {
+        self.is_busy.store(true, Ordering::Relaxed);
+    }
+
     /// Kicks after a batch has settled.
     pub(super) fn kick_unless_gathering(self: &Arc<Self>, now: Instant) {
         // A thread that gathers is about to kick, with more commands.
