@@ -19,7 +19,7 @@ impl Step<'_> {
         let fingerprint = fingerprint(request);
         let owner = self.state.intern(&request.owner);
         if let Some(id) = &request.request_id {
-            let key = RequestKey { owner: owner.clone(), id: id.clone() };
+            let key = RequestKey::new(owner.clone(), id.clone());
             if let Some(outcome) = self.repeat(&key, fingerprint, request) {
                 return outcome;
             }

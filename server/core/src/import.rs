@@ -305,7 +305,7 @@ impl Import {
         let owner = self.intern(&request.owner);
         self.state.change_client(&owner, |client| client.requests += 1);
         let live = Request::Live { fingerprint: request.fingerprint, got: request.got };
-        self.state.requests.insert(RequestKey { owner, id: request.id }, live);
+        self.state.requests.insert(RequestKey::new(owner, request.id), live);
         Ok(())
     }
 
@@ -319,7 +319,7 @@ impl Import {
                 *owner = self.intern(owner);
                 let (owner, id) = (owner.clone(), id.clone());
                 self.state.change_client(&owner, |client| client.ended.push_back(seq));
-                self.state.requests.insert(RequestKey { owner, id }, Request::Ended(seq)).is_some()
+                self.state.requests.insert(RequestKey::new(owner, id), Request::Ended(seq)).is_some()
             }
             EndedWhat::Lease { id } => {
                 self.state.leases.contains(id) || self.state.ended_leases.insert(*id, seq).is_some()

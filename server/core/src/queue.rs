@@ -228,7 +228,7 @@ impl Step<'_> {
     /// `grant_waiters` can grant several.
     fn grant_of_ticket(&self, ticket: &Ticket) -> Outcome {
         let key =
-            ticket.request_id.clone().map(|id| RequestKey { owner: ticket.owner.clone(), id });
+            ticket.request_id.clone().map(|id| RequestKey::new(ticket.owner.clone(), id));
         let token = match key.and_then(|key| self.state.requests.get(&key)) {
             Some(Request::Live { got: Got::Grant(token), .. }) => *token,
             _ => return Outcome::Refused(Refusal::NotWaiting),
@@ -264,7 +264,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn cancel_wait(&mut self, owner: &Owner, id: &RequestId) -> Outcome {
-        let key = RequestKey { owner: self.state.intern(owner), id: id.clone() };
+        let key = RequestKey::new(self.state.intern(owner), id.clone());
         let Some(Request::Live { got: Got::Ticket(ticket), .. }) = self.state.requests.get(&key)
         else {
             return Outcome::Refused(Refusal::NotWaiting);

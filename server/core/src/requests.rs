@@ -89,7 +89,7 @@ impl Step<'_> {
         got: Got,
     ) {
         let Some(id) = id else { return };
-        let key = RequestKey { owner: owner.clone(), id: id.clone() };
+        let key = RequestKey::new(owner.clone(), id.clone());
         self.state.requests.insert(key, Request::Live { fingerprint, got });
         self.state.change_client(owner, |client| client.requests += 1);
     }
@@ -97,7 +97,7 @@ impl Step<'_> {
     /// Points a request at the grant that its ticket became.
     pub(crate) fn update_request(&mut self, owner: &Arc<Owner>, id: Option<&RequestId>, now: Got) {
         let Some(id) = id else { return };
-        let key = RequestKey { owner: owner.clone(), id: id.clone() };
+        let key = RequestKey::new(owner.clone(), id.clone());
         if let Some(Request::Live { got, .. }) = self.state.requests.get_mut(&key) {
             *got = now;
         }
@@ -105,7 +105,7 @@ impl Step<'_> {
 
     /// Returns the fingerprint of the removed request.
     pub(crate) fn forget_live(&mut self, owner: &Arc<Owner>, id: &RequestId) -> Option<u64> {
-        let key = RequestKey { owner: owner.clone(), id: id.clone() };
+        let key = RequestKey::new(owner.clone(), id.clone());
         let Some(Request::Live { fingerprint, .. }) = self.state.requests.get(&key).copied() else {
             return None;
         };
@@ -123,7 +123,7 @@ impl Step<'_> {
         let seq = self.state.head.last_ended;
         let owner = match &what {
             EndedWhat::Request { owner, id, .. } => {
-                let key = RequestKey { owner: owner.clone(), id: id.clone() };
+                let key = RequestKey::new(owner.clone(), id.clone());
                 self.state.requests.insert(key, Request::Ended(seq));
                 self.state.change_client(owner, |client| client.ended.push_back(seq));
                 Some(owner.clone())
@@ -159,7 +159,7 @@ impl Step<'_> {
         let Some(row) = self.state.ended.remove(&seq) else { return };
         match &row.what {
             EndedWhat::Request { owner, id, .. } => {
-                self.state.requests.remove(&RequestKey { owner: owner.clone(), id: id.clone() });
+                self.state.requests.remove(&RequestKey::new(owner.clone(), id.clone()));
                 self.state.change_client(owner, |Client { ended, .. }| {
                     if let Ok(at) = ended.binary_search(&seq) {
                         ended.remove(at);

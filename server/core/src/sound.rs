@@ -197,7 +197,7 @@ impl LockTable {
     /// Whether a repeat finds this ticket or grant.
     fn is_live(&self, owner: &Arc<Owner>, id: Option<&RequestId>, is: Got) -> bool {
         let Some(id) = id else { return true };
-        let key = RequestKey { owner: owner.clone(), id: id.clone() };
+        let key = RequestKey::new(owner.clone(), id.clone());
         matches!(self.state.requests.get(&key), Some(Request::Live { got, .. }) if *got == is)
     }
 

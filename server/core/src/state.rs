@@ -13,7 +13,7 @@ use crate::outcome::{Blockers, Grant};
 use crate::principals::Principals;
 use crate::row::{EndedRow, Got, Head, LostGrant, Ticket};
 use crate::semaphore::Slots;
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -126,10 +126,37 @@ pub(crate) enum Item {
     Grant(Token),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+/// Sorts by owner and then by id, which is the order of snapshots and digests.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RequestKey {
     pub(crate) owner: Arc<Owner>,
+    /// The first bytes of the id. They decide most comparisons without following a pointer.
+    start: u64,
     pub(crate) id: RequestId,
+}
+
+impl RequestKey {
+    pub(crate) fn new(owner: Arc<Owner>, id: RequestId) -> Self {
+        let mut start = [0; 8];
+        let length = id.as_str().len().min(start.len());
+        start[..length].copy_from_slice(&id.as_str().as_bytes()[..length]);
+        Self { owner, start: u64::from_be_bytes(start), id }
+    }
+}
+
+impl Ord for RequestKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // The state has one copy of each owner, so equal owners seldom need their texts compared.
+        let is_same_owner = Arc::ptr_eq(&self.owner, &other.owner);
+        let by_owner = if is_same_owner { Ordering::Equal } else { self.owner.cmp(&other.owner) };
+        by_owner.then(self.start.cmp(&other.start)).then_with(|| self.id.cmp(&other.id))
+    }
+}
+
+impl PartialOrd for RequestKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -296,5 +323,29 @@ impl Lease {
 
     pub(crate) fn extra_mut(&mut self) -> &mut LeaseExtra {
         Arc::make_mut(self.extra.get_or_insert_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::name::{ClientId, Principal};
+
+    #[test]
+    fn request_keys_sort_like_their_texts() {
+        let owner = |name| {
+            let client = ClientId::parse(name).expect("a name");
+            Arc::new(Owner { principal: Principal::anonymous(), client })
+        };
+        let owners = [owner("a"), owner("a"), owner("b")];
+        let ids = ["a", "ab", "b", "é", "12345678", "123456789", "12345678a", "1234567é"];
+        let ids = ids.map(|id| RequestId::parse(id).expect("an id"));
+        let with_ids = |owner: &Arc<Owner>| ids.clone().map(|id| RequestKey::new(owner.clone(), id));
+        let keys: Vec<_> = owners.iter().flat_map(with_ids).collect();
+        for a in &keys {
+            for b in &keys {
+                assert_eq!(a.cmp(b), (&a.owner, &a.id).cmp(&(&b.owner, &b.id)), "{a:?} {b:?}");
+            }
+        }
     }
 }

@@ -321,7 +321,7 @@ impl LockTable {
     pub fn remembers(&self, request: &Acquire) -> bool {
         let Some(id) = &request.request_id else { return false };
         self.state.clients.get_key(&request.owner).is_some_and(|owner| {
-            self.state.requests.contains(&RequestKey { owner: owner.clone(), id: id.clone() })
+            self.state.requests.contains(&RequestKey::new(owner.clone(), id.clone()))
         })
     }
 
@@ -329,7 +329,7 @@ impl LockTable {
     #[must_use]
     pub fn request(&self, owner: &Owner, id: &RequestId) -> Option<Got> {
         let owner = self.state.clients.get_key(owner)?.clone();
-        match self.state.requests.get(&RequestKey { owner, id: id.clone() }) {
+        match self.state.requests.get(&RequestKey::new(owner, id.clone())) {
             Some(Request::Live { got, .. }) => Some(*got),
             _ => None,
         }

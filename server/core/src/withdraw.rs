@@ -10,7 +10,7 @@ use crate::state::{Request, RequestKey};
 impl Step<'_> {
     pub(crate) fn withdraw(&mut self, order: &Withdraw) -> Outcome {
         let owner = self.state.intern(&order.owner);
-        let key = RequestKey { owner, id: order.request_id.clone() };
+        let key = RequestKey::new(owner, order.request_id.clone());
         match self.state.requests.get(&key).copied() {
             Some(Request::Live { got, .. }) => match self.end_live(got, order) {
                 Some(was) => Outcome::Withdrawn(was),
@@ -18,7 +18,7 @@ impl Step<'_> {
             },
             Some(Request::Ended(_)) => Outcome::Withdrawn(RequestState::Ended),
             None => {
-                let RequestKey { owner, id } = key;
+                let RequestKey { owner, id, .. } = key;
                 let what = EndedWhat::Request { owner, id, fingerprint: UNSEEN, token: None };
                 self.remember_ended(EndedHow::Cancelled, what);
                 Outcome::Withdrawn(RequestState::Unknown)
