@@ -319,7 +319,10 @@ impl Import {
                 *owner = self.intern(owner);
                 let (owner, id) = (owner.clone(), id.clone());
                 self.state.change_client(&owner, |client| client.ended.push_back(seq));
-                self.state.requests.insert(RequestKey::new(owner, id), Request::Ended(seq)).is_some()
+                self.state
+                    .requests
+                    .insert(RequestKey::new(owner, id), Request::Ended(seq))
+                    .is_some()
             }
             EndedWhat::Lease { id } => {
                 self.state.leases.contains(id) || self.state.ended_leases.insert(*id, seq).is_some()

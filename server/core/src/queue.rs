@@ -227,8 +227,7 @@ impl Step<'_> {
     /// Finds a ticket's grant through its request. It need not be the newest grant, since
     /// `grant_waiters` can grant several.
     fn grant_of_ticket(&self, ticket: &Ticket) -> Outcome {
-        let key =
-            ticket.request_id.clone().map(|id| RequestKey::new(ticket.owner.clone(), id));
+        let key = ticket.request_id.clone().map(|id| RequestKey::new(ticket.owner.clone(), id));
         let token = match key.and_then(|key| self.state.requests.get(&key)) {
             Some(Request::Live { got: Got::Grant(token), .. }) => *token,
             _ => return Outcome::Refused(Refusal::NotWaiting),

@@ -340,7 +340,8 @@ mod tests {
         let owners = [owner("a"), owner("a"), owner("b")];
         let ids = ["a", "ab", "b", "é", "12345678", "123456789", "12345678a", "1234567é"];
         let ids = ids.map(|id| RequestId::parse(id).expect("an id"));
-        let with_ids = |owner: &Arc<Owner>| ids.clone().map(|id| RequestKey::new(owner.clone(), id));
+        let with_ids =
+            |owner: &Arc<Owner>| ids.clone().map(|id| RequestKey::new(owner.clone(), id));
         let keys: Vec<_> = owners.iter().flat_map(with_ids).collect();
         for a in &keys {
             for b in &keys {

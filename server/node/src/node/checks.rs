@@ -48,7 +48,9 @@ impl Node {
                 }
                 QuotaCheck::TeamFull(over) => return Err(self.refuse_team(over)),
                 QuotaCheck::Crowded(refusal) => return Err(self.explain(refusal)),
-                QuotaCheck::Wait(_) if call.shares_answer => return Err(Failure::ContinueAlone { is_held: false }),
+                QuotaCheck::Wait(_) if call.shares_answer => {
+                    return Err(Failure::ContinueAlone { is_held: false });
+                }
                 QuotaCheck::Wait(settled) => settled,
             };
             self.batcher().gather();

@@ -143,7 +143,9 @@ impl Node {
             Err(failure) => Err(failure),
         };
         granted.map_err(|failure| match failure {
-            Failure::Held { .. } if wait.ms > 0 && !may_queue => Failure::ContinueAlone { is_held: true },
+            Failure::Held { .. } if wait.ms > 0 && !may_queue => {
+                Failure::ContinueAlone { is_held: true }
+            }
             failure => failure.of_request(request_id.as_ref()),
         })
     }

@@ -41,8 +41,10 @@ impl<'a> Batch<'a> {
 }
 
 impl<'a> Shape<'a> for Batch<'a> {
-    const FIELDS: &'static [Field] =
-        &[Field::required("operations", Kind::Objects(RawOperation::FIELDS)), Field::optional("independent", Kind::Flag)];
+    const FIELDS: &'static [Field] = &[
+        Field::required("operations", Kind::Objects(RawOperation::FIELDS)),
+        Field::optional("independent", Kind::Flag),
+    ];
 }
 
 /// One operation, before it is known which fields its verb takes.
@@ -398,6 +400,15 @@ impl<'a> BatchResult<'a> {
     /// A result whose other field is still to be set.
     #[must_use]
     pub fn new(status: u16) -> Self {
-        Self { status, grant: None, renewed: None, released: None, problem: None, held: false, revision: None, warnings: Vec::new() }
+        Self {
+            status,
+            grant: None,
+            renewed: None,
+            released: None,
+            problem: None,
+            held: false,
+            revision: None,
+            warnings: Vec::new(),
+        }
     }
 }

@@ -51,7 +51,8 @@ pub(crate) fn read(
     let tree = tree.map_err(|fault| unreadable(body, fields, &trail, &fault))?;
     for (name, value) in tree.entries().unwrap_or_default() {
         if matches!(value, Loose::Null) && limits.contains(&name.as_str()) {
-            let problem = "cannot be null, which could widen the rights: give a value or leave it out";
+            let problem =
+                "cannot be null, which could widen the rights: give a value or leave it out";
             return Err(Invalid::field(name.clone(), problem, "a value, or no such field"));
         }
     }
