@@ -1,6 +1,7 @@
 //! Client settings.
 
 use crate::client::{Client, Inner, SPAN_MAX, Times};
+use crate::combine::Combiner;
 use crate::credential::{Credential, Source};
 use crate::error::Error;
 use crate::headers;
@@ -31,6 +32,7 @@ pub struct Builder {
     memory: Option<Arc<Memory>>,
     on_warning: OnWarning,
     trace_context: Option<TraceContext>,
+    combines: bool,
     times: Times,
 }
 
@@ -54,6 +56,7 @@ impl Default for Builder {
             memory: None,
             on_warning,
             trace_context: None,
+            combines: true,
             times,
         }
     }
@@ -179,6 +182,14 @@ impl Builder {
         self
     }
 
+    /// Whether concurrent acquires and releases share a request. Default true. A call that has a
+    /// [trace context](Builder::trace_context) always has a request of its own.
+    #[must_use]
+    pub fn combine(mut self, combines: bool) -> Self {
+        self.combines = combines;
+        self
+    }
+
     /// The limit of a call with all retries, excluding the wait in the queue. Default 15 s.
     #[must_use]
     pub fn budget(mut self, budget: Duration) -> Self {
@@ -260,11 +271,13 @@ impl Builder {
         let mut transport =
             Transport::new(self.times.connect, tls, proxy, credential, self.on_warning);
         transport.headers = headers;
+        let combiner = (self.combines && self.memory.is_none()).then(Combiner::default);
         transport.memory = self.memory;
         transport.trace_context = self.trace_context;
         let inner = Inner {
             servers,
             transport,
+            combiner,
             times: self.times,
             shutdown: Shutdown::default(),
             leftovers: Leftovers::default(),

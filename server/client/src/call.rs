@@ -3,6 +3,7 @@
 use crate::answer::Answer;
 use crate::client::Client;
 use crate::clock::BootInstant;
+use crate::combine::{Combinable, Sent, Travel};
 use crate::encode::{ms, with_query};
 use crate::error::{Error, current};
 use crate::failure::Failure;
@@ -20,7 +21,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -44,7 +45,7 @@ pub(crate) struct Call {
     method: Method,
     /// Path and query, encoded.
     target: String,
-    body: Bytes,
+    pub(crate) body: Bytes,
     headers: HeaderMap,
     repeat: Repeat,
     /// When the wait in the queue ends.
@@ -52,8 +53,9 @@ pub(crate) struct Call {
     request_id: Option<String>,
     /// The time that a live server gets on top of every limit.
     work: Duration,
-    /// Counts the attempts that may have taken effect.
-    pub(crate) sent: Arc<AtomicI32>,
+    pub(crate) sent: Arc<Sent>,
+    /// Set if its first attempt may share a request.
+    pub(crate) combinable: Option<Combinable>,
     /// Its caller outlasts every outage, so a refused certificate must not look like one.
     pub(crate) is_standby: bool,
     /// Receives the status of each answer, which no error has if a gateway sent it.
@@ -69,7 +71,7 @@ struct Counted<'a> {
 impl Drop for Counted<'_> {
     fn drop(&mut self) {
         if self.connection.connection_metadata().is_some() {
-            self.call.sent.fetch_add(1, Ordering::Relaxed);
+            self.call.sent.add(1);
         }
     }
 }
@@ -78,7 +80,14 @@ impl Drop for Counted<'_> {
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) sent: BootInstant,
-    whole: FullResponse,
+    pub(crate) body: Bytes,
+    pub(crate) revision: Option<String>,
+    pub(crate) age_ms: Option<u64>,
+}
+
+/// A time-out as the service takes it.
+pub(crate) fn timeout_ms(timeout: Duration) -> u64 {
+    ms(timeout).clamp(1, TIMEOUT_MS_MAX)
 }
 
 impl Call {
@@ -93,6 +102,7 @@ impl Call {
             request_id: None,
             work: Duration::ZERO,
             sent: Arc::default(),
+            combinable: None,
             is_standby: false,
             last_status: None,
         }
@@ -154,7 +164,7 @@ impl Call {
     }
 
     /// Returns the local timeout of one attempt, and the timeout to send to the service.
-    fn times(&self, attempt: Duration, left: Duration) -> (Duration, Duration) {
+    pub(crate) fn times(&self, attempt: Duration, left: Duration) -> (Duration, Duration) {
         match self.wait_ends {
             Some(wait_ends) => {
                 let wait = wait_ends.saturating_duration_since(Instant::now());
@@ -169,27 +179,31 @@ impl Call {
         *request.body_mut() = Full::new(self.body.clone());
         *request.method_mut() = self.method.clone();
         *request.headers_mut() = self.headers.clone();
-        let announced = HeaderValue::from(ms(announced).clamp(1, TIMEOUT_MS_MAX));
+        let announced = HeaderValue::from(timeout_ms(announced));
         request.headers_mut().insert("leasehold-timeout-ms", announced);
         Ok(request)
     }
 }
 
 impl Done {
+    fn new(sent: BootInstant, whole: FullResponse) -> Self {
+        let text = |name| transport::header(&whole.headers, name);
+        let revision = text("leasehold-revision").map(str::to_owned);
+        let age_ms = text("leasehold-age-ms").and_then(|age| age.parse().ok());
+        Self { sent, body: whole.body, revision, age_ms }
+    }
+
     pub(crate) fn bytes(self) -> Vec<u8> {
-        self.whole.body.into()
+        self.body.into()
     }
 
     pub(crate) fn read<T: DeserializeOwned>(self) -> Result<Answer<T>, Failure> {
-        let value = serde_json::from_slice(&self.whole.body).map_err(|error| {
+        let value = serde_json::from_slice(&self.body).map_err(|error| {
             Failure::Malformed(format!(
                 "the answer is not from Leasehold, or its JSON cannot be parsed: {error}"
             ))
         })?;
-        let text = |name| transport::header(&self.whole.headers, name);
-        let revision = text("leasehold-revision").map(str::to_owned);
-        let age_ms = text("leasehold-age-ms").and_then(|age| age.parse().ok());
-        Ok(Answer { value, sent: self.sent, revision, age_ms })
+        Ok(Answer { value, sent: self.sent, revision: self.revision, age_ms: self.age_ms })
     }
 }
 
@@ -217,10 +231,17 @@ impl Client {
         let mut retries = Retries::new(self, call.repeat, call.request_id.as_deref(), deadline);
         loop {
             let begun = Instant::now();
-            let left = deadline.saturating_duration_since(begun);
+            let left = || deadline.saturating_duration_since(Instant::now());
             let patience = self.patience(call, retries.failures);
             let choice = self.inner.servers.choice();
-            let failure = match self.once(call, choice, patience, left, read).await {
+            let is_first = retries.failures == 0;
+            let travel =
+                if is_first { self.combine(call, left()).await } else { Travel::Alone(None) };
+            let outcome = match travel {
+                Travel::Shared(outcome) => outcome.and_then(read),
+                Travel::Alone(_place) => self.once(call, choice, patience, left(), read).await,
+            };
+            let failure = match outcome {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
@@ -270,19 +291,30 @@ impl Client {
         let outcome = self.attempt(call, choice, patience, limit).await.and_then(read);
         let outcome = outcome.map_err(|failure| self.blame_dns(choice, failure));
         if outcome.as_ref().is_err_and(Failure::leaves_nothing) {
-            call.sent.fetch_sub(1, Ordering::Relaxed);
+            call.sent.add(-1);
         }
-        if !outcome.as_ref().is_err_and(Failure::is_misconfiguration) {
+        self.judge_attempt(choice, begun, limit, outcome.as_ref().err());
+        outcome
+    }
+
+    /// Learns from an attempt whether its server serves.
+    pub(crate) fn judge_attempt(
+        &self,
+        choice: Choice,
+        begun: Instant,
+        limit: Duration,
+        failure: Option<&Failure>,
+    ) {
+        if !failure.is_some_and(Failure::is_misconfiguration) {
             self.inner.servers.note_plausible_address();
         }
-        let was_reset = matches!(outcome, Err(Failure::Unanswered(_)))
+        let was_reset = matches!(failure, Some(Failure::Unanswered(_)))
             && begun.elapsed() < RESET_WITHIN.min(limit);
         if was_reset && self.inner.servers.excuses_reset(choice) {
             self.inner.transport.drop_idle_connections(self.inner.servers.base(choice));
         } else if !limit.is_zero() {
-            self.judge_server(choice, outcome.as_ref().err());
+            self.judge_server(choice, failure);
         }
-        outcome
     }
 
     fn judge_server(&self, choice: Choice, failure: Option<&Failure>) {
@@ -330,7 +362,7 @@ impl Client {
         self.look_for_recovered(choice);
     }
 
-    async fn attempt(
+    pub(crate) async fn attempt(
         &self,
         call: &Call,
         choice: Choice,
@@ -369,7 +401,7 @@ impl Client {
             }
         }
         match answered {
-            Ok(Ok(whole)) if whole.status.is_success() => Ok(Done { sent, whole }),
+            Ok(Ok(whole)) if whole.status.is_success() => Ok(Done::new(sent, whole)),
             Ok(Ok(whole)) => Err(Failure::of_answer(whole.status, &whole.headers, &whole.body)),
             Ok(Err(failure)) => Err(failure),
             Err(_) => Err(Failure::timed_out(within, patience)),

@@ -1,5 +1,6 @@
 //! The handle, and what all its calls share.
 
+use crate::combine::Combiner;
 use crate::leftovers::Leftovers;
 use crate::servers::Servers;
 use crate::shutdown::Shutdown;
@@ -42,6 +43,8 @@ pub struct Client {
 pub(crate) struct Inner {
     pub(crate) servers: Servers,
     pub(crate) transport: Transport,
+    /// `None` if each call has a request of its own.
+    pub(crate) combiner: Option<Combiner>,
     pub(crate) times: Times,
     pub(crate) shutdown: Shutdown,
     pub(crate) leftovers: Leftovers,

@@ -7,7 +7,7 @@ use hyper::header::{HeaderMap, RETRY_AFTER};
 use leasehold_wire::api::{Code, Problem};
 use std::time::Duration;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Failure {
     /// Nothing left this machine.
     NotSent(String),
@@ -65,7 +65,7 @@ impl Failure {
         matches!(self, Self::Refused(problem) if matches!(problem.status, 401 | 403 | 429))
     }
 
-    fn was_not_sent(&self) -> bool {
+    pub(crate) fn was_not_sent(&self) -> bool {
         matches!(self, Self::NotSent(_) | Self::Unresolved(_) | Self::Misconfigured(_))
     }
 

@@ -81,6 +81,7 @@ mod builder;
 mod call;
 mod client;
 mod clock;
+mod combine;
 mod credential;
 mod credential_command;
 mod election;

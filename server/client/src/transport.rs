@@ -156,7 +156,7 @@ impl Transport {
     }
 
     /// A fault in the tracing must not cost a lock, so the request goes without it.
-    fn traceparent(&self) -> Option<HeaderValue> {
+    pub(crate) fn traceparent(&self) -> Option<HeaderValue> {
         let text = self.trace_context.and_then(|current| current())?;
         let value = HeaderValue::from_str(&text);
         if value.is_err() {

@@ -5,6 +5,7 @@
 use crate::answer::Answer;
 use crate::call::{Call, Repeat};
 use crate::client::Client;
+use crate::combine::Combinable;
 use crate::encode::{ms, with_query};
 use crate::error::Error;
 use crate::wire::{
@@ -13,6 +14,7 @@ use crate::wire::{
 };
 use hyper::Method;
 use leasehold_wire::api;
+use leasehold_wire::api::batch::Verb;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -80,7 +82,9 @@ impl Client {
     pub async fn release(&self, resource: &str, token: u64) -> Result<Answer<Released>, Error> {
         let body =
             Release { resource: resource.into(), token, client_id: Some(self.client_id().into()) };
-        self.post("/v1/release-lock", &body).await
+        let mut call = Call::post("/v1/release-lock", &body)?;
+        call.combinable = Some(Combinable::new(Verb::Release, resource));
+        self.run(call).await
     }
 
     /// Releases a grant whose holder does not wait for the outcome.

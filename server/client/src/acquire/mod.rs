@@ -6,6 +6,7 @@ use crate::answer::Answer;
 use crate::backoff;
 use crate::call::{Call, Done};
 use crate::client::{Client, SPAN_MAX};
+use crate::combine::{Combinable, Sent};
 use crate::encode::ms;
 use crate::error::{Error, current};
 use crate::failure::Failure;
@@ -17,11 +18,11 @@ use crate::semaphore::{self, Granted};
 use crate::validity::Lost;
 use crate::verbs::new_request_id;
 use crate::wire::{Grant, WithSlot};
+use leasehold_wire::api::batch::Verb;
 use leasehold_wire::api::{self, Code, Holding, Metadata, Mode};
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI32;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
@@ -332,11 +333,12 @@ impl Acquire {
         };
         let mut late = false;
         let mut early = 0;
+        let mut combinable = self.combinable();
         loop {
             let asked = Instant::now();
             let left = wait_ends.saturating_duration_since(asked);
             let last = left <= PART_MAX;
-            match self.ask(&request_id, &cleanup.sent, left, last, deadline).await {
+            match self.ask(&request_id, &cleanup.sent, combinable.take(), left, deadline).await {
                 Ok(granted) if !granted.valid_until().has_passed() => {
                     cleanup.armed = false;
                     return Ok(granted);
@@ -381,17 +383,27 @@ impl Acquire {
         })
     }
 
+    /// Only the plain case may share a request. A given id may be that of a repeat.
+    fn combinable(&self) -> Option<Combinable> {
+        let is_plain = self.request_id.is_none()
+            && self.permits.is_none()
+            && self.claim.is_none()
+            && self.holding.is_empty();
+        is_plain.then(|| Combinable::new(Verb::Acquire, &self.resource))
+    }
+
     /// Sends one request with the next part of the wait.
     async fn ask(
         &self,
         request_id: &str,
-        sent: &Arc<AtomicI32>,
+        sent: &Arc<Sent>,
+        combinable: Option<Combinable>,
         left: Duration,
-        last: bool,
         deadline: Instant,
     ) -> Result<Granted, current::Error> {
         let wait = if self.wait.is_zero() { self.wait } else { left.clamp(PART_MIN, PART_MAX) };
-        let mut call = self.call(request_id, wait, !last || self.keep_place)?;
+        let mut call = self.call(request_id, wait, left > PART_MAX || self.keep_place)?;
+        call.combinable = combinable;
         call.sent = Arc::clone(sent);
         call.is_standby = self.is_standby;
         let deadline = deadline.min(Instant::now() + OUTAGE_MAX + self.client.budget);

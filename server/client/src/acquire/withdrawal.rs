@@ -3,12 +3,13 @@
 use super::Acquire;
 use crate::call::{Call, Done};
 use crate::client::Client;
+use crate::combine::Sent;
 use crate::error::Error;
 use crate::failure::Failure;
 use crate::shutdown::Pending;
 use leasehold_wire::api::{Code, Withdraw, Withdrawn};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -19,8 +20,7 @@ const CLEANUP_BUDGET: Duration = Duration::from_secs(10);
 /// Starts the clean-up when it is dropped.
 pub(super) struct Cleanup<'a> {
     pub(super) armed: bool,
-    /// How many requests may have taken effect.
-    pub(super) sent: Arc<AtomicI32>,
+    pub(super) sent: Arc<Sent>,
     pub(super) pending: Pending,
     pub(super) acquire: &'a Acquire,
     pub(super) request_id: &'a str,
@@ -29,15 +29,24 @@ pub(super) struct Cleanup<'a> {
 
 impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
-        if self.armed && self.sent.load(Ordering::Relaxed) > 0 {
-            let task =
-                clean_up(self.acquire.clone(), self.request_id.to_owned(), self.pending.clone());
-            drop(self.runtime.spawn(task));
+        if !self.armed || !self.sent.is_any() {
+            return;
         }
+        let (acquire, request_id) = (self.acquire.clone(), self.request_id.to_owned());
+        let (pending, end_of_batch) = (self.pending.clone(), self.sent.end_of_batch());
+        drop(self.runtime.spawn(async move {
+            // This withdrawal may overtake the batch, and the service may forget it before that arrives.
+            clean_up(acquire.clone(), request_id.clone()).await;
+            if let Some(end_of_batch) = end_of_batch {
+                end_of_batch.await;
+                clean_up(acquire, request_id).await;
+            }
+            drop(pending);
+        }));
     }
 }
 
-async fn clean_up(acquire: Acquire, request_id: String, _pending: Pending) {
+async fn clean_up(acquire: Acquire, request_id: String) {
     let client = acquire.client.with_budget(CLEANUP_BUDGET);
     let resource = acquire.resource.clone();
     if acquire.request_id.is_some() {

@@ -1,0 +1,235 @@
+//! Decides which calls share a request, and when it leaves.
+
+use super::{Combinable, Sent, Told};
+use crate::call::Call;
+use crate::client::Client;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::hash_map::{Entry, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::{Instant, timeout_at};
+
+/// The requests in flight. While one is answered, the node works on the other.
+const FLIGHTS_MAX: usize = 2;
+/// An older request does not count as in flight. So a stuck batch, a wait or a distant node holds
+/// back later calls for this long at most.
+const LINGER: Duration = Duration::from_millis(3);
+const OPERATIONS_MAX: usize = 128;
+/// A node of an earlier release counts each operation as refused, so the first batch is small.
+const TRIAL_OPERATIONS: usize = 2;
+/// How long all calls go alone after a batch was not understood.
+const PAUSE: Duration = Duration::from_secs(600);
+/// How long the calls for a lock go alone after it was found held, and for how many locks.
+const HELD_FOR: Duration = Duration::from_secs(1);
+const HELD_MAX: usize = 1_024;
+
+#[derive(Default)]
+pub(crate) struct Combiner {
+    state: Mutex<State>,
+    landed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    queue: Vec<Queued>,
+    /// Whether a task is about to empty the queue.
+    is_flushing: bool,
+    /// The requests in flight by their numbers, and when they left.
+    flights: Vec<(u64, Instant)>,
+    numbered: u64,
+    /// How many first attempts are under way for each lock.
+    locks: HashMap<u64, usize>,
+    /// When each lock was found held.
+    held: HashMap<u64, Instant>,
+    /// Whether the last batch that got an answer was understood.
+    is_proven: bool,
+    paused_until: Option<Instant>,
+}
+
+/// A call that waits for company. Dropping it tells its caller to go alone.
+pub(super) struct Queued {
+    pub(super) combinable: Combinable,
+    pub(super) body: Bytes,
+    pub(super) timeout: Duration,
+    pub(super) sent: Arc<Sent>,
+    pub(super) tell: oneshot::Sender<Told>,
+}
+
+/// A first attempt that is under way. Dropping it takes the call out of the queue.
+pub(crate) struct Place<'a> {
+    combiner: &'a Combiner,
+    lock: u64,
+    may_be_queued: bool,
+    flight: Option<u64>,
+}
+
+impl State {
+    /// Sends the queued call for this lock alone, if there is one.
+    fn evict(&mut self, lock: u64) {
+        self.queue.retain(|queued| queued.combinable.lock != lock);
+    }
+
+    /// When there will be room for another request, if there is none now.
+    fn full_until(&mut self, now: Instant) -> Option<Instant> {
+        self.flights.retain(|(_, left_at)| now < *left_at + LINGER);
+        (self.flights.len() >= FLIGHTS_MAX).then(|| self.flights[0].1 + LINGER)
+    }
+
+    fn take_off(&mut self, now: Instant) -> u64 {
+        self.numbered += 1;
+        self.flights.push((self.numbered, now));
+        self.numbered
+    }
+}
+
+impl Combiner {
+    /// Queues a call. Without a receiver, it is to go alone at once.
+    pub(super) fn enter(
+        &self,
+        client: &Client,
+        call: &Call,
+        combinable: Combinable,
+        timeout: Duration,
+    ) -> (Place<'_>, Option<oneshot::Receiver<Told>>) {
+        let (now, lock) = (Instant::now(), combinable.lock);
+        let mut place = Place { combiner: self, lock, may_be_queued: false, flight: None };
+        let mut state = self.state.lock();
+        let contenders = state.locks.entry(lock).or_default();
+        *contenders += 1;
+        if *contenders > 1 {
+            // This call must not overtake an earlier call for its lock.
+            state.evict(lock);
+            return (place, None);
+        }
+        let was_held = state.held.get(&lock).is_some_and(|at| now < *at + HELD_FOR);
+        if was_held || state.paused_until.is_some_and(|until| now < until) {
+            return (place, None);
+        }
+        state.full_until(now);
+        if state.flights.is_empty() && !state.is_flushing {
+            place.flight = Some(state.take_off(now));
+            return (place, None);
+        }
+        let (tell, told) = oneshot::channel();
+        let (body, sent) = (call.body.clone(), Arc::clone(&call.sent));
+        state.queue.push(Queued { combinable, body, timeout, sent, tell });
+        place.may_be_queued = true;
+        let was_flushing = std::mem::replace(&mut state.is_flushing, true);
+        drop(state);
+        if !was_flushing {
+            drop(tokio::spawn(Flusher { client: client.clone(), is_done: false }.run()));
+        }
+        (place, Some(told))
+    }
+
+    /// Makes room for the next request.
+    pub(super) fn land(&self, flight: u64) {
+        self.state.lock().flights.retain(|(number, _)| *number != flight);
+        self.landed.notify_one();
+    }
+
+    pub(super) fn note_held(&self, lock: u64) {
+        let held = &mut self.state.lock().held;
+        if held.len() >= HELD_MAX {
+            held.clear();
+        }
+        held.insert(lock, Instant::now());
+    }
+
+    /// Records whether the service takes independent batches. `None` if a batch has not told.
+    pub(super) fn note_understood(&self, is_understood: Option<bool>) {
+        let mut state = self.state.lock();
+        state.is_proven = is_understood.unwrap_or(state.is_proven);
+        state.paused_until = (is_understood == Some(false)).then(|| Instant::now() + PAUSE);
+    }
+}
+
+impl Place<'_> {
+    /// Notes that the call has left the queue, and the request that it has for itself.
+    pub(super) fn note_told(&mut self, told: &Told) {
+        self.may_be_queued = false;
+        if let Told::Alone(flight) = told {
+            self.flight = *flight;
+        }
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        let mut state = self.combiner.state.lock();
+        if let Entry::Occupied(mut contenders) = state.locks.entry(self.lock) {
+            *contenders.get_mut() -= 1;
+            if *contenders.get() == 0 {
+                contenders.remove();
+            }
+        }
+        if self.may_be_queued {
+            state.evict(self.lock);
+        }
+        drop(state);
+        if let Some(flight) = self.flight {
+            self.combiner.land(flight);
+        }
+    }
+}
+
+/// The task that empties the queue.
+struct Flusher {
+    client: Client,
+    is_done: bool,
+}
+
+impl Flusher {
+    async fn run(mut self) {
+        let inner = Arc::clone(&self.client.inner);
+        let Some(combiner) = &inner.combiner else { return };
+        while !self.is_done {
+            // The callers that were woken together queue their next calls first.
+            tokio::task::yield_now().await;
+            let full_until = combiner.state.lock().full_until(Instant::now());
+            match full_until {
+                Some(until) => drop(timeout_at(until, combiner.landed.notified()).await),
+                None => self.flush(&mut combiner.state.lock()),
+            }
+        }
+    }
+
+    /// Sends one request.
+    fn flush(&mut self, state: &mut State) {
+        let now = Instant::now();
+        let most = if state.is_proven { OPERATIONS_MAX } else { TRIAL_OPERATIONS };
+        let mut calls: Vec<_> = state.queue.drain(..state.queue.len().min(most)).collect();
+        if calls.len() > 1 {
+            if !state.is_proven {
+                // The others go alone until the trial has ended.
+                state.paused_until = Some(now + PAUSE);
+                state.queue.clear();
+            }
+            // This is under the lock, so a caller that is dropped knows whether its call has left.
+            let (open, end) = watch::channel(());
+            for call in &calls {
+                call.sent.add(1);
+                *call.sent.batch.lock() = Some(end.clone());
+            }
+            drop(tokio::spawn(self.client.clone().send_batch(calls, state.take_off(now), open)));
+        } else if let Some(call) = calls.pop() {
+            // If the caller is gone, the flight ends with the linger.
+            drop(call.tell.send(Told::Alone(Some(state.take_off(now)))));
+        }
+        self.is_done = state.queue.is_empty();
+        state.is_flushing = !self.is_done;
+    }
+}
+
+/// If its runtime stops first, the callers on other runtimes go alone.
+impl Drop for Flusher {
+    fn drop(&mut self) {
+        if let Some(combiner) = self.client.inner.combiner.as_ref().filter(|_| !self.is_done) {
+            let mut state = combiner.state.lock();
+            state.queue.clear();
+            state.is_flushing = false;
+        }
+    }
+}
