@@ -1,4 +1,7 @@
 //! Compares Leasehold with etcd, ZooKeeper, Redis and the machine's own limits in one run.
+//!
+//! Cycles, the hot lock and memory are those of the Rust client with its defaults. A ratio with
+//! `uncombined` or `http` in its name compares that with another way to use Leasehold.
 
 mod batch;
 mod distance;
@@ -32,19 +35,20 @@ enum Part {
     Renewals,
     /// `floor`, `floor-durable`
     Floor,
-    /// `etcd@N`, `zookeeper@N`, `redis@N`, `durable@N`, `constant@N`
+    /// `uncombined@N`, `http@N`, `etcd@N`, `zookeeper@N`, `redis@N`, `redis-plain@N`, `durable@N`,
+    /// `constant@N`
     Cycles,
-    /// `hot`, `hot-zookeeper`
+    /// `hot`, `hot-zookeeper`, `hot-uncombined`, `hot-http`
     Hot,
     /// `batch-etcd`, `batch-redis`, `batch-txn`, `batch-pipeline`
     Batch,
-    /// `three-spread`, `three-leader`, `three-followers`
+    /// `three-spread`, `three-leader`, `three-uncombined`, `three-http`, `three-followers`
     Three,
-    /// `30ms@16` and so on, by round trip and workers
+    /// `30ms@16`, `30ms-uncombined@16`, `30ms-http@16` and so on, by round trip and workers
     Distance,
     /// `failover-etcd`, `failover-zookeeper`, `frozen-etcd`
     Failover,
-    /// `memory`
+    /// `memory`, `memory-own-leases`
     Memory,
 }
 
@@ -70,8 +74,8 @@ pub(crate) struct Args {
     /// All data goes below this directory, so that all sync to the same disk.
     #[arg(long, default_value = "target/load")]
     dir: PathBuf,
-    /// The workers in the part `cycles`. Each has a connection to Leasehold; a peer's may share some.
-    #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
+    /// The workers in the part `cycles`.
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256])]
     connections: Vec<usize>,
     /// The round trips between the nodes in the part `distance`.
     #[arg(long, value_delimiter = ',', default_values_t = [2, 30, 80])]
@@ -125,7 +129,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
         ratios.extend(failover::ratios(args).await?);
     }
     if args.runs(Part::Memory) {
-        ratios.push(memory::ratio(args).await?);
+        ratios.extend(memory::ratios(args).await?);
     }
     println!("\nLeasehold relative to each peer (floor, idle-writes: low is good)");
     requirement::print(&ratios);
@@ -161,9 +165,18 @@ async fn one_node(args: &Args, time: Duration) -> anyhow::Result<Vec<Ratio>> {
 async fn cycles(field: &Field, workers: usize) -> anyhow::Result<Vec<Ratio>> {
     let title = format!("acquire + release, {workers} workers");
     let load = Load::Cycles { workers };
-    let peers = [Target::Etcd, Target::Zookeeper, Target::Redis, Target::Durable, Target::Constant];
-    let peers = peers.map(|peer| (format!("{}@{workers}", peer.name()), peer, load));
-    field.compare(&title, load, &peers).await
+    let peers = [
+        ("uncombined", Target::Uncombined),
+        ("http", Target::Leasehold),
+        ("etcd", Target::Etcd),
+        ("zookeeper", Target::Zookeeper),
+        ("redis", Target::Redis),
+        ("redis-plain", Target::RedisPlain),
+        ("durable", Target::Durable),
+        ("constant", Target::Constant),
+    ];
+    let peers = peers.map(|(name, peer)| (format!("{name}@{workers}"), peer, load));
+    field.compare(&title, Target::Client, load, &peers).await
 }
 
 /// Redis is absent: without a queue the client that releases takes the lock again.
@@ -171,8 +184,10 @@ async fn hot(field: &Field) -> anyhow::Result<Vec<Ratio>> {
     let title = format!("one hot lock, {WORKERS} waiters, handovers as cycles");
     let load = Load::Hot { workers: WORKERS };
     let peers = [
+        ("hot-uncombined".to_owned(), Target::Uncombined, load),
+        ("hot-http".to_owned(), Target::Leasehold, load),
         ("hot".to_owned(), Target::Etcd, load),
         ("hot-zookeeper".to_owned(), Target::Zookeeper, load),
     ];
-    field.compare(&title, load, &peers).await
+    field.compare(&title, Target::Client, load, &peers).await
 }

@@ -34,6 +34,8 @@ const TICK: Duration = Duration::from_millis(10);
 pub(crate) enum Load {
     /// Each has a lock of its own.
     Cycles { workers: usize },
+    /// Each has its share of the names, and takes one at a time. Only the Rust client does this.
+    Scattered { workers: usize, names: usize },
     /// Each takes several locks a request. A cycle is one lock.
     Batches { workers: usize, locks: usize },
     /// All want one lock. A cycle is one handover, and includes the wait.
@@ -43,16 +45,24 @@ pub(crate) enum Load {
 impl Load {
     pub(crate) fn workers(self) -> usize {
         match self {
-            Self::Cycles { workers } | Self::Batches { workers, .. } | Self::Hot { workers } => {
-                workers
-            }
+            Self::Cycles { workers }
+            | Self::Scattered { workers, .. }
+            | Self::Batches { workers, .. }
+            | Self::Hot { workers } => workers,
         }
     }
 
     fn locks_a_request(self) -> usize {
         match self {
             Self::Batches { locks, .. } => locks,
-            Self::Cycles { .. } | Self::Hot { .. } => 1,
+            Self::Cycles { .. } | Self::Scattered { .. } | Self::Hot { .. } => 1,
+        }
+    }
+
+    fn names_a_worker(self) -> usize {
+        match self {
+            Self::Scattered { workers, names } => names.div_ceil(workers),
+            _ => self.locks_a_request(),
         }
     }
 }
@@ -72,8 +82,13 @@ impl Service {
         Self { target, addrs, pids, style: target.usual_style() }
     }
 
+    /// A node, by plain HTTP.
     pub(crate) fn of(server: &Server) -> Self {
-        Self::new(Target::Leasehold, vec![server.addr()], vec![server.pid()])
+        Self::by(Target::Leasehold, server)
+    }
+
+    pub(crate) fn by(target: Target, server: &Server) -> Self {
+        Self::new(target, vec![server.addr()], vec![server.pid()])
     }
 
     pub(crate) async fn cycles(&self, workers: usize, time: Duration) -> anyhow::Result<Figures> {
@@ -94,17 +109,18 @@ impl Service {
     async fn workers(&self, load: Load) -> anyhow::Result<Vec<Checked>> {
         let mut links = Vec::new();
         for i in 0..self.style.links(load.workers(), self.addrs.len()) {
-            links.push(Link::open(self.target, self.addrs[i % self.addrs.len()]).await?);
+            links.push(Link::open(self.target, &self.addrs, i).await?);
         }
         let run = fresh();
         let locks = load.locks_a_request();
+        let share = load.names_a_worker();
         let contended = matches!(load, Load::Hot { .. });
         let mut opening = Vec::new();
         for i in 0..load.workers() {
             let names = if contended {
                 vec![format!("hot/{run}")]
             } else {
-                (i * locks..(i + 1) * locks).map(|lock| format!("bench/{run}/{lock}")).collect()
+                (i * share..(i + 1) * share).map(|lock| format!("bench/{run}/{lock}")).collect()
             };
             let link = links[i % links.len()].clone();
             opening.push(Session::open(link, self.style.recipe, names, i, contended));
@@ -112,11 +128,12 @@ impl Service {
         // All at once, because each of etcd's leases takes a round trip between its members.
         let sessions = try_join_all(opening).await?;
 
-        let grants_locks = !matches!(self.target, Target::Durable | Target::Constant);
+        let has_tokens =
+            !matches!(self.target, Target::RedisPlain | Target::Durable | Target::Constant);
         let shared = Arc::<Referee>::default();
         let referee = |_: usize| if contended { Arc::clone(&shared) } else { Arc::default() };
         let checked = |session| {
-            let referees = grants_locks.then(|| (0..locks).map(referee).collect());
+            let referees = has_tokens.then(|| (0..locks).map(referee).collect());
             Checked { session, referees, contended }
         };
         Ok(sessions.into_iter().map(checked).collect())
@@ -143,7 +160,7 @@ pub(crate) trait Writer: Send + 'static {
 /// A session whose grants are checked.
 struct Checked {
     session: Session,
-    /// One for each lock. The constant servers have none: they lock nothing.
+    /// One for each lock of a request. A target without tokens has none.
     referees: Option<Vec<Arc<Referee>>>,
     contended: bool,
 }

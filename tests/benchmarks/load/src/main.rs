@@ -30,6 +30,7 @@ mod redis;
 mod referee;
 mod requirement;
 mod session;
+mod shipped;
 mod storm;
 mod style;
 mod trial;

@@ -65,7 +65,7 @@ pub(crate) fn name(i: u64) -> String {
     format!("million/lock-{i:07}")
 }
 
-pub(crate) fn fill(addr: SocketAddr, locks: u64) {
+fn fill(addr: SocketAddr, locks: u64) {
     fill_with(addr, locks, |i| (name(i), format!("m{}", i % 1_000)));
 }
 

@@ -14,6 +14,7 @@ use leasehold_harness::{
 use crate::drive::{self, Service};
 use crate::figures::{Figures, Spread, alternate, median};
 use crate::requirement::{self, Ratio, Requirement};
+use crate::session::Target;
 
 /// What is bound in front of the measured resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -55,10 +56,10 @@ impl Bound {
 /// The measured requests pass them all, so none is skipped.
 const RULES: [&str; 5] = [
     "has(metadata.approver) || int(resource.split('/')[2]) <= 10000",
-    "client_id.matches('^w[0-9]+$')",
+    "client_id.matches('^[a-z][a-z0-9-]+$')",
     "domain in ['payments', 'orders', 'bench'] && !resource.endsWith('/prod')",
     "now.getHours('Europe/Berlin') < 24",
-    "ttl <= duration('10m') && load.client_held < 100",
+    "ttl <= duration('10m') && load.client_held < 1000",
 ];
 /// It always holds.
 const SPACING: &str = "now - previous.ended >= duration('-1h')";
@@ -87,6 +88,9 @@ pub(crate) struct Args {
     /// All connections wait for one lock, so a cycle is a hand-over. `rules` denies that lock.
     #[arg(long, requires = "only")]
     hot: bool,
+    /// The workers share the Rust client with its defaults, instead of sending plain HTTP.
+    #[arg(long)]
+    rust_client: bool,
     /// Measure at the leader of three nodes with this round trip, instead of at one node.
     #[arg(long)]
     round_trip_ms: Option<u64>,
@@ -198,9 +202,11 @@ fn bind(args: &Args, server: &Server, bound: Bound) {
 
 async fn cycles(args: &Args, server: &Server, connections: usize) -> anyhow::Result<Figures> {
     let time = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
+    let target = if args.rust_client { Target::Client } else { Target::Leasehold };
+    let service = Service::by(target, server);
     match args.hot {
-        true => Service::of(server).hot(connections, time).await,
-        false => Service::of(server).cycles(connections, time).await,
+        true => service.hot(connections, time).await,
+        false => service.cycles(connections, time).await,
     }
 }
 
@@ -239,11 +245,12 @@ async fn cost_at(
     let grants = client.get("/v1/stats").ok()["last_token"].as_u64().context("no token")?;
     let metrics = client.get("/metrics");
     let verdicts = metrics.total("leasehold_policy_evaluations_total", &[]);
-    // A waiter may be evaluated once more at its turn.
+    // A waiter may be evaluated once more at its turn, and a combined call when it continues alone.
     let at_arrival = grants * bound.calls();
     let at_turn = if args.hot { at_arrival } else { 0 };
+    let alone = if args.rust_client { at_arrival } else { 0 };
     ensure!(
-        (at_arrival..=at_arrival + at_turn).contains(&verdicts),
+        (at_arrival..=at_arrival + at_turn + alone).contains(&verdicts),
         "{verdicts} verdicts for {grants} grants"
     );
     let batches = |series| metrics.metric(&format!("leasehold_batch_commands_{series}")) as f64;

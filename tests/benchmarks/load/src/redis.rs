@@ -1,4 +1,4 @@
-//! Locks with tokens in Redis, by the `redis` crate.
+//! Locks in Redis, with or without tokens, by the `redis` crate.
 
 use std::net::SocketAddr;
 
@@ -57,6 +57,7 @@ impl Redis {
     pub(crate) async fn lock(&self) -> anyhow::Result<Vec<u64>> {
         let token = match self.recipe {
             Recipe::Transaction => self.lock_in_transaction().await?,
+            Recipe::SetNx => return self.lock_without_token().await,
             _ => self.call(&self.lock).await?,
         };
         Ok(vec![token; self.names.len()])
@@ -65,6 +66,15 @@ impl Redis {
     /// Always a script, because a transaction cannot compare the owner in one round trip.
     pub(crate) async fn unlock(&self) -> anyhow::Result<()> {
         self.call(&self.unlock).await.map(drop)
+    }
+
+    async fn lock_without_token(&self) -> anyhow::Result<Vec<u64>> {
+        ensure!(self.names.len() == 1, "SET takes one lock");
+        let mut call = cmd("SET");
+        call.arg(&self.names[0]).arg(&self.owner).arg("NX").arg("PX").arg(TTL_MS);
+        let answer: Value = call.query_async(&mut self.connection.clone()).await?;
+        ensure!(matches!(answer, Value::Okay), TAKEN);
+        Ok(Vec::new())
     }
 
     async fn lock_in_transaction(&self) -> anyhow::Result<u64> {

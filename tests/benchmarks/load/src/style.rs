@@ -6,9 +6,12 @@ use std::fmt;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Recipe {
     Http,
+    /// One Rust client for all workers. It chooses its connections itself.
+    Guard,
     LockService,
     Transaction,
     Script,
+    SetNx,
     EphemeralNode,
     KeepAliveStream,
 }
@@ -24,6 +27,9 @@ pub(crate) struct Style {
 impl Style {
     /// The number of connections to all nodes together.
     pub(crate) fn links(self, workers: usize, nodes: usize) -> usize {
+        if self.recipe == Recipe::Guard {
+            return 1;
+        }
         self.connections.map_or(workers, |each| workers.min(each * nodes))
     }
 }
@@ -32,9 +38,11 @@ impl fmt::Display for Style {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let recipe = match self.recipe {
             Recipe::Http => "HTTP",
+            Recipe::Guard => return write!(f, "guards, one Rust client for all workers"),
             Recipe::LockService => "lock service",
             Recipe::Transaction => "transaction",
             Recipe::Script => "script",
+            Recipe::SetNx => "SET NX without a token",
             Recipe::EphemeralNode => "ephemeral node",
             Recipe::KeepAliveStream => "keep-alive stream",
         };

@@ -65,14 +65,19 @@ pub(crate) fn styles(workers: usize, recipes: &[Recipe]) -> Vec<Style> {
 /// The sound ways to lock that a trial chooses from.
 fn recipes(target: Target, load: Load) -> &'static [Recipe] {
     match (target, load) {
-        (Target::Etcd, Load::Cycles { .. }) => &[Recipe::LockService, Recipe::Transaction],
+        (Target::Etcd, Load::Cycles { .. } | Load::Scattered { .. }) => {
+            &[Recipe::LockService, Recipe::Transaction]
+        }
         // The lock service takes one lock a request, and a transaction cannot wait.
         (Target::Etcd, Load::Batches { .. }) => &[Recipe::Transaction],
         (Target::Etcd, Load::Hot { .. }) => &[Recipe::LockService],
         (Target::Redis, _) => &[Recipe::Script, Recipe::Transaction],
+        (Target::RedisPlain, _) => &[Recipe::SetNx],
         (Target::Zookeeper, _) => &[Recipe::EphemeralNode],
         // Over HTTP/1.1, each worker needs its own connection.
         (Target::Leasehold | Target::Durable | Target::Constant, _) => &[],
+        // It is measured with its defaults.
+        (Target::Client | Target::Uncombined, _) => &[],
     }
 }
 

@@ -1,4 +1,4 @@
-//! Compares two builds of the server: throughput, latency and CPU time, in alternated pairs.
+//! Compares two builds or cache sizes of the server: throughput, latency and CPU time, in alternated pairs.
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -7,8 +7,9 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use leasehold_harness::{Cluster, Nodes, Relays, Server};
 
-use crate::drive::{self, Service};
+use crate::drive::{self, Load, Service};
 use crate::figures::{Spread, alternate, median};
+use crate::session::Target;
 
 #[derive(Clone, Copy)]
 enum Workload {
@@ -17,6 +18,14 @@ enum Workload {
     ThreeNodes,
     /// Three nodes with [`ROUND_TRIP`] between them.
     Distant,
+    /// The Rust client on this many names.
+    Scattered(usize),
+}
+
+/// A binary, and its `--cache-bytes` if that is not the default.
+struct Build<'a> {
+    binary: &'a Path,
+    cache_bytes: Option<u64>,
 }
 
 /// Each with its title and its number of connections.
@@ -41,6 +50,16 @@ pub(crate) struct Args {
     /// The build to compare with it.
     #[arg(long)]
     after: PathBuf,
+    /// The `--cache-bytes` of the baseline.
+    #[arg(long)]
+    before_cache_bytes: Option<u64>,
+    /// The `--cache-bytes` of the other build.
+    #[arg(long)]
+    after_cache_bytes: Option<u64>,
+    /// Measure only 64 workers of the Rust client that lock this many names at random. The caches
+    /// fill only in long runs, such as `--seconds 30`.
+    #[arg(long)]
+    names: Option<NonZeroUsize>,
     /// All data goes below this directory.
     #[arg(long, default_value = "target/load")]
     dir: PathBuf,
@@ -53,9 +72,17 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     std::fs::create_dir_all(&args.dir)?;
-    for (title, connections, workload) in WORKLOADS {
-        let once = async |binary: &&PathBuf| measure(args, binary, connections, workload).await;
-        let runs = alternate(&[&args.before, &args.after], args.rounds.get(), once).await?;
+    let builds = [
+        Build { binary: &args.before, cache_bytes: args.before_cache_bytes },
+        Build { binary: &args.after, cache_bytes: args.after_cache_bytes },
+    ];
+    let workloads = match args.names {
+        Some(names) => vec![("64 workers on many names", 64, Workload::Scattered(names.get()))],
+        None => WORKLOADS.to_vec(),
+    };
+    for (title, connections, workload) in workloads {
+        let once = async |build: &Build<'_>| measure(args, build, connections, workload).await;
+        let runs = alternate(&builds, args.rounds.get(), once).await?;
         println!("\nacquire + release, {title}, median of {} pairs", args.rounds);
         println!("{:>24} {:>10}   after/before (range)", "before", "after");
         for (at, name) in FIGURES.iter().enumerate() {
@@ -71,17 +98,27 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
 /// Returns the [`FIGURES`] of one run. Each run has a new server, so none inherits background work.
 async fn measure(
     args: &Args,
-    binary: &Path,
+    build: &Build<'_>,
     connections: usize,
     workload: Workload,
 ) -> anyhow::Result<[f64; 4]> {
+    let binary = build.binary;
     ensure!(binary.is_file(), "{} is not a file", binary.display());
     let time = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
-    let start_one = || Server::builder(binary).inside(&args.dir).start();
-    let nodes = Nodes::of(binary).all_inside(&args.dir);
+    let mut one = Server::builder(binary).inside(&args.dir);
+    let mut nodes = Nodes::of(binary).all_inside(&args.dir);
+    if let Some(bytes) = build.cache_bytes {
+        one = one.flag("--cache-bytes", bytes);
+        nodes = nodes.flag("--cache-bytes", bytes);
+    }
     let figures = match workload {
-        Workload::OwnLocks => Service::of(&start_one()).cycles(connections, time).await?,
-        Workload::HotLock => Service::of(&start_one()).hot(connections, time).await?,
+        Workload::OwnLocks => Service::of(&one.start()).cycles(connections, time).await?,
+        Workload::HotLock => Service::of(&one.start()).hot(connections, time).await?,
+        Workload::Scattered(names) => {
+            let server = one.start();
+            let load = Load::Scattered { workers: connections, names };
+            Service::by(Target::Client, &server).measure(load, time).await?
+        }
         Workload::ThreeNodes => at_leader(&nodes.start(3)).cycles(connections, time).await?,
         Workload::Distant => {
             let relays = Relays::start(3, ROUND_TRIP);

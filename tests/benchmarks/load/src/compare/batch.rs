@@ -18,5 +18,5 @@ pub(super) async fn ratios(field: &Field) -> anyhow::Result<Vec<Ratio>> {
         ("batch-etcd".to_owned(), Target::Etcd, SINGLE),
         ("batch-redis".to_owned(), Target::Redis, SINGLE),
     ];
-    field.compare(title, BATCHED, &peers).await
+    field.compare(title, Target::Leasehold, BATCHED, &peers).await
 }

@@ -16,6 +16,7 @@ use crate::trial;
 
 const NODES: u64 = 3;
 const WORKERS: [usize; 2] = [16, 64];
+const TARGETS: [Target; 4] = [Target::Client, Target::Uncombined, Target::Etcd, Target::Leasehold];
 /// Beyond this round trip, a node asks for `--raft-profile wan`.
 const LAN_MAX_MS: u64 = 50;
 
@@ -29,7 +30,7 @@ pub(super) async fn ratios(args: &Args, ms: u64, time: Duration) -> anyhow::Resu
     let their_addrs: Vec<_> = theirs.iter().map(|member| member.addr).collect();
 
     let at_leader = async |target: Target| {
-        let leader = match target {
+        let leader = match target.server() {
             Target::Leasehold => ours.node(ours.leader()).addr(),
             _ => etcd::leader(&their_addrs).await?,
         };
@@ -40,7 +41,7 @@ pub(super) async fn ratios(args: &Args, ms: u64, time: Duration) -> anyhow::Resu
         println!("\nacquire + release, round trip {ms} ms, profile {profile}, {workers} workers");
         let load = Load::Cycles { workers };
         let mut contenders = Vec::new();
-        for target in [Target::Leasehold, Target::Etcd] {
+        for target in TARGETS {
             let best = trial::fastest(at_leader(target).await?, load, time).await?;
             contenders.push((target, best.style));
         }
@@ -55,7 +56,11 @@ pub(super) async fn ratios(args: &Args, ms: u64, time: Duration) -> anyhow::Resu
         for ((target, style), runs) in contenders.iter().zip(&runs) {
             println!("{:<10} {}   {style}", target.name(), Figures::middle(runs));
         }
-        ratios.push(Ratio::of_rates(format!("{ms}ms@{workers}"), &runs[0], &runs[1]));
+        ratios.extend([
+            Ratio::of_rates(format!("{ms}ms@{workers}"), &runs[0], &runs[2]),
+            Ratio::of_rates(format!("{ms}ms-uncombined@{workers}"), &runs[0], &runs[1]),
+            Ratio::of_rates(format!("{ms}ms-http@{workers}"), &runs[0], &runs[3]),
+        ]);
     }
     Ok(ratios)
 }

@@ -99,7 +99,7 @@ async fn measure(
     for (nth, addr) in others.into_iter().cycle().take(TRIES_MAX).enumerate() {
         tries.spawn(async move {
             let names = vec![format!("failover/{nth}")];
-            let link = Link::open(target, addr).await?;
+            let link = Link::open(target, &[addr], 0).await?;
             Session::open(link, recipe, names, nth, false).await?.lock().await?;
             anyhow::Ok(lost.elapsed())
         });

@@ -58,26 +58,27 @@ impl Field {
     }
 
     fn has(&self, target: Target) -> bool {
-        target == Target::Leasehold || self.peers.contains_key(&target)
+        target.server() == Target::Leasehold || self.peers.contains_key(&target.server())
     }
 
     pub(super) fn service(&self, target: Target) -> Service {
-        match target {
-            Target::Leasehold => Service::of(&self.leasehold),
-            _ => self.peers[&target].service(target),
+        match target.server() {
+            Target::Leasehold => Service::by(target, &self.leasehold),
+            peer => self.peers[&peer].service(target),
         }
     }
 
-    /// Measures Leasehold against those of the peers that run, each at its best. A peer comes with
+    /// Measures `ours` against those of the peers that run, each at its best. A peer comes with
     /// the name of its ratio and with its load.
     pub(super) async fn compare(
         &self,
         title: &str,
+        ours: Target,
         load: Load,
         peers: &[(String, Target, Load)],
     ) -> anyhow::Result<Vec<Ratio>> {
         self.announce(title);
-        let mut contenders = vec![("leasehold", self.service(Target::Leasehold), load)];
+        let mut contenders = vec![(ours.name(), self.service(ours), load)];
         for (name, target, load) in peers {
             if self.has(*target) {
                 let service = trial::fastest(self.service(*target), *load, self.time).await?;
@@ -88,7 +89,7 @@ impl Field {
             async |(_, service, load): &(_, Service, Load)| service.measure(*load, self.time).await;
         let runs = self.alternate(&contenders, once).await?;
         for ((name, service, _), runs) in contenders.iter().zip(&runs) {
-            println!("{name:<14} {}   {}", Figures::middle(runs), service.style);
+            println!("{name:<16} {}   {}", Figures::middle(runs), service.style);
         }
         let peers = contenders.iter().zip(&runs).skip(1);
         Ok(peers.map(|((name, ..), theirs)| Ratio::of_rates(*name, &runs[0], theirs)).collect())

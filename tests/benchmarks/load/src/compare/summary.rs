@@ -6,13 +6,14 @@ use crate::requirement::Ratio;
 type Pick = fn(&Ratio) -> Option<[f64; 2]>;
 
 /// The title, the name of the ratio, its figures, and their decimals.
-const ROWS: [(&str, &str, Pick, usize); 6] = [
+const ROWS: [(&str, &str, Pick, usize); 7] = [
     ("cycles per second, one node", "etcd@64", rates, 0),
-    ("cycles per second, three nodes", "three-spread", rates, 0),
-    ("P99 of a cycle, three nodes, ms", "three-spread", p99_ms, 1),
+    ("cycles per second, three nodes", "three-leader", rates, 0),
+    ("P99 of a cycle, three nodes, ms", "three-leader", p99_ms, 1),
     ("failover if the leader is killed, s", "failover-etcd", costs, 2),
     ("failover if it freezes, s", "frozen-etcd", costs, 2),
-    ("memory with 100,000 locks, MiB", "memory", costs, 0),
+    ("memory with 100,000 locks, each with its own lease, MiB", "memory-own-leases", costs, 0),
+    ("the same if etcd's locks share leases", "memory", costs, 0),
 ];
 
 /// Prints the rows that this run has measured.

@@ -1,5 +1,5 @@
-//! Compares three nodes with three etcd members on one disk, with clients on all nodes and on the
-//! leader only. Also measures the cost of forwarding.
+//! Compares three nodes with three etcd members on one disk, whose clients are on all members or
+//! on the leader only. The Rust client gets all nodes and finds the leader. Plain HTTP measures the cost of forwarding.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -29,10 +29,11 @@ enum Way {
 }
 
 /// Compared contenders are adjacent, so they run close in time.
-const CONTENDERS: [(Target, Way, &str); 5] = [
-    (Target::Leasehold, Way::Spread, "all nodes"),
-    (Target::Etcd, Way::Spread, "all nodes"),
+const CONTENDERS: [(Target, Way, &str); 6] = [
+    (Target::Uncombined, Way::Spread, "all nodes"),
+    (Target::Client, Way::Spread, "all nodes"),
     (Target::Etcd, Way::Leader, "the leader"),
+    (Target::Etcd, Way::Spread, "all nodes"),
     (Target::Leasehold, Way::Leader, "the leader"),
     (Target::Leasehold, Way::Followers, "followers"),
 ];
@@ -67,9 +68,11 @@ pub(super) async fn ratios(args: &Args, time: Duration) -> anyhow::Result<Vec<Ra
         runs.push(figures);
     }
     Ok(vec![
-        Ratio::of_rates("three-spread", &runs[0], &runs[1]),
-        Ratio::of_rates("three-leader", &runs[3], &runs[2]),
-        Ratio::of_rates("three-followers", &runs[4], &runs[3]),
+        Ratio::of_rates("three-spread", &runs[1], &runs[3]),
+        Ratio::of_rates("three-leader", &runs[1], &runs[2]),
+        Ratio::of_rates("three-uncombined", &runs[1], &runs[0]),
+        Ratio::of_rates("three-http", &runs[1], &runs[4]),
+        Ratio::of_rates("three-followers", &runs[5], &runs[4]),
     ])
 }
 
@@ -92,7 +95,7 @@ impl Clusters {
     }
 
     async fn service(&self, target: Target, way: Way) -> anyhow::Result<Service> {
-        let (all, pids): (Vec<_>, Vec<_>) = match target {
+        let (all, pids): (Vec<_>, Vec<_>) = match target.server() {
             Target::Leasehold => {
                 let nodes = self.leasehold.up().into_iter().map(|id| self.leasehold.node(id));
                 nodes.map(|node| (node.addr(), node.pid())).unzip()
@@ -100,7 +103,7 @@ impl Clusters {
             _ => self.etcd.iter().map(|member| (member.addr, member.pid())).unzip(),
         };
         // It may have changed since the last run.
-        let leader = match target {
+        let leader = match target.server() {
             Target::Leasehold => self.leasehold.node(self.leasehold.leader()).addr(),
             _ => etcd::leader(&all).await?,
         };
@@ -112,7 +115,7 @@ impl Clusters {
 
 /// The total number of log syncs on these nodes.
 fn syncs(target: Target, nodes: &[SocketAddr]) -> anyhow::Result<u64> {
-    let name = match target {
+    let name = match target.server() {
         Target::Leasehold => "leasehold_log_sync_seconds_count",
         _ => "etcd_disk_wal_fsync_duration_seconds_count",
     };
