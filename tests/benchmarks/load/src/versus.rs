@@ -1,4 +1,4 @@
-//! Compares two builds or cache sizes of the server: throughput, latency and CPU time, in alternated pairs.
+//! Compares two builds or cache sizes in alternated pairs: throughput, latency and CPU time.
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,6 @@
 //! Compares three nodes with three etcd members on one disk, whose clients are on all members or
-//! on the leader only. The Rust client gets all nodes and finds the leader. Plain HTTP measures the cost of forwarding.
+//! on the leader only. The Rust client gets all nodes and finds the leader. Plain HTTP measures
+//! the cost of forwarding.
 
 use std::net::SocketAddr;
 use std::time::Duration;
