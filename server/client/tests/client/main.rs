@@ -1,6 +1,7 @@
 //! The client against scripted servers, and the Rust fence.
 
 mod calls;
+mod combining;
 mod fence;
 mod holding;
 mod library;
