@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use leasehold_harness::{Cluster, History, Nodes, Random, enforced, json, rounds, within};
 
-use super::load::{self, readers};
+use super::load::{self, combining, readers};
 use super::scene::Scene;
 use super::workload::{Feature, Kind, PREFIX, URGENT, Workload, priority_of};
 use super::{rules, small_history, verdict};
@@ -219,6 +219,7 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
     if has_small_history {
         small_history::prepare(cluster);
     }
+    let combines = scene.workload.has(Feature::Combining);
     let mut events = std::thread::scope(|scope| {
         let _ending = Ending(scene);
         let mut random = Random::new(seed);
@@ -227,6 +228,10 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
         let mut working = load::start(scope, scene, &mut random);
         if scene.workload.has(Feature::Rules) {
             working.extend(rules::start(scope, scene, &mut random));
+        }
+        // With a generator of their own, these callers do not change the faults that a seed draws.
+        if combines {
+            working.push(scope.spawn(move || combining::compete(scene, Random::new(!seed))));
         }
         if has_small_history {
             working.push(scope.spawn(|| small_history::keep_asking(scene)));
@@ -238,6 +243,9 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
         trial.use_whole_workload();
         scene.end();
         working.into_iter().for_each(|worker| worker.join().expect("a worker ends"));
+        if combines {
+            combining::prove_batches(cluster, scene, Random::new(!seed));
+        }
         verdict::everything_ends(cluster);
         verdict::mark_the_end(&scene.book);
         watching.join().expect("the watcher ends")

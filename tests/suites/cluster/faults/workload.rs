@@ -71,6 +71,8 @@ pub(super) enum Feature {
     /// and each fault meets a hand-over.
     SteadyWrites,
     RustClient,
+    /// More callers, who share one Rust client and cancel some calls. It comes with [`Self::RustClient`].
+    Combining,
     /// The caller's time-out is below its `wait_ms`.
     HangUps,
     /// An acquire and a renewal are sent again, some jobs later.
@@ -88,7 +90,7 @@ pub(super) enum Feature {
 }
 
 impl Feature {
-    /// Without [`Self::Rules`], which makes each start of a node take seconds, and what needs it.
+    /// Without [`Self::Rules`], which makes each start of a node take seconds, and what needs another.
     const USUAL: [Self; 16] = [
         Self::Leases,
         Self::Batches,
@@ -127,7 +129,9 @@ impl Workload {
     }
 
     pub(super) fn everything() -> Self {
-        Self { kinds: Kind::ALL.into(), features: Feature::USUAL.into(), ttl_min: LAN_TTL_MIN }
+        let mut features = BTreeSet::from(Feature::USUAL);
+        features.insert(Feature::Combining);
+        Self { kinds: Kind::ALL.into(), features, ttl_min: LAN_TTL_MIN }
     }
 
     pub(super) fn draw(random: &mut Random, ttl_min: Duration) -> Self {
@@ -138,6 +142,9 @@ impl Workload {
         // A quiet log hides more than a busy one, so these have a second chance.
         if random.chance(50) {
             features.insert(Feature::SteadyWrites);
+        }
+        if features.contains(&Feature::RustClient) {
+            features.insert(Feature::Combining);
         }
         Self { kinds, features, ttl_min }
     }

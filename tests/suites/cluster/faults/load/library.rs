@@ -16,7 +16,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// After so many jobs the application restarts, and so learns the addresses of new members.
 const JOBS_PER_PROCESS: usize = 12;
 /// The limit of a call with its retries, and of a shutdown. Some storms last longer.
-const BUDGET: Duration = Duration::from_secs(5);
+pub(super) const BUDGET: Duration = Duration::from_secs(5);
 
 pub(super) fn compete(mut caller: Caller<'_>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -55,7 +55,7 @@ async fn run_process(caller: &mut Caller<'_>) {
     client.close(BUDGET).await;
 }
 
-fn is_ordinary(error: &Error) -> bool {
+pub(super) fn is_ordinary(error: &Error) -> bool {
     matches!(
         error,
         Error::Held(_)
@@ -92,6 +92,7 @@ async fn lock(caller: &mut Caller<'_>, client: &Client, request: &Request) -> Re
     };
     let guard = outcome?;
     let token = guard.token();
+    caller.scene.count_use(Feature::RustClient);
     let work = Work::begin(caller.scene, request, asked, &guard);
     work.go_on_for(draw_hold(caller, request)).await;
     guard.release().await?;
@@ -122,6 +123,7 @@ async fn lead(caller: &mut Caller<'_>, client: &Client, request: &Request) -> Re
     let hold = draw_hold(caller, &request);
     let asked = Instant::now();
     let term = async |guard: &Guard| {
+        caller.scene.count_use(Feature::RustClient);
         Work::begin(caller.scene, &request, asked, guard).go_on_for(hold).await;
     };
     let standing = client.lead(&request.resource).ttl(request.ttl).run(term);
@@ -134,24 +136,28 @@ fn draw_hold(caller: &mut Caller<'_>, request: &Request) -> Duration {
 }
 
 /// The work under a guard. It ends on drop, because the client drops the task of a deposed leader.
-struct Work<'a> {
+pub(super) struct Work<'a> {
     scene: &'a Scene,
     guard: &'a Guard,
 }
 
 impl<'a> Work<'a> {
-    fn begin(scene: &'a Scene, request: &Request, asked: Instant, guard: &'a Guard) -> Self {
+    pub(super) fn begin(
+        scene: &'a Scene,
+        request: &Request,
+        asked: Instant,
+        guard: &'a Guard,
+    ) -> Self {
         let work = Self { scene, guard };
         scene.history.granted_since(asked, &request.client, &work.belief());
         if request.claim.is_some() {
             scene.history.must_claim(guard.resource(), guard.token());
         }
         scene.count_grant();
-        scene.count_use(Feature::RustClient);
         work
     }
 
-    async fn go_on_for(self, time: Duration) {
+    pub(super) async fn go_on_for(self, time: Duration) {
         let over = Instant::now() + time;
         while self.scene.goes_on() && Instant::now() < over {
             sleep(LOOK_EVERY.min(time)).await;

@@ -2,10 +2,11 @@
 //!
 //! Each draws its requests (`caller`). Most speak plain HTTP (`worker`): they ask in good and bad
 //! manners (`acquire`), and then use what they got (`hold`). The others use the Rust client
-//! (`library`). Two more only read (`readers`).
+//! (`library`), and some share one (`combining`). Two more only read (`readers`).
 
 mod acquire;
 mod caller;
+pub(super) mod combining;
 mod hold;
 mod library;
 pub(super) mod readers;
