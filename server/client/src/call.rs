@@ -233,10 +233,10 @@ impl Client {
             let begun = Instant::now();
             let left = || deadline.saturating_duration_since(Instant::now());
             let patience = self.patience(call, retries.failures);
-            let choice = self.inner.servers.choice();
             let is_first = retries.failures == 0;
             let travel =
                 if is_first { self.combine(call, left()).await } else { Travel::Alone(None) };
+            let choice = self.inner.servers.choice();
             let outcome = match travel {
                 Travel::Shared(outcome) => outcome.and_then(read),
                 Travel::Alone(_place) => self.once(call, choice, patience, left(), read).await,

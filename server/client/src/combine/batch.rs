@@ -62,14 +62,20 @@ impl Client {
             return combiner.note_understood(Some(false));
         }
         combiner.note_understood(results.is_some().then_some(true));
-        self.judge_attempt(choice, begun, patience, answered.as_ref().err());
-        if let Some((done, results)) = results {
-            for (call, result) in calls.into_iter().zip(results) {
-                let told = self.read_result(combiner, &call, result, done);
-                drop(call.tell.send(told));
-            }
-        } else if let Err(failure) = &answered {
-            calls.into_iter().for_each(|call| fail(call, failure));
+        let Some((done, results)) = results else {
+            let failure = answered.err().unwrap_or_else(Failure::of_other_request);
+            self.judge_attempt(choice, begun, patience, Some(&failure));
+            return calls.into_iter().for_each(|call| fail(call, &failure));
+        };
+        let read = |(call, result)| self.read_result(combiner, call, result, done);
+        let told: Vec<_> = calls.iter().zip(results).map(read).collect();
+        let fault = told.iter().find_map(|told| match told {
+            Told::Shared(Err(failure)) => failure.server_fault().map(|_| failure),
+            _ => None,
+        });
+        self.judge_attempt(choice, begun, patience, fault);
+        for (call, told) in calls.into_iter().zip(told) {
+            drop(call.tell.send(told));
         }
     }
 

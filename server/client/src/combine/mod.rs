@@ -16,6 +16,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use leasehold_wire::api::batch::Verb;
 use parking_lot::Mutex;
+use queue::{Entered, LINGER};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
@@ -24,6 +25,9 @@ use tokio::time::timeout;
 
 /// A full batch of such bodies stays below the 256 KiB that a node takes by default.
 const BODY_BYTES_MAX: usize = 1_500;
+
+/// A call that is queued for longer goes alone: the task that empties the queue is not being run.
+const QUEUED_MAX: Duration = LINGER.saturating_mul(4);
 
 /// What the combiner must know of a call that may share a request.
 #[derive(Debug, Clone, Copy)]
@@ -90,11 +94,24 @@ impl Client {
         }
         let patience = self.brief(0);
         let (_, announced) = call.times(patience, left);
-        let (mut place, told) = combiner.enter(self, call, combinable, announced);
-        let Some(told) = told else { return Travel::Alone(Some(place)) };
+        let (mut place, entered) = combiner.enter(self, call, combinable, announced);
+        let mut told = match entered {
+            Entered::Queued(told) => told,
+            Entered::Alone => return Travel::Alone(Some(place)),
+            Entered::Behind => {
+                tokio::task::yield_now().await;
+                return Travel::Alone(Some(place));
+            }
+        };
         // The batch has a time-out of its own, so no call is sent again while its batch is open.
         let within = left.min(2 * patience);
-        let Ok(told) = timeout(within, told).await else {
+        let first = within.min(QUEUED_MAX);
+        let mut heard = timeout(first, &mut told).await;
+        if heard.is_err() {
+            place.leave_queue();
+            heard = timeout(within - first, told).await;
+        }
+        let Ok(told) = heard else {
             return Travel::Shared(Err(Failure::timed_out(within, patience)));
         };
         let told = told.unwrap_or(Told::Alone(None));

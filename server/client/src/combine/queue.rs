@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 const FLIGHTS_MAX: usize = 2;
 /// An older request does not count as in flight. So a stuck batch, a wait or a distant node holds
 /// back later calls for this long at most.
-const LINGER: Duration = Duration::from_millis(3);
+pub(super) const LINGER: Duration = Duration::from_millis(3);
 const OPERATIONS_MAX: usize = 128;
 /// A node of an earlier release counts each operation as refused, so the first batch is small.
 const TRIAL_OPERATIONS: usize = 2;
@@ -45,6 +45,8 @@ struct State {
     held: HashMap<u64, Instant>,
     /// Whether the last batch that got an answer was understood.
     is_proven: bool,
+    /// Whether the first batch is open. Other calls go alone meanwhile.
+    is_on_trial: bool,
     paused_until: Option<Instant>,
 }
 
@@ -57,6 +59,13 @@ pub(super) struct Queued {
     pub(super) tell: oneshot::Sender<Told>,
 }
 
+pub(super) enum Entered {
+    Queued(oneshot::Receiver<Told>),
+    Alone,
+    /// It goes alone, after an earlier call for its lock that has just been taken out of the queue.
+    Behind,
+}
+
 /// A first attempt that is under way. Dropping it takes the call out of the queue.
 pub(crate) struct Place<'a> {
     combiner: &'a Combiner,
@@ -66,15 +75,21 @@ pub(crate) struct Place<'a> {
 }
 
 impl State {
-    /// Sends the queued call for this lock alone, if there is one.
-    fn evict(&mut self, lock: u64) {
-        self.queue.retain(|queued| queued.combinable.lock != lock);
+    /// Sends the queued call for this lock alone. Returns whether there was one.
+    fn evict(&mut self, lock: u64) -> bool {
+        let at = self.queue.iter().position(|queued| queued.combinable.lock == lock);
+        at.map(|at| self.queue.remove(at)).is_some()
     }
 
-    /// When there will be room for another request, if there is none now.
-    fn full_until(&mut self, now: Instant) -> Option<Instant> {
+    fn forget_old_flights(&mut self, now: Instant) {
         self.flights.retain(|(_, left_at)| now < *left_at + LINGER);
-        (self.flights.len() >= FLIGHTS_MAX).then(|| self.flights[0].1 + LINGER)
+    }
+
+    /// When the next request may leave, unless it may now. A full batch gains nothing by waiting.
+    fn full_until(&mut self, now: Instant) -> Option<Instant> {
+        self.forget_old_flights(now);
+        let must_wait = self.flights.len() >= FLIGHTS_MAX && self.queue.len() < OPERATIONS_MAX;
+        must_wait.then(|| self.flights[0].1 + LINGER)
     }
 
     fn take_off(&mut self, now: Instant) -> u64 {
@@ -85,32 +100,32 @@ impl State {
 }
 
 impl Combiner {
-    /// Queues a call. Without a receiver, it is to go alone at once.
+    /// Queues a call, unless it is to go alone.
     pub(super) fn enter(
         &self,
         client: &Client,
         call: &Call,
         combinable: Combinable,
         timeout: Duration,
-    ) -> (Place<'_>, Option<oneshot::Receiver<Told>>) {
+    ) -> (Place<'_>, Entered) {
         let (now, lock) = (Instant::now(), combinable.lock);
         let mut place = Place { combiner: self, lock, may_be_queued: false, flight: None };
         let mut state = self.state.lock();
         let contenders = state.locks.entry(lock).or_default();
         *contenders += 1;
         if *contenders > 1 {
-            // This call must not overtake an earlier call for its lock.
-            state.evict(lock);
-            return (place, None);
+            let is_behind = state.evict(lock);
+            return (place, if is_behind { Entered::Behind } else { Entered::Alone });
         }
         let was_held = state.held.get(&lock).is_some_and(|at| now < *at + HELD_FOR);
-        if was_held || state.paused_until.is_some_and(|until| now < until) {
-            return (place, None);
+        let is_paused = state.paused_until.is_some_and(|until| now < until);
+        if was_held || is_paused || state.is_on_trial {
+            return (place, Entered::Alone);
         }
-        state.full_until(now);
+        state.forget_old_flights(now);
         if state.flights.is_empty() && !state.is_flushing {
             place.flight = Some(state.take_off(now));
-            return (place, None);
+            return (place, Entered::Alone);
         }
         let (tell, told) = oneshot::channel();
         let (body, sent) = (call.body.clone(), Arc::clone(&call.sent));
@@ -121,7 +136,7 @@ impl Combiner {
         if !was_flushing {
             drop(tokio::spawn(Flusher { client: client.clone(), is_done: false }.run()));
         }
-        (place, Some(told))
+        (place, Entered::Queued(told))
     }
 
     /// Makes room for the next request.
@@ -141,12 +156,20 @@ impl Combiner {
     /// Records whether the service takes independent batches. `None` if a batch has not told.
     pub(super) fn note_understood(&self, is_understood: Option<bool>) {
         let mut state = self.state.lock();
+        state.is_on_trial = false;
         state.is_proven = is_understood.unwrap_or(state.is_proven);
-        state.paused_until = (is_understood == Some(false)).then(|| Instant::now() + PAUSE);
+        if is_understood == Some(false) {
+            state.paused_until = Some(Instant::now() + PAUSE);
+        }
     }
 }
 
 impl Place<'_> {
+    /// Sends the call alone if it is still queued.
+    pub(super) fn leave_queue(&self) {
+        self.combiner.state.lock().evict(self.lock);
+    }
+
     /// Notes that the call has left the queue, and the request that it has for itself.
     pub(super) fn note_told(&mut self, told: &Told) {
         self.may_be_queued = false;
@@ -203,8 +226,7 @@ impl Flusher {
         let mut calls: Vec<_> = state.queue.drain(..state.queue.len().min(most)).collect();
         if calls.len() > 1 {
             if !state.is_proven {
-                // The others go alone until the trial has ended.
-                state.paused_until = Some(now + PAUSE);
+                state.is_on_trial = true;
                 state.queue.clear();
             }
             // This is under the lock, so a caller that is dropped knows whether its call has left.
