@@ -57,7 +57,8 @@ impl Client {
             let results = serde_json::from_slice::<Results<'_>>(&done.body).ok()?.results;
             (results.len() == calls.len()).then_some((done, results))
         });
-        if results.is_none() && is_not_understood(status.load(Ordering::Relaxed)) {
+        let is_foreign = matches!(answered, Err(Failure::Malformed(_)));
+        if results.is_none() && (is_foreign || is_not_understood(status.load(Ordering::Relaxed))) {
             // Dropping the calls sends each alone. They stay in doubt, in case a gateway has lied.
             return combiner.note_understood(Some(false));
         }
