@@ -19,15 +19,20 @@ const KINDS = {
   TimeoutError: "cancelled",
 };
 
-// A tracing library keeps its context and patches the requests in this way.
 const trace = new AsyncLocalStorage();
-for (const module of [http, https]) {
-  const { request } = module;
-  module.request = (options) => {
-    const traceparent = trace.getStore();
-    const headers = traceparent ? { ...options.headers, traceparent } : options.headers;
-    return request({ ...options, headers });
-  };
+let isTracing = false;
+
+/** Patches the requests as a tracing library does. Until then, the client combines its calls. */
+function startTracing() {
+  isTracing = true;
+  for (const module of [http, https]) {
+    const { request } = module;
+    module.request = (options) => {
+      const traceparent = trace.getStore();
+      const headers = traceparent ? { ...options.headers, traceparent } : options.headers;
+      return request({ ...options, headers });
+    };
+  }
 }
 
 const client = new Client({
@@ -134,6 +139,7 @@ const operations = {
 };
 
 async function carryOut(order) {
+  if (order.trace && !isTracing) startTracing();
   try {
     if (order.op in operations) await trace.run(order.trace, operations[order.op], order);
     else say(order.id, "unsupported");

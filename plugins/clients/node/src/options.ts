@@ -25,6 +25,11 @@ export interface ClientOptions {
   proxy?: string;
   /** They go with every request to the servers, such as the key for an identity proxy. */
   headers?: Readonly<Record<string, string>>;
+  /**
+   * Whether concurrent acquires and releases share requests. By default they do, unless a tracer
+   * is active, because a shared request belongs to no caller's trace.
+   */
+  combine?: boolean;
   /** Without one, the client logs only under NODE_DEBUG=leasehold. */
   logger?: Logger;
 }
@@ -76,6 +81,7 @@ const CLIENT_OPTIONS: (keyof ClientOptions)[] = [
   "timeoutMs",
   "proxy",
   "headers",
+  "combine",
   "logger",
 ];
 const LOCK_OPTIONS: (keyof LockOptions)[] = [
@@ -105,7 +111,10 @@ const AT_LEAST_MARGIN = 1.04;
 /** @internal */
 export function checkClientOptions(options: ClientOptions): void {
   refuseUnknown(options, CLIENT_OPTIONS);
-  const { logger } = options;
+  const { logger, combine } = options;
+  if (combine !== undefined && typeof combine !== "boolean") {
+    throw new TypeError(`combine is ${inspect(combine)}, and must be true or false`);
+  }
   const methods = [logger?.debug, logger?.info, logger?.warn];
   if (logger !== undefined && methods.some((method) => typeof method !== "function")) {
     throw new TypeError("logger needs the methods debug, info and warn, as console has them");

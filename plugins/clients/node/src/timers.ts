@@ -22,6 +22,9 @@ export function startTimer(ms: number, callback: () => void, lifetime?: Lifetime
 
 export const stopTimer: (timer: NodeJS.Timeout | undefined) => void = clearTimeout;
 
+/** Calls back once the event loop has served the sockets that are ready. */
+export const afterThisTurn: (callback: () => void) => void = setImmediate;
+
 /** Rejects with the signal's own reason. */
 export function sleep(ms: number, signal?: AbortSignal, lifetime?: Lifetime): Promise<void> {
   return new Promise((resolve, reject) => {

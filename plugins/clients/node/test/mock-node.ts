@@ -126,13 +126,20 @@ export class MockNode {
       case "livez":
         return {};
       case "batch": {
-        const results = (body.operations as { op: string }[]).map(({ op }) =>
-          op === "renew"
-            ? { renewed: { valid_for_ms: this.#ttlMs } }
-            : { released: { released: true } },
-        );
-        return { results };
+        const operations = body.operations as Call["body"][];
+        return { results: operations.map((operation) => this.#usualResult(operation)) };
       }
+    }
+  }
+
+  #usualResult(operation: Call["body"]): object {
+    switch (operation.op) {
+      case "acquire":
+        return { status: 200, grant: this.#usualAnswer("acquire-lock", operation) };
+      case "renew":
+        return { status: 200, renewed: { valid_for_ms: this.#ttlMs } };
+      default:
+        return { status: 200, released: { released: true } };
     }
   }
 }

@@ -7,6 +7,7 @@ import { type Logger, quote } from "../log.js";
 import { validityLeftMs } from "../renewal.js";
 import { type Grant, type LockRequest, TtlRefused } from "../service.js";
 import { sleep } from "../timers.js";
+import type { Combiner } from "./combiner.js";
 import { UnknownRoute } from "./failure.js";
 import {
   type AcquireBody,
@@ -44,16 +45,20 @@ export class Acquisition {
   #sends = 0;
   #sendsOfPart = 0;
   #unwantedGrant: Grant | undefined;
+  /** The end of the batch that carried the request when its caller gave up. */
+  #batchEnded: Promise<void> | undefined;
 
   constructor(transport: Transport, log: Logger, clientId: string, request: LockRequest) {
     this.#transport = transport;
     this.#log = log;
     this.#clientId = clientId;
-    this.#request = request;
+    // The request may leave after this turn, when the caller has already reused its object.
+    const metadata = request.metadata && JSON.parse(JSON.stringify(request.metadata));
+    this.#request = { ...request, metadata };
     this.#waitEnds = steadyNow() + request.waitMs;
   }
 
-  async run(timeoutMs: number, signal: AbortSignal): Promise<Grant> {
+  async run(combiner: Combiner, timeoutMs: number, signal: AbortSignal): Promise<Grant> {
     const deadline = this.#waitEnds + timeoutMs;
     const request = () => acquireRequest(this.#nextPart());
     const countSends = (change: number) => {
@@ -61,10 +66,14 @@ export class Acquisition {
       this.#sendsOfPart += change;
     };
     const hooks = { onSend: () => countSends(1), onNotForwarded: () => countSends(-1) };
+    const onAbandoned = (batchEnded: Promise<void>) => (this.#batchEnded = batchEnded);
+    const { resource, permits, holding } = this.#request;
+    const call = { op: "acquire", resource, request, deadline, signal, onAbandoned } as const;
+    let mayShare = permits === undefined && holding.length === 0;
     do {
       this.#sendsOfPart = 0;
       try {
-        const grant = await this.#transport.call({ request, deadline, signal, ...hooks });
+        const grant = await combiner.call({ ...call, ...hooks, mayShare });
         // If the validity has ended on the way, a repeat renews the grant.
         if (validityLeftMs(grant.validity, now()) > 0) return grant;
       } catch (error) {
@@ -74,6 +83,8 @@ export class Acquisition {
         if (signal.aborted || !(error instanceof NotAcquired)) throw error;
         await this.#prepareRepeat(error, signal);
       }
+      // A repeat must find its place or its grant again, which it cannot in a batch.
+      mayShare = false;
     } while (steadyNow() < deadline);
     throw new Unavailable(
       "the lock was granted, but the response arrived after the grant's validity had run out",
@@ -82,9 +93,19 @@ export class Acquisition {
 
   /** Whether the service may have a place or a grant for it, after `run` has thrown this error. */
   needsCleanUp(error: unknown, signal: AbortSignal): boolean {
+    if (this.#batchEnded) return true;
     const isRefusal = [NotAcquired, Denied, RangeError].some((kind) => error instanceof kind);
     // An attempt before the refused one may have been granted.
     return isRefusal && !signal.aborted ? this.#sendsOfPart > 1 : this.#sends > 0;
+  }
+
+  /**
+   * The first clean-up. A withdrawal can overtake a batch, and the service remembers only a few
+   * withdrawn ids. So a request that was left in a batch is withdrawn again when that has ended.
+   */
+  async cleanUpFirst(): Promise<void> {
+    if (this.#batchEnded) await Promise.allSettled([this.cleanUp(), this.#batchEnded]);
+    await this.cleanUp();
   }
 
   /** Ends the request, whether it waits, holds or has not arrived yet. */
@@ -109,6 +130,7 @@ export class Acquisition {
     if (await this.#call(cancelWaitRequest(body), limits)) return;
     this.#unwantedGrant = await this.#call(acquireRequest(body), limits);
     await this.#call(releaseRequest(this.#unwantedGrant), limits);
+    this.#unwantedGrant = undefined;
   }
 
   #call<T>(request: ApiRequest<T>, limits: CallLimits): Promise<T> {

@@ -31,7 +31,7 @@ export class ProxyLoginRefused extends AttemptFailure {
   }
 }
 
-/** The node or its gateway is older than the route. That is no failure of the server. */
+/** The node or its gateway is too old for the request. That is no failure of the server. */
 export class UnknownRoute extends Error {
   override readonly name = "UnknownRoute";
 }

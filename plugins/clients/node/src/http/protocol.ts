@@ -18,6 +18,7 @@ import { AttemptFailure, kindOfStatus, ProxyLoginRefused, UnknownRoute } from ".
 const PROBLEM_TYPE = "urn:leasehold:problem:";
 /** What a gateway answers for a route that is not on its list. */
 const UNLISTED_STATUSES = [403, 404, 405];
+const CONTINUE_ALONE = 307;
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -47,9 +48,11 @@ export interface ApiRequest<T> {
   readonly path: string;
   /** A request without one is a GET. */
   readonly body?: object;
+  /** The body as JSON, in place of `body`. */
+  readonly text?: string;
   readonly waitMs?: number;
-  /** Older nodes and gateways lack the route, and the call then throws an UnknownRoute. */
-  readonly mayBeUnknown?: boolean;
+  /** Recognizes an older node or gateway, for which the call throws an UnknownRoute. */
+  isUnknown?(status: number, json: Json): boolean;
   /** Reads a 200. Returns undefined if that lacks the fields of the route. */
   read(json: Json, sent: Instant): T | undefined;
   /** The refusals inside a 200. */
@@ -59,6 +62,12 @@ export interface ApiRequest<T> {
 export type Answer<T> =
   | { readonly isOk: true; readonly value: T }
   | { readonly isOk: false; readonly status: number; readonly problem: Problem };
+
+/** An operation as JSON, and the request that it would be alone. */
+export type SharedCall = { readonly text: string; readonly request: ApiRequest<unknown> };
+
+/** With "alone", or "held" if that is the cause, the node has done nothing for the operation. */
+export type Result = Answer<unknown> | "alone" | "held" | "unreadable";
 
 export function acquireRequest(body: AcquireBody): ApiRequest<Grant> {
   const read = (json: Json, sent: Instant) => readGrant(json, body, sent);
@@ -78,7 +87,7 @@ export function withdrawRequest({
   return {
     path: "/v1/withdraw",
     body: { client_id, request_id, resource },
-    mayBeUnknown: true,
+    isUnknown: saysRouteIsUnknown,
     read(json) {
       // A gateway that mirrors the request has the id, but no `was`.
       if (!isText(json.request_id) || !isText(json.was)) return undefined;
@@ -139,6 +148,19 @@ export function batchRequest(operations: readonly Operation[]): ApiRequest<Outco
   };
 }
 
+export function independentRequest(operations: readonly SharedCall[]): ApiRequest<Result[]> {
+  return {
+    path: "/v1/batch",
+    text: `{"independent":true,"operations":[${operations.map(({ text }) => text).join(",")}]}`,
+    isUnknown: saysBatchIsUnknown,
+    read({ results }, sent) {
+      const isComplete = Array.isArray(results) && results.length === operations.length;
+      return operations.map((it, at) => readResult(isComplete && results[at], it.request, sent));
+    },
+    problemsIn: (all) => all.flatMap((it) => (typeof it === "string" || it.isOk ? [] : it.problem)),
+  };
+}
+
 /** Throws an AttemptFailure for a foreign answer. */
 export function readAnswer<T>(
   request: ApiRequest<T>,
@@ -158,7 +180,7 @@ export function readAnswer<T>(
   }
   if (status === 407) throw new ProxyLoginRefused();
   const json = parse(text);
-  if (request.mayBeUnknown && saysRouteIsUnknown(status, json)) throw new UnknownRoute();
+  if (request.isUnknown?.(status, json)) throw new UnknownRoute();
   if (status === 200) {
     const value = request.read(json, sent);
     if (value !== undefined) return { isOk: true, value };
@@ -187,6 +209,21 @@ export function refusalError(status: number, problem: Problem): Error {
 
 function saysRouteIsUnknown(status: number, json: Json): boolean {
   return isProblem(json) ? json.code === "not_found" : UNLISTED_STATUSES.includes(status);
+}
+
+/** Whether single requests may succeed where the batch was refused. */
+function saysBatchIsUnknown(status: number, json: Json): boolean {
+  // A gateway may ask for a login, or redirect to one, on each route that is not on its list.
+  if (status === 401) return !isProblem(json);
+  return status === 501 || (status !== 200 && kindOfStatus(status) === "lasting");
+}
+
+function readResult(result: unknown, request: ApiRequest<unknown>, sent: Instant): Result {
+  const { status, held, problem, grant, released } = asObject(result);
+  if (status === CONTINUE_ALONE) return held === true ? "held" : "alone";
+  if (isCount(status) && isProblem(problem)) return { isOk: false, status, problem };
+  const value = status === 200 ? request.read(asObject(grant ?? released), sent) : undefined;
+  return value === undefined ? "unreadable" : { isOk: true, value };
 }
 
 function readGrant(json: Json, asked: AcquireBody, sent: Instant): Grant | undefined {

@@ -19,6 +19,7 @@ import {
   showsNoGrant,
 } from "../service.js";
 import { Acquisition } from "./acquisition.js";
+import { Combiner } from "./combiner.js";
 import { type Leftover, Leftovers } from "./leftovers.js";
 import { batchRequest, gapRequest, holdersRequest, releaseRequest } from "./protocol.js";
 import { Server } from "./server.js";
@@ -33,6 +34,7 @@ export class HttpService implements Service {
   readonly timeoutMs: number;
   readonly now = now;
   readonly #transport: Transport;
+  readonly #combiner: Combiner;
   readonly #log: Logger;
   readonly #cleanUps = new Set<Promise<void>>();
   readonly #leftovers: Leftovers;
@@ -48,6 +50,7 @@ export class HttpService implements Service {
     this.clientId = options.clientId ?? `${hostname()}/${process.pid}`;
     this.#transport = new Transport(servers, readCredential(options, log), log);
     this.timeoutMs = callTimeoutMs(options);
+    this.#combiner = new Combiner(this.#transport, log, this.timeoutMs, options.combine);
     this.#log = log;
     this.#leftovers = new Leftovers(log);
   }
@@ -55,7 +58,7 @@ export class HttpService implements Service {
   async acquire(request: LockRequest, signal: AbortSignal): Promise<Grant> {
     const acquisition = new Acquisition(this.#transport, this.#log, this.clientId, request);
     try {
-      return await acquisition.run(this.timeoutMs, signal);
+      return await acquisition.run(this.#combiner, this.timeoutMs, signal);
     } catch (error) {
       if (acquisition.needsCleanUp(error, signal)) this.#startCleanUp(acquisition, request, error);
       throw error;
@@ -64,7 +67,8 @@ export class HttpService implements Service {
 
   async release(grant: Grant): Promise<void> {
     const limits = withRoomForRetry(Math.min(grant.ttlMs, ATTEMPT_MAX_MS));
-    await this.#transport.call({ request: () => releaseRequest(grant), ...limits });
+    const call = { op: "release", resource: grant.resource, mayShare: true } as const;
+    await this.#combiner.call({ ...call, request: () => releaseRequest(grant), ...limits });
   }
 
   async releaseByToken(grant: GrantId, signal: AbortSignal): Promise<boolean> {
@@ -103,6 +107,7 @@ export class HttpService implements Service {
   async finishCleanUps(releasing: Promise<unknown>): Promise<boolean> {
     const countGivenUp = () => this.#cleanUpsGivenUp + this.#leftovers.refusals;
     const givenUpEarlier = countGivenUp();
+    this.#combiner.flush();
     await Promise.all([releasing, ...this.#cleanUps]);
     await this.#leftovers.drain();
     return countGivenUp() === givenUpEarlier;
@@ -132,7 +137,7 @@ export class HttpService implements Service {
       return;
     }
     const cleanUp = acquisition
-      .cleanUp()
+      .cleanUpFirst()
       .catch(noteFailure)
       .finally(() => {
         this.#cleanUps.delete(cleanUp);

@@ -23,7 +23,7 @@ const ATTEMPT_MIN_MS = 50;
 const BACKOFF_MS = 30;
 const DOUBLINGS_MAX = 4;
 /** The node has this long after a wait to say that it is over. */
-const AFTER_WAIT_MS = 250;
+export const AFTER_WAIT_MS = 250;
 /** The service refuses a longer Leasehold-Timeout-Ms. */
 const ANNOUNCED_MAX_MS = 86_400_000;
 /** This node cannot serve now, but another may. */
@@ -44,14 +44,14 @@ export interface CallLimits extends Pick<HttpRequest, "signal" | "isBackground">
 export interface Call<T> extends CallLimits, Partial<Pick<HttpRequest, "onSend" | "isUrgent">> {
   /** Each attempt makes its own, because a wait gets shorter. It must be safe to repeat. */
   readonly request: () => ApiRequest<T>;
-  /** Takes back the last `onSend`: that request has not got past the proxy. */
+  /** Takes back the last `onSend`: that request has not got past the proxy, or had no effect. */
   readonly onNotForwarded?: () => void;
   readonly patience?: Patience<Error>;
 }
 
 /** The limits of a short call, in which a dead idle connection must not use up all the time. */
 export function withRoomForRetry(ms: number): CallLimits {
-  return { deadline: steadyNow() + ms, attemptMaxMs: ms / 2 };
+  return { deadline: steadyNow() + ms, attemptMaxMs: Math.ceil(ms / 2) };
 }
 
 interface Attempt {
@@ -59,7 +59,12 @@ interface Attempt {
   readonly credential: string;
   readonly timeoutMs: number;
   readonly mayRedial: boolean;
+  /** After a stale connection its calls repeat for themselves, and the server is not blamed. */
+  readonly isShared?: boolean;
 }
+
+/** An attempt that has ended. Its server has been judged. */
+export type Tried<T> = { server: Server; credential: string; answer: Answer<T> | AttemptFailure };
 
 export class Transport {
   readonly #failover: Failover;
@@ -77,15 +82,20 @@ export class Transport {
     this.#log = log;
   }
 
-  /** Retries until the deadline, or until every server has a lasting failure. */
-  async call<T>(call: Call<T>): Promise<T> {
+  /**
+   * Retries until the deadline, or until every server has a lasting failure. `first` is the first
+   * attempt, if a batch has made it.
+   */
+  async call<T>(call: Call<T>, first?: Tried<T>): Promise<T> {
     const count = this.#failover.servers.length;
     const hopeless = new Set<Server>();
     for (let attempts = 1; ; attempts += 1) {
       const factor = 2 ** Math.min(Math.floor((attempts - 1) / count), DOUBLINGS_MAX);
       const timeoutMs = count === 1 ? ATTEMPT_MAX_MS : ATTEMPT_FIRST_MS * factor;
-      const server = this.#failover.current;
+      const tried = attempts === 1 ? first : undefined;
+      const server = tried?.server ?? this.#failover.current;
       try {
+        if (tried) return await this.#conclude(tried);
         return await this.#attempt(server, call, timeoutMs);
       } catch (failure) {
         if (!(failure instanceof AttemptFailure)) throw failure;
@@ -117,6 +127,19 @@ export class Transport {
     }
   }
 
+  /** Makes the first attempt of several calls. Each repeats for itself, so this never does. */
+  async tryShared<T>(call: Omit<Call<T>, "deadline">, limitMs: number): Promise<Tried<T>> {
+    const sender = { server: this.#failover.current, credential: this.#credential.current() };
+    const timeoutMs = this.#failover.servers.length === 1 ? ATTEMPT_MAX_MS : ATTEMPT_FIRST_MS;
+    const attempt = { ...sender, timeoutMs, mayRedial: true, isShared: true };
+    const deadline = steadyNow() + limitMs;
+    const answer = await this.#ask({ ...call, deadline }, attempt).catch((failure: unknown) => {
+      if (failure instanceof AttemptFailure) return failure;
+      throw failure;
+    });
+    return { ...sender, answer };
+  }
+
   closeIdleConnections(): void {
     for (const server of this.#failover.servers) server.closeIdleConnections();
   }
@@ -124,6 +147,11 @@ export class Transport {
   async #attempt<T>(server: Server, call: Call<T>, timeoutMs: number): Promise<T> {
     const credential = this.#credential.current();
     const answer = await this.#ask(call, { server, credential, timeoutMs, mayRedial: true });
+    return await this.#conclude({ server, credential, answer });
+  }
+
+  async #conclude<T>({ credential, answer }: Tried<T>): Promise<T> {
+    if (answer instanceof AttemptFailure) throw answer;
     if (answer.isOk) return answer.value;
     const { status, problem } = answer;
     const isRotated = status === 401 && (await this.#credential.reload()) !== credential;
@@ -159,6 +187,7 @@ export class Transport {
       if (failure.kind === "stale" && attempt.mayRedial && !exchange.isOverdue) {
         this.#log.debug(`retry on a new connection: ${server.url}: ${failure.message}`);
         server.closeIdleConnections();
+        if (attempt.isShared) throw failure;
         return await this.#ask(call, { ...attempt, mayRedial: false });
       }
       this.#avoid(server, exchange, failure.message);
@@ -205,8 +234,8 @@ function toHttp<T>(
     "Leasehold-Timeout-Ms": waitMs > 0 ? waitMs + AFTER_WAIT_MS : Math.ceil(usefulMs),
   };
   if (attempt.credential) headers.Authorization = `Bearer ${attempt.credential}`;
-  const method = request.body ? "POST" : "GET";
-  const body = request.body && JSON.stringify(request.body);
+  const body = request.body ? JSON.stringify(request.body) : request.text;
+  const method = body ? "POST" : "GET";
   return { method, path, headers, body, waitMs, timeoutMs, isUrgent, isBackground, signal, onSend };
 }
 
