@@ -38,6 +38,8 @@ type acquisition struct {
 	isLastPart      bool
 	// needsCleanUp is set once the service may have a grant or a place in line for the request.
 	needsCleanUp bool
+	// batchEnded is nil unless the request was abandoned in a batch.
+	batchEnded <-chan struct{}
 }
 
 func (c *Client) acquire(
@@ -62,6 +64,7 @@ func (c *Client) acquire(
 			Permits:   options.permits(),
 			TTL:       api.ToMillis(options.ttl(atLeast)),
 			Holding:   holding,
+			IsPlain:   len(holding) == 0 && options.Permits == nil,
 			// A clean-up reads it after the call has returned.
 			Metadata: maps.Clone(options.Metadata),
 		},
@@ -120,7 +123,7 @@ func (a *acquisition) run(ctx context.Context) (*Guard, error) {
 	if a.needsCleanUp {
 		wasMisdirected := untilClosed.Err() == nil && !a.client.service.IsAddressPlausible()
 		w := &withdrawal{client: a.client, request: a.request, wasMisdirected: wasMisdirected}
-		w.start(ctx)
+		w.start(ctx, a.batchEnded)
 	}
 	if untilClosed.Err() != nil {
 		return nil, cmp.Or(ctx.Err(), closedError())
@@ -145,6 +148,8 @@ func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
 	for time.Now().Before(a.deadline) {
 		grant, delivery, err := a.client.service.Acquire(ctx, a.nextPart, a.deadline)
 		a.needsCleanUp = a.needsCleanUp || delivery.InDoubt
+		a.request.IsPlain = false
+		a.batchEnded = delivery.BatchEnded
 		if err != nil {
 			if !a.prepareRetry(ctx, err) {
 				return nil, err

@@ -50,7 +50,21 @@ type Config struct {
 	WrapTransport func(base http.RoundTripper) http.RoundTripper
 	// Headers go with every request to the servers, such as the key for an identity proxy.
 	Headers http.Header
+	// Combine says whether concurrent acquires and releases may share a request.
+	Combine Combining
 }
+
+// Combining is a value for [Config.Combine].
+type Combining int
+
+const (
+	// CombineAuto combines calls unless WrapTransport is set, which may trace each of them.
+	CombineAuto Combining = iota
+	// CombineAlways also combines under WrapTransport. A shared request has no caller's values.
+	CombineAlways
+	// CombineNever gives each call a request of its own.
+	CombineNever
+)
 
 // logger is asked for each line, so that a later slog.SetDefault takes effect.
 func (c Config) logger() *slog.Logger { return cmp.Or(c.Logger, slog.Default()) }
@@ -91,6 +105,7 @@ func (c Config) transport() (*transport.Transport, error) {
 		Headers:    headers,
 		Wrap:       c.WrapTransport,
 		Log:        c.logger,
+		Combines:   c.Combine == CombineAlways || (c.Combine == CombineAuto && c.WrapTransport == nil),
 	})
 }
 

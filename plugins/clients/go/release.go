@@ -183,7 +183,7 @@ func (g *Guard) repeatRelease() {
 }
 
 func (g *Guard) free(ctx context.Context, deadline time.Time) error {
-	err := g.client.service.Release(ctx, g.grant.GrantID, deadline)
+	_, err := g.client.service.ReleaseByToken(ctx, g.grant.GrantID, deadline)
 	if err == nil || endsGrant(err) {
 		g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Released() })
 	}

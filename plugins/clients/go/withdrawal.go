@@ -26,8 +26,15 @@ type withdrawal struct {
 }
 
 // start makes the first try in the background, with the values of the caller's context.
-func (w *withdrawal) start(ctx context.Context) {
+func (w *withdrawal) start(ctx context.Context, batchEnded <-chan struct{}) {
 	done, ok := w.client.activity.goCleanUp(func() {
+		if batchEnded != nil {
+			// A withdrawal can overtake the batch, and the service remembers only a few that have.
+			// So the one after the batch decides, and this one only frees the lock sooner.
+			early := *w
+			_ = early.free(context.WithoutCancel(ctx), time.Now().Add(cleanUpTimeout))
+			<-batchEnded
+		}
 		if err := w.free(context.WithoutCancel(ctx), time.Now().Add(cleanUpTimeout)); err != nil {
 			w.noteFailure(err)
 		}

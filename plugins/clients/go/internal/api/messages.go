@@ -38,6 +38,9 @@ type Acquire struct {
 	ShedEarly bool              `json:"shed_early,omitempty"`
 	Holding   []GrantID         `json:"holding,omitempty"`
 	Metadata  map[string]string `json:"metadata,omitempty"`
+	// IsPlain is set for the first use of a request id, without permits or holding. Only such a
+	// request may join a batch.
+	IsPlain bool `json:"-"`
 }
 
 // Grant is the answer to an [Acquire].
@@ -76,6 +79,7 @@ type Verb string
 
 // The verbs.
 const (
+	Take    Verb = "acquire"
 	Renew   Verb = "renew"
 	Release Verb = "release"
 )

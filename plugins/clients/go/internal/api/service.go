@@ -23,8 +23,10 @@ type Service interface {
 	Withdraw(ctx context.Context, request Withdraw, deadline time.Time) error
 	// CancelWait reports whether the request was in the queue.
 	CancelWait(ctx context.Context, request CancelWait, deadline time.Time) (bool, error)
+	// Release may share its request with other calls.
 	Release(ctx context.Context, grant GrantID, deadline time.Time) error
 	// ReleaseByToken is for a grant of any client. It reports false if that was released before.
+	// It has a request of its own, so the repeats of a failed release use it too.
 	ReleaseByToken(ctx context.Context, grant GrantID, deadline time.Time) (bool, error)
 	Holders(ctx context.Context, resource string, deadline time.Time) ([]LockHolder, error)
 	// GapBefore returns the time between the grant and the one before it in its lock's history.
@@ -53,6 +55,8 @@ type Delivery struct {
 	SentAt clock.Instant
 	// InDoubt is set if an attempt may have taken effect without an answer that says so.
 	InDoubt bool
+	// BatchEnded is nil unless the call has given up on a batch. It is closed when that has ended.
+	BatchEnded <-chan struct{}
 }
 
 // Forever outlasts any process, and is short enough that a sum of two does not overflow.

@@ -53,6 +53,7 @@ func newClient() (*leasehold.Client, error) {
 		Timeout:       timeout,
 		Proxy:         os.Getenv("PROXY"),
 		WrapTransport: newTracer,
+		Combine:       leasehold.CombineAlways,
 		Logger:        slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
 	})
 }

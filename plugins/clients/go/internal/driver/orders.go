@@ -158,7 +158,7 @@ func (d *driver) options(o order) leasehold.Options {
 }
 
 func (d *driver) acquire(ctx context.Context, o order) (event, error) {
-	ctx = context.WithValue(ctx, traceKey{}, o.Trace)
+	ctx = withTrace(ctx, o.Trace)
 	if o.Deadline > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.Deadline.Duration())

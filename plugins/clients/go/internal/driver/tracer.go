@@ -1,9 +1,22 @@
 package main
 
-import "net/http"
+import (
+	"context"
+	"net/http"
+	"net/http/httptrace"
+)
 
 // traceKey is the key of a context's traceparent.
 type traceKey struct{}
+
+// withTrace also adds hooks, which keep a traced call from being combined with others.
+func withTrace(ctx context.Context, trace string) context.Context {
+	if trace == "" {
+		return ctx
+	}
+	ctx = context.WithValue(ctx, traceKey{}, trace)
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{})
+}
 
 // tracer sends the trace of a request's context, as the RoundTripper of a tracing library does.
 type tracer struct {

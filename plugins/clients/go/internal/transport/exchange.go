@@ -69,7 +69,7 @@ func (s *server) exchange(
 	if err != nil {
 		return trip{}, &api.NoAnswerError{Server: s.url, Cause: err}
 	}
-	announceTimeout(request, wait, timeout)
+	request.Header.Set("Leasehold-Timeout-Ms", strconv.FormatInt(announced(ctx, wait, timeout), 10))
 	// An earlier start of the validity is safe, and a later one is not.
 	c.delivery.SentAt = clock.Now()
 	header, err := s.roundTrip(request, c.readAnswer)
@@ -129,16 +129,16 @@ func newRequest(ctx context.Context, url string, body any, secret string) (*http
 	return request, nil
 }
 
-// announceTimeout lets the service's gate drop a request whose answer would come too late.
-func announceTimeout(request *http.Request, wait, timeout time.Duration) {
-	if deadline, ok := request.Context().Deadline(); ok {
+// announced returns the milliseconds after which an answer would come too late, so that the
+// service's gate can drop the request.
+func announced(ctx context.Context, wait, timeout time.Duration) int64 {
+	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline))
 	}
 	if wait > 0 {
 		timeout = wait + waitMargin
 	}
-	millis := min(max(timeout, minAttempt), maxAnnounced).Milliseconds()
-	request.Header.Set("Leasehold-Timeout-Ms", strconv.FormatInt(millis, 10))
+	return min(max(timeout, minAttempt), maxAnnounced).Milliseconds()
 }
 
 // roundTrip returns the header of the answer, if one came, and what read makes of the answer.
@@ -174,7 +174,8 @@ func (c *call) readAnswer(request *http.Request, response *http.Response, data [
 		return c.decode(data)
 	}
 	failure := decodeFailure(data, response.StatusCode)
-	if c.mayBeUnknown && saysRouteIsUnknown(failure, response.StatusCode) {
+	isRefusedBatch := c.isShared && refusesBatches(failure, response.StatusCode)
+	if isRefusedBatch || (c.mayBeUnknown && saysRouteIsUnknown(failure, response.StatusCode)) {
 		return api.ErrUnknownRoute
 	}
 	return failure

@@ -21,6 +21,8 @@ var (
 	// It stands for a 407, with which a proxy passes nothing on.
 	errProxyLogin = errors.New("the proxy refuses the login with HTTP 407")
 	errNoTLS      = errors.New("the port does not speak TLS, so use http:// in place of https://")
+	// Only a shared request fails with it, and its calls then go alone.
+	errStale = errors.New("the connection was closed")
 )
 
 // foreignError is the answer of something else than Leasehold, such as a gateway. It leaves the
@@ -60,6 +62,14 @@ func saysRouteIsUnknown(failure error, status int) bool {
 	return status == http.StatusForbidden ||
 		status == http.StatusNotFound ||
 		status == http.StatusMethodNotAllowed
+}
+
+// refusesBatches knows the answers of an older node, and of a gateway with a list of routes.
+// A gateway's own 401 or redirect counts, because a call would not be retried after it.
+func refusesBatches(failure error, status int) bool {
+	_, isOwn := api.AsProblem(failure)
+	isBadCredential := isOwn && status == http.StatusUnauthorized
+	return status == http.StatusNotImplemented || (!api.IsPassingStatus(status) && !isBadCredential)
 }
 
 // explain adds the remedy to a failure whose cause would not show it.

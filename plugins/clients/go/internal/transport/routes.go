@@ -21,6 +21,11 @@ type call struct {
 	mayBeUnknown bool
 	// overdue is nil unless the attempt runs on after a first time-out.
 	overdue *overdueWatch
+	// lock is set for an acquire and for a guard's release, and verb if the call may join a batch.
+	lock string
+	verb api.Verb
+	// isShared is set for the batch that such calls have joined.
+	isShared bool
 }
 
 func fixedBody(request any) func() (any, time.Duration) {
@@ -45,10 +50,11 @@ func ask[T any](
 func (t *Transport) Acquire(
 	ctx context.Context, request func() api.Acquire, deadline time.Time,
 ) (api.Grant, api.Delivery, error) {
-	var sent api.Acquire
+	sent := request()
 	var grant api.Grant
 	c := call{
 		path: "/v1/acquire-lock",
+		lock: sent.Resource,
 		body: func() (any, time.Duration) {
 			sent = request()
 			return &sent, sent.Wait.Duration()
@@ -57,6 +63,9 @@ func (t *Transport) Acquire(
 			grant, err = decodeGrant(data, &sent)
 			return err
 		},
+	}
+	if sent.IsPlain {
+		c.verb = api.Take
 	}
 	err := t.retry(ctx, &c, deadline)
 	return grant, c.delivery, err
@@ -82,8 +91,13 @@ func (t *Transport) CancelWait(
 
 // Release implements [api.Service].
 func (t *Transport) Release(ctx context.Context, grant api.GrantID, deadline time.Time) error {
-	_, err := t.ReleaseByToken(ctx, grant, deadline)
-	return err
+	c := call{path: "/v1/release-lock", body: fixedBody(grant), verb: api.Release}
+	c.lock = grant.Resource
+	c.decode = func(data []byte) error {
+		_, err := decodeReleased(data)
+		return err
+	}
+	return t.retry(ctx, &c, deadline)
 }
 
 // ReleaseByToken implements [api.Service].

@@ -43,6 +43,8 @@ type Config struct {
 	Headers    http.Header
 	Wrap       func(http.RoundTripper) http.RoundTripper
 	Log        func() *slog.Logger
+	// Combines lets concurrent acquires and releases share a request.
+	Combines bool
 }
 
 // Transport implements [api.Service].
@@ -50,6 +52,8 @@ type Transport struct {
 	servers    []*server
 	credential *Credential
 	log        func() *slog.Logger
+	// combiner is nil if every call goes alone.
+	combiner *combiner
 
 	isAddressPlausible atomic.Bool
 
@@ -73,6 +77,9 @@ func New(config Config) (*Transport, error) {
 		}
 		t.servers = append(t.servers, server)
 	}
+	if config.Combines {
+		t.combiner = newCombiner(t)
+	}
 	return t, nil
 }
 
@@ -93,7 +100,12 @@ func (t *Transport) retry(ctx context.Context, c *call, deadline time.Time) erro
 		doublings := min((attempts-1)/len(t.servers), maxDoublings)
 		server := t.preferred()
 		credential := t.credential.current()
-		err := t.attempt(ctx, server, c, credential, t.attemptTimeout(doublings, deadline))
+		var err error
+		if attempts == 1 && c.lock != "" && t.combiner != nil {
+			err = t.combiner.attemptFirst(ctx, c, deadline)
+		} else {
+			err = t.attempt(ctx, server, c, credential, t.attemptTimeout(doublings, deadline))
+		}
 		if err == nil || ctx.Err() != nil || errors.Is(err, api.ErrUnknownRoute) {
 			return err
 		}
@@ -147,6 +159,10 @@ func (t *Transport) attempt(
 	if trip.wasStale && !c.wasOverdue() {
 		t.log().DebugContext(ctx, "leasehold: retrying on a new connection", "error", err)
 		s.closeIdleConnections()
+		if c.isShared {
+			// Some of its callers may have withdrawn by now, so each decides for itself.
+			return errStale
+		}
 		trip, err = s.exchange(ctx, c, credential, timeout)
 	}
 	if err != nil && ctx.Err() != nil {
