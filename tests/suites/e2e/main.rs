@@ -29,6 +29,7 @@ mod hold_at_least;
 mod holders;
 mod idempotency;
 mod ignored;
+mod independent;
 mod leases;
 mod log;
 mod memory;
