@@ -13,9 +13,14 @@ const WAIT = { ttlMs: HOUR, waitMs: 60_000 };
 test("several locks are sorted by UTF-8, declared, and all released", async (t) => {
   const node = await MockNode.start(t);
   const held = await new Client({ servers: node.url }).acquireAll(["😀", "～", "😀"], WAIT);
-  node.next("release-lock", answer(410, problem("grant_ended")));
+  const ended = { status: 410, problem: problem("grant_ended") };
+  const released = { status: 200, released: { released: true } };
+  node.next("batch", answer(200, { results: [ended, released] }));
   await assert.rejects(held.release(), LockLost);
-  assert.equal(node.seen("release-lock").length, 2);
+  assert.deepEqual(
+    node.calls.slice(2).map(({ route }) => route),
+    ["batch"],
+  );
   assert.deepEqual(node.calls[1]!.body.holding, [{ resource: "～", token: 1 }]);
   assert.equal(held.get("😀").token, 2);
   assert.throws(() => held.get("b"), /'b' is not one of the acquired locks/);
@@ -142,7 +147,10 @@ test("only the task and lasting errors end an election", async (t) => {
   assert.equal(await lead(), "done");
   assert.deepEqual(node.calls[1]!.body.metadata, { "leasehold.election": "true" });
   const own = new Unavailable("the task's own");
-  await assert.rejects(lead(() => Promise.reject(own)), own);
+  await assert.rejects(
+    lead(() => Promise.reject(own)),
+    own,
+  );
   node.next("acquire-lock", answer(403, problem("forbidden")));
   await assert.rejects(lead(), Denied);
 });
@@ -176,7 +184,10 @@ function prismaError(code: string, message: string): Error {
 }
 
 test("a stale token is known in the message of Prisma's Rust engine", () => {
-  const stale = prismaError("LH001", 'token 33 of "invoice/42" is stale: the highest one seen is 34');
+  const stale = prismaError(
+    "LH001",
+    'token 33 of "invoice/42" is stale: the highest one seen is 34',
+  );
   assert.ok(isStaleToken(stale));
   assert.ok(isStaleToken(new Error("write", { cause: stale })));
   assert.ok(!isStaleToken(prismaError("LH002", "token 33 was used already")));
