@@ -16,18 +16,15 @@ use crate::client::Client;
 use crate::failure::Failure;
 use leasehold_wire::api::batch::Verb;
 use parking_lot::Mutex;
-use queue::{Entered, LINGER};
+use queue::Entered;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{timeout, timeout_at};
 
 /// A full batch of such bodies stays below the 256 KiB that a node takes by default.
 const BODY_BYTES_MAX: usize = 1_500;
-
-/// A call that is queued for longer goes alone: the task that empties the queue is not being run.
-const QUEUED_MAX: Duration = LINGER.saturating_mul(4);
 
 /// What the combiner must know of a call that may share a request.
 #[derive(Debug, Clone, Copy)]
@@ -94,8 +91,8 @@ impl Client {
         }
         let patience = self.brief(0);
         let (_, announced) = call.times(patience, left);
-        let (mut place, entered) = combiner.enter(self, call, combinable, announced);
-        let mut told = match entered {
+        let (mut place, entered) = combiner.enter(call, combinable, announced);
+        let told = match entered {
             Entered::Queued(told) => told,
             Entered::Alone => return Travel::Alone(Some(place)),
             Entered::Behind => {
@@ -105,20 +102,32 @@ impl Client {
         };
         // The batch has a time-out of its own, so no call is sent again while its batch is open.
         let within = left.min(2 * patience);
-        let first = within.min(QUEUED_MAX);
-        let mut heard = timeout(first, &mut told).await;
-        if heard.is_err() {
-            place.leave_queue();
-            heard = timeout(within - first, told).await;
+        match timeout(within, self.await_turn(combiner, told)).await {
+            Ok(Some(Told::Shared(outcome))) => Travel::Shared(outcome),
+            Ok(Some(Told::Alone(flight))) => {
+                place.flight = flight;
+                Travel::Alone(Some(place))
+            }
+            Ok(None) => Travel::Alone(Some(place)),
+            Err(_) => Travel::Shared(Err(Failure::timed_out(within, patience))),
         }
-        let Ok(told) = heard else {
-            return Travel::Shared(Err(Failure::timed_out(within, patience)));
-        };
-        let told = told.unwrap_or(Told::Alone(None));
-        place.note_told(&told);
-        match told {
-            Told::Shared(outcome) => Travel::Shared(outcome),
-            Told::Alone(_) => Travel::Alone(Some(place)),
+    }
+
+    /// Sends the queue as soon as there is room. `None` if the call was dropped from it, or from its batch.
+    async fn await_turn(
+        &self,
+        combiner: &Combiner,
+        mut told: oneshot::Receiver<Told>,
+    ) -> Option<Told> {
+        loop {
+            // The callers that were woken together queue their calls first.
+            tokio::task::yield_now().await;
+            let Some(room_at) = combiner.flush(self) else { return told.await.ok() };
+            tokio::select! {
+                biased;
+                told = &mut told => return told.ok(),
+                _ = timeout_at(room_at, combiner.landed.notified()) => {}
+            }
         }
     }
 }

@@ -1,4 +1,6 @@
 //! Decides which calls share a request, and when it leaves.
+//!
+//! Any queued caller sends the queue when there is room, so no caller depends on another task for that.
 
 use super::{Combinable, Sent, Told};
 use crate::call::Call;
@@ -9,13 +11,13 @@ use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 /// The requests in flight. While one is answered, the node works on the other.
 const FLIGHTS_MAX: usize = 2;
 /// An older request does not count as in flight. So a stuck batch, a wait or a distant node holds
 /// back later calls for this long at most.
-pub(super) const LINGER: Duration = Duration::from_millis(3);
+const LINGER: Duration = Duration::from_millis(3);
 const OPERATIONS_MAX: usize = 128;
 /// A node of an earlier release counts each operation as refused, so the first batch is small.
 const TRIAL_OPERATIONS: usize = 2;
@@ -28,14 +30,13 @@ const HELD_MAX: usize = 1_024;
 #[derive(Default)]
 pub(crate) struct Combiner {
     state: Mutex<State>,
-    landed: Notify,
+    /// Wakes a caller when a request has been answered.
+    pub(super) landed: Notify,
 }
 
 #[derive(Default)]
 struct State {
     queue: Vec<Queued>,
-    /// Whether a task is about to empty the queue.
-    is_flushing: bool,
     /// The requests in flight by their numbers, and when they left.
     flights: Vec<(u64, Instant)>,
     numbered: u64,
@@ -70,8 +71,7 @@ pub(super) enum Entered {
 pub(crate) struct Place<'a> {
     combiner: &'a Combiner,
     lock: u64,
-    may_be_queued: bool,
-    flight: Option<u64>,
+    pub(super) flight: Option<u64>,
 }
 
 impl State {
@@ -85,17 +85,31 @@ impl State {
         self.flights.retain(|(_, left_at)| now < *left_at + LINGER);
     }
 
-    /// When the next request may leave, unless it may now. A full batch gains nothing by waiting.
-    fn full_until(&mut self, now: Instant) -> Option<Instant> {
-        self.forget_old_flights(now);
-        let must_wait = self.flights.len() >= FLIGHTS_MAX && self.queue.len() < OPERATIONS_MAX;
-        must_wait.then(|| self.flights[0].1 + LINGER)
-    }
-
     fn take_off(&mut self, now: Instant) -> u64 {
         self.numbered += 1;
         self.flights.push((self.numbered, now));
         self.numbered
+    }
+
+    fn send_request(&mut self, client: &Client, now: Instant) {
+        let most = if self.is_proven { OPERATIONS_MAX } else { TRIAL_OPERATIONS };
+        let mut calls: Vec<_> = self.queue.drain(..self.queue.len().min(most)).collect();
+        let flight = self.take_off(now);
+        if calls.len() == 1 {
+            // If the caller is gone, the flight ends with the linger.
+            return drop(calls.remove(0).tell.send(Told::Alone(Some(flight))));
+        }
+        if !self.is_proven {
+            self.is_on_trial = true;
+            self.queue.clear();
+        }
+        // The state is locked, so a caller that is dropped knows whether its call has left.
+        let (open, end) = watch::channel(());
+        for call in &calls {
+            call.sent.add(1);
+            *call.sent.batch.lock() = Some(end.clone());
+        }
+        drop(tokio::spawn(client.clone().send_batch(calls, flight, open)));
     }
 }
 
@@ -103,13 +117,12 @@ impl Combiner {
     /// Queues a call, unless it is to go alone.
     pub(super) fn enter(
         &self,
-        client: &Client,
         call: &Call,
         combinable: Combinable,
         timeout: Duration,
     ) -> (Place<'_>, Entered) {
         let (now, lock) = (Instant::now(), combinable.lock);
-        let mut place = Place { combiner: self, lock, may_be_queued: false, flight: None };
+        let mut place = Place { combiner: self, lock, flight: None };
         let mut state = self.state.lock();
         let contenders = state.locks.entry(lock).or_default();
         *contenders += 1;
@@ -123,20 +136,29 @@ impl Combiner {
             return (place, Entered::Alone);
         }
         state.forget_old_flights(now);
-        if state.flights.is_empty() && !state.is_flushing {
+        if state.flights.is_empty() && state.queue.is_empty() {
             place.flight = Some(state.take_off(now));
             return (place, Entered::Alone);
         }
         let (tell, told) = oneshot::channel();
         let (body, sent) = (call.body.clone(), Arc::clone(&call.sent));
         state.queue.push(Queued { combinable, body, timeout, sent, tell });
-        place.may_be_queued = true;
-        let was_flushing = std::mem::replace(&mut state.is_flushing, true);
-        drop(state);
-        if !was_flushing {
-            drop(tokio::spawn(Flusher { client: client.clone(), is_done: false }.run()));
-        }
         (place, Entered::Queued(told))
+    }
+
+    /// Sends the queue as far as there is room. Returns when there will be room for the rest.
+    pub(super) fn flush(&self, client: &Client) -> Option<Instant> {
+        let now = Instant::now();
+        let mut state = self.state.lock();
+        state.forget_old_flights(now);
+        while !state.queue.is_empty() {
+            // A full batch gains nothing by waiting.
+            if state.flights.len() >= FLIGHTS_MAX && state.queue.len() < OPERATIONS_MAX {
+                return Some(state.flights[0].1 + LINGER);
+            }
+            state.send_request(client, now);
+        }
+        None
     }
 
     /// Makes room for the next request.
@@ -164,21 +186,6 @@ impl Combiner {
     }
 }
 
-impl Place<'_> {
-    /// Sends the call alone if it is still queued.
-    pub(super) fn leave_queue(&self) {
-        self.combiner.state.lock().evict(self.lock);
-    }
-
-    /// Notes that the call has left the queue, and the request that it has for itself.
-    pub(super) fn note_told(&mut self, told: &Told) {
-        self.may_be_queued = false;
-        if let Told::Alone(flight) = told {
-            self.flight = *flight;
-        }
-    }
-}
-
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         let mut state = self.combiner.state.lock();
@@ -188,70 +195,10 @@ impl Drop for Place<'_> {
                 contenders.remove();
             }
         }
-        if self.may_be_queued {
-            state.evict(self.lock);
-        }
+        state.evict(self.lock);
         drop(state);
         if let Some(flight) = self.flight {
             self.combiner.land(flight);
-        }
-    }
-}
-
-/// The task that empties the queue.
-struct Flusher {
-    client: Client,
-    is_done: bool,
-}
-
-impl Flusher {
-    async fn run(mut self) {
-        let inner = Arc::clone(&self.client.inner);
-        let Some(combiner) = &inner.combiner else { return };
-        while !self.is_done {
-            // The callers that were woken together queue their next calls first.
-            tokio::task::yield_now().await;
-            let full_until = combiner.state.lock().full_until(Instant::now());
-            match full_until {
-                Some(until) => drop(timeout_at(until, combiner.landed.notified()).await),
-                None => self.flush(&mut combiner.state.lock()),
-            }
-        }
-    }
-
-    /// Sends one request.
-    fn flush(&mut self, state: &mut State) {
-        let now = Instant::now();
-        let most = if state.is_proven { OPERATIONS_MAX } else { TRIAL_OPERATIONS };
-        let mut calls: Vec<_> = state.queue.drain(..state.queue.len().min(most)).collect();
-        if calls.len() > 1 {
-            if !state.is_proven {
-                state.is_on_trial = true;
-                state.queue.clear();
-            }
-            // This is under the lock, so a caller that is dropped knows whether its call has left.
-            let (open, end) = watch::channel(());
-            for call in &calls {
-                call.sent.add(1);
-                *call.sent.batch.lock() = Some(end.clone());
-            }
-            drop(tokio::spawn(self.client.clone().send_batch(calls, state.take_off(now), open)));
-        } else if let Some(call) = calls.pop() {
-            // If the caller is gone, the flight ends with the linger.
-            drop(call.tell.send(Told::Alone(Some(state.take_off(now)))));
-        }
-        self.is_done = state.queue.is_empty();
-        state.is_flushing = !self.is_done;
-    }
-}
-
-/// If its runtime stops first, the callers on other runtimes go alone.
-impl Drop for Flusher {
-    fn drop(&mut self) {
-        if let Some(combiner) = self.client.inner.combiner.as_ref().filter(|_| !self.is_done) {
-            let mut state = combiner.state.lock();
-            state.queue.clear();
-            state.is_flushing = false;
         }
     }
 }
