@@ -196,6 +196,15 @@ describe("a call goes alone", () => {
     assert.deepEqual(rig.requests, ["acquire-lock a", "release-lock a"]);
   });
 
+  test("within its turn after several without company, until one has company", async (t) => {
+    const rig = await Rig.proven(t);
+    for (const name of names(4)) await rig.take(name);
+    rig.forget();
+    await rig.takeAll("a", "b", "c");
+    await rig.takeAll("d", "e");
+    assert.deepEqual(rig.requests, ["acquire-lock a", "batch b c", "batch d e"]);
+  });
+
   test("with permits, with holding, with large metadata, or by token", async (t) => {
     const rig = await Rig.proven(t);
     const holding = [await rig.take("outer")];

@@ -18,6 +18,8 @@ import { AFTER_WAIT_MS, type Call, type Transport, type Tried } from "./transpor
 const YOUNG_MAX = 2;
 /** A request is young for so long. A stuck or distant one holds back later calls no longer. */
 const LINGER_MS = 3;
+/** After so many calls in a row without company, the next one does not look for any. */
+const LONE_CALLS_MAX = 4;
 const OPERATIONS_MAX = 128;
 /** A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept. */
 const OPERATION_BYTES_MAX = 1536;
@@ -61,6 +63,7 @@ export class Combiner {
   #isProven = false;
   #isOnTrial = false;
   #pausedUntil = 0;
+  #loneCalls = 0;
   #isFlushPlanned = false;
   #linger: NodeJS.Timeout | undefined;
 
@@ -120,6 +123,9 @@ export class Combiner {
 
   /** Returns undefined if the call must go alone. */
   #seatFor(call: LockCall<unknown>): Seat | undefined {
+    // The queue would cost a program that makes one call at a time about a fifth more CPU time.
+    this.#loneCalls = this.#busy.size === 0 ? this.#loneCalls + 1 : 0;
+    if (this.#loneCalls > LONE_CALLS_MAX) return undefined;
     // A tracer may start after the client, so each call looks for one.
     const isWanted = this.combine ?? !mayBeTraced();
     if (!isWanted || !call.mayShare || !this.#takesBatches()) return undefined;
