@@ -1,5 +1,6 @@
 //! Leader changes: the transfer before a stop, and a follower that loses its leader.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use leasehold_harness::{Cluster, Network, Server, ask, eventually, json, slow_sync, with, within};
@@ -146,6 +147,20 @@ fn a_transfer_waits_for_the_election_of_a_slow_successor() {
 }
 
 #[test]
+fn only_the_successor_is_told_of_a_hand_over() {
+    // Under this profile, the other voter waits far longer than a hand-over takes.
+    let nodes = nodes().flag("--raft-profile", "wan");
+    let filter = Path::new("info,openraft=info");
+    let mut cluster = (1..=3).fold(nodes, |it, id| it.with(id, "LEASEHOLD_LOG", filter)).start(3);
+    cluster.hand_over(None);
+    let successor = cluster.leader();
+    for id in cluster.ids() {
+        let was_told = cluster.node(id).read_log().contains("Transfer Leader from");
+        assert_eq!(was_told, id == successor, "node {id}");
+    }
+}
+
+#[test]
 fn the_log_warns_of_a_dead_member_but_not_of_a_planned_hand_over() {
     // No busy machine takes as long for a hand-over as this profile waits for a leader.
     let mut cluster = nodes().flag("--raft-profile", "wan").start(3);
@@ -157,9 +172,9 @@ fn the_log_warns_of_a_dead_member_but_not_of_a_planned_hand_over() {
     }
 
     let follower = cluster.follower();
-    let answered_at = |cluster: &Cluster| cluster.client(leader).get("/metrics").to_string();
+    let heard = format!("leasehold_member_answered_timestamp_seconds{{member=\"{follower}\"");
     eventually("the leader has heard of the follower", || {
-        answered_at(&cluster).contains("leasehold_members_unreachable 0")
+        cluster.client(leader).get("/metrics").to_string().contains(&heard)
     });
     let logged_before = cluster.node(leader).read_log().len();
     let has_logged = |cluster: &Cluster, what: &str| {

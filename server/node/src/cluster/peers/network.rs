@@ -174,6 +174,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         req: TransferRequest,
         option: RPCOption,
     ) -> Result<TransferResponse, RpcError> {
+        // Another voter that heard of it would stand at once, while the successor still saves its vote.
+        if *req.to_node_id() != self.id {
+            return Ok(Ok(()));
+        }
         let message = codec::encode_transfer(&req);
         match self.client.call(message, option.soft_ttl()).await.map_err(rpc_error)? {
             Reply::Transfer(response) => Ok(response),
