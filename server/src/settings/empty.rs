@@ -19,7 +19,8 @@ impl Reader<'_> {
         let is_alone = node.peers.is_none();
         // Nobody needs a second id for a single node.
         let is_one_of_several = node.id != 1 && !node.has_auto_id();
-        let alone = format!("node {} runs alone, as a cluster of its own", node.id);
+        let how = if is_new { "runs alone, as a cluster of its own" } else { "reaches no peers" };
+        let alone = format!("node {} {how}", node.id);
 
         let mut warnings = Vec::new();
         for name in keys::all().map(|key| key.name) {

@@ -310,7 +310,7 @@ fn an_empty_list_creates_no_cluster_beside_the_one_that_the_other_settings_descr
     std::fs::write(home.path().join("format"), "").expect("a file");
     for resolved in resolve_all() {
         let warnings = resolved.expect("it creates no cluster").warnings;
-        assert!(warnings.concat().contains("runs alone"), "{warnings:?}");
+        assert!(warnings.concat().contains("reaches no peers"), "{warnings:?}");
     }
 }
 
