@@ -81,7 +81,9 @@ async fn a_wait_that_is_long_because_the_lock_is_held_stays_where_it_is() {
 async fn many_waits_at_one_server_ask_after_it_together() {
     let (frozen, living) = (frozen().await, granting().await);
     let client = client_of([frozen.url(), living.url()]);
-    let waits = (0..20).map(|n| client.acquire(format!("r/{n}")).wait(FOREVER).grant());
+    // With its own request id, each has a request of its own.
+    let wait = |name: String| client.acquire(&name).request_id(&name).wait(FOREVER).grant();
+    let waits = (0..20).map(|n| wait(format!("r/{n}")));
     let granted = timeout(PATIENCE, futures_util::future::join_all(waits)).await;
     assert!(granted.expect("in time").iter().all(Result::is_ok));
     assert_eq!(requests_to(&frozen, "/livez").len(), 1);
