@@ -55,6 +55,9 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   private Request.Wait part = Request.Wait.NONE;
   private Runnable cancelStep = () -> {};
 
+  /** The batch that has carried the first attempt. It is done from the start if there is none. */
+  private CompletableFuture<?> batch = CompletableFuture.completedFuture(null);
+
   // The monitor guards these, because requests leave on other threads.
   private int sends;
   private int sendsOfPart;
@@ -104,6 +107,16 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   public synchronized void onNotForwarded() {
     sends--;
     sendsOfPart--;
+  }
+
+  @Override
+  public synchronized boolean mayShare() {
+    return sends == 0 && options.terms().permits().isEmpty() && options.holding().isEmpty();
+  }
+
+  @Override
+  public void onJoinedBatch(CompletableFuture<?> batch) {
+    this.batch = batch;
   }
 
   private Stream<Grant> stillHeld() {
@@ -213,11 +226,17 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     cancelStep.run();
     tellCaller(error);
     if (mayHaveLeftSomething(error)) {
-      String resource = options.terms().resource();
-      session.cleanUp(resource, options.caller(), this::withdraw).thenAccept(finished::complete);
+      cleanUp().thenAccept(finished::complete);
     } else {
       finished.complete(true);
     }
+  }
+
+  /** A withdrawal can overtake an open batch, so another one follows when that batch has ended. */
+  private CompletableFuture<Boolean> cleanUp() {
+    var withdrawn = session.cleanUp(options.terms().resource(), options.caller(), this::withdraw);
+    var bothEnded = CompletableFuture.allOf(withdrawn, batch).exceptionally(failure -> null);
+    return batch.isDone() ? withdrawn : bothEnded.thenCompose(ended -> cleanUp());
   }
 
   private synchronized boolean mayHaveLeftSomething(Throwable error) {

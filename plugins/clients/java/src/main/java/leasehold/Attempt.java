@@ -21,6 +21,8 @@ final class Attempt<T> {
   /** What gateways answer to a route that is not on their list. */
   private static final Set<Integer> UNLISTED_ROUTE = Set.of(403, 404, 405);
 
+  private static final Set<Integer> FAILS_ANY_ROUTE = Set.of(HttpProxy.LOGIN_REFUSED, 408, 429);
+
   private final Network network;
   private final Servers.Server server;
   private final Credential credential;
@@ -65,6 +67,14 @@ final class Attempt<T> {
     return sending;
   }
 
+  /**
+   * Whether an attempt that has ended with this error, or with null, cannot have taken effect. If
+   * its connection is only now coming about, the question also keeps it from being sent.
+   */
+  boolean hasReachedNoNode(Throwable error) {
+    return sending.cancel(false) || (error instanceof AttemptFailure it && it.wasTurnedAway());
+  }
+
   /** Fails with an {@link AttemptFailure}, or with the service's refusal. It can be cancelled. */
   CompletableFuture<Service.Answer<T>> start() {
     Futures.step(result, credential.current(), this::send);
@@ -94,10 +104,22 @@ final class Attempt<T> {
     Futures.step(result, response, this::onResponse, this::onNoResponse);
   }
 
-  private Map<String, String> headers() {
+  /** How long the service may work on the request. */
+  static long timeoutMs(Request<?> request, long limitMs) {
     long timeoutMs = request.waitMs() > 0 ? request.waitMs() + WAIT_MARGIN_MS : limitMs;
+    return Math.min(timeoutMs, TIMEOUT_MAX_MS);
+  }
+
+  /** An {@link AttemptFailure} if another attempt may succeed, or else the caller's exception. */
+  static RuntimeException errorOf(int status, Problem problem) {
+    boolean isPassing = (status == 408 || status == 503) && !problem.isPolicyFailure();
+    boolean isRetryable = isPassing || problem.needsOtherServer();
+    return isRetryable ? retryable(problem) : problem.toException(status);
+  }
+
+  private Map<String, String> headers() {
     Map<String, String> headers = new HashMap<>();
-    headers.put("Leasehold-Timeout-Ms", Long.toString(Math.min(timeoutMs, TIMEOUT_MAX_MS)));
+    headers.put("Leasehold-Timeout-Ms", Long.toString(timeoutMs(request, limitMs)));
     headers.put("Leasehold-Correlation-Id", correlationId);
     if (!bearer.isEmpty()) {
       headers.put("Authorization", "Bearer " + bearer);
@@ -106,8 +128,8 @@ final class Attempt<T> {
   }
 
   private boolean beginSending() {
-    hasLeft = source.beginSending();
     sending.complete(null);
+    hasLeft = !sending.isCancelled() && source.beginSending();
     return hasLeft;
   }
 
@@ -129,6 +151,11 @@ final class Attempt<T> {
       network.loop().log().debug("retrying on a new connection after " + error);
       exchange.dropIdleConnections();
       isResent = true;
+      if (request instanceof Request.Independent) {
+        // Some of its callers may have given up since, so each call is sent again by itself.
+        result.cancel(false);
+        return;
+      }
       send(bearer);
     } else {
       result.completeExceptionally(blameServer(error));
@@ -139,7 +166,7 @@ final class Attempt<T> {
     try {
       read(response);
     } catch (Json.Malformed malformed) {
-      if (UNLISTED_ROUTE.contains(response.status()) && request.withoutRoute().isPresent()) {
+      if (lacksRoute(response.status(), UNLISTED_ROUTE.contains(response.status()))) {
         answerWithoutRoute();
         return;
       }
@@ -186,13 +213,19 @@ final class Attempt<T> {
           latest -> {
             throw latest.equals(bearer) ? problem.toException(status) : retryable(problem);
           });
-    } else if (problem.code().equals(Problem.NOT_FOUND) && request.withoutRoute().isPresent()) {
+    } else if (lacksRoute(status, problem.code().equals(Problem.NOT_FOUND))) {
       answerWithoutRoute();
-    } else if ((status == 408 || status == 503) && !problem.isPolicyFailure()) {
-      result.completeExceptionally(retryable(problem));
     } else {
-      result.completeExceptionally(problem.toException(status));
+      result.completeExceptionally(errorOf(status, problem));
     }
+  }
+
+  private boolean lacksRoute(int status, boolean isUnknown) {
+    if (request instanceof Request.Independent) {
+      // A node of 0.6.0 answers 400. A gateway may answer anything, even an unreadable 200.
+      return status == 501 || (status < 500 && !FAILS_ANY_ROUTE.contains(status));
+    }
+    return isUnknown && request.withoutRoute().isPresent();
   }
 
   private void answerWithoutRoute() {

@@ -158,6 +158,9 @@ public final class Client implements AutoCloseable {
     private String id;
     private long timeoutMs = DEFAULT_TIMEOUT_MS;
 
+    /** It is null if calls are not combined. Tests set other times. */
+    Combiner.Times combining;
+
     private Builder() {}
 
     /** The URLs of all nodes. */
@@ -233,6 +236,16 @@ public final class Client implements AutoCloseable {
       return this;
     }
 
+    /**
+     * Lets concurrent acquires and releases share a request, which saves CPU time here and in the
+     * service. It is off by default, because a shared request is in no caller's trace, and the
+     * client cannot tell whether an agent traces it. A call with {@link #callHeaders} goes alone.
+     */
+    public Builder combine(boolean isOn) {
+      combining = isOn ? Combiner.DEFAULT_TIMES : null;
+      return this;
+    }
+
     /** Reads the files. It does not call the service. */
     public Client build() {
       // This comes before the split, because a password may have a comma.
@@ -255,8 +268,8 @@ public final class Client implements AutoCloseable {
         Network network =
             new Network(
                 loop, workers, new SilentSockets(workers), tlsFor(endpoints), proxy, headers);
-        Service service =
-            new Transport(network, endpoints, new Credential(network, credential, credentialFile));
+        Credential bearer = new Credential(network, credential, credentialFile);
+        Service service = new Transport(network, endpoints, bearer, combining);
         return new Client(new Session(loop, workers, service, clientId, timeoutMs, callHeaders));
       } catch (IOException error) {
         throw new IllegalArgumentException("cannot read a TLS or credential file: " + error, error);

@@ -317,7 +317,7 @@ final class Keeper {
 
   private void release(Hold hold, Caller caller, CompletableFuture<Void> released) {
     long limitMs = Math.min(hold.grant.ttlMs(), Service.PATIENCE_MAX_MS);
-    var release = new Service.Fixed<>(new Request.Release(hold.grant), caller);
+    var release = new Service.Fixed<>(new Request.Release(hold.grant), caller, true);
     // A dead idle connection must leave time for a second attempt.
     var call = service.call(release, Moment.steadyMs() + limitMs, limitMs / 2);
     call.whenComplete(

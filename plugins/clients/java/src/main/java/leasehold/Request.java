@@ -5,6 +5,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalInt;
+import java.util.TreeMap;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 
@@ -268,6 +269,36 @@ sealed interface Request<T> {
     @Override
     public Boolean read(Json answer) {
       return answer.required("released", Boolean.class);
+    }
+  }
+
+  /** The calls that {@link Combiner} sends together. Its answer is empty if they must go alone. */
+  record Independent(List<Map<String, Object>> operations) implements Request<List<Json>> {
+    @Override
+    public String path() {
+      return "/v1/batch";
+    }
+
+    @Override
+    public Map<String, Object> body() {
+      // The map is sorted, because the service reads the kind of a batch before its operations.
+      return new TreeMap<>(Map.of("independent", true, "operations", operations));
+    }
+
+    @Override
+    public List<Json> read(Json answer) {
+      Json.require(answer.list("results").size() == operations.size());
+      return answer.list("results");
+    }
+
+    @Override
+    public Optional<List<Json>> withoutRoute() {
+      return Optional.of(List.of());
+    }
+
+    @Override
+    public Stream<Problem> problemsIn(List<Json> answer) {
+      return answer.stream().map(it -> it.get("problem")).filter(Json::isObject).map(Problem::read);
     }
   }
 

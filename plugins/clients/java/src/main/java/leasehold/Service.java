@@ -34,12 +34,24 @@ interface Service {
       return true;
     }
 
-    /** The request that was sent last has not got past the proxy or the TLS handshake. */
+    /** The request that was sent last has had no effect, as when a proxy has turned it away. */
     default void onNotForwarded() {}
+
+    /** Whether the first attempt may be part of a batch. */
+    default boolean mayShare() {
+      return false;
+    }
+
+    /** The request may take effect until its batch has ended, even if the call is cancelled. */
+    default void onJoinedBatch(CompletableFuture<?> batch) {}
   }
 
   /** The same request for each attempt. */
-  record Fixed<T>(Request<T> next, Caller caller) implements Source<T> {}
+  record Fixed<T>(Request<T> next, Caller caller, boolean mayShare) implements Source<T> {
+    Fixed(Request<T> next, Caller caller) {
+      this(next, caller, false);
+    }
+  }
 
   /**
    * Repeats a request until it is answered, the steady clock is at the deadline, or it is

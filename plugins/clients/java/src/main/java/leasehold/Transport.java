@@ -37,17 +37,23 @@ final class Transport implements Service {
   private final Servers servers;
   private final Credential credential;
 
+  /** It is null if every call goes alone. */
+  private final Combiner combiner;
+
   // A burst of waiters or of their clean-ups must not hold up a release.
   private final DialQueue waits = new DialQueue();
   private final DialQueue releases = new DialQueue();
   private final DialQueue others = new DialQueue();
   private boolean isCold = true;
 
-  Transport(Network network, List<Endpoint> endpoints, Credential credential) {
+  /** If the times for combining are null, every call goes alone. */
+  Transport(
+      Network network, List<Endpoint> endpoints, Credential credential, Combiner.Times combining) {
     this.network = network;
     this.credential = credential;
     loop = network.loop();
     servers = new Servers(network, endpoints);
+    combiner = combining == null ? null : new Combiner(loop, this, combining);
   }
 
   @Override
@@ -78,7 +84,7 @@ final class Transport implements Service {
     servers.close();
   }
 
-  private <T> Attempt<T> newAttempt(Request<T> request, long patienceMs) {
+  <T> Attempt<T> newAttempt(Request<T> request, long patienceMs) {
     Source<T> source = new Fixed<>(request, Caller.NOBODY);
     return new Attempt<>(network, servers.current(), credential, source, patienceMs);
   }
@@ -171,8 +177,24 @@ final class Transport implements Service {
       // An attempt times out before this, so that its server gets the blame.
       loop.unlessDone(result, Math.max(leftMs(), 0) + 2 * PATIENCE_MIN_MS, this::giveUp);
       Futures.always(result, this::end);
-      dials.enter(this);
+      Request<T> first = source.next();
+      boolean isForLock = first instanceof Request.Acquire || first instanceof Request.Release;
+      if (combiner != null && isForLock) {
+        offerToCombiner(first);
+      } else {
+        dials.enter(this);
+      }
       return result;
+    }
+
+    private void offerToCombiner(Request<T> first) {
+      Servers.Server server = servers.current();
+      String lock = (String) first.body().get("resource");
+      CompletableFuture<Void> resumed = new CompletableFuture<>();
+      // This guards against a full heap, which could swallow the end of the batch.
+      nextStep.set(SWALLOWED_MS, () -> resumed.complete(null));
+      Futures.step(result, resumed, alone -> dials.enter(this), error -> onFailure(server, error));
+      combiner.enter(new Combiner.Rider<>(source, first, lock, patienceMs(), result, resumed));
     }
 
     private void attempt() {

@@ -1,0 +1,531 @@
+package leasehold;
+
+import static java.time.Duration.ofHours;
+import static java.time.Duration.ofMinutes;
+import static java.time.Duration.ofSeconds;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotSame;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Semaphore;
+import java.util.function.Supplier;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+import leasehold.ScriptedServer.Call;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
+
+class CombiningTest extends WithServer {
+  private static final long NEVER_MS = 3_600_000;
+  private static final Combiner.Times ENDLESS = new Combiner.Times(NEVER_MS, NEVER_MS, NEVER_MS);
+  private static final String ACQUIRE = "/v1/acquire-lock";
+  private static final String RELEASE = "/v1/release-lock";
+  private static final Map<String, ?> RELEASED =
+      Map.of("status", 200, "released", Map.of("released", true));
+  private static final Map<String, ?> ALONE = Map.of("status", 307);
+
+  private final List<Client> clients = new ArrayList<>();
+  private final Map<String, CompletableFuture<Guard>> asked = new HashMap<>();
+  private Map<String, String> callHeaders = Map.of();
+  private CompletableFuture<?> closing;
+  private Client locks;
+  private EventLoop loop;
+
+  @BeforeEach
+  void start() throws Exception {
+    start(ENDLESS, server.url());
+  }
+
+  @AfterEach
+  void stopClients() {
+    clients.forEach(it -> it.close(Duration.ZERO));
+  }
+
+  @Test
+  void callsGoAloneByDefaultAndTogetherWithTheOption() throws Exception {
+    use(Client.builder().servers(server.url()));
+    askTogether("a", "b");
+    expectAlone("a", "b");
+
+    use(Client.builder().servers(server.url()).combine(true).combine(false));
+    askTogether("a", "b");
+    expectAlone("a", "b");
+
+    use(Client.builder().servers(server.url()).combine(true));
+    askTogether("a", "b");
+    expectBatch("a", "b");
+  }
+
+  @Test
+  void aBatchHasReleasesFirstAndGivesEachCallItsOwnAnswer() throws Exception {
+    prove();
+    Guard guard = hold("r");
+    var closed =
+        together(
+            () -> {
+              ask("a");
+              asked.put("b", locks.lock("b").waitUpTo(ofHours(1)).acquireAsync());
+              return guard.closeAsync();
+            });
+    Call batch = expectBatch("r", "a", "b");
+    List<Json> operations = batch.body().list("operations");
+    assertEquals("release", operations.get(0).text("op"));
+    assertEquals("acquire", operations.get(2).text("op"));
+    assertEquals(25_000, operations.get(2).number("wait_ms"));
+    assertEquals(25_250, operations.get(2).number("timeout_ms"));
+    assertEquals("5000", batch.headers().get("Leasehold-Timeout-Ms"));
+
+    answer(batch, RELEASED, problem(403, "forbidden"), grant("b"));
+    closed.get();
+    failure(DeniedException.class, asked.get("a"));
+    assertEquals("b", asked.get("b").get().resource());
+  }
+
+  @Test
+  void callsQueueWhileTwoRequestsAreYoung() throws Exception {
+    List<Call> young = fillRoom();
+    ask("a");
+    assertNoRequest();
+    ask("b");
+    young.get(0).grant();
+    expectBatch("a", "b");
+  }
+
+  @Test
+  void aStuckRequestHoldsCallsBackOnlyForTheLinger() throws Exception {
+    start(Combiner.DEFAULT_TIMES, server.url());
+    fillRoom();
+    ask("a");
+    expectAlone("a");
+  }
+
+  @Test
+  void theFirstBatchIsATrialOfTwoAndLaterOnesHaveALimit() throws Exception {
+    askTogether("a", "b", "c", "d");
+    Map<String, Call> calls = nextCalls(3);
+    assertEquals(Set.of("[a, b]", "c", "d"), calls.keySet());
+    calls.get("c").grant();
+    calls.get("d").grant();
+    answer(calls.get("[a, b]"), grant("a"), grant("b"));
+    asked.get("a").get();
+
+    askTogether(IntStream.range(0, 130).mapToObj(n -> "n" + n).toArray(String[]::new));
+    var sizes = List.of(namesIn(server.next()).size(), namesIn(server.next()).size());
+    assertEquals(Set.of(128, 2), Set.copyOf(sizes));
+  }
+
+  @Test
+  void onlyPlainCallsJoinTheQueue() throws Exception {
+    Guard outer = hold("outer");
+    fillRoom();
+    locks.lock("permit").permits(2).acquireAsync();
+    expectAlone("permit");
+    locks.lock("inner").holding(outer).acquireAsync();
+    expectAlone("inner");
+    locks.lock("large").metadata(Map.of("note", "é".repeat(800))).acquireAsync();
+    expectAlone("large");
+    onThread(() -> locks.release("by token", 7));
+    assertEquals(RELEASE, server.next().path());
+
+    callHeaders = Map.of("traceparent", "mine");
+    ask("traced");
+    assertEquals("mine", server.next().headers().get("traceparent"));
+  }
+
+  @Test
+  void aRetryAndARepeatedAcquireGoAlone() throws Exception {
+    askTogether("a", "b");
+    answer(expectBatch("a", "b"), ALONE, grant("b"));
+    Call first = server.next();
+    fillRoom();
+    first.refuse(503, "no_leader");
+    expectAlone("a").get("a").refuse(409, "grant_ended");
+    expectAlone("a");
+  }
+
+  @Test
+  void aSecondCallForALockSendsTheQueuedFirstOneOff() throws Exception {
+    fillRoom();
+    ask("a");
+    ask("a");
+    assertEquals(ACQUIRE, server.next().path());
+    assertEquals(ACQUIRE, server.next().path());
+  }
+
+  @Test
+  void aTryWaitsForTheReleaseOfItsLock() throws Exception {
+    Guard guard = hold("a");
+    fillRoom();
+    guard.closeAsync();
+    ask("a");
+    Call release = server.next();
+    assertNoRequest();
+    release.confirmRelease();
+    expectAlone("a");
+  }
+
+  @Test
+  void aCallThatMustContinueAloneKeepsItsIdAndNeedsNoCleanUp() throws Exception {
+    askTogether("a", "b");
+    Call batch = expectBatch("a", "b");
+    answer(batch, ALONE, problem(403, "forbidden"));
+    Call alone = expectAlone("a").get("a");
+    assertEquals(requestIdIn(batch), alone.body().text("request_id"));
+    alone.refuse(409, "held");
+    failure(NotAcquiredException.class, asked.get("a"));
+    assertNothingIsLeft();
+  }
+
+  @Test
+  void aLockThatWasFoundHeldStaysOutOfTheQueue() throws Exception {
+    askTogether("a", "b");
+    answer(expectBatch("a", "b"), Map.of("status", 307, "held", true), problem(409, "held"));
+    expectAlone("a").get("a").grant();
+    Guard guard = asked.get("a").get();
+    fillRoom();
+    ask("b");
+    expectAlone("b");
+    guard.closeAsync();
+    server.next().confirmRelease();
+  }
+
+  @Test
+  void theMarkOfAHeldLockExpires() throws Exception {
+    start(new Combiner.Times(NEVER_MS, 0, NEVER_MS), server.url());
+    askTogether("a", "b");
+    answer(expectBatch("a", "b"), problem(409, "held"), problem(409, "held"));
+    failure(NotAcquiredException.class, asked.get("b"));
+    askTogether("a", "b");
+    expectBatch("a", "b");
+  }
+
+  @ParameterizedTest
+  @CsvSource({"400,invalid", "403,forbidden", "200,", "302,", "401,", "404,", "413,", "501,"})
+  void afterARefusedBatchAllCallsGoAloneAndStayInDoubt(int status, String code) throws Exception {
+    askTogether("a", "b");
+    fail(expectBatch("a", "b"), status, code);
+    Map<String, Call> alone = expectAlone("a", "b");
+    alone.get("a").grant();
+    asked.get("a").get();
+    alone.get("b").refuse(409, "held");
+    server.next().confirmWithdrawal();
+
+    askTogether("c", "d", "e");
+    expectAlone("c", "d", "e");
+  }
+
+  @Test
+  void afterThePauseComesAnotherTrial() throws Exception {
+    start(new Combiner.Times(NEVER_MS, NEVER_MS, 0), server.url());
+    prove();
+    askTogether("a", "b");
+    expectBatch("a", "b").refuse(400, "invalid");
+    expectAlone("a", "b");
+    askTogether("c", "d", "e");
+    assertEquals(Set.of("[c, d]", "e"), nextCalls(2).keySet());
+  }
+
+  @ParameterizedTest
+  @CsvSource({"503,no_leader", "502,", "408,", "429,"})
+  void afterAFailedBatchEachCallRetriesAlone(int status, String code) throws Exception {
+    Call batch = batchOfReleaseAndAcquire(locks.lock("r"));
+    fail(batch, status, code);
+    Map<String, Call> alone = nextCalls(2);
+    alone.get("r").confirmRelease();
+    String requestId = batch.body().list("operations").get(1).text("request_id");
+    assertEquals(requestId, alone.get("a").body().text("request_id"));
+
+    askTogether("c", "d");
+    expectBatch("c", "d");
+  }
+
+  @Test
+  void aShedBatchFailsItsAcquireButNotItsRelease() throws Exception {
+    batchOfReleaseAndAcquire(locks.lock("r")).refuse(429, "shed");
+    assertEquals("shed", failure(NotAcquiredException.class, asked.get("a")).code());
+    expectReleaseWhileItsCallerWaits();
+  }
+
+  @Test
+  void aRefusedCredentialGivesEachCallerAnExceptionOfItsOwn() throws Exception {
+    askTogether("a", "b");
+    expectBatch("a", "b").refuse(401, "unauthenticated");
+    assertNotSame(
+        failure(DeniedException.class, asked.get("a")),
+        failure(DeniedException.class, asked.get("b")));
+  }
+
+  @Test
+  void aFailureWithinABatchTurnsToTheNextServer() throws Exception {
+    try (ScriptedServer other = new ScriptedServer()) {
+      start(ENDLESS, server.url(), other.url());
+      askTogether("a", "b");
+      answer(expectBatch("a", "b"), problem(503, "outcome_unknown"), grant("b"));
+      asked.get("b").get();
+      other.next().grant();
+      asked.get("a").get();
+      assertFalse(server.hasCall());
+    }
+  }
+
+  @Test
+  void anAnswerForAnotherLockIsNotAccepted() throws Exception {
+    askTogether("a", "b");
+    answer(expectBatch("a", "b"), grant("b"), Map.of("status", 200));
+    expectAlone("a", "b");
+  }
+
+  @Test
+  void aBatchIsNotSentAgainAfterAStaleConnection() throws Exception {
+    prove();
+    askTogether("a", "b");
+    expectBatch("a", "b").socket().close();
+    expectAlone("a", "b");
+  }
+
+  @Test
+  void aBatchThatFindsNoServerNeedsNoCleanUp() throws Exception {
+    // The server never answers the handshake, so nothing is sent.
+    Client.Builder builder = Client.builder().servers("https://127.0.0.1:" + server.port());
+    use(builder.combine(true).timeout(ofSeconds(1)));
+    askTogether("a", "b");
+    failure(UnavailableException.class, asked.get("a"));
+    failure(UnavailableException.class, asked.get("b"));
+    assertTrue(locks.close(ofSeconds(30)));
+  }
+
+  @Test
+  void aReleaseDoesNotWaitOutAStuckBatch() throws Exception {
+    batchOfReleaseAndAcquire(locks.lock("r").ttl(ofSeconds(4)));
+    expectReleaseWhileItsCallerWaits();
+  }
+
+  @Test
+  void validityCountsFromWhenTheBatchWasSent() throws Exception {
+    askTogether("a", "b");
+    Call batch = expectBatch("a", "b");
+    // The grant's validity has passed by the time that this timer fires.
+    var later = new CompletableFuture<Void>();
+    loop.execute(() -> loop.schedule(200, () -> later.complete(null)));
+    later.get();
+    answer(batch, grant("a", 150), grant("b"));
+    expectAlone("a");
+  }
+
+  @Test
+  void aCallThatIsCancelledInTheQueueSendsNothing() throws Exception {
+    List<Call> young = fillRoom();
+    ask("a");
+    ask("b");
+    assertNoRequest();
+    asked.get("a").cancel(false);
+    young.get(0).grant();
+    expectAlone("b");
+    assertNoRequest();
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"grant", "alone", "refusal", "failure"})
+  void aCallThatIsCancelledInABatchIsWithdrawnAgainAfterIt(String end) throws Exception {
+    askTogether("a", "b");
+    Call batch = expectBatch("a", "b");
+    asked.get("a").cancel(false);
+    asked.get("b").cancel(false);
+    server.next().confirmWithdrawal();
+    server.next().confirmWithdrawal();
+    assertNoRequest();
+    var closed = onThread(() -> locks.close(ofMinutes(1)));
+
+    switch (end) {
+      case "grant" -> answer(batch, grant("a"), grant("b"));
+      case "alone" -> answer(batch, ALONE, ALONE);
+      case "refusal" -> batch.refuse(400, "invalid");
+      default -> batch.refuse(503, "no_leader");
+    }
+    server.next().confirmWithdrawal();
+    Call last = server.next();
+    assertFalse(closed.isDone());
+    last.confirmWithdrawal();
+    assertTrue(closed.get());
+    assertFalse(server.hasCall());
+  }
+
+  @Test
+  void aCancellationLeavesTheOtherCallsOfTheBatchAlone() throws Exception {
+    askTogether("a", "b");
+    Call batch = expectBatch("a", "b");
+    asked.get("a").cancel(false);
+    server.next().confirmWithdrawal();
+    answer(batch, grant("a"), grant("b"));
+    assertEquals("b", asked.get("b").get().resource());
+  }
+
+  private void start(Combiner.Times times, String... urls) throws Exception {
+    Client.Builder builder = Client.builder().servers(urls);
+    builder.combining = times;
+    use(builder);
+  }
+
+  private void use(Client.Builder builder) throws ReflectiveOperationException {
+    locks = builder.clientId("me").callHeaders(() -> callHeaders).build();
+    clients.add(locks);
+    var session = Client.class.getDeclaredField("session");
+    session.setAccessible(true);
+    loop = ((Session) session.get(locks)).loop();
+  }
+
+  /** Holds the event loop meanwhile, so that it finds all the calls at once. */
+  private <T> T together(Supplier<T> calls) {
+    Semaphore gate = new Semaphore(0);
+    loop.execute(gate::acquireUninterruptibly);
+    try {
+      return calls.get();
+    } finally {
+      gate.release();
+    }
+  }
+
+  private CompletableFuture<Guard> ask(String name) {
+    asked.put(name, locks.lock(name).acquireAsync());
+    return asked.get(name);
+  }
+
+  private void askTogether(String... names) {
+    together(() -> Stream.of(names).map(this::ask).toList());
+  }
+
+  private Guard hold(String name) throws Exception {
+    ask(name);
+    expectAlone(name).get(name).grant();
+    return asked.get(name).get();
+  }
+
+  /** Lets the trial batch succeed. */
+  private void prove() throws Exception {
+    askTogether("p", "q");
+    answer(expectBatch("p", "q"), grant("p"), grant("q"));
+    asked.get("q").get();
+  }
+
+  /** Sends two requests that stay open for longer than a test waits for another one. */
+  private List<Call> fillRoom() throws InterruptedException {
+    List<Call> calls = new ArrayList<>();
+    for (String name : List.of("x", "y")) {
+      locks.lock(name).waitUpTo(ofHours(1)).acquireAsync();
+      calls.add(expectAlone(name).get(name));
+    }
+    return calls;
+  }
+
+  private Call batchOfReleaseAndAcquire(LockRequest released) throws Exception {
+    var acquired = released.acquireAsync();
+    server.next().grant();
+    Guard guard = acquired.get();
+    closing = together(() -> List.of(ask("a"), guard.closeAsync())).get(1);
+    return expectBatch("r", "a");
+  }
+
+  /** A repeat in the background would come only after the caller has been told of a failure. */
+  private void expectReleaseWhileItsCallerWaits() throws Exception {
+    Call release = server.next();
+    assertFalse(closing.isDone());
+    release.confirmRelease();
+    closing.get();
+  }
+
+  /** Reads are never queued, so a request that was due would have arrived before the second. */
+  private void assertNoRequest() throws Exception {
+    for (int round = 0; round < 2; round++) {
+      var leader = locks.leaderAsync("probe");
+      Call read = server.next();
+      assertEquals("/v1/lock?resource=probe", read.path());
+      read.answer(200, Map.of("resource", "probe", "holders", List.of()));
+      leader.get();
+    }
+  }
+
+  private void assertNothingIsLeft() {
+    assertTrue(locks.close(ofSeconds(30)));
+    assertFalse(server.hasCall());
+  }
+
+  /** The key of a request is its lock, or the list of its locks. */
+  private Map<String, Call> nextCalls(int count) throws InterruptedException {
+    Map<String, Call> calls = new HashMap<>();
+    for (int n = 0; n < count; n++) {
+      Call call = server.next();
+      boolean isBatch = call.body().is("independent");
+      calls.put(isBatch ? namesIn(call).toString() : call.body().text("resource"), call);
+    }
+    return calls;
+  }
+
+  private Map<String, Call> expectAlone(String... names) throws InterruptedException {
+    Map<String, Call> calls = new HashMap<>();
+    for (int n = 0; n < names.length; n++) {
+      Call call = server.next();
+      assertEquals(ACQUIRE, call.path());
+      calls.put(call.body().text("resource"), call);
+    }
+    assertEquals(Set.of(names), calls.keySet());
+    return calls;
+  }
+
+  private Call expectBatch(String... names) throws InterruptedException {
+    Call call = server.next();
+    assertEquals("/v1/batch", call.path());
+    assertTrue(call.body().is("independent"));
+    assertEquals(List.of(names), namesIn(call));
+    return call;
+  }
+
+  private static List<String> namesIn(Call batch) {
+    return batch.body().list("operations").stream().map(it -> it.text("resource")).toList();
+  }
+
+  private static String requestIdIn(Call batch) {
+    return batch.body().list("operations").get(0).text("request_id");
+  }
+
+  private static void answer(Call batch, Object... results) throws IOException {
+    batch.answer(200, Map.of("results", List.of(results)));
+  }
+
+  /** Without a code, the answer is a gateway's. */
+  private static void fail(Call call, int status, String code) throws IOException {
+    if (code == null) {
+      call.answer(status, Map.of());
+    } else {
+      call.refuse(status, code);
+    }
+  }
+
+  private static Map<String, ?> grant(String name) {
+    return grant(name, NEVER_MS);
+  }
+
+  private static Map<String, ?> grant(String name, long validForMs) {
+    Map<String, Object> grant = new HashMap<>();
+    grant.putAll(Map.of("resource", name, "client_id", "me", "mode", "exclusive"));
+    grant.putAll(Map.of("token", 7, "ttl_ms", NEVER_MS, "valid_for_ms", validForMs));
+    return Map.of("status", 200, "grant", grant);
+  }
+
+  private static Map<String, ?> problem(int status, String code) {
+    var problem = Map.of("type", "urn:leasehold:problem:" + code, "code", code, "detail", code);
+    return Map.of("status", status, "problem", problem);
+  }
+}
