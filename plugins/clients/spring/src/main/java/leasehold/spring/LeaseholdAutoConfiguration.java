@@ -45,6 +45,7 @@ public class LeaseholdAutoConfiguration {
     Binder.get(environment)
         .bind("leasehold.request-headers", Bindable.mapOf(String.class, String.class))
         .ifBound(builder::headers);
+    Binder.get(environment).bind("leasehold.combine", Boolean.class).ifBound(builder::combine);
     return builder.build();
   }
 

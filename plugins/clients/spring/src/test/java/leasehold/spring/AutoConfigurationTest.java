@@ -40,6 +40,7 @@ class AutoConfigurationTest {
     "servers=ftp://127.0.0.1, ftp://127.0.0.1",
     "proxy=ftp://127.0.0.1, ftp://127.0.0.1",
     "timeout=0s, PT0S",
+    "combine=perhaps, leasehold.combine",
     "request-headers.Content-Length=1, Content-Length",
     "ca-file=absent.pem, absent.pem",
     "credential-file=absent.secret, absent.secret"
