@@ -22,6 +22,7 @@ from leasehold_client import (
     NotAcquired,
     Unavailable,
     _clock,
+    _combiner,
 )
 
 Order = dict[str, Any]
@@ -198,6 +199,8 @@ class Driver:
 
 async def main() -> None:
     logging.basicConfig(level=logging.DEBUG if os.environ.get("LOG") == "1" else logging.ERROR)
+    # Few scenarios keep enough locks busy, so the driver combines whenever two calls meet.
+    _combiner.BUSY_LOCKS_MIN = 2
     timeout = int(os.environ["TIMEOUT_MS"]) / 1000
     driver = Driver(Client(timeout=timeout, proxy=os.environ.get("PROXY"), headers=add_trace))
     lines = asyncio.StreamReader()

@@ -1,9 +1,10 @@
 """The rules of taking a lock, and of leaving nothing behind if that fails."""
 
+import contextlib
 import dataclasses
 import uuid
 
-from ._call import Call
+from ._call import BATCH_WAIT_MAX, Call
 from ._clock import boot
 from ._errors import LeaseholdError, NotAcquired, Unavailable, is_definite
 from ._keeper import Hold, Keeper
@@ -32,7 +33,9 @@ class Acquisition:
         self._service = service
         self._keeper = keeper
         self._wait_ends = request.wait_ends or boot()
-        self._call = Call(self._wait_ends + timeout, keeper.headers.for_caller())
+        is_plain = not request.options.permits and not request.holding
+        headers = keeper.headers.for_caller()
+        self._call = Call(self._wait_ends + timeout, headers, may_combine=is_plain)
         self._hold: Hold | None = None
         self._is_cleaning_up = False
         # At a wrong address, repeats of the clean-up would be in vain, and hold up the shutdown.
@@ -81,6 +84,7 @@ class Acquisition:
                     return grant
                 # The validity has ended on the way. A repeat renews the grant.
                 retry_at = boot() + self._jitter()
+            self._call.may_combine = False
             if retry_at >= self._call.deadline:
                 raise Unavailable(
                     "the lock was granted, but the response arrived after the grant's validity "
@@ -118,6 +122,7 @@ class Acquisition:
 
     def _clean_up(self) -> Steps[None]:
         yield Wait(boot() + CLEAN_UP, (self.ended,))
+        yield from self._outlast_batch()
         if self._hold:
             self._keeper.end_work(self._hold, keeps_at_least=False)
             yield from self._keeper.release(self._hold, self._call.headers)
@@ -128,6 +133,20 @@ class Acquisition:
                 yield from self._withdraw(Call(boot() + CLEAN_UP, self._call.headers))
             except (LeaseholdError, ValueError) as error:
                 self._note_failed_withdrawal(error)
+
+    def _outlast_batch(self) -> Steps[None]:
+        """Withdraws a request whose batch is still open, and waits for the end of that batch.
+
+        The batch may arrive after this withdrawal, so only the one that follows is conclusive.
+        """
+        batch_ended = self._call.batch_ended
+        if batch_ended is None or batch_ended.is_set:
+            return
+        if self._keeper.clean_ups.count <= CLEAN_UPS_MAX:
+            with contextlib.suppress(LeaseholdError, ValueError):
+                yield from self._withdraw(Call(boot() + CLEAN_UP, self._call.headers))
+            self._unwanted_grant = None
+        yield Wait(boot() + BATCH_WAIT_MAX, (batch_ended,))
 
     def _note_failed_withdrawal(self, error: Exception) -> None:
         resource = self._request.options.resource

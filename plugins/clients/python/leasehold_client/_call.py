@@ -10,6 +10,8 @@ from ._steps import Flag, Steps, Wait
 
 # Even the last attempt before the deadline gets the time for a round trip.
 ATTEMPT_MIN = 0.05
+# The time-outs of a batch and of its connection end it sooner than this.
+BATCH_WAIT_MAX = 15.0
 
 
 class Call:
@@ -21,11 +23,16 @@ class Call:
         headers: Headers | None = None,
         *,
         is_renewal: bool = False,
+        may_combine: bool = False,
     ) -> None:
         self.deadline = deadline
         #: The application's own.
         self.headers = headers or {}
         self.is_renewal = is_renewal
+        #: Whether its next request may travel in a batch with those of other calls.
+        self.may_combine = may_combine
+        #: It is set when such a batch can no longer take effect for this call.
+        self.batch_ended: Flag | None = None
         #: Whether an attempt may have taken effect.
         self.is_in_doubt = False
         #: Lets its connections wait beyond their time-outs.

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._blocks import current_guard
+from ._combiner import CombiningTransport
 from ._election import Candidate, election_metadata
 from ._errors import NOT_FREE, NotAcquired
 from ._guard import Guard
@@ -58,6 +59,9 @@ class Client:
 
     `headers` go with every request. A function adds them to the dict that it gets, once for each
     call and in its caller's context. For renewals it runs in nobody's context. It must not block.
+
+    With `combine`, many concurrent acquires and releases share requests. A call to which that
+    function has added a header, such as its trace, always has a request of its own.
     """
 
     def __init__(
@@ -72,6 +76,7 @@ class Client:
         timeout: Duration = 15,
         proxy: str | None = None,
         headers: Headers | AddHeaders | None = None,
+        combine: bool = True,
     ) -> None:
         self._settings = Settings(
             servers=parse_servers(servers),
@@ -81,6 +86,7 @@ class Client:
             proxy=parse_proxy(proxy),
         )
         self._extra_headers = ExtraHeaders(headers)
+        self._combine = combine
         self._client_id = client_id
         self._timeout = seconds("timeout", timeout)
         self._runtimes: dict[Process, Runtime] = {}
@@ -323,7 +329,8 @@ class Client:
         return self._runtimes[process]
 
     def _new_service(self, process: Process) -> Service:
-        return Transport(self._settings, self._extra_headers, process)
+        transport = CombiningTransport if self._combine else Transport
+        return transport(self._settings, self._extra_headers, process)
 
 
 def _ttl_covering(ttl: Duration, at_least: float) -> float:

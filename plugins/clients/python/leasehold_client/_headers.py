@@ -36,11 +36,12 @@ RESERVED = {
 
 class ExtraHeaders:
     def __init__(self, source: Headers | AddHeaders | None) -> None:
-        self._fixed: Headers = {}
+        #: Those that are the same for all calls. A function has none.
+        self.fixed: Headers = {}
         self._add: AddHeaders | None = None
         self._has_warned = False
         if isinstance(source, Mapping):
-            self._fixed = _checked(source)
+            self.fixed = _checked(source)
         elif callable(source):
             _check_function(source)
             self._add = source
@@ -53,7 +54,7 @@ class ExtraHeaders:
     def for_caller(self) -> Headers:
         """Must run in the caller's thread and task, where its trace context is."""
         if self._add is None:
-            return self._fixed
+            return self.fixed
         headers: dict[str, str] = {}
         result: object = self._add(headers)
         if result is not None and result is not headers:
@@ -78,7 +79,7 @@ class ExtraHeaders:
         there, it delays no report of a loss.
         """
         if self._add is None:
-            return self._fixed
+            return self.fixed
         headers: dict[str, str] = {}
         made = Flag()
 

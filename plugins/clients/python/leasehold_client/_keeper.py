@@ -145,7 +145,7 @@ class Keeper:
     def release(self, hold: Hold, headers: Headers) -> Steps[None]:
         """Sends the release, if one is called for. It may be repeated after an interruption."""
         if hold.renewal.state is State.RELEASING:
-            call = Call(boot() + min(hold.grant.ttl, ATTEMPT_MAX), headers)
+            call = Call(boot() + min(hold.grant.ttl, ATTEMPT_MAX), headers, may_combine=True)
             try:
                 yield from self._service.call(Release(hold.grant.id), call)
             except LeaseholdError as error:

@@ -86,6 +86,8 @@ class Request(ABC, Generic[T]):
     path: ClassVar[str]
     #: Whether the caller can do without the route, so that its absence is no server's failure.
     has_fallback: ClassVar[bool] = False
+    #: Whether it is sent again at once if an idle connection turns out to be closed.
+    may_redial: ClassVar[bool] = True
 
     @property
     def target(self) -> str:
@@ -299,15 +301,23 @@ class Batch(Request[list[Outcome]]):
         return {"operations": [{"op": op, **grant._asdict()} for op, grant in self.operations]}
 
     def read(self, answer: object, sent: Instant) -> list[Outcome]:
-        results = _field(answer, "results", list)
-        if len(results) != len(self.operations):
-            raise ForeignAnswer
+        results = read_results(answer, len(self.operations))
         pairs = zip(self.operations, results, strict=True)
         return [_outcome(operation, result, sent) for (operation, _), result in pairs]
 
 
-def _outcome(operation: Operation, result: object, sent: Instant) -> Outcome:
-    status = _number(result, "status")
+def read_results(answer: object, count: int) -> list[Json]:
+    """The results of a batch, each with its status."""
+    results = _field(answer, "results", list)
+    if len(results) != count:
+        raise ForeignAnswer
+    for result in results:
+        _number(result, "status")
+    return results
+
+
+def _outcome(operation: Operation, result: Json, sent: Instant) -> Outcome:
+    status = result["status"]
     if status != 200:
         problem = read_problem(_field(result, "problem", dict), status)
         return LeaseholdError(problem["detail"], problem)

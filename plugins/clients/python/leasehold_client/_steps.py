@@ -101,12 +101,17 @@ def block(wait: Wait) -> None:
         poll([wait], wait.deadline)
         return
     bell = Bell()
-    with contextlib.ExitStack() as listeners:
+    # Each combined call of a thread waits here, and an ExitStack would slow it down measurably.
+    heard = []
+    try:
         for flag in wait.flags:
             flag.listen(bell.ring)
-            listeners.callback(flag.forget, bell.ring)
+            heard.append(flag)
         while not wait.is_over(boot()):
             bell.wait(wait.deadline)
+    finally:
+        for flag in heard:
+            flag.forget(bell.ring)
 
 
 def poll(waits: Sequence[Wait], deadline: float) -> set[int]:

@@ -82,6 +82,15 @@ class Exchange(NamedTuple):
     credential: str
     sent: Instant
     response: Response
+    #: The JSON of the response, if that was a part of a batch's and so is decoded already.
+    answer: object = None
+
+
+class MadeAttempt(NamedTuple):
+    """A first attempt that has travelled in a batch."""
+
+    server: Server
+    outcome: Exchange | ServerFailure
 
 
 class Transport:
@@ -107,18 +116,23 @@ class Transport:
             server.close_idle()
 
     def call(self, request: Request[T], call: Call) -> Steps[T]:
+        return self._repeat(request, call, made=None)
+
+    def _repeat(self, request: Request[T], call: Call, made: MadeAttempt | None) -> Steps[T]:
         count = len(self._servers)
         failures = 0
         hopeless: set[Server] = set()
         while True:
-            server = self._current
+            server = made.server if made else self._current
             growth = 2 ** min(failures // count, DOUBLINGS_MAX)
-            # With several servers it starts at 1 s, so that a frozen one leaves time for the rest.
-            timeout = ATTEMPT_MAX if count == 1 else min(growth, ATTEMPT_MAX)
+            timeout = self._attempt_timeout(growth)
             try:
+                if made:
+                    return self._replay(made, request, call)
                 return (yield from self._attempt_at(server, request, call, call.limit(timeout)))
             except Retryable as error:
                 failure = error
+            made = None
             failures += 1
             if isinstance(failure, LastingFailure):
                 hopeless.add(server)
@@ -135,6 +149,23 @@ class Transport:
                 raise unavailable from failure.__cause__
             log.debug("retrying %s in %.3f s: %r", request.path, pause, str(failure))
             yield from call.sleep_until(boot() + pause)
+
+    def _replay(self, made: MadeAttempt, request: Request[T], call: Call) -> T:
+        """Ends a call's first attempt with the outcome of its batch."""
+        server, outcome = made
+        if isinstance(outcome, ServerFailure):
+            # Each call gets an error of its own, since a traceback is written into it.
+            raise ServerFailure(str(outcome), outcome.problem) from outcome.__cause__
+        try:
+            return self._read(server, request, outcome)
+        except (LeaseholdError, ValueError) as error:
+            # A refusal shows that the attempt has had no effect.
+            call.is_in_doubt = isinstance(error, Unavailable)
+            raise
+
+    def _attempt_timeout(self, growth: int) -> float:
+        """With several servers it starts at 1 s, so that a frozen one leaves time for the rest."""
+        return ATTEMPT_MAX if len(self._servers) == 1 else min(growth, ATTEMPT_MAX)
 
     def attempt(
         self, request: Request[T], call: Call, timeout: float, on_silence: OnSilence
@@ -166,6 +197,8 @@ class Transport:
                         raise
                 log.debug("retrying %s: %s has closed the connection", request.path, server.url)
                 server.close_idle()
+                if not request.may_redial:
+                    raise Unavailable(f"{server} has closed the connection")
             connection = yield from server.dial(call, timeout)
             return (yield from self._ask(server, connection, request, call, timeout))
         except NetworkError as error:
@@ -227,7 +260,7 @@ class Transport:
             wait_ms = body.get("wait_ms", 0)
             # A slow node would give up at the time-out, although its answer is still awaited.
             patience = call.limit(math.inf) if call.keeps_waiting else timeout
-            timeout_ms = wait_ms + WAIT_MARGIN_MS if wait_ms else int(patience * 1000)
+            timeout_ms = announced_timeout_ms(body, patience)
             headers = {**call.headers, **_headers(correlation_id, credential, timeout_ms)}
             text = json.dumps(body, ensure_ascii=False) if body else ""
             data = server.encode(request.method, request.target, headers, text.encode())
@@ -302,6 +335,12 @@ class Transport:
             self._current = min(ring, key=lambda other: max(other.failed_at, long_ago))
 
 
+def announced_timeout_ms(body: Json, patience: float) -> int:
+    """How long the node may take to answer."""
+    wait_ms: int = body.get("wait_ms", 0)
+    return wait_ms + WAIT_MARGIN_MS if wait_ms else int(patience * 1000)
+
+
 def _headers(correlation_id: str, credential: str, timeout_ms: int) -> dict[str, str]:
     headers = {
         "Accept-Encoding": "identity",
@@ -315,6 +354,8 @@ def _headers(correlation_id: str, credential: str, timeout_ms: int) -> dict[str,
 
 
 def _decode(exchange: Exchange) -> object:
+    if exchange.answer is not None:
+        return exchange.answer
     # A node of 0.3.0 echoes nothing.
     echo = exchange.response.headers.get("leasehold-correlation-id")
     if echo not in (None, exchange.correlation_id):

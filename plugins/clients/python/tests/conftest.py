@@ -32,6 +32,12 @@ def no_lasting_repeats(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         leftovers.stop()
 
 
+@pytest.fixture(autouse=True)
+def busy_locks_min(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Tests script and count single requests, so chance must not put their calls in a batch."""
+    monkeypatch.setattr("leasehold_client._combiner.BUSY_LOCKS_MIN", 1000)
+
+
 @pytest.fixture
 def serve() -> Iterator[Callable[..., Scripted]]:
     servers: list[Scripted] = []

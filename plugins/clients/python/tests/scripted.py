@@ -112,7 +112,7 @@ class Scripted(ThreadingHTTPServer):
     def answer(self, handler: Handler, body: Json) -> bytes | None:
         verb = handler.path.partition("?")[0].rpartition("/")[2].removesuffix("-lock")
         if verb == "batch":
-            verb = body["operations"][0]["op"]
+            verb = "combined" if body.get("independent") else body["operations"][0]["op"]
         with self._arrived:
             port = handler.client_address[1]
             answer = self._as_a_node(verb, body)
@@ -138,6 +138,8 @@ class Scripted(ThreadingHTTPServer):
         return {"released": True} if verb == "release" else {"cancelled": True}
 
     def _result(self, operation: Json) -> Json:
+        if operation["op"] == "acquire":
+            return {"status": 200, "grant": self._as_a_node("acquire", operation)}
         if operation["op"] == "release":
             return {"status": 200, "released": {"released": True}}
         return {"status": 200, "renewed": {"valid_for_ms": self._ttls[operation["token"]]}}

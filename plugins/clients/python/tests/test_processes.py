@@ -61,6 +61,54 @@ def test_a_child_shares_nothing_with_its_parent(server: Scripted, first: str) ->
     assert [seen.body["token"] for seen in server.seen["release"]] == [2, 1]
 
 
+@pytest.mark.parametrize("first", ["", GEVENT])
+def test_a_child_combines_its_own_calls_and_none_of_its_parent(
+    server: Scripted, first: str
+) -> None:
+    code = """
+        from leasehold_client._steps import Flag, Wait
+
+        leasehold_client._combiner.BUSY_LOCKS_MIN = 1
+        leasehold_client._combiner.QUEUE_WAIT_MAX = 3600
+
+        def acquire(name):
+            try:
+                client.lock(name, ttl=3600).acquire()
+            except leasehold_client.Unavailable:
+                pass
+
+        def queue(*names):
+            transport = client._runtime()._service
+            answered = Flag()
+            transport._young += [Wait(float("inf"), (answered,))] * 2
+            threads = [threading.Thread(target=acquire, args=(name,)) for name in names]
+            for thread in threads:
+                thread.start()
+            while len(transport._queue) < len(names):
+                time.sleep(0.001)
+
+            def flush():
+                answered.set()
+                for thread in threads:
+                    thread.join()
+
+            return flush
+
+        flush = queue("parent/1", "parent/2")
+        if os.fork():
+            os.wait()
+            flush()
+        else:
+            queue("child/1", "child/2")()
+            os._exit(0)
+    """
+    with running(server, code, first) as process:
+        output(process)
+    batches = [seen.body["operations"] for seen in server.seen["combined"]]
+    names = [sorted(operation["resource"] for operation in batch) for batch in batches]
+    assert names == [["child/1", "child/2"], ["parent/1", "parent/2"]]
+
+
 def test_the_renewing_greenlet_does_not_live_on_in_a_child(server: Scripted) -> None:
     code = """
         client.lock("parent", ttl=3600).acquire()
