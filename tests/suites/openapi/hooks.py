@@ -10,6 +10,7 @@ import json
 import os
 import re
 from pathlib import Path
+from typing import Any
 
 import requests
 import schemathesis
@@ -115,6 +116,19 @@ def fit_credential(body, turn):
     has_scope = body["role"] != "admin" and body.get("scopes")
     for key in {"scopes", "read_scopes"} & body.keys():
         body[key] = [f"team-{number}/" for number in range(len(body[key])) if has_scope]
+
+
+def fit_batch(body: dict[str, Any]) -> None:
+    """Only an independent batch takes waits and timeouts."""
+    for operation in body["operations"]:
+        if operation.keys() & {"wait_ms", "keep_place", "shed_early", "timeout_ms"}:
+            body["independent"] = True
+
+
+def spoil_batch(body: object) -> None:
+    """Makes an invalid operation fail the request. An independent batch would answer 200."""
+    if isinstance(body, dict) and body.get("independent") is True:
+        body["independent"] = False
 
 
 def shorten_wait(body):
@@ -265,6 +279,8 @@ def before_call(context, case, kwargs):
             case.body["except"] = [f"some/{number}" for number, _ in enumerate(case.body["except"])]
         if case.path.endswith("/credentials") and case.method == "POST":
             fit_credential(case.body, turn)
+        if case.path.endswith("/batch"):
+            fit_batch(case.body)
         if case.path.endswith("/retention") and case.method == "POST":
             # A limit below the current one needs this confirmation.
             case.body["delete_history"] = True
@@ -275,6 +291,8 @@ def before_call(context, case, kwargs):
                 kwargs["data"] = POLICY
     else:
         case.body = spoil(case.body)
+        if case.path.endswith("/batch"):
+            spoil_batch(case.body)
     lengthen_timeout(case.headers)
     if case.path.endswith("/watch"):
         # An accepted watch never ends, so force a refusal with two filters.
