@@ -29,6 +29,7 @@ NOT_RUN = {
     "sudo journalctl -u leasehold-backup": "tests/suites/systemd runs it",
     "sudo systemctl start --no-block leasehold": "tests/suites/systemd runs it",
     "sudo systemctl start leasehold-backup": "tests/suites/systemd runs it",
+    "systemctl reload": "tests/suites/systemd runs it",
     "kubectl -n locks exec POD --": "it needs a kubelet",
     "kubectl -n locks logs -l app.kubernetes.io/component=backup": "it needs a kubelet",
     "ping -M do -s 1472 HOST": "it tests the network, not the service",
