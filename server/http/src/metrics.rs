@@ -53,8 +53,8 @@ impl Metrics {
             )?,
             requests: make.counters(
                 "leasehold_http_requests_total",
-                "Requests of this node's clients. The outcome is ok, hung_up or the error code; \
-                 on first use.",
+                "Requests of this node's clients, and operations of independent batches. \
+                 The outcome is ok, hung_up or the error code; on first use.",
                 &["route", "outcome"],
             )?,
             seconds: make.histograms(
