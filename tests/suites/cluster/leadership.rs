@@ -151,7 +151,7 @@ fn only_the_successor_is_told_of_a_hand_over() {
     // Under this profile, the other voter waits far longer than a hand-over takes.
     let nodes = nodes().flag("--raft-profile", "wan");
     let filter = Path::new("info,openraft=info");
-    let mut cluster = (1..=3).fold(nodes, |it, id| it.with(id, "LEASEHOLD_LOG", filter)).start(3);
+    let cluster = (1..=3).fold(nodes, |it, id| it.with(id, "LEASEHOLD_LOG", filter)).start(3);
     cluster.hand_over(None);
     let successor = cluster.leader();
     for id in cluster.ids() {
