@@ -55,6 +55,8 @@ type combiner struct {
 // rider is the first attempt of a call.
 type rider struct {
 	call *call
+	// callerErr returns an error once the caller has given up.
+	callerErr func() error
 	// operation is nil if the call must go alone.
 	operation []byte
 	timeout   time.Duration
@@ -106,7 +108,8 @@ func (m *combiner) attemptFirst(ctx context.Context, c *call, deadline time.Time
 }
 
 func newRider(ctx context.Context, c *call, timeout time.Duration) *rider {
-	r := &rider{call: c, timeout: timeout, ready: make(chan struct{}), ended: make(chan struct{})}
+	r := &rider{call: c, callerErr: ctx.Err, timeout: timeout}
+	r.ready, r.ended = make(chan struct{}), make(chan struct{})
 	// A caller's trace hooks would not see a batch.
 	if c.verb != "" && httptrace.ContextClientTrace(ctx) == nil {
 		request, wait := c.body()
@@ -263,8 +266,12 @@ func shareResults(data []byte, riders []*rider) (serverFailure error) {
 	}
 	for i, result := range answer.Results {
 		riders[i].result = result
-		if result.Problem != nil && isServerFailure(decodeFailure(result.Problem, result.Status)) {
-			serverFailure = decodeFailure(result.Problem, result.Status)
+		// A caller's short deadline can cause outcome_unknown, which says nothing about the server.
+		if result.Problem == nil || riders[i].callerErr() != nil {
+			continue
+		}
+		if failure := decodeFailure(result.Problem, result.Status); isServerFailure(failure) {
+			serverFailure = failure
 		}
 	}
 	return serverFailure

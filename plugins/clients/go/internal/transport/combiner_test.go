@@ -323,6 +323,23 @@ func TestABatchLeadsTheClientToAnotherServer(t *testing.T) {
 	}
 }
 
+func TestTheResultOfACallerWhoHasGivenUpBlamesNoServer(t *testing.T) {
+	full := refused(507, "storage_full")
+	for neighbour, isFailing := range map[string]bool{released: false, full: true} {
+		t.Run(fmt.Sprint(isFailing), func(t *testing.T) {
+			r := start(t)
+			caller, giveUp := context.WithCancel(ctx)
+			batch, acquire, release := r.pair(caller)
+			giveUp()
+			r.succeed("withdraw a")
+			r.ends(acquire, context.Canceled)
+			batch.results(neighbour, refused(503, "outcome_unknown"))
+			_ = expect.Receive(t, release)
+			expect.Equal(t, r.transport.IsFailing(), isFailing)
+		})
+	}
+}
+
 func TestACallThatIsCancelledInTheQueueSendsNothing(t *testing.T) {
 	r := start(t)
 	unblock := r.block()
