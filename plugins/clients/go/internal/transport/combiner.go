@@ -26,6 +26,8 @@ const (
 	// An older node records a batch as a refusal of each lock in it, so a trial batch is small.
 	trialRiders       = 2
 	pauseAfterRefusal = 10 * time.Minute
+	// A gateway may refuse batches with what looks like an outage, so failed trials back off too.
+	firstTrialPause = 5 * time.Second
 	// Calls for a lock that was found held go alone for this long, because no batch waits for a lock.
 	heldFor = time.Second
 	maxHeld = 1024
@@ -50,6 +52,8 @@ type combiner struct {
 	pausedUntil time.Time
 	// isProven is set once a batch has succeeded, and cleared by a refusal.
 	isProven bool
+	// trialPause followed the last trial. It doubles with each one that fails.
+	trialPause time.Duration
 }
 
 // rider is the first attempt of a call.
@@ -219,20 +223,24 @@ func (m *combiner) dispatch() {
 	for _, r := range m.queue[:count] {
 		r.isInBatch = true
 	}
-	go m.send(slices.Clone(m.queue[:count]), youngUntil)
+	go m.send(slices.Clone(m.queue[:count]), youngUntil, !m.isProven)
 	m.queue = m.queue[count:]
 }
 
 // send makes the one attempt of a batch, which belongs to no caller's context.
-func (m *combiner) send(riders []*rider, youngUntil time.Time) {
+func (m *combiner) send(riders []*rider, youngUntil time.Time, isTrial bool) {
 	c, timeout := newBatchCall(riders)
 	err := m.attempt(context.Background(), m.preferred(), c, m.credential.current(), timeout)
-	isRefused := errors.Is(err, api.ErrUnknownRoute)
+	hasResults := err == nil || riders[0].result.Status != 0
 	m.mu.Lock()
-	m.isProven = !isRefused && (m.isProven || err == nil)
-	m.pausedUntil = time.Time{}
-	if isRefused {
-		m.pausedUntil = time.Now().Add(pauseAfterRefusal)
+	switch {
+	case errors.Is(err, api.ErrUnknownRoute):
+		m.isProven, m.pausedUntil = false, time.Now().Add(pauseAfterRefusal)
+	case isTrial && hasResults:
+		m.isProven, m.pausedUntil, m.trialPause = true, time.Now(), 0
+	case isTrial:
+		m.trialPause = min(max(2*m.trialPause, firstTrialPause), pauseAfterRefusal)
+		m.pausedUntil = time.Now().Add(m.trialPause)
 	}
 	m.mu.Unlock()
 	m.makeRoom(youngUntil)

@@ -305,6 +305,46 @@ func TestBatchesAreFullOnceATrialHasSucceeded(t *testing.T) {
 	r.next("[release a, release b, release c]")
 }
 
+// expectPauseAfter ends a batch in that way, checks the pause that follows, and ends it.
+func expectPauseAfter(r *rig, end func(*request), pause time.Duration) {
+	r.Helper()
+	batch, acquire, release := r.pair(ctx)
+	before := time.Now()
+	end(batch)
+	r.succeed("acquire a", "release b")
+	r.ends(acquire, nil)
+	r.ends(release, nil)
+	start := r.transport.PausedUntil().Add(-pause)
+	expect.Equal(r, start.Before(before) || start.After(time.Now()), false)
+	r.transport.Age(pause)
+}
+
+func TestEachFailedTrialDoublesThePause(t *testing.T) {
+	for name, fail := range map[string]func(*request){
+		"gateway 500": func(q *request) { q.answer(500, "") },
+		"overloaded":  func(q *request) { q.answer(503, problem("overloaded")) },
+		"reset": func(q *request) {
+			q.answers <- func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			for _, seconds := range []time.Duration{5, 10, 20, 40, 80, 160, 320, 600, 600} {
+				expectPauseAfter(r, fail, seconds*time.Second)
+			}
+		})
+	}
+}
+
+func TestATrialThatGetsResultsEndsTheDoubling(t *testing.T) {
+	r := newRig(t)
+	fail := func(q *request) { q.answer(502, "") }
+	expectPauseAfter(r, fail, 5*time.Second)
+	expectPauseAfter(r, func(q *request) { q.results(continueAlone, refused(503, "no_leader")) }, 0)
+	expectPauseAfter(r, func(q *request) { q.answer(404, "") }, 10*time.Minute)
+	expectPauseAfter(r, fail, 5*time.Second)
+}
+
 func TestABatchLeadsTheClientToAnotherServer(t *testing.T) {
 	for name, answer := range map[string]func(*request){
 		"forwarded": func(q *request) {

@@ -36,4 +36,9 @@ func (t *Transport) Age(span time.Duration) {
 	})
 }
 
+func (t *Transport) PausedUntil() (until time.Time) {
+	t.inspect(func(m *combiner) { until = m.pausedUntil })
+	return until
+}
+
 func (t *Transport) IsFailing() bool { return t.servers[0].isFailing.Load() }
