@@ -519,6 +519,51 @@ describe("the fallback", () => {
   }
 });
 
+describe("a trial that fails", () => {
+  /** Expects that calls go alone for exactly so long. */
+  async function expectPause(rig: Rig, pauseMs: number): Promise<void> {
+    rig.forget();
+    advanceClock(pauseMs - 1);
+    await rig.takeAll("c", "d");
+    assert.deepEqual(rig.requests, ["acquire-lock c", "acquire-lock d"]);
+    rig.forget();
+    advanceClock(1);
+  }
+
+  async function failBatch(rig: Rig, rule: (call: Call) => void = answer(502, "")): Promise<void> {
+    rig.forget();
+    rig.node.next("batch", rule);
+    await rig.takeAll("a", "b");
+    assert.equal(rig.node.seen("batch").length, 1);
+  }
+
+  for (const [name, rule] of Object.entries({
+    "a gateway's 500": answer(500, ""),
+    "a node's 503": answer(503, problem("overloaded")),
+    "a reset": (call: Call) => call.request.socket.destroy(),
+  })) {
+    test(`by ${name} pauses combining, each time for twice as long`, async (t) => {
+      const rig = new Rig(await startNode(t));
+      for (const seconds of [5, 10, 20, 40, 80, 160, 320, 600, 600]) {
+        await failBatch(rig, rule);
+        await expectPause(rig, seconds * 1000);
+      }
+    });
+  }
+
+  test("is forgotten once a trial has got results, even if those are failures", async (t) => {
+    const rig = new Rig(await startNode(t));
+    await failBatch(rig);
+    await expectPause(rig, 5000);
+    await failBatch(rig, results({ status: 503, problem: problem("no_leader") }));
+    await failBatch(rig, answer(404, ""));
+    await expectPause(rig, PAUSE_MS);
+    await failBatch(rig);
+    await expectPause(rig, 5000);
+    await failBatch(rig);
+  });
+});
+
 describe("a cancelled acquire", () => {
   test("that is queued sends nothing", async (t) => {
     const rig = await Rig.proven(t);

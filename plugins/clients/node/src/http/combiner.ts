@@ -27,6 +27,8 @@ const OPERATION_BYTES_MAX = 1536;
 const TRIAL_OPERATIONS = 2;
 /** After a refused batch, calls go alone for so long. Then the cluster may have been upgraded. */
 const PAUSE_MS = 600_000;
+/** A gateway may refuse batches with what looks like an outage, so failed trials back off too. */
+const TRIAL_PAUSE_FIRST_MS = 5000;
 /** Calls for a lock go alone for so long after it was found held. */
 const HELD_MS = 1000;
 const HELD_LOCKS_MAX = 1024;
@@ -61,8 +63,9 @@ export class Combiner {
   readonly #heldUntil = new Map<string, number>();
   /** Whether a batch has succeeded since the start, or since the last refused one. */
   #isProven = false;
-  #isOnTrial = false;
+  /** It also keeps further batches back while a trial is open. */
   #pausedUntil = 0;
+  #trialPauseMs = 0;
   #loneCalls = 0;
   #isFlushPlanned = false;
   #linger: NodeJS.Timeout | undefined;
@@ -105,9 +108,8 @@ export class Combiner {
     this.#queue.clear();
     // Releases come first, because others may be waiting for their locks.
     seats.sort((a, b) => Number(isRelease(b)) - Number(isRelease(a)));
-    while (seats.length > 1 && this.#takesBatches()) {
-      this.#isOnTrial = !this.#isProven;
-      const batch = seats.splice(0, this.#isOnTrial ? TRIAL_OPERATIONS : OPERATIONS_MAX);
+    while (seats.length > 1 && steadyNow() >= this.#pausedUntil) {
+      const batch = seats.splice(0, this.#isProven ? OPERATIONS_MAX : TRIAL_OPERATIONS);
       const ended = withoutCaller(() => this.#send(batch));
       for (const seat of batch) seat.batchEnded = ended;
     }
@@ -117,10 +119,6 @@ export class Combiner {
     }
   }
 
-  #takesBatches(): boolean {
-    return !this.#isOnTrial && steadyNow() >= this.#pausedUntil;
-  }
-
   /** Returns undefined if the call must go alone. */
   #seatFor(call: LockCall<unknown>): Seat | undefined {
     // The queue would cost a program that makes one call at a time about a fifth more CPU time.
@@ -128,7 +126,7 @@ export class Combiner {
     if (this.#loneCalls > LONE_CALLS_MAX) return undefined;
     // A tracer may start after the client, so each call looks for one.
     const isWanted = this.combine ?? !mayBeTraced();
-    if (!isWanted || !call.mayShare || !this.#takesBatches()) return undefined;
+    if (!isWanted || !call.mayShare || steadyNow() < this.#pausedUntil) return undefined;
     // A batch would send a waiter back, and the release of such a lock is a hand-over.
     if (steadyNow() < (this.#heldUntil.get(call.resource) ?? 0)) return undefined;
     const request = call.request();
@@ -204,8 +202,12 @@ export class Combiner {
     const onNotForwarded = () => seats.forEach(({ call }) => call.onNotForwarded?.());
     this.#young.set(seats, steadyNow());
     const batch = { request: () => independentRequest(seats), onSend, onNotForwarded };
+    const isTrial = !this.#isProven;
+    if (isTrial) this.#pausedUntil = Infinity;
     try {
-      this.#deliver(seats, await this.transport.tryShared(batch, this.timeoutMs));
+      const tried = await this.transport.tryShared(batch, this.timeoutMs);
+      if (isTrial) this.#endTrial(tried);
+      this.#deliver(seats, tried);
     } catch (error) {
       // A refused batch has had no effect, so its acquires need no clean-up.
       if (error instanceof UnknownRoute) onNotForwarded();
@@ -213,13 +215,19 @@ export class Combiner {
     }
     // A call that has got no outcome goes alone.
     for (const seat of seats) seat.resume();
-    this.#isOnTrial = false;
     if (this.#young.delete(seats)) this.#planFlush();
+  }
+
+  #endTrial({ answer }: Tried<Result[]>): void {
+    this.#isProven = !(answer instanceof AttemptFailure) && answer.isOk;
+    const doubledMs = Math.max(2 * this.#trialPauseMs, TRIAL_PAUSE_FIRST_MS);
+    this.#trialPauseMs = this.#isProven ? 0 : Math.min(doubledMs, PAUSE_MS);
+    this.#pausedUntil = steadyNow() + this.#trialPauseMs;
   }
 
   #deliver(seats: Seat[], tried: Tried<Result[]>): void {
     const { answer } = tried;
-    // A stale connection says nothing about the server, so all calls go alone without a pause.
+    // A stale connection says nothing about the server, so all calls go alone at once.
     if (answer instanceof AttemptFailure && answer.kind === "stale") return;
     if (answer instanceof AttemptFailure || !answer.isOk) {
       // A node that refuses batches, as when it drains, may still serve a release.
@@ -227,7 +235,6 @@ export class Combiner {
       return;
     }
     if (answer.value.includes("unreadable")) this.#pause();
-    else this.#isProven = true;
     for (const [index, { call, resume }] of seats.entries()) {
       const result = answer.value[index]!;
       if (result === "held") this.#markHeld(call.resource);
