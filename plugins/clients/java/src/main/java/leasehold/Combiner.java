@@ -27,6 +27,9 @@ final class Combiner {
   /** An older node records its refusal for each lock in the batch, so a trial batch is small. */
   private static final int TRIAL_RIDERS = 2;
 
+  /** A gateway may refuse batches with what looks like an outage, so failed trials back off too. */
+  private static final long FIRST_TRIAL_PAUSE_MS = 5_000;
+
   private static final int HELD_LOCKS_MAX = 1_024;
 
   /** The status of an operation that the service has not begun, because it would have to wait. */
@@ -124,6 +127,8 @@ final class Combiner {
 
   /** Whether a batch has succeeded since the start, or since the last refused one. */
   private boolean isProven;
+
+  private long trialPauseMs;
 
   Combiner(EventLoop loop, Transport transport, Times times) {
     this.loop = loop;
@@ -246,7 +251,9 @@ final class Combiner {
       List<Rider<?>> riders, boolean isTrial, Service.Answer<List<Json>> answer, Throwable error) {
     if (isTrial) {
       isProven = error == null;
-      pausedUntilMs = Long.MIN_VALUE;
+      long doubledMs = Math.max(2 * trialPauseMs, FIRST_TRIAL_PAUSE_MS);
+      trialPauseMs = isProven ? 0 : Math.min(doubledMs, times.pauseMs());
+      pausedUntilMs = Moment.steadyMs() + trialPauseMs;
     }
     if (error != null) {
       riders.forEach(rider -> rider.onBatchFailure(error));

@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertNotSame;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
+import java.lang.reflect.Field;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -24,6 +25,7 @@ import leasehold.ScriptedServer.Call;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.ThrowingConsumer;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -42,6 +44,7 @@ class CombiningTest extends WithServer {
   private Map<String, String> callHeaders = Map.of();
   private CompletableFuture<?> closing;
   private Client locks;
+  private Session session;
   private EventLoop loop;
 
   @BeforeEach
@@ -241,6 +244,7 @@ class CombiningTest extends WithServer {
   @ParameterizedTest
   @CsvSource({"503,no_leader", "502,", "408,", "429,"})
   void afterAFailedBatchEachCallRetriesAlone(int status, String code) throws Exception {
+    prove();
     Call batch = batchOfReleaseAndAcquire(locks.lock("r"));
     fail(batch, status, code);
     Map<String, Call> alone = nextCalls(2);
@@ -250,6 +254,29 @@ class CombiningTest extends WithServer {
 
     askTogether("c", "d");
     expectBatch("c", "d");
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"gateway", "node", "reset"})
+  void eachFailedTrialDoublesThePause(String cause) throws Throwable {
+    start(new Combiner.Times(NEVER_MS, NEVER_MS, 60_000), server.url());
+    ThrowingConsumer<Call> failure =
+        switch (cause) {
+          case "gateway" -> batch -> fail(batch, 500, null);
+          case "node" -> batch -> fail(batch, 503, "overloaded");
+          default -> batch -> batch.socket().close();
+        };
+    for (long seconds : List.of(5, 10, 20, 40, 60, 60)) {
+      expectPauseAfter(failure, seconds * 1_000);
+    }
+  }
+
+  @Test
+  void aTrialThatGetsResultsEndsTheDoubling() throws Throwable {
+    expectPauseAfter(batch -> fail(batch, 502, null), 5_000);
+    expectPauseAfter(batch -> answer(batch, problem(503, "no_leader"), ALONE), 0);
+    expectPauseAfter(batch -> fail(batch, 400, "invalid"), NEVER_MS);
+    expectPauseAfter(batch -> fail(batch, 502, null), 5_000);
   }
 
   @Test
@@ -382,9 +409,8 @@ class CombiningTest extends WithServer {
   private void use(Client.Builder builder) throws ReflectiveOperationException {
     locks = builder.clientId("me").callHeaders(() -> callHeaders).build();
     clients.add(locks);
-    var session = Client.class.getDeclaredField("session");
-    session.setAccessible(true);
-    loop = ((Session) session.get(locks)).loop();
+    session = (Session) field(Client.class, "session").get(locks);
+    loop = session.loop();
   }
 
   /** Holds the event loop meanwhile, so that it finds all the calls at once. */
@@ -418,6 +444,30 @@ class CombiningTest extends WithServer {
     askTogether("p", "q");
     answer(expectBatch("p", "q"), grant("p"), grant("q"));
     asked.get("q").get();
+  }
+
+  /** Ends a batch in that way, checks the pause that follows, and ends it. */
+  private void expectPauseAfter(ThrowingConsumer<Call> end, long pauseMs) throws Throwable {
+    long beforeMs = Moment.steadyMs();
+    askTogether("a", "b");
+    end.accept(expectBatch("a", "b"));
+    for (Call alone : expectAlone("a", "b").values()) {
+      alone.grant();
+    }
+    asked.get("a").get();
+    asked.get("b").get();
+
+    Object combiner = field(Transport.class, "combiner").get(session.service());
+    Field pausedUntilMs = field(Combiner.class, "pausedUntilMs");
+    long untilMs = pausedUntilMs.getLong(combiner);
+    assertTrue(beforeMs + pauseMs <= untilMs && untilMs <= Moment.steadyMs() + pauseMs);
+    pausedUntilMs.setLong(combiner, untilMs - pauseMs);
+  }
+
+  private static Field field(Class<?> owner, String name) throws NoSuchFieldException {
+    Field field = owner.getDeclaredField(name);
+    field.setAccessible(true);
+    return field;
   }
 
   /** Sends two requests that stay open for longer than a test waits for another one. */
