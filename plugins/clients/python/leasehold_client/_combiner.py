@@ -57,6 +57,8 @@ OPERATION_BYTES_MAX = 1536
 TRIAL_OPERATIONS = 2
 # After a refused batch, calls go alone for this long. Then the cluster may have been upgraded.
 PAUSE = 600.0
+# A gateway may refuse batches with what looks like an outage, so failed trials back off too.
+TRIAL_PAUSE_FIRST = 5.0
 # Calls for a lock go alone for this long after it was found held, because no batch waits for it.
 HELD_FOR = 1.0
 HELD_LOCKS_MAX = 1024
@@ -100,16 +102,12 @@ class IndependentBatch(Request[None]):
     def read(self, answer: object, sent: Instant) -> None:
         """If any result shows that the server is failing, it raises that once for all of them."""
         results = read_results(answer, len(self.seats))
-        failure = None
-        for result in results:
-            status = result["status"]
-            if status not in (200, CONTINUE_ALONE):
-                problem = read_problem(result.get("problem"), status)
-                if problem["code"] in OTHER_SERVER:
-                    failure = ServerFailure(problem["detail"], problem)
+        refusals = [result for result in results if result["status"] not in (200, CONTINUE_ALONE)]
+        problems = [read_problem(refusal.get("problem"), refusal["status"]) for refusal in refusals]
         self.results = results
-        if failure:
-            raise failure
+        for problem in problems:
+            if problem["code"] in OTHER_SERVER:
+                raise ServerFailure(problem["detail"], problem)
 
 
 class CombiningTransport(Transport):
@@ -129,6 +127,7 @@ class CombiningTransport(Transport):
         self._young: list[Wait] = []
         self._has_batch_succeeded = False
         self._paused_until = -math.inf
+        self._trial_pause = 0.0
 
     def call(self, request: Request[T], call: Call) -> Steps[T]:
         seat = _seat_for(request, call)
@@ -255,7 +254,9 @@ class CombiningTransport(Transport):
                 self._paused_until = boot() + PAUSE
             elif is_trial:
                 self._has_batch_succeeded = bool(batch.results)
-                self._paused_until = -math.inf
+                doubled = max(2 * self._trial_pause, TRIAL_PAUSE_FIRST)
+                self._trial_pause = 0.0 if batch.results else min(doubled, PAUSE)
+                self._paused_until = boot() + self._trial_pause
             for index, seat in enumerate(seats):
                 seat.is_in_doubt = call.is_in_doubt
                 if batch.exchange and batch.results:

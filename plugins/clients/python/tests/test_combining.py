@@ -406,6 +406,36 @@ def test_after_the_pause_comes_another_trial(rig: Rig) -> None:
     assert rig.batches() == [["a", "b", "c"], ["d", "e"]]
 
 
+def expect_pause_after(rig: Rig, rule: Rule, pause: float) -> None:
+    """Answers a batch by the rule, checks the pause that follows, and ends it."""
+    rig.server.script("combined", rule)
+    before = boot()
+    assert outcomes(rig.batch("a", "b")) == [Guard, Guard]
+    assert before + pause <= rig.transport._paused_until <= boot() + pause
+    rig.transport._paused_until -= pause
+
+
+@pytest.mark.parametrize(
+    "rule", [reply(500, "a gateway's page"), problem(503, "overloaded"), lambda _: b""]
+)
+def test_each_failed_trial_doubles_the_pause(
+    make_rig: Callable[..., Rig], server: Scripted, rule: Rule
+) -> None:
+    rig = make_rig(server, is_proven=False)
+    for pause in (5, 10, 20, 40, 80, 160, 320, 600, 600):
+        expect_pause_after(rig, rule, pause)
+
+
+def test_a_trial_that_gets_results_ends_the_doubling(
+    make_rig: Callable[..., Rig], server: Scripted
+) -> None:
+    rig = make_rig(server, is_proven=False)
+    expect_pause_after(rig, reply(502, "a gateway's page"), 5)
+    expect_pause_after(rig, results(refused(503, "no_leader"), None), 0)
+    expect_pause_after(rig, problem(400, "invalid"), 600)
+    expect_pause_after(rig, reply(502, "a gateway's page"), 5)
+
+
 @pytest.mark.parametrize(
     "rule", [reply(502, "a gateway's page"), problem(503, "overloaded"), lambda _: b""]
 )
