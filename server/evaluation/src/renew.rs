@@ -4,7 +4,7 @@
 //! runs to its deadline. A policy that fails or is slow never blocks a renewal.
 
 use super::{Evaluator, Verdict, merge, retain_allowed};
-use leasehold_convert::ApiError;
+use leasehold_convert::{ApiError, problem};
 use leasehold_core::LeaseId;
 use leasehold_core::command::{Acquire, Caller, GrantRef};
 use leasehold_core::outcome::Grant;
@@ -126,6 +126,10 @@ impl Renewals<'_> {
             tokio::task::coop::consume_budget().await;
             return Ok(());
         };
+        if self.call.shares_answer {
+            // The renewals of one batch would all resume after the yield below, without a pause between them.
+            return Err(problem::of(Failure::ContinueAlone { is_held: false }).into());
+        }
         // Other requests of this thread wait for one chain at most.
         tokio::task::yield_now().await;
         let question = evaluator.of_renewal(&chain, grant, ttl_ms, new_ttl_ms);

@@ -3,7 +3,9 @@
 mod overload;
 mod twins;
 
-use leasehold_harness::{Builder, Client, Server, Value, ask, eventually, json, slow_sync, with};
+use leasehold_harness::{
+    Builder, Client, Server, Value, ask, enforced, eventually, json, slow_sync, with,
+};
 use tempfile::TempDir;
 
 use crate::{HOUR_MS, configured, server};
@@ -185,6 +187,20 @@ fn the_acquires_of_one_batch_do_not_pass_a_quota_together() {
     let mut found = statuses(&send_and_continue(&mut client, &jobs));
     found.sort_unstable();
     assert_eq!(found, [200, 200, 200, 403, 403, 403, 403, 403]);
+}
+
+#[test]
+fn a_renewal_that_a_policy_must_judge_continues_alone() {
+    let server = server();
+    let mut client = server.client();
+    let binding = enforced("ttl-limits", "judged/**", json!({"max_ttl_ms": HOUR_MS}));
+    client.bind("judge", &with(binding, json!({"on_renew": true}))).ok();
+    let renewals = ["judged/1", "other/1"].map(|name| {
+        let token = client.acquire(&ask(name, "a", HOUR_MS)).token();
+        json!({"op": "renew", "resource": name, "token": token})
+    });
+    assert_eq!(statuses(&send(&mut client, &renewals)), [307, 200]);
+    assert_eq!(send_alone(&mut client, &renewals[0])["status"], 200);
 }
 
 #[test]
