@@ -23,6 +23,8 @@ const OPERATIONS_MAX: usize = 128;
 const TRIAL_OPERATIONS: usize = 2;
 /// How long all calls go alone after a batch was not understood.
 const PAUSE: Duration = Duration::from_secs(600);
+/// The same after a first batch has failed otherwise. A gateway may fail every batch, so it doubles.
+const TRIAL_PAUSE: Duration = Duration::from_secs(5);
 /// How long the calls for a lock go alone after it was found held, and for how many locks.
 const HELD_FOR: Duration = Duration::from_secs(1);
 const HELD_MAX: usize = 1_024;
@@ -49,6 +51,8 @@ struct State {
     /// Whether the first batch is open. Other calls go alone meanwhile.
     is_on_trial: bool,
     paused_until: Option<Instant>,
+    /// The length of the last pause.
+    pause: Duration,
 }
 
 /// A call that waits for company. Dropping it tells its caller to go alone.
@@ -180,9 +184,14 @@ impl Combiner {
         let mut state = self.state.lock();
         state.is_on_trial = false;
         state.is_proven = is_understood.unwrap_or(state.is_proven);
-        if is_understood == Some(false) {
-            state.paused_until = Some(Instant::now() + PAUSE);
+        if state.is_proven {
+            return;
         }
+        state.pause = match is_understood {
+            Some(_) => PAUSE,
+            None => (2 * state.pause).clamp(TRIAL_PAUSE, PAUSE),
+        };
+        state.paused_until = Some(Instant::now() + state.pause);
     }
 }
 

@@ -261,6 +261,16 @@ async fn after_a_batch_that_is_not_understood_all_calls_go_alone() {
 }
 
 #[tokio::test]
+async fn a_first_batch_that_fails_starts_a_pause() {
+    // A gateway that has no backend for the route.
+    let fake = server(|_| Reply::json(503, &json!({"message": "no server"}))).await;
+    let client = client_of(&fake);
+    finish(acquire_all(&client, "a")).await;
+    finish(acquire_all(&client, "b")).await;
+    assert_eq!(count(&fake.received(), BATCH), 1);
+}
+
+#[tokio::test]
 async fn batches_without_an_answer_do_not_hold_back_later_calls() {
     let mut batches = 0;
     let fake = server(move |batch| {
