@@ -184,8 +184,8 @@ pub struct NodeAtUrl {
 impl NodeConfig {
     /// Stands for the id in the data directory, which a new directory draws at random.
     pub const AUTO_ID: u64 = 0;
-    /// Larger caches make a node with the default history no faster.
-    pub const CACHE_BYTES: usize = 176 << 20;
+    /// Four times as much makes a node with 100,000 names hardly faster.
+    pub const CACHE_BYTES: usize = 44 << 20;
 
     /// Such a node bootstraps a cluster only on command, and is ready only while it has a vote.
     #[must_use]

@@ -305,7 +305,7 @@ pub(super) const GROUPS: &[Group] = &[
     ] },
     Group { heading: "Storage and history", keys: &[
         number("cache_bytes", "BYTES", 0, |it| &mut it.node.cache_bytes,
-            "Memory for caches; 0 means 1/16 of the memory limit, up to 176 MiB"),
+            "Memory for caches; 0 means 1/16 of the memory limit, up to 44 MiB"),
         number("reserve_bytes", "BYTES", 0, |it| &mut it.node.reserve_bytes,
             "Disk space reserved so that locks can still be released and expire on a full disk; allow for at least two seconds of writes"),
         number("snapshot_log_bytes", "BYTES", 1 << 20, |it| &mut it.node.snapshot_log_bytes,
