@@ -1,8 +1,13 @@
-"""What stands between a client and a node: a proxy that logs, drops and delays, and a tunnel."""
+"""What stands between a client and a node: a proxy that logs, drops and delays, and a tunnel.
+
+Each operation of an independent batch is a call of its own, with its own rule. So a scenario holds
+whether or not the client has combined its calls.
+"""
 
 import asyncio
 import contextlib
 import json
+import re
 import socket
 import ssl
 import time
@@ -15,11 +20,15 @@ from relay import relay_to
 from stage import Json, Node, header, read_message
 
 CORRELATION = "leasehold-correlation-id"
+# The status of an operation that was not begun, and that the client must send again alone.
+CONTINUE_ALONE = 307
+# The field of a result that has the body of a success, by the operation's verb.
+SUCCESS_FIELDS = {"acquire": "grant", "renew": "renewed", "release": "released"}
 
 
 @dataclass
 class Call:
-    """A request that the proxy has seen. A rule may change or replace its way."""
+    """A request or an operation that the proxy has seen. A rule may change or replace its way."""
 
     at: float
     # Connections are numbered from 1, in the order of their opening.
@@ -30,12 +39,20 @@ class Call:
     answer: Json = field(default_factory=dict)
 
     @property
+    def is_combined(self) -> bool:
+        """Whether it is an operation of an independent batch. Its `head` is then the batch's."""
+        return "op" in self.body
+
+    @property
     def verb(self) -> str:
-        """A batch counts as its first operation."""
+        """An ordinary batch counts as its first operation, and an independent one as `batch`."""
+        if self.is_combined:
+            return str(self.body["op"])
         path = (
             urlsplit(self.head.split()[1]).path.removeprefix("/v1").strip("/").removesuffix("-lock")
         )
-        return str(self.body["operations"][0]["op"]) if path == "batch" else path
+        is_ordinary_batch = path == "batch" and not self.body.get("independent")
+        return str(self.body["operations"][0]["op"]) if is_ordinary_batch else path
 
 
 # It returns None to hang up, or an answer. Its keys `status`, `head` and `page` are for HTTP.
@@ -45,6 +62,8 @@ Rule = Callable[[Call], Awaitable[Json | None]]
 class Proxy:
     def __init__(self, node: Node) -> None:
         self.node, self.calls = node, list[Call]()
+        # The independent batches. Their operations are in `calls` once the batch is passed on.
+        self.batches: list[Call] = []
         self.rules: dict[str, list[Rule]] = {}
         # For the requests that no rule of `next` is left for.
         self.otherwise: Rule = pass_on
@@ -103,26 +122,94 @@ class Proxy:
 
     async def _answer(self, connection: int, head: str, data: bytes) -> bytes:
         async def forward() -> Json:
-            reader, writer = await asyncio.open_connection("127.0.0.1", self.node.port)
-            with contextlib.closing(writer):
-                writer.write(head.encode() + data)
-                reply, text = await read_message(reader)
-            kept = {name: header(reply, name) for name in ("leasehold-leader", CORRELATION)}
-            call.answer = json.loads(text)
-            return dict(call.answer) | {
-                "status": int(reply.split()[1]),
-                "head": "".join(f"{name}: {value}\r\n" for name, value in kept.items() if value),
-            }
+            # An older node refuses the whole batch, so its operations must not use up any rule.
+            if call.verb == "batch" and Node.takes_independent_batches:
+                return await self._serve_operations(call, data)
+            call.answer, http = await self._ask_node(head, data)
+            return call.answer | http
 
         call = Call(time.monotonic(), connection, head, json.loads(data or "{}"), forward)
-        self.calls.append(call)
-        rules = self.rules.get(call.verb)
-        rule = rules.pop(0) if rules else self.otherwise
+        if call.verb == "batch":
+            self.batches.append(call)
+            rule = self._take_rule(call, pass_on)
+        else:
+            self.calls.append(call)
+            rule = self._take_rule(call, self.otherwise)
         if (answer := await rule(call)) is None:
             return b""
         more, status = answer.pop("head", ""), answer["status"]
         text = answer.pop("page", "") or json.dumps(answer)
         return f"HTTP/1.1 {status} X\r\n{more}Content-Length: {len(text)}\r\n\r\n{text}".encode()
+
+    def _take_rule(self, call: Call, otherwise: Rule) -> Rule:
+        rules = self.rules.get(call.verb)
+        return rules.pop(0) if rules else otherwise
+
+    async def _ask_node(self, head: str, data: bytes) -> tuple[Json, Json]:
+        """Returns the body of the answer, and its `status` and `head`."""
+        head = re.sub(r"(?im)^content-length: *\d+", f"Content-Length: {len(data)}", head)
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.node.port)
+        with contextlib.closing(writer):
+            writer.write(head.encode() + data)
+            reply, text = await read_message(reader)
+        kept = {name: header(reply, name) for name in ("leasehold-leader", CORRELATION)}
+        return json.loads(text), {
+            "status": int(reply.split()[1]),
+            "head": "".join(f"{name}: {value}\r\n" for name, value in kept.items() if value),
+        }
+
+    async def _serve_operations(self, batch: Call, data: bytes) -> Json:
+        """Gives each operation its rule, and makes one answer of theirs."""
+        calls = [self._call_for(batch, operation) for operation in batch.body["operations"]]
+        self.calls += calls
+        rules = [self._take_rule(call, self.otherwise) for call in calls]
+        if all(rule is pass_on for rule in rules):
+            # The node gets the client's own bytes, and the client gets the node's own results.
+            batch.answer, http = await self._ask_node(batch.head, data)
+            for call, result in zip(calls, batch.answer.get("results", []), strict=False):
+                call.answer = answer_in(result, call.verb)
+            return batch.answer | http
+
+        pairs = zip(rules, calls, strict=True)
+        answers = await asyncio.gather(*(rule(call) for rule, call in pairs))
+        results, head = [], ""
+        for call, answer in zip(calls, answers, strict=True):
+            if answer is None:
+                raise ConnectionAbortedError("a rule has hung up on the whole batch")
+            # A gateway's page and a refused credential concern the request, and not an operation.
+            if "page" in answer or answer["status"] == 401:
+                return answer
+            head = answer.pop("head", head)
+            results.append(result_of(answer, call.verb))
+        batch.answer = {"results": results}
+        return batch.answer | {"status": 200, "head": head}
+
+    def _call_for(self, batch: Call, operation: Json) -> Call:
+        async def forward() -> Json:
+            # On its own route, the operation could wait for its lock and hold up the whole batch.
+            request = {"independent": True, "operations": [call.body]}
+            body, http = await self._ask_node(batch.head, json.dumps(request).encode())
+            if "results" not in body:
+                return http | {"page": json.dumps(body)}
+            (result,) = body["results"]
+            call.answer = answer_in(result, call.verb)
+            return (call.answer or result) | http | {"status": result["status"]}
+
+        call = Call(batch.at, batch.connection, batch.head, operation, forward)
+        return call
+
+
+def answer_in(result: Json, verb: str) -> Json:
+    """The body that the operation would have got alone. It is empty if it must continue alone."""
+    return dict(result.get(SUCCESS_FIELDS[verb]) or result.get("problem", {}))
+
+
+def result_of(answer: Json, verb: str) -> Json:
+    """Puts an operation's answer into the form that it has in a batch."""
+    status = answer["status"]
+    if status == CONTINUE_ALONE:
+        return answer
+    return {"status": status, SUCCESS_FIELDS[verb] if status == 200 else "problem": answer}
 
 
 async def swallow(_: Call) -> None:

@@ -92,6 +92,7 @@ async def main(options: argparse.Namespace, home: Path) -> list[bool]:
     on_clusters = [it for it in side_by_side if it[0] in WITH_A_CLUSTER]
     try:
         await node.ready()
+        await node.try_an_independent_batch()
         # Compiles the policies while the machine is idle.
         await node.command(
             "policy", "bind", "first", "--pattern", "first", "--policy", "ttl-limits"

@@ -17,6 +17,7 @@ SUBJECTS = [
     "sockets",
     "election",
     "several",
+    "combining",
     "semaphores",
     "answers",
     "deadlocks",

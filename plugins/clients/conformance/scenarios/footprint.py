@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 from proxy import (
+    CONTINUE_ALONE,
     Call,
     swallow,
 )
@@ -17,7 +18,7 @@ from scene import (
     alone,
     scenario,
 )
-from stage import Driver, until
+from stage import Driver, Json, until
 
 # One renewal through Java's HttpClient makes some dozens. A timer of 50 ms would still show.
 WAKE_UPS_MAX = 15
@@ -97,9 +98,12 @@ async def a_thousand_waiters_need_few_threads_and_starve_no_renewal(s: Scene) ->
     threads = []
 
     # To a client, a wait is a request with no answer yet. A node would only add its own cost.
-    async def keep_waiting(call: Call) -> None:
+    async def keep_waiting(call: Call) -> Json | None:
+        if call.is_combined:
+            return {"status": CONTINUE_ALONE, "held": True}
         waiting.add(call.body["resource"])
         await swallow(call)
+        return None
 
     def have_arrived(count: int) -> bool:
         threads.append(client.threads())
