@@ -19,7 +19,7 @@ CLIENTS = "plugins/clients"
 sys.path.insert(0, str(TOP / CLIENTS / "conformance"))
 from stage import CLEAN, Driver, Node, run  # noqa: E402
 
-WORKER_COUNTS = (1, 16)
+WORKER_COUNTS = (1, 16, 64)
 # A JIT compiler needs some thousand cycles.
 WARM_UP_RUNS = 3
 WARM_UP_CYCLES = 400
