@@ -24,8 +24,8 @@ use tokio::sync::watch;
 /// The default bound is half of the service's, and at least this.
 const DEFAULT_MIN: u64 = 100;
 
-/// Clients and resources by a keyed hash of their names, so that a request copies no name. A collision
-/// could only make a request wait, or try again.
+/// Clients, request ids and resources by a keyed hash of their names, so that a request copies no name.
+/// A collision could only make a request wait, or try again.
 type Counts = Arc<Mutex<HashMap<u64, Unapplied>>>;
 
 pub(crate) struct Quota {
@@ -65,6 +65,8 @@ struct Unapplied {
 #[derive(Debug)]
 pub(crate) struct Counted {
     client: u64,
+    /// The attempts with its request id.
+    attempts: Option<u64>,
     groups: Vec<u64>,
     grants: u32,
     tickets: i32,
@@ -77,9 +79,13 @@ pub(crate) struct Counted {
 }
 
 impl Counted {
-    /// Adds it to the counts of its client and its groups.
+    /// The counts that it is a part of, apart from its resource's.
+    fn keys(&self) -> impl Iterator<Item = &u64> {
+        [&self.client].into_iter().chain(&self.attempts).chain(&self.groups)
+    }
+
     fn enter(self, in_flight: &mut HashMap<u64, Unapplied>) -> Self {
-        for key in [&self.client].into_iter().chain(&self.groups) {
+        for key in self.keys() {
             let own = in_flight.entry(*key).or_default();
             own.count += 1;
             own.grants += self.grants;
@@ -93,10 +99,8 @@ impl Drop for Counted {
     fn drop(&mut self) {
         let mut in_flight = self.in_flight.lock();
         let resource = self.resource.map(|(resource, writers)| (resource, writers, 0));
-        let own = [&self.client].into_iter().chain(&self.groups);
-        for (key, grants, tickets) in
-            own.map(|key| (*key, self.grants, self.tickets)).chain(resource)
-        {
+        let own = self.keys().map(|key| (*key, self.grants, self.tickets));
+        for (key, grants, tickets) in own.chain(resource) {
             let Entry::Occupied(mut entry) = in_flight.entry(key) else { continue };
             let unapplied = entry.get_mut();
             unapplied.count -= 1;
@@ -174,9 +178,11 @@ impl Quota {
         }
         let (grants, tickets) = demand.adds(table);
         let client = self.hasher.hash_one(demand.owner());
-        let groups = match demand {
-            Demand::Grant(request) => self.groups.of(&request.resource, &request.owner),
-            Demand::Lease(_) => Vec::new(),
+        let (attempts, groups) = match demand {
+            Demand::Grant(request) => {
+                (self.key_of_attempts(request), self.groups.of(&request.resource, &request.owner))
+            }
+            Demand::Lease(_) => (None, Vec::new()),
         };
         let contender = contender.map(|it| (it, self.hasher.hash_one(&it.resource)));
         let mut in_flight = self.in_flight.lock();
@@ -220,6 +226,7 @@ impl Quota {
         }
         let counted = Counted {
             client,
+            attempts,
             groups,
             grants,
             tickets,
@@ -235,6 +242,7 @@ impl Quota {
     pub(crate) fn count_approval(&self, request: &Acquire) -> Counted {
         let counted = Counted {
             client: self.hasher.hash_one(&request.owner),
+            attempts: None,
             groups: self.groups.of(&request.resource, &request.owner),
             grants: 1,
             tickets: -1,
@@ -296,13 +304,16 @@ impl Quota {
         }
     }
 
-    /// Waits for as many of a client's requests to settle as are in flight now.
-    pub(crate) async fn settled(&self, owner: &Owner) {
-        let client = self.hasher.hash_one(owner);
-        let count = self.in_flight.lock().get(&client).map_or(0, |client| client.count);
+    fn key_of_attempts(&self, request: &Acquire) -> Option<u64> {
+        Some(self.hasher.hash_one((&request.owner, request.request_id.as_ref()?)))
+    }
+
+    /// Waits for as many attempts with this request's id to settle as are in flight now.
+    pub(crate) async fn attempts_settled(&self, request: &Acquire) {
+        let Some(key) = self.key_of_attempts(request) else { return };
+        let count = self.in_flight.lock().get(&key).map_or(0, |attempts| attempts.count);
         for _ in 0..count {
-            let Some(mut next) = self.in_flight.lock().get_mut(&client).map(Unapplied::settled)
-            else {
+            let Some(mut next) = self.in_flight.lock().get_mut(&key).map(Unapplied::settled) else {
                 return;
             };
             let _ = next.changed().await;

@@ -110,11 +110,9 @@ impl Node {
         request.request_id.is_some() && self.table().remembers(request)
     }
 
-    /// As [`Node::remembers`], after the client's requests in flight are applied.
+    /// As [`Node::remembers`], after the attempts with its id that are in flight are applied.
     pub async fn will_remember(&self, request: &Acquire) -> bool {
-        if request.request_id.is_some() {
-            self.inner.leader.quota.settled(&request.owner).await;
-        }
+        self.inner.leader.quota.attempts_settled(request).await;
         self.remembers(request)
     }
 
