@@ -265,8 +265,8 @@ impl Evaluator {
             }
             if is_repeat(acquire) {
                 let ticket = self.node.ticket_of(acquire);
-                *verdict =
-                    self.evaluate_waiter(call, chain, acquire, ticket.as_deref(), wait_ms).await;
+                let question = self.of_waiter(&chain, acquire, ticket.as_deref(), wait_ms);
+                *verdict = self.evaluate_waiter(call, chain, question).await;
                 // A waiter that a policy refuses or cuts short loses its place in the queue.
                 acquire.keep_place &= verdict.as_ref().is_ok_and(|terms| terms.wait_ms.is_none());
                 continue;

@@ -9,7 +9,7 @@ use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
 use leasehold_core::row::Ticket;
 use leasehold_node::{Approved, Call, Failure, Granted, Wait, WaitEnd, WaitReviewer};
-use leasehold_policy_host::{Chain, Occasion, Terms};
+use leasehold_policy_host::{Chain, Occasion, Question, Terms};
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::future::pending;
@@ -47,11 +47,8 @@ impl Evaluator {
         &self,
         call: Call,
         chain: Chain,
-        acquire: &Acquire,
-        ticket: Option<&Ticket>,
-        wait_ms: u64,
+        question: Question,
     ) -> Verdict<Terms> {
-        let question = self.of_waiter(&chain, acquire, ticket, wait_ms);
         let waited_ms = question.facts.waited_ms;
         let mut terms = Terms { waited_ms, ..self.run(call, chain, question).await? };
         // Without any wait the repeat would be a try, which leaves the ticket in its queue.
@@ -199,10 +196,9 @@ impl Reviewer<'_> {
         let Some(chain) = chain.filter(|chain| chain.changed_since(before)) else { return Ok(()) };
 
         let call = Call::now();
-        let terms = self
-            .evaluator
-            .evaluate_waiter(call, chain, &self.asked, ticket, self.left_ms())
-            .await?;
+        let mut question = self.evaluator.of_waiter(&chain, &self.asked, ticket, self.left_ms());
+        question.occasion = Occasion::Review;
+        let terms = self.evaluator.evaluate_waiter(call, chain, question).await?;
         if let Some(wait_ms) = terms.wait_ms {
             self.ends = call.received + Duration::from_millis(wait_ms);
             self.is_shortened = true;

@@ -160,7 +160,7 @@ impl Link {
             self.tally.name(said);
         })?;
         let mut outcome = settle(answer.outcome, &question.input.request, question.needs_ttl_ms);
-        let is_waiter = matches!(question.occasion, Occasion::Waiting | Occasion::Turn);
+        let is_waiter = question.occasion.is_waiter();
         if outcome.verdict == Verdict::Shed && (is_waiter || question.is_within_earlier_cap()) {
             outcome = PolicyOutcome { ttl_ms: question.earlier_cap_ms, ..PolicyOutcome::default() };
         }

@@ -18,6 +18,8 @@ pub enum Occasion {
     Arrival,
     /// It is in a queue already. So it is not shed, and not recorded again.
     Waiting,
+    /// As [`Self::Waiting`], because a binding has changed.
+    Review,
     /// As [`Self::Waiting`], while the lock is reserved for it.
     Turn,
     /// A holder asks for a longer TTL. That is put to the enforced bindings as an acquire with that TTL.
@@ -28,6 +30,10 @@ pub enum Occasion {
 }
 
 impl Occasion {
+    pub(super) fn is_waiter(self) -> bool {
+        matches!(self, Self::Waiting | Self::Review | Self::Turn)
+    }
+
     /// Whether the request has its ticket or its grant already, and the enforced bindings are asked again.
     pub(super) fn is_later(self) -> bool {
         !matches!(self, Self::Arrival | Self::LongerTtl)

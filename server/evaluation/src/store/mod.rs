@@ -180,11 +180,10 @@ impl PolicyStore {
         let lane =
             if chain.enforces_large() { &self.large_calls } else { &self.large_shadow_calls };
         let portion = team.map(|team| self.large_calls_of_teams.try_take(team, 1));
+        // A waiter is not shed, and a release or a changed binding can wake many at once.
+        let is_woken = matches!(question.occasion, Occasion::Review | Occasion::Turn);
         let pass = match portion {
-            // The head of a queue is not shed, and a release can call many readers at once.
-            _ if question.occasion == Occasion::Turn && chain.enforces_large() => {
-                Some(lane.enter_even_if_full().await)
-            }
+            _ if is_woken && chain.enforces_large() => Some(lane.enter_even_if_full().await),
             Some(None) => None,
             _ => lane.enter().await.ok(),
         };
