@@ -290,6 +290,13 @@ impl LockTable {
         self.state.outdating.is_rebound_after_grant(&grant.resource, grant.token)
     }
 
+    /// The same for a waiter, since the verdict with which it joined the queue.
+    #[must_use]
+    pub fn is_rebound_since_arrival(&self, ticket: &Ticket) -> bool {
+        let version = ticket.approval.catalog_version;
+        self.state.outdating.is_rebound_after_version(&ticket.resource, version)
+    }
+
     /// A live grant.
     #[must_use]
     pub fn grant(&self, token: Token) -> Option<&Arc<Grant>> {

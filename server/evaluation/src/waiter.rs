@@ -185,6 +185,12 @@ impl Reviewer<'_> {
         let mut question = self.evaluator.of_waiter(&chain, &acquire, Some(ticket), self.left_ms());
         question.occasion = Occasion::Turn;
         self.evaluator.terms(Call::now(), chain, question, &mut acquire).await?;
+        // At its turn nobody is ahead of it, so a cap that depends on the queue would never apply.
+        let had_lower_cap = ticket.ttl_cap_ms.zip(acquire.ttl_cap_ms).is_some_and(|(had, has)| had < has);
+        if had_lower_cap && !node.is_rebound_since_arrival(ticket) {
+            acquire.ttl_cap_ms = ticket.ttl_cap_ms;
+            acquire.policies.clone_from(&ticket.policies);
+        }
         Ok(Approved::new(acquire, guards))
     }
 

@@ -61,6 +61,12 @@ impl Node {
         self.table().is_rebound_since(grant)
     }
 
+    /// The same for a waiter, since the verdict with which it joined the queue.
+    #[must_use]
+    pub fn is_rebound_since_arrival(&self, ticket: &Ticket) -> bool {
+        self.table().is_rebound_since_arrival(ticket)
+    }
+
     /// The load that a request for `resource` meets.
     #[must_use]
     pub fn load(&self, resource: &ResourceName) -> Load {
