@@ -6,7 +6,7 @@ use super::{Evaluator, Verdict, input, send_again};
 use leasehold_convert::ApiError;
 use leasehold_core::command::Acquire;
 use leasehold_node::{Call, Failure, Granted, Operation, Wait};
-use leasehold_policy_host::{Chain, Terms};
+use leasehold_policy_host::{Chain, LastVerdicts, Terms};
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::time::{Duration, Instant};
 
@@ -38,8 +38,10 @@ impl Evaluator {
         if may_have_policies {
             self.node.check_gate(call, &acquire)?;
             // Boxed, so that the future of an acquire without policies stays small.
-            return Box::pin(self.evaluate_and_acquire(call, acquire, wait)).await;
+            let last = LastVerdicts::default();
+            return Box::pin(self.evaluate_and_acquire(call, acquire, wait, last)).await;
         }
+        let mut last = None;
         let attempt = if wait.ms == 0 || call.shares_answer {
             conclude(
                 self.node.acquire_reviewed(call, acquire, wait, (), &mut ()).await,
@@ -47,13 +49,14 @@ impl Evaluator {
             )?
         } else {
             // A policy may be bound while it waits.
-            Box::pin(self.propose(call, Allowed { acquire, wait, terms: Terms::default() }, ()))
-                .await?
+            let allowed = Allowed { acquire, wait, terms: Terms::default() };
+            Box::pin(self.propose(call, allowed, (), last.insert(LastVerdicts::default()))).await?
         };
         match attempt {
             Attempt::Granted(granted) => Ok(granted),
             Attempt::Outdated(acquire) => {
-                Box::pin(self.evaluate_and_acquire(call, acquire, wait)).await
+                let last = last.unwrap_or_default();
+                Box::pin(self.evaluate_and_acquire(call, acquire, wait, last)).await
             }
             Attempt::EvaluateAgain => Err(send_again().into()),
         }
@@ -65,9 +68,14 @@ impl Evaluator {
         call: Call,
         asked: Box<Acquire>,
         mut wait: Wait,
+        last: LastVerdicts,
     ) -> Result<Granted, ApiError> {
         loop {
-            match self.attempt(call, &asked, wait).await? {
+            let attempt = self.attempt(call, &asked, wait, &last).await;
+            if attempt.as_ref().is_err_and(ApiError::continues_alone) {
+                last.discard();
+            }
+            match attempt? {
                 Attempt::Granted(granted) => return Ok(granted),
                 // It is its ticket's turn, and only a request that waits can answer the call.
                 Attempt::Outdated(_) if self.node.ticket_of(&asked).is_some() => {
@@ -82,15 +90,15 @@ impl Evaluator {
         }
     }
 
-    async fn attempt(&self, call: Call, asked: &Acquire, wait: Wait) -> Result<Attempt, ApiError> {
+    async fn attempt(&self, call: Call, asked: &Acquire, wait: Wait, last: &LastVerdicts) -> Result<Attempt, ApiError> {
         let mut acquire = Box::new(asked.clone());
         acquire.approval.catalog_version = self.node.catalog_version();
         self.policies.sync().await?;
         let (verdict, quota_mutexes) = match self.cap_unless_new(asked) {
-            None => self.evaluate_new(call, &mut acquire, wait.ms).await?,
+            None => self.evaluate_new(call, &mut acquire, wait.ms, last).await?,
             Some(_) if call.shares_answer => return Err(NODE_IS_BUSY.into()),
             // Rare paths are boxed: their size would be copied with every request.
-            Some(_) => Box::pin(self.evaluate_repeat(call, &mut acquire, wait.ms)).await?,
+            Some(_) => Box::pin(self.evaluate_repeat(call, &mut acquire, wait.ms, last)).await?,
         };
         let terms = match verdict {
             Ok(terms) => terms,
@@ -107,7 +115,7 @@ impl Evaluator {
         let wait = Wait { ms: terms.wait_ms.unwrap_or(wait.ms), ..wait };
         let proposed = Instant::now();
         let allowed = Allowed { acquire, wait, terms };
-        let attempt = self.propose(call, allowed, quota_mutexes).await?;
+        let attempt = self.propose(call, allowed, quota_mutexes, last).await?;
         if is_new && let Attempt::Granted(granted) = &attempt {
             self.record_latency(call, proposed, granted);
         }
@@ -120,6 +128,7 @@ impl Evaluator {
         call: Call,
         acquire: &mut Acquire,
         wait_ms: u64,
+        last: &LastVerdicts,
     ) -> Result<(Verdict<Terms>, Vec<QuotaMutexGuard>), ApiError> {
         let chain = self.policies.engine.chain(acquire.resource.as_str(), PolicyOperation::Acquire);
         let Some(chain) = chain else { return Ok((Ok(Terms::default()), Vec::new())) };
@@ -130,7 +139,7 @@ impl Evaluator {
         wait_until_compiled(call, &chain).await;
         let counted = input::enforced_counts(&chain, acquire);
         let quota_mutexes = self.lock_counts(call, counted).await?;
-        let question = self.of_acquire(&chain, acquire, wait_ms, |_| 0);
+        let question = self.of_acquire(&chain, acquire, wait_ms, |_| 0).in_attempt(last);
         Ok((self.terms(call, chain, question, acquire).await, quota_mutexes))
     }
 
@@ -140,9 +149,10 @@ impl Evaluator {
         call: Call,
         acquire: &mut Acquire,
         wait_ms: u64,
+        last: &LastVerdicts,
     ) -> Result<(Verdict<Terms>, Vec<QuotaMutexGuard>), ApiError> {
         let mut operation = [Operation::Acquire(acquire.clone())];
-        let (mut verdicts, quota_mutexes) = self.evaluate(call, &mut operation, wait_ms).await?;
+        let (mut verdicts, quota_mutexes) = self.evaluate(call, &mut operation, std::slice::from_ref(last), wait_ms).await?;
         let ([Operation::Acquire(evaluated)], Some(verdict)) = (operation, verdicts.pop()) else {
             return Err(send_again().into());
         };

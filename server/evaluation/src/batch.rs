@@ -10,7 +10,7 @@ use leasehold_convert::{ApiError, problem};
 use leasehold_core::command::{Acquire, GrantRef};
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{AtRevision, Call, Failure, Operated, Operation, Wait};
-use leasehold_policy_host::{Chain, Terms};
+use leasehold_policy_host::{Chain, LastVerdicts, Terms};
 use leasehold_wire::api::PolicyOperation;
 use std::collections::HashMap;
 use std::time::Instant;
@@ -20,6 +20,7 @@ struct Candidate<'a> {
     acquire: &'a mut Acquire,
     chain: Option<Chain>,
     verdict: &'a mut Verdict<Terms>,
+    last: &'a LastVerdicts,
 }
 
 /// An operation whose first result may not be its last.
@@ -39,8 +40,10 @@ impl Evaluator {
     ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
         let catalog_version = self.node.catalog_version();
         let has_policies = self.may_have_policies()?;
+        let evaluated = operations.iter().filter(|_| has_policies);
+        let lasts: Vec<_> = evaluated.map(|_| LastVerdicts::default()).collect();
         let (mut verdicts, quota_mutexes) = match has_policies {
-            true => self.evaluate(call, &mut operations, 0).await?,
+            true => self.evaluate(call, &mut operations, &lasts, 0).await?,
             false => (vec![Ok(Terms::default()); operations.len()], Vec::new()),
         };
         let mut unsettled = Vec::new();
@@ -82,7 +85,7 @@ impl Evaluator {
         }
         let mut results = AtRevision { value: merge(verdicts, value, terms::name_cause), revision };
         if !unsettled.is_empty() {
-            Box::pin(self.settle_all(call, unsettled, &mut results)).await;
+            Box::pin(self.settle_all(call, unsettled, &lasts, &mut results)).await;
         }
         Ok(results)
     }
@@ -92,11 +95,13 @@ impl Evaluator {
         &self,
         call: Call,
         unsettled: Vec<(usize, Unsettled)>,
+        lasts: &[LastVerdicts],
         results: &mut AtRevision<Vec<Verdict<Operated>>>,
     ) {
-        let running = unsettled
-            .into_iter()
-            .map(|(index, one)| async move { (index, self.settle(call, one).await) });
+        let running = unsettled.into_iter().map(|(index, one)| async move {
+            let last = lasts.get(index).cloned().unwrap_or_default();
+            (index, self.settle(call, one, last).await)
+        });
         for (index, settled) in join_all(running).await {
             match settled {
                 Ok(None) => {}
@@ -115,6 +120,7 @@ impl Evaluator {
         &self,
         call: Call,
         unsettled: Unsettled,
+        last: LastVerdicts,
     ) -> Result<Option<AtRevision<Operated>>, ApiError> {
         Ok(Some(match unsettled {
             Unsettled::Denied(acquire) if self.make_denial_final(&acquire).await? => {
@@ -122,11 +128,11 @@ impl Evaluator {
             }
             Unsettled::Denied(acquire) | Unsettled::OutdatedAcquire(acquire) => {
                 let asked = Box::new(terms::as_asked(*acquire));
-                let granted = self.evaluate_and_acquire(call, asked, Wait::default()).await?;
+                let granted = self.evaluate_and_acquire(call, asked, Wait::default(), last).await?;
                 AtRevision { revision: granted.revision, value: Operated::Granted(granted) }
             }
             Unsettled::OutdatedRaise(grant, ttl_ms) => {
-                let renewed = self.change_ttl(call, grant, ttl_ms).await?;
+                let renewed = self.change_ttl(call, grant, ttl_ms, &last).await?;
                 AtRevision { revision: renewed.revision, value: Operated::Renewed(renewed) }
             }
         }))
@@ -148,12 +154,13 @@ impl Evaluator {
         &self,
         call: Call,
         operations: &mut [Operation],
+        lasts: &[LastVerdicts],
         wait_ms: u64,
     ) -> Result<(Vec<Verdict<Terms>>, Vec<QuotaMutexGuard>), ApiError> {
         self.policies.sync().await?;
         let is_batch = operations.len() > 1;
-        let mut verdicts = self.evaluate_renewals(call, operations).await?;
-        let candidates = self.select_candidates(call, operations, &mut verdicts).await;
+        let mut verdicts = self.evaluate_renewals(call, operations, lasts).await?;
+        let candidates = self.select_candidates(call, operations, &mut verdicts, lasts).await;
         let mut counted = Vec::new();
         for Candidate { acquire, chain, .. } in &candidates {
             if let Some(chain) = chain
@@ -172,23 +179,25 @@ impl Evaluator {
         &self,
         call: Call,
         operations: &mut [Operation],
+        lasts: &[LastVerdicts],
     ) -> Result<Vec<Verdict<Terms>>, ApiError> {
         let mut renewals = self.renewals(call).await?;
         let mut verdicts = vec![Ok(Terms::default()); operations.len()];
         let began = Instant::now();
         for index in from_random_start(operations.len()) {
+            let last = &lasts[index];
             let mut verdict = match (&operations[index], &mut renewals) {
-                (Operation::Acquire(acquire), Some(renewals)) => renewals.repeat(acquire).await,
+                (Operation::Acquire(acquire), Some(renewals)) => renewals.repeat(acquire, last).await,
                 (Operation::Renew(grant, ttl), Some(renewals)) => {
-                    renewals.grant(grant, ttl.map(|ttl| ttl.ms)).await
+                    renewals.grant(grant, ttl.map(|ttl| ttl.ms), last).await
                 }
                 _ => Ok(()),
             };
             if verdict.is_ok()
                 && let Operation::Renew(grant, Some(ttl)) = &mut operations[index]
             {
-                self.count_longer_ttl_in_shadow(grant, ttl.ms);
-                verdict = Box::pin(self.approve_raise(call, grant, ttl, began)).await;
+                self.count_longer_ttl_in_shadow(grant, ttl.ms, last);
+                verdict = Box::pin(self.approve_raise(call, grant, ttl, began, last)).await;
             }
             verdicts[index] = verdict.map(|()| Terms::default());
         }
@@ -201,18 +210,19 @@ impl Evaluator {
         call: Call,
         operations: &'a mut [Operation],
         verdicts: &'a mut [Verdict<Terms>],
+        lasts: &'a [LastVerdicts],
     ) -> Vec<Candidate<'a>> {
         // A lease could expire while its renewal waits for the compiler.
         let may_wait = !renews(operations);
         let mut candidates = Vec::new();
-        for (operation, verdict) in operations.iter_mut().zip(verdicts) {
+        for ((operation, verdict), last) in operations.iter_mut().zip(verdicts).zip(lasts) {
             let Operation::Acquire(acquire) = operation else { continue };
             if verdict.is_err() {
                 continue;
             }
             let resource = acquire.resource.as_str();
             let chain = self.policies.engine.chain(resource, PolicyOperation::Acquire);
-            let mut candidate = Candidate { acquire, chain, verdict };
+            let mut candidate = Candidate { acquire, chain, verdict, last };
             if !self.screen(&mut candidate) {
                 continue;
             }
@@ -254,7 +264,7 @@ impl Evaluator {
     ) {
         // The acquires allowed so far, which the node's counts do not include yet.
         let mut allowed = HashMap::<QuotaKey, u32>::new();
-        for Candidate { acquire, chain, verdict } in candidates {
+        for Candidate { acquire, chain, verdict, last } in candidates {
             let Some(chain) = chain else {
                 *allowed.entry(QuotaKey::Client(acquire.owner.clone())).or_default() += 1;
                 continue;
@@ -266,7 +276,7 @@ impl Evaluator {
             if is_repeat(acquire) {
                 let ticket = self.node.ticket_of(acquire);
                 let question = self.of_waiter(&chain, acquire, ticket.as_deref(), wait_ms);
-                *verdict = self.evaluate_waiter(call, chain, question).await;
+                *verdict = self.evaluate_waiter(call, chain, question.in_attempt(last)).await;
                 // A waiter that a policy refuses or cuts short loses its place in the queue.
                 acquire.keep_place &= verdict.as_ref().is_ok_and(|terms| terms.wait_ms.is_none());
                 continue;
@@ -276,7 +286,7 @@ impl Evaluator {
                 counts_for.extend(input::counted(&chain, acquire));
             }
             let earlier = |who| allowed.get(&who).copied().unwrap_or(0);
-            let question = self.of_acquire(&chain, acquire, wait_ms, earlier);
+            let question = self.of_acquire(&chain, acquire, wait_ms, earlier).in_attempt(last);
             *verdict = self.terms(call, chain, question, acquire).await;
             if verdict.is_ok() {
                 for who in counts_for {
@@ -305,7 +315,8 @@ mod tests {
         let chain = alone.store.engine.chain(repeat.resource.as_str(), PolicyOperation::Acquire);
         assert!(chain.as_ref().is_some_and(|chain| !chain.is_empty()));
         let mut verdict = Ok(Terms::default());
-        let mut candidate = Candidate { acquire: &mut repeat, chain, verdict: &mut verdict };
+        let last = &LastVerdicts::default();
+        let mut candidate = Candidate { acquire: &mut repeat, chain, verdict: &mut verdict, last };
         while alone.evaluator.screen(&mut candidate) {}
         verdict
     }

@@ -7,7 +7,7 @@ use leasehold_convert::{ApiError, problem};
 use leasehold_core::command::GrantRef;
 use leasehold_core::outcome::Grant;
 use leasehold_node::{Call, Failure, NewTtl, Renewed, date_of};
-use leasehold_policy_host::{Chain, Occasion};
+use leasehold_policy_host::{Chain, LastVerdicts, Occasion};
 use leasehold_wire::api::PolicyOperation;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,10 +21,11 @@ impl Evaluator {
         call: Call,
         grant: GrantRef,
         ttl_ms: u64,
+        last: &LastVerdicts,
     ) -> Result<Renewed, ApiError> {
         loop {
             let mut ttl = NewTtl::from(ttl_ms);
-            self.approve_raise(call, &grant, &mut ttl, Instant::now()).await?;
+            self.approve_raise(call, &grant, &mut ttl, Instant::now(), last).await?;
             match self.node.renew(call, grant.clone(), Some(ttl)).await {
                 Ok(renewed) => return Ok(renewed),
                 Err(failure) if is_outdated(&failure) && Instant::now() < call.give_up_at() => {}
@@ -40,6 +41,7 @@ impl Evaluator {
         named: &GrantRef,
         ttl: &mut NewTtl,
         began: Instant,
+        last: &LastVerdicts,
     ) -> Verdict {
         let Some((grant, old_ttl_ms)) = self.raised_grant(named, ttl.ms) else { return Ok(()) };
         let is_rebound = self.node.is_rebound_since(&grant);
@@ -54,7 +56,7 @@ impl Evaluator {
             _ => chain.limiting_ttl(),
         };
 
-        let mut question = self.of_renewal(&chain, &grant, old_ttl_ms, Some(ttl.ms));
+        let mut question = self.of_renewal(&chain, &grant, old_ttl_ms, Some(ttl.ms)).in_attempt(last);
         input::as_if_not_held(&mut question);
         question.occasion = Occasion::Raise;
         if !is_rebound {
@@ -74,11 +76,12 @@ impl Evaluator {
         &self,
         named: &GrantRef,
         new_ttl_ms: u64,
+        last: &LastVerdicts,
     ) -> Option<()> {
         let chain = self.policies.engine.chain(named.resource.as_str(), PolicyOperation::Acquire);
         let chain = chain.filter(|chain| chain.has_shadow_binding() && !chain.is_large())?;
         let (grant, ttl_ms) = self.raised_grant(named, new_ttl_ms)?;
-        let mut question = self.of_renewal(&chain, &grant, ttl_ms, Some(new_ttl_ms));
+        let mut question = self.of_renewal(&chain, &grant, ttl_ms, Some(new_ttl_ms)).in_attempt(last);
         question.input.request.ttl_ms = ttl_ms;
         question.input.request.received_ms = date_of(grant.granted_at_ms);
         question.backdated_ms = question.facts.held_ms;

@@ -9,6 +9,7 @@ use leasehold_core::LeaseId;
 use leasehold_core::command::{Acquire, Caller, GrantRef};
 use leasehold_core::outcome::Grant;
 use leasehold_node::{Call, Failure, Renewed};
+use leasehold_policy_host::LastVerdicts;
 use leasehold_wire::api::PolicyOperation;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
@@ -25,12 +26,14 @@ impl Evaluator {
         grant: GrantRef,
         ttl_ms: Option<u64>,
     ) -> Result<Renewed, ApiError> {
+        let mut last = None;
         if let Some(mut renewals) = self.renewals(call).await? {
-            Box::pin(renewals.grant(&grant, ttl_ms)).await?;
+            Box::pin(renewals.grant(&grant, ttl_ms, last.insert(LastVerdicts::default()))).await?;
         }
         let Some(ttl_ms) = ttl_ms else { return Ok(self.node.renew(call, grant, None).await?) };
-        self.count_longer_ttl_in_shadow(&grant, ttl_ms);
-        Box::pin(self.change_ttl(call, grant, ttl_ms)).await
+        let last = last.unwrap_or_default();
+        self.count_longer_ttl_in_shadow(&grant, ttl_ms, &last);
+        Box::pin(self.change_ttl(call, grant, ttl_ms, &last)).await
     }
 
     /// Renews leases. Each has its own result.
@@ -43,7 +46,8 @@ impl Evaluator {
         let mut verdicts = vec![Ok(()); leases.len()];
         if let Some(mut renewals) = self.renewals(call).await? {
             for index in from_random_start(leases.len()) {
-                verdicts[index] = Box::pin(renewals.lease(&caller, leases[index], None)).await;
+                let last = LastVerdicts::default();
+                verdicts[index] = Box::pin(renewals.lease(&caller, leases[index], None, &last)).await;
             }
         }
         retain_allowed(&mut leases, &verdicts);
@@ -76,24 +80,26 @@ pub(crate) struct Renewals<'a> {
 }
 
 impl Renewals<'_> {
-    pub(crate) async fn grant(&mut self, named: &GrantRef, new_ttl_ms: Option<u64>) -> Verdict {
+    pub(crate) async fn grant(&mut self, named: &GrantRef, new_ttl_ms: Option<u64>, last: &LastVerdicts) -> Verdict {
         match self.evaluator.node.live_grant(named.token) {
             Some(grant) if grant.resource == named.resource && !grant.draining => {
                 // Renewing one grant renews its whole lease.
-                self.lease(&named.caller, grant.lease, new_ttl_ms.filter(|_| grant.single)).await
+                let new_ttl_ms = new_ttl_ms.filter(|_| grant.single);
+                self.lease(&named.caller, grant.lease, new_ttl_ms, last).await
             }
             _ => Ok(()),
         }
     }
 
     /// A repeat of a granted acquire restarts the TTL, so it is a renewal too.
-    pub(crate) async fn repeat(&mut self, acquire: &Acquire) -> Verdict {
+    pub(crate) async fn repeat(&mut self, acquire: &Acquire, last: &LastVerdicts) -> Verdict {
         let Some(token) = self.evaluator.node.token_of(acquire) else { return Ok(()) };
         let caller = Caller { principal: acquire.owner.principal.clone(), client: None };
-        self.grant(&GrantRef { resource: acquire.resource.clone(), token, caller }, None).await
+        let named = GrantRef { resource: acquire.resource.clone(), token, caller };
+        self.grant(&named, None, last).await
     }
 
-    async fn lease(&mut self, caller: &Caller, lease: LeaseId, new_ttl_ms: Option<u64>) -> Verdict {
+    async fn lease(&mut self, caller: &Caller, lease: LeaseId, new_ttl_ms: Option<u64>, last: &LastVerdicts) -> Verdict {
         let node = &self.evaluator.node;
         let live = node.live_lease(lease).filter(|(owner, _)| caller.is(owner));
         let Some((_, ttl_ms)) = live else { return Ok(()) };
@@ -106,7 +112,7 @@ impl Renewals<'_> {
             if self.overdue {
                 return self.pass_unevaluated();
             }
-            let verdict = self.one(grant, ttl_ms, new_ttl_ms).await;
+            let verdict = self.one(grant, ttl_ms, new_ttl_ms, last).await;
             self.overdue = Instant::now() >= self.until;
             verdict.map_err(|mut problem| {
                 problem.detail =
@@ -119,7 +125,7 @@ impl Renewals<'_> {
         Ok(())
     }
 
-    async fn one(&self, grant: &Grant, ttl_ms: u64, new_ttl_ms: Option<u64>) -> Verdict {
+    async fn one(&self, grant: &Grant, ttl_ms: u64, new_ttl_ms: Option<u64>, last: &LastVerdicts) -> Verdict {
         let evaluator = self.evaluator;
         let host = &self.evaluator.policies;
         let Some(chain) = host.engine.chain(grant.resource.as_str(), PolicyOperation::Renew) else {
@@ -132,7 +138,7 @@ impl Renewals<'_> {
         }
         // Other requests of this thread wait for one chain at most.
         tokio::task::yield_now().await;
-        let question = evaluator.of_renewal(&chain, grant, ttl_ms, new_ttl_ms);
+        let question = evaluator.of_renewal(&chain, grant, ttl_ms, new_ttl_ms).in_attempt(last);
         match timeout_at(self.until, evaluator.run(self.call, chain, question)).await {
             Ok(evaluated) => evaluated.map(drop),
             Err(_) => self.pass_unevaluated(),

@@ -9,7 +9,7 @@ use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
 use leasehold_core::row::Ticket;
 use leasehold_node::{Approved, Call, Failure, Granted, Wait, WaitEnd, WaitReviewer};
-use leasehold_policy_host::{Chain, Occasion, Question, Terms};
+use leasehold_policy_host::{Chain, LastVerdicts, Occasion, Question, Terms};
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::future::pending;
@@ -62,6 +62,7 @@ impl Evaluator {
         call: Call,
         allowed: Allowed,
         quota_mutexes: impl Send,
+        last: &LastVerdicts,
     ) -> Result<Attempt, ApiError> {
         let Allowed { acquire, wait, mut terms } = allowed;
         let may_queue = wait.ms > 0 && !call.shares_answer;
@@ -77,7 +78,7 @@ impl Evaluator {
         let mut reviewer = Reviewer {
             evaluator: self,
             asked: terms::as_asked(Acquire::clone(&acquire)),
-
+            last,
             catalog_version: acquire.approval.catalog_version,
             terms: &mut terms,
             ends: call.received + Duration::from_millis(wait.ms),
@@ -120,6 +121,7 @@ pub(crate) fn conclude(
 struct Reviewer<'a> {
     evaluator: &'a Evaluator,
     asked: Acquire,
+    last: &'a LastVerdicts,
     /// The newest version that has allowed it.
     catalog_version: u64,
     terms: &'a mut Terms,
@@ -184,6 +186,7 @@ impl Reviewer<'_> {
         let guards = quota_mutexes.take(&input::enforced_counts(&chain, &acquire)).await;
         let mut question = self.evaluator.of_waiter(&chain, &acquire, Some(ticket), self.left_ms());
         question.occasion = Occasion::Turn;
+        let question = question.in_attempt(self.last);
         self.evaluator.terms(Call::now(), chain, question, &mut acquire).await?;
         // At its turn nobody is ahead of it, so a cap that depends on the queue would never apply.
         let had_lower_cap = ticket.ttl_cap_ms.zip(acquire.ttl_cap_ms).is_some_and(|(had, has)| had < has);
@@ -204,7 +207,7 @@ impl Reviewer<'_> {
         let call = Call::now();
         let mut question = self.evaluator.of_waiter(&chain, &self.asked, ticket, self.left_ms());
         question.occasion = Occasion::Review;
-        let terms = self.evaluator.evaluate_waiter(call, chain, question).await?;
+        let terms = self.evaluator.evaluate_waiter(call, chain, question.in_attempt(self.last)).await?;
         if let Some(wait_ms) = terms.wait_ms {
             self.ends = call.received + Duration::from_millis(wait_ms);
             self.is_shortened = true;

@@ -4,6 +4,7 @@
 //! policy sees the TTL and wait that were asked for, and the priority that enforced bindings before
 //! it have set.
 
+use super::last_verdicts::LastVerdicts;
 use super::link::{Link, Ruling};
 use super::load_parts::LoadParts;
 use super::question::{Occasion, Question};
@@ -101,7 +102,7 @@ impl Chain {
     /// Whether an enforced verdict holds only for the moment, so that a waiter needs a new one at its turn.
     #[must_use]
     pub fn varies(&self) -> bool {
-        self.links().any(Link::varies)
+        self.links().any(|link| link.enforced() && link.varies())
     }
 
     /// Only the enforced bindings.
@@ -109,6 +110,15 @@ impl Chain {
     pub fn enforced(mut self) -> Self {
         self.indexes.retain(|&index| self.snapshot.links[index].enforced());
         self
+    }
+
+    /// Only the shadow bindings that would evaluate a waiter again if they were enforced, or `None`
+    /// without any. The waiter has arrived under this version of the catalog.
+    #[must_use]
+    pub fn shadows_of_turn(mut self, version: u64) -> Option<Self> {
+        let would_ask = |link: &Link| !link.enforced() && (link.varies() || link.since > version);
+        self.indexes.retain(|&index| would_ask(&self.snapshot.links[index]));
+        (!self.indexes.is_empty()).then_some(self)
     }
 
     /// Only the bindings that can limit the TTL.
@@ -127,7 +137,7 @@ impl Chain {
     /// Whether a policy may read the previous grant.
     #[must_use]
     pub fn needs_previous(&self) -> bool {
-        self.links().any(Link::needs_previous)
+        self.links().any(|link| link.needs_previous())
     }
 
     /// Whether the answer can depend on the previous grant.
@@ -194,9 +204,18 @@ impl Chain {
             let own = if link.rule().count_by.is_service() { None } else { of_groups.next() };
             let (counts, load) = (own.unwrap_or(of_service), &mut question.input.load);
             (load.client_held, load.client_queued) = counts;
-            let mut ask =
-                |question: &Question| link.ask(question, up_to, &recording.redaction, &mut now);
+            let mut ask = |question: &Question| {
+                let answer = link.ask(question, up_to, &recording.redaction, &mut now);
+                let verdict = answer.as_ref().ok().map(|outcome| outcome.verdict);
+                match &question.attempt {
+                    Some(attempt) => attempt.note(link, verdict),
+                    None => link.count(verdict),
+                }
+                answer
+            };
+            let is_final = |attempt: &LastVerdicts| attempt.is_final(link);
             let said = match &mut result {
+                _ if !enforced && question.attempt.as_ref().is_some_and(is_final) => Said::NotAsked,
                 _ if !enforced => ask(&question).map_or(Said::Failed, Said::Answer),
                 Ok(admitted) if occasion != Occasion::LongerTtl => {
                     let (answer, request) = (ask(&question), &mut question.input.request);
@@ -234,7 +253,7 @@ impl Chain {
         if self.renewal { Ok(()) } else { self.snapshot.catalog.readable() }
     }
 
-    fn links(&self) -> impl Iterator<Item = &Link> {
-        self.indexes.iter().map(|&index| &*self.snapshot.links[index])
+    fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.indexes.iter().map(|&index| &self.snapshot.links[index])
     }
 }

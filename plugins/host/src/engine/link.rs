@@ -116,10 +116,16 @@ impl Link {
 
     /// Whether its verdict holds only for the moment.
     pub(super) fn varies(&self) -> bool {
-        self.enforced() && self.nature.varies && self.rule().on_turn
+        self.nature.varies && self.rule().on_turn
     }
 
-    /// Asks the policy and counts the result. One above the tier `up_to` counts as busy.
+    /// Counts the last verdict on an attempt, or the lack of one.
+    pub(super) fn count(&self, verdict: Option<Verdict>) {
+        self.series.count(verdict);
+        self.tally.count(verdict);
+    }
+
+    /// Asks the policy, and notes whom it refuses. One above the tier `up_to` counts as busy.
     ///
     /// `clock` moves to the end of the call, which is where the next one of the chain begins.
     pub(super) fn ask(
@@ -138,7 +144,6 @@ impl Link {
         }
         let answer = answer.inspect_err(|no| {
             self.series.failed(no.cause);
-            self.tally.count(None);
             let is_passed = self.rule().on_failure == OnFailure::Open
                 && !no.compiling
                 && no.cause != Cause::Blocked;
@@ -164,8 +169,7 @@ impl Link {
         if outcome.verdict == Verdict::Shed && (is_waiter || question.is_within_earlier_cap()) {
             outcome = PolicyOutcome { ttl_ms: question.earlier_cap_ms, ..PolicyOutcome::default() };
         }
-        self.series.answered(outcome.verdict, answer.fuel);
-        self.tally.count(Some(outcome.verdict));
+        self.series.fuel.inc_by(answer.fuel);
         self.tally.note_denial(outcome.verdict == Verdict::Deny, now);
         if matches!(outcome.verdict, Verdict::Deny | Verdict::Shed) {
             let mut row = redaction.refused(&question.input, Ok(&outcome));

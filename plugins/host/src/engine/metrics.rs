@@ -60,7 +60,7 @@ declare_metrics! {
 #[derive(Debug)]
 pub(super) struct Series {
     pub seconds: Histogram,
-    fuel: IntCounter,
+    pub fuel: IntCounter,
     verdicts: Vec<IntCounter>,
     failed: IntCounter,
     causes: [(Cause, IntCounter); Cause::ALL.len()],
@@ -99,13 +99,11 @@ impl Metrics {
 }
 
 impl Series {
-    pub(super) fn answered(&self, verdict: Verdict, fuel: u64) {
-        self.verdicts[verdict as usize].inc();
-        self.fuel.inc_by(fuel);
+    pub(super) fn count(&self, verdict: Option<Verdict>) {
+        verdict.map_or(&self.failed, |said| &self.verdicts[said as usize]).inc();
     }
 
     pub(super) fn failed(&self, cause: Cause) {
-        self.failed.inc();
         if let Some((_, counter)) = self.causes.iter().find(|(known, _)| *known == cause) {
             counter.inc();
         }

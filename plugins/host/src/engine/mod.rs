@@ -6,6 +6,7 @@ mod compiler;
 mod denial_log;
 mod dry_run;
 mod failures;
+mod last_verdicts;
 mod likeness;
 mod link;
 mod load_parts;
@@ -27,6 +28,7 @@ mod tests;
 mod trial;
 
 pub use chain::{Chain, Terms};
+pub use last_verdicts::LastVerdicts;
 pub use link::Ruling;
 pub use load_parts::LoadParts;
 pub use offline::{Judged, Offline};

@@ -1,5 +1,6 @@
 //! A request as the engine needs it: what a policy sees, and what decides the effect of its answer.
 
+use super::last_verdicts::LastVerdicts;
 use super::load_parts::LoadParts;
 use super::quarantine::Caller;
 use leasehold_wire::api::{
@@ -63,6 +64,8 @@ pub struct Question {
     pub earlier_cap_ms: Option<u64>,
     /// The grants and waiters of its group, for each of [`super::Chain::groupings`].
     pub counts: Vec<(u32, u32)>,
+    /// The attempt that it belongs to. Without one, its verdicts are counted at once.
+    pub attempt: Option<LastVerdicts>,
 }
 
 impl From<PolicyInput> for Question {
@@ -72,6 +75,12 @@ impl From<PolicyInput> for Question {
 }
 
 impl Question {
+    /// The same as one of the evaluations of this attempt.
+    #[must_use]
+    pub fn in_attempt(self, verdicts: &LastVerdicts) -> Self {
+        Self { attempt: Some(verdicts.clone()), ..self }
+    }
+
     /// The same on a node without any other work.
     pub(super) fn when_idle(&self) -> Self {
         let mut idle = self.clone();

@@ -91,6 +91,8 @@ fn fails(link: &Link, now: Instant) -> Option<Concern<'static>> {
         return None;
     }
     let requests = link.tally.verdicts().total().saturating_sub(failures.requests_before);
+    // A failure is noted before its attempt is counted.
+    let requests = requests.max(failures.failed);
     let effect = match failures.let_through {
         0 => "refused them".to_owned(),
         count => format!("let {count} through unchecked"),

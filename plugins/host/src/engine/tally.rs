@@ -43,9 +43,9 @@ impl Tally {
         verdict.map_or(&self.failed, |said| &self.verdicts[said as usize]).fetch_add(1, Relaxed);
     }
 
-    /// Notes a failure that [`Self::count`] has counted.
+    /// Notes a failure that [`Self::count`] has yet to count.
     pub(super) fn note_failure(&self, is_let_through: bool, now: Instant) {
-        let requests_before = self.verdicts().total().saturating_sub(1);
+        let requests_before = self.verdicts().total();
         self.failures.lock().count(is_let_through, requests_before, now);
     }
 

@@ -1,0 +1,72 @@
+//! Counts each attempt once for each binding, however often the attempt is evaluated.
+//!
+//! A waiter is evaluated on arrival and at its turn, and an acquire again if its verdict is outdated.
+//! The last verdict counts, when the attempt ends. There are two exceptions:
+//!
+//! - An `allow` does not replace an `adjust` of the same revision, whose terms still hold.
+//! - A shadow binding's refusal counts at once and is final, because enforcing would end the attempt.
+
+use super::link::Link;
+use leasehold_wire::api::Verdict;
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+/// The verdicts on one attempt. They are counted when the last clone is dropped.
+#[derive(Debug, Clone, Default)]
+pub struct LastVerdicts(Arc<Mutex<Vec<Last>>>);
+
+#[derive(Debug)]
+struct Last {
+    link: Arc<Link>,
+    /// `None` for a failure.
+    verdict: Option<Verdict>,
+    is_settled: bool,
+}
+
+impl LastVerdicts {
+    pub(super) fn note(&self, link: &Arc<Link>, verdict: Option<Verdict>) {
+        let mut all = self.0.lock();
+        let index = all.iter().position(|last| last.link.name == link.name).unwrap_or_else(|| {
+            all.push(Last { link: Arc::clone(link), verdict, is_settled: false });
+            all.len() - 1
+        });
+        let last = &mut all[index];
+        let is_same_revision = Arc::ptr_eq(&last.link, link);
+        let stays_adjusted = is_same_revision
+            && (last.verdict, verdict) == (Some(Verdict::Adjust), Some(Verdict::Allow));
+        if !is_same_revision {
+            last.link = Arc::clone(link);
+            last.is_settled = false;
+        }
+        if !stays_adjusted {
+            last.verdict = verdict;
+        }
+        if !link.enforced() && matches!(verdict, Some(Verdict::Deny | Verdict::Shed)) {
+            last.settle();
+        }
+    }
+
+    /// Whether this shadow binding has refused the attempt already.
+    pub(super) fn is_final(&self, link: &Arc<Link>) -> bool {
+        self.0.lock().iter().any(|last| last.is_settled && Arc::ptr_eq(&last.link, link))
+    }
+
+    /// Counts nothing more, because the attempt goes on as another request.
+    pub fn discard(&self) {
+        self.0.lock().iter_mut().for_each(|last| last.is_settled = true);
+    }
+}
+
+impl Last {
+    fn settle(&mut self) {
+        if !std::mem::replace(&mut self.is_settled, true) {
+            self.link.count(self.verdict);
+        }
+    }
+}
+
+impl Drop for Last {
+    fn drop(&mut self) {
+        self.settle();
+    }
+}
