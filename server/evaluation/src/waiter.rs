@@ -6,9 +6,9 @@
 use super::{Evaluator, Verdict, input, terms, was_new};
 use leasehold_convert::{ApiError, problem};
 use leasehold_core::command::Acquire;
-use leasehold_core::outcome::Refusal;
+use leasehold_core::outcome::{Grant, Refusal};
 use leasehold_core::row::Ticket;
-use leasehold_node::{Approved, Call, Failure, Granted, Wait, WaitEnd, WaitReviewer};
+use leasehold_node::{Approved, Call, Failure, Granted, Wait, WaitEnd, WaitReviewer, date_of};
 use leasehold_policy_host::{Chain, LastVerdicts, Occasion, Question, Terms};
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 /// How long a waiter's verdict may take. It is also how long a lock stands idle for that verdict, and as
 /// long as a new acquire waits for its quota.
 const VERDICT_WITHIN: Duration = Duration::from_secs(2);
+/// How long a waiter that has its lock waits for the verdicts of shadow bindings.
+const SHADOWS_WITHIN: Duration = Duration::from_millis(100);
 
 /// An acquire, and the terms on which its policies have allowed it.
 pub(crate) struct Allowed {
@@ -80,6 +82,7 @@ impl Evaluator {
             asked: terms::as_asked(Acquire::clone(&acquire)),
             last,
             catalog_version: acquire.approval.catalog_version,
+            shadows_asked_in: Some(acquire.approval.catalog_version),
             terms: &mut terms,
             ends: call.received + Duration::from_millis(wait.ms),
             is_shortened: false,
@@ -124,6 +127,8 @@ struct Reviewer<'a> {
     last: &'a LastVerdicts,
     /// The newest version that has allowed it.
     catalog_version: u64,
+    /// The version under which shadow bindings have seen it arrive; `None` once they have seen its turn.
+    shadows_asked_in: Option<u64>,
     terms: &'a mut Terms,
     ends: Instant,
     /// Whether a changed binding has set `ends`.
@@ -151,7 +156,25 @@ impl WaitReviewer for Reviewer<'_> {
     }
 
     async fn evaluate_turn(&mut self, ticket: &Ticket) -> Result<Approved, WaitEnd> {
+        self.shadows_asked_in = None;
         in_time(self.approve(ticket)).await.map_err(|refusal| self.end_with(refusal))
+    }
+
+    /// A shadow binding causes no call, so it sees the waiter's turn only after the hand-over.
+    async fn granted(&mut self, grant: &Grant) {
+        let engine = &self.evaluator.policies.engine;
+        let shadows = self.shadows_asked_in.and_then(|version| {
+            engine.chain(grant.resource.as_str(), PolicyOperation::Acquire)?.shadows_of_turn(version)
+        });
+        let Some(chain) = shadows else { return };
+        let mut question = self.evaluator.of_acquire(&chain, &self.asked, self.left_ms(), |_| 0);
+        input::as_if_not_held(&mut question);
+        question.occasion = Occasion::Turn;
+        let request = &mut question.input.request;
+        request.priority = self.terms.priority.unwrap_or(request.priority);
+        question.facts.waited_ms = request.received_ms.saturating_sub(date_of(grant.asked_at_ms));
+        let asking = self.evaluator.run(Call::now(), chain, question.in_attempt(self.last));
+        let _ = tokio::time::timeout(SHADOWS_WITHIN, Box::pin(asking)).await;
     }
 }
 

@@ -180,6 +180,11 @@ impl Node {
                 Box::pin(self.end_wait(&mut pending, terms, end, reviewer)).await?
             }
         };
+        if let Resolution::Granted(at) = &resolution
+            && at.grant.ticket.is_some()
+        {
+            reviewer.granted(&at.grant).await;
+        }
         pending.mark_answered();
         self.finish_acquire(terms.call, resolution)
     }

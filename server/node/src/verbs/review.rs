@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::runtime;
 use crate::verbs::pending::PendingAcquire;
 use leasehold_core::command::{Acquire, Approve};
-use leasehold_core::outcome::{Outcome, Refusal};
+use leasehold_core::outcome::{Grant, Outcome, Refusal};
 use leasehold_core::row::Ticket;
 use leasehold_core::{Command, TicketId};
 use std::sync::Arc;
@@ -31,6 +31,11 @@ pub trait WaitReviewer: Send {
         &mut self,
         ticket: &Ticket,
     ) -> impl Future<Output = Result<Approved, WaitEnd>> + Send;
+
+    /// Sees the grant that a wait has ended with, before the client gets it. This must end soon.
+    fn granted(&mut self, _grant: &Grant) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 }
 
 impl WaitReviewer for () {
