@@ -224,5 +224,5 @@ pub(crate) fn is_repeat(acquire: &Acquire) -> bool {
 
 /// A problem with a token refuses only the renewal that a repeat of a grant would be.
 pub(crate) fn is_denial(problem: &Problem<'_>) -> bool {
-    problem.code == Code::PolicyDenied && problem.token.is_none()
+    problem.is_not_yet() || (problem.code == Code::PolicyDenied && problem.token.is_none())
 }

@@ -3,6 +3,7 @@
 //! The verdict at its turn decides on the grant. The evaluations at each part of a long wait and at
 //! each change of a binding only end a wait early. `verbs/acquire.rs` of the node tells how.
 
+use super::acquire::is_denial;
 use super::{Evaluator, Verdict, input, terms, was_new};
 use leasehold_convert::{ApiError, problem};
 use leasehold_core::command::Acquire;
@@ -11,7 +12,7 @@ use leasehold_core::row::Ticket;
 use leasehold_node::{Approved, Call, Failure, Granted, Wait, WaitEnd, WaitReviewer, date_of};
 use leasehold_policy_host::{Chain, LastVerdicts, Occasion, Question, Terms};
 use leasehold_util::metrics::GaugeGuard;
-use leasehold_wire::api::{Code, PolicyOperation, Problem};
+use leasehold_wire::api::{PolicyOperation, Problem};
 use std::future::pending;
 use std::time::{Duration, Instant};
 
@@ -98,7 +99,7 @@ impl Evaluator {
             reviewer.refusal = Box::pin(in_time(reviewer.evaluate_if_changed(None))).await.err();
         }
         match (&acquired, reviewer.refusal) {
-            (Err(Failure::Denied), Some(refusal)) if refusal.code == Code::PolicyDenied => {
+            (Err(Failure::Denied), Some(refusal)) if is_denial(&refusal) => {
                 return Err(refusal.into());
             }
             (Err(Failure::NotEvaluated), Some(refusal)) => return Err(refusal.into()),
@@ -190,9 +191,9 @@ impl Reviewer<'_> {
     }
 
     fn end_with(&mut self, refusal: Box<Problem<'static>>) -> WaitEnd {
-        let is_denial = refusal.code == Code::PolicyDenied;
+        let end = if is_denial(&refusal) { WaitEnd::Denied } else { WaitEnd::NotEvaluated };
         self.refusal = Some(refusal);
-        if is_denial { WaitEnd::Denied } else { WaitEnd::NotEvaluated }
+        end
     }
 
     /// Of the terms only the TTL cap counts. It waits for no compiler, so that others can have the lock.

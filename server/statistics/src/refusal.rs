@@ -74,6 +74,7 @@ impl Shed {
 
     fn of(problem: &Problem<'_>) -> Option<Self> {
         let otherwise = match problem.code {
+            _ if problem.is_not_yet() => return None,
             Code::Shed => Some(Self::Unspecified),
             Code::Overloaded => Some(Self::Overloaded),
             Code::NotReady => None,
@@ -98,6 +99,7 @@ impl<'a> Cause<'a> {
         let shed = Shed::of(problem);
         let kind = match problem.code {
             _ if shed.is_some() => RefusalKind::Shed,
+            _ if problem.is_not_yet() => RefusalKind::Policy,
             Code::PolicyDenied | Code::PolicyUnavailable => RefusalKind::Policy,
             Code::Held | Code::WaitTimeout | Code::WouldDeadlock => RefusalKind::Contention,
             Code::NoLeader
@@ -120,6 +122,9 @@ impl<'a> Cause<'a> {
 
     /// The word under which it is counted.
     pub(crate) fn reason(&self) -> &'static str {
+        if self.problem.is_not_yet() {
+            return Problem::NOT_YET;
+        }
         self.shed.map_or(self.problem.code.as_str(), |shed| Shed::ALL[shed as usize].1)
     }
 

@@ -27,6 +27,7 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
         "wait" => ("Wait too long", "The predicted wait exceeded the client's limit"),
         "policy" => ("Shed by policy", "A policy told the client to retry later"),
         "policy_denied" => ("Denied by policy", "The request broke a policy's rule"),
+        "not_yet" => ("Not yet", "A policy paused the lock, and told the client when to retry"),
         "policy_unavailable" => ("Policy failed", "A policy gave no verdict"),
         "no_leader" => ("No leader", "An election was under way, or a quorum was missing"),
         "not_ready" => ("Not ready", "The node could not serve yet"),

@@ -195,6 +195,7 @@ impl Chain {
         let (recording, occasion) = (&self.snapshot.recording, question.occasion);
         let records = recording.is_on() && !occasion.is_later();
         let passes_failures = self.renewal || question.is_within_earlier_cap();
+        let can_come_back = question.can_come_back();
         let mut steps = Vec::with_capacity(if records { self.indexes.len() } else { 0 });
         let of_service = (question.input.load.client_held, question.input.load.client_queued);
         let mut of_groups = std::mem::take(&mut question.counts).into_iter();
@@ -220,7 +221,7 @@ impl Chain {
                 Ok(admitted) if occasion != Occasion::LongerTtl => {
                     let (answer, request) = (ask(&question), &mut question.input.request);
                     let passed = match &answer {
-                        Ok(outcome) => link.answered(outcome).inspect(|ruling| {
+                        Ok(outcome) => link.answered(outcome, can_come_back).inspect(|ruling| {
                             admitted.tighten(outcome, request.wait_ms, ruling);
                         }),
                         Err(no) => link.unanswered(no, passes_failures).inspect(|ruling| {

@@ -170,7 +170,9 @@ impl Link {
             outcome = PolicyOutcome { ttl_ms: question.earlier_cap_ms, ..PolicyOutcome::default() };
         }
         self.series.fuel.inc_by(answer.fuel);
-        self.tally.note_denial(outcome.verdict == Verdict::Deny, now);
+        // A pause denies everybody, and is no cause for concern.
+        let is_pause = outcome.retry_after_ms.is_some();
+        self.tally.note_denial(outcome.verdict == Verdict::Deny && !is_pause, now);
         if matches!(outcome.verdict, Verdict::Deny | Verdict::Shed) {
             let mut row = redaction.refused(&question.input, Ok(&outcome));
             if self.saw_foreign_lock(question) {
@@ -297,7 +299,7 @@ impl Link {
     }
 
     /// What an answer means if the binding is enforced.
-    pub(super) fn answered(&self, outcome: &PolicyOutcome) -> Result<Ruling, Refusal> {
+    pub(super) fn answered(&self, outcome: &PolicyOutcome, can_come_back: bool) -> Result<Ruling, Refusal> {
         let noted = |ruling: &Ruling| Ruling { notes: outcome.notes.clone(), ..ruling.clone() };
         let detail = |what: &str| match outcome.reason.as_deref() {
             None | Some("") => format!("{} {what}", self.title()),
@@ -314,6 +316,10 @@ impl Link {
                     .with_max(cap_ms);
                 problem.reason_code = Some(TTL_ABOVE_CAP.into());
                 problem
+            }
+            Verdict::Deny if can_come_back && let Some(pause_ms) = outcome.retry_after_ms => {
+                shed(detail("does not allow the request yet"), pause_ms.into())
+                    .with_reason(Problem::NOT_YET)
             }
             Verdict::Deny => {
                 let mut problem =

@@ -92,6 +92,11 @@ impl Question {
         idle
     }
 
+    /// Whether it asks for a lock that it could also take later. A holder cannot wait for its renewal.
+    pub(super) fn can_come_back(&self) -> bool {
+        self.input.request.operation == PolicyOperation::Acquire && self.occasion != Occasion::Raise
+    }
+
     /// Whether it is a raise that the same bindings have allowed in advance, by their cap.
     pub(super) fn is_within_earlier_cap(&self) -> bool {
         self.occasion == Occasion::Raise && self.earlier_cap_ms.is_some()

@@ -31,6 +31,9 @@ pub(super) const NOTES: usize = 8;
 pub(super) const NOTE_BYTES: usize = 256;
 /// A client that obeys a longer pause would be gone for good.
 const RETRY_MS_MAX: u32 = 3_600_000;
+/// The code of a denial that holds only for a time. A policy appends `:` and the milliseconds. A node
+/// of an earlier release takes it for any other denial.
+const NOT_YET_CODE: &str = "leasehold:not_yet";
 const SETTINGS: usize = 32;
 const SETTINGS_BYTES: usize = 4 << 10;
 /// The descriptions of all versions of a policy share one catalog entry.
@@ -182,8 +185,10 @@ pub(super) fn outcome(wit::Outcome { decision, notes }: wit::Outcome) -> PolicyO
     match decision {
         wit::Decision::Allow => allow,
         wit::Decision::Deny(wit::Denial { code, reason }) => {
-            let (code, reason) = (Some(name(code)), Some(line(reason)));
-            PolicyOutcome { verdict: Verdict::Deny, code, reason, ..allow }
+            let retry_after_ms = pause_in(&code);
+            let code = Some(if retry_after_ms.is_some() { NOT_YET_CODE.into() } else { name(code) });
+            let reason = Some(line(reason));
+            PolicyOutcome { verdict: Verdict::Deny, code, reason, retry_after_ms, ..allow }
         }
         wit::Decision::Adjust(wit::Changes { ttl_ms, wait_ms, priority }) => {
             PolicyOutcome { verdict: Verdict::Adjust, ttl_ms, wait_ms, priority, ..allow }
@@ -194,6 +199,11 @@ pub(super) fn outcome(wit::Outcome { decision, notes }: wit::Outcome) -> PolicyO
             PolicyOutcome { verdict: Verdict::Shed, retry_after_ms, reason, ..allow }
         }
     }
+}
+
+fn pause_in(code: &str) -> Option<u32> {
+    let ms: u64 = code.strip_prefix(NOT_YET_CODE)?.strip_prefix(':')?.parse().ok()?;
+    Some(ms.min(RETRY_MS_MAX.into()) as u32)
 }
 
 pub(super) fn problems(problems: Vec<wit::Problem>) -> Vec<(String, String)> {

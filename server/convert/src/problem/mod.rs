@@ -43,10 +43,13 @@ pub fn of(failure: Failure) -> Problem<'static> {
 
 /// Jitters the retry delay of a capacity refusal to 25-100 %, so that clients do not retry
 /// together. A delay that is predicted for a position in a queue is the earliest, so it gets 100-125 %.
+/// So is the end of a policy's pause, which gets up to a second more.
 pub fn spread(problem: &mut Problem<'_>) {
+    let is_not_yet = problem.is_not_yet();
     let full = problem.max.is_some()
         || matches!(problem.code, Code::Shed | Code::Overloaded | Code::StorageFull);
     match &mut problem.retry_after_ms {
+        Some(ms) if is_not_yet => *ms += fastrand::u64(..SOON_MS),
         Some(ms) if problem.position.is_some() => *ms += fastrand::u64(..=*ms / 4),
         Some(ms) if full => *ms = fastrand::u64(*ms / 4..=*ms),
         _ => {}

@@ -328,8 +328,8 @@ pub(crate) fn log_refusal(
         target: "leasehold_http::refused",
         %trace, method, path = path(), status, ?code, "request refused"
     );
-    let is_at_once = matches!(code, Code::Shed | Code::Overloaded) && !error.was_queued;
-    if is_at_once {
+    let is_shed = matches!(code, Code::Shed | Code::Overloaded) && !error.problem.is_not_yet();
+    if is_shed && !error.was_queued {
         app.metrics.refusal_seconds.observe(since.elapsed().as_secs_f64());
     }
 }

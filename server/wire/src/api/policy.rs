@@ -283,7 +283,8 @@ pub struct PolicyOutcome {
     /// The priority in the queue, if `adjust` sets one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
-    /// The delay before a retry, in milliseconds. Present only with `shed`.
+    /// The delay before a retry, in milliseconds. Present only with `shed`, and with a denial whose
+    /// code is `leasehold:not_yet`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u32>,
     /// The policy's notes for operators.

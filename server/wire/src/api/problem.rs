@@ -103,6 +103,16 @@ pub struct Problem<'a> {
 }
 
 impl<'a> Problem<'a> {
+    /// The `reason` of a 429 for a request that a policy allows only later.
+    pub const NOT_YET: &'static str = "not_yet";
+
+    /// Whether a policy pauses the lock. That is a denial, which only has the form of shedding so
+    /// that clients retry.
+    #[must_use]
+    pub fn is_not_yet(&self) -> bool {
+        self.code == Code::Shed && self.reason.as_deref() == Some(Self::NOT_YET)
+    }
+
     /// A problem without any of the optional fields.
     #[must_use]
     pub fn new(status: u16, code: Code, detail: impl Into<Cow<'a, str>>) -> Self {

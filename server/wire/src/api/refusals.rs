@@ -47,6 +47,7 @@ pub struct RefusalReason {
     pub kind: RefusalKind,
     /// The reason for the refusals: usually the error code. For shedding it is `queue_full`,
     /// `client`, `capacity`, `connections`, `policy`, `overloaded`, `domain`, `timeout` or `wait`.
+    /// For a policy's pause it is `not_yet`.
     pub reason: String,
     /// The number of refusals in the whole period.
     pub count: u64,
