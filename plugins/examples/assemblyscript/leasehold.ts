@@ -439,6 +439,11 @@ export function shed(retryAfterMs: i64, reason: string): Verdict {
   return verdict;
 }
 
+/** Refuses the request for that long. A client that is willing to wait asks again then. */
+export function notYet(remainingMs: i64, reason: string): Verdict {
+  return deny(`leasehold:not_yet:${checked("remainingMs", remainingMs, i64.MAX_VALUE)}`, reason);
+}
+
 function checked(name: string, value: i64, largest: i64): i64 {
   if (value < 0 || value > largest) {
     throw new Error(`${name} is ${value}; write a number from 0 to ${largest}`);

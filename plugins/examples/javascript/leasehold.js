@@ -366,6 +366,15 @@ export function shed(retryAfterMs, reason) {
   return new Verdict({ tag: "shed", val });
 }
 
+/**
+ * Refuses the request for that long. A client that is willing to wait asks again then.
+ * @type {(remainingMs: number, reason: string) => Verdict}
+ */
+export function notYet(remainingMs, reason) {
+  const ms = checkedWhole("remainingMs", remainingMs, Number.MAX_SAFE_INTEGER);
+  return deny(`leasehold:not_yet:${ms}`, reason);
+}
+
 /** @type {(value: unknown) => value is number} */
 function isWhole(value) {
   return Number.isSafeInteger(value);

@@ -278,6 +278,11 @@ def shed(retry_after_ms: int, reason: str) -> Verdict:
     return Verdict(wit.Decision_Shed(wit.Backoff(delay_ms, _text("reason", reason))))
 
 
+def not_yet(remaining_ms: int, reason: str) -> Verdict:
+    """Refuses the request for that long. A client that is willing to wait asks again then."""
+    return deny(f"leasehold:not_yet:{_whole('remaining_ms', remaining_ms, _U64_MAX)}", reason)
+
+
 def _whole(name: str, value: object, largest: int) -> int:
     if isinstance(value, bool) or not isinstance(value, int):
         raise TypeError(f"{name} is {value!r}; write an int")

@@ -1,4 +1,4 @@
-//! Makes the four answers.
+//! Makes the answers.
 
 use crate::{Backoff, Changes, Decision, Denial, Outcome};
 
@@ -20,6 +20,13 @@ impl Outcome {
     /// Refuses the request. The client gets the code (64 bytes) and the reason (512 bytes).
     pub fn deny(code: &str, reason: impl Into<String>) -> Self {
         Self::new(Decision::Deny(Denial { code: code.into(), reason: reason.into() }))
+    }
+
+    /// Refuses the request for so many milliseconds. A client that is willing to wait asks again then.
+    ///
+    /// For a renewal, and on a leader before release 0.7.0, this is an ordinary denial.
+    pub fn not_yet(remaining_ms: u64, reason: impl Into<String>) -> Self {
+        Self::deny(&format!("leasehold:not_yet:{remaining_ms}"), reason)
     }
 
     /// Lets the request pass on other terms. Without a change this is [`Self::allow`].

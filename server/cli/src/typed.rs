@@ -3,12 +3,13 @@
 use crate::duration::human;
 
 /// The words of errors that are not the `field` of their problem, or not named like their flag.
-const FLAGS: [(&str, &str); 8] = [
+const FLAGS: [(&str, &str); 9] = [
     ("`history_ms`", "--age"),
     ("`history_max`", "--max"),
     ("`from`", "--from"),
     ("`rules`", "--rule"),
     ("`message_expressions`", "--message-expression"),
+    ("`not_before`", "--not-before"),
     ("`max_ttl`", "--max-ttl"),
     ("If-Match", "--if-revision"),
     ("the client id", "--client-id"),

@@ -28,9 +28,15 @@ static BUILTIN: LazyLock<BTreeMap<&str, (StoredVersion, &[u8])>> = LazyLock::new
     all.collect()
 });
 
+/// Editions that clusters have stored, and that read no more than the present ones. Without its
+/// entry, an edition would count as an upload, and cost each hand-over a second commit.
+const EARLIER_EDITIONS: [(&str, &str); 1] =
+    [("cel", "ecd7279382f13876dc52cba598a24892c4ca12bff7150a1fc812065011df4d66")];
+
 /// The name of the built-in policy whose file has this digest.
 pub(crate) fn builtin_name(sha256: &str) -> Option<&'static str> {
-    BUILTIN.iter().find(|(_, (version, _))| version.sha256 == sha256).map(|(name, _)| *name)
+    let present = BUILTIN.iter().map(|(name, (version, _))| (*name, version.sha256.as_str()));
+    present.chain(EARLIER_EDITIONS).find(|(_, digest)| *digest == sha256).map(|(name, _)| name)
 }
 
 impl Catalog {

@@ -35,15 +35,16 @@ impl Nature {
     /// A rule can reach a variable only by its name. The same word in a string counts too, which is safe.
     fn of_rules(settings: &Settings) -> Self {
         let expressions =
-            ["rules", "max_ttl"].into_iter().flat_map(|key| match settings.get(key) {
+            ["rules", "not_before", "max_ttl"].into_iter().flat_map(|key| match settings.get(key) {
                 Some(SettingValue::Text(rule)) => std::slice::from_ref(rule),
                 Some(SettingValue::Texts(rules)) => rules,
                 _ => &[],
             });
         let is_separator = |letter: char| !letter.is_ascii_alphabetic() && letter != '_';
         let words: Vec<_> = expressions.flat_map(|rule| rule.split(is_separator)).collect();
+        let reads_moment = ["now", "load", "previous", "waited"].iter().any(|it| words.contains(it));
         Self {
-            varies: ["now", "load", "previous", "waited"].iter().any(|name| words.contains(name)),
+            varies: reads_moment || settings.contains_key("not_before"),
             limits_ttl: settings.contains_key("max_ttl") || words.contains(&"ttl"),
             reads_previous: words.contains(&"previous"),
         }
@@ -66,6 +67,7 @@ mod tests {
             (json!({"rules": ["true", "(now).getHours()<17"]}), true, false),
             (json!({"rules": "previous\n.how == '' && ttl<duration('5s')"}), true, true),
             (json!({"max_ttl": "waited"}), true, true),
+            (json!({"not_before": "timestamp(metadata.start)"}), true, false),
             (json!({"max_ttl": "duration('5s')"}), false, true),
         ] {
             let nature =

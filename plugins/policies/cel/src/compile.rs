@@ -3,15 +3,15 @@
 use cel_language::{Compiler, Evaluator, Kind, Mistake, Value};
 use leasehold_policy::{Key, Problem, Settings};
 
-use crate::program::Entry;
+use crate::program::{Entry, Part};
 use crate::variables::{VARIABLES, Variable};
-use crate::{MAX_TTL, MESSAGE_EXPRESSIONS, MESSAGES, RULES};
+use crate::{MESSAGE_EXPRESSIONS, MESSAGES, RULES};
 
 #[derive(Default)]
 pub(crate) struct Compiled {
     pub(crate) program: Vec<u8>,
-    /// Each use of a fact, with the number of its rule.
-    pub(crate) facts: Vec<(Option<u8>, &'static Variable)>,
+    /// Each use of a fact, with the expression that has it.
+    pub(crate) facts: Vec<(Part, &'static Variable)>,
 }
 
 pub(crate) fn compile(settings: &Settings) -> Result<Compiled, Vec<Problem>> {
@@ -19,28 +19,28 @@ pub(crate) fn compile(settings: &Settings) -> Result<Compiled, Vec<Problem>> {
     let mut compiler = Compiler::new(&declared);
     let mut compiled = Compiled::default();
     let mut problems = Vec::new();
-    let mut code_of = |key: &Key, rule, source, wanted| {
+    let mut code_of = |key: &Key, part, source, wanted| {
         let code = compiler.compile(source, wanted).unwrap_or_else(|mistake| {
-            problems.push(problem(key, rule, source, &mistake));
+            problems.push(problem(key, part, source, &mistake));
             Vec::new()
         });
         let used = compiler.used().iter().map(|index| &VARIABLES[*index]);
-        compiled.facts.extend(used.filter(|one| one.fact.is_some()).map(|one| (rule, one)));
+        compiled.facts.extend(used.filter(|one| one.fact.is_some()).map(|one| (part, one)));
         code
     };
 
     let mut messages = settings.texts(&MESSAGES).into_iter();
     let mut message_expressions = settings.texts(&MESSAGE_EXPRESSIONS).into_iter();
-    for (source, rule) in settings.texts(&RULES).into_iter().zip((1..).map(Some)) {
-        let code = &code_of(&RULES, rule, source, Kind::Bool);
+    for (source, part) in settings.texts(&RULES).into_iter().zip((1..).map(Part::Rule)) {
+        let code = &code_of(&RULES, part, source, Kind::Bool);
         let message_source = message_expressions.next().unwrap_or_default();
         let message_code = &match message_source {
             "" => Vec::new(),
-            expression => code_of(&MESSAGE_EXPRESSIONS, rule, expression, Kind::String),
+            expression => code_of(&MESSAGE_EXPRESSIONS, part, expression, Kind::String),
         };
         let message = messages.next().unwrap_or_default().as_bytes();
         let entry = Entry {
-            rule,
+            part,
             code,
             source: source.as_bytes(),
             message,
@@ -49,11 +49,14 @@ pub(crate) fn compile(settings: &Settings) -> Result<Compiled, Vec<Problem>> {
         };
         entry.append_to(&mut compiled.program);
     }
-    let source = settings.text(&MAX_TTL);
-    if !source.is_empty() {
-        let code = &code_of(&MAX_TTL, None, source, Kind::Duration);
+    for (part, wanted) in [(Part::NotBefore, Kind::Timestamp), (Part::MaxTtl, Kind::Duration)] {
+        let source = settings.text(part.key());
+        if source.is_empty() {
+            continue;
+        }
+        let code = &code_of(part.key(), part, source, wanted);
         let entry = Entry {
-            rule: None,
+            part,
             code,
             source: source.as_bytes(),
             message: &[],
@@ -80,19 +83,18 @@ pub(crate) fn failure_on_new_lock(mut program: &[u8]) -> Option<Problem> {
             Err(error) => error.certain(entry.source(), ADVICE),
         };
         if let Some(mistake) = mistake {
-            let key = if entry.rule.is_some() { &RULES } else { &MAX_TTL };
-            return Some(problem(key, entry.rule, entry.source(), &mistake));
+            return Some(problem(entry.part.key(), entry.part, entry.source(), &mistake));
         }
     }
     None
 }
 
-fn problem(key: &Key, rule: Option<u8>, source: &str, mistake: &Mistake) -> Problem {
+fn problem(key: &Key, part: Part, source: &str, mistake: &Mistake) -> Problem {
     let (line, column) = mistake.position(source);
     // The server puts "; " between problems, and a quoted part of the rule may have that too.
     let message = format!("line {line}, column {column}: {}", mistake.message.replace("; ", ";"));
-    match rule {
-        Some(number) => key.problem(format!("rule {number}, {message}")),
-        None => key.problem(message),
+    match part {
+        Part::Rule(number) => key.problem(format!("rule {number}, {message}")),
+        Part::NotBefore | Part::MaxTtl => key.problem(message),
     }
 }

@@ -13,7 +13,7 @@ use leasehold_policy::{
 };
 
 use compile::{compile, failure_on_new_lock};
-use program::Entry;
+use program::{Entry, Part};
 use variables::{Fact, Input, VARIABLES, Variable};
 
 const RULES: Key =
@@ -23,6 +23,10 @@ const MESSAGES: Key =
 const MESSAGE_EXPRESSIONS: Key = Key::texts(
     "message_expressions",
     "Expressions that compute those messages, as in 'No ticket for ' + resource.",
+);
+const NOT_BEFORE: Key = Key::text(
+    "not_before",
+    "An expression for the earliest time of a grant, as in previous.ended + duration('10s').",
 );
 const MAX_TTL: Key =
     Key::text("max_ttl", "An expression for the longest TTL, as in duration('30s').");
@@ -37,16 +41,17 @@ struct Cel;
 leasehold_policy::export_policy_with_facts!(Cel);
 
 impl Policy for Cel {
-    const KEYS: &[Key] = &[RULES, MESSAGES, MESSAGE_EXPRESSIONS, MAX_TTL];
+    const KEYS: &[Key] = &[RULES, MESSAGES, MESSAGE_EXPRESSIONS, NOT_BEFORE, MAX_TTL];
 
     fn check(settings: &Settings) -> Vec<Problem> {
         let rules = settings.texts(&RULES).len();
         let messages = settings.texts(&MESSAGES).len();
         let expressions = settings.texts(&MESSAGE_EXPRESSIONS).len();
+        let has_terms = [NOT_BEFORE, MAX_TTL].iter().any(|key| !settings.text(key).is_empty());
         let problem = if rules > RULES_MAX {
             RULES.problem(format!("got {rules} rules, but a binding takes at most {RULES_MAX}"))
-        } else if rules == 0 && settings.text(&MAX_TTL).is_empty() {
-            RULES.problem("no rule is given: set rules, max_ttl or both")
+        } else if rules == 0 && !has_terms {
+            RULES.problem("no rule is given: set rules, not_before or max_ttl")
         } else if messages > rules {
             MESSAGES.problem(format!("got more messages ({messages}) than rules ({rules})"))
         } else if expressions > rules {
@@ -64,8 +69,8 @@ impl Policy for Cel {
     fn evaluate(request: &Request, load: &Load, settings: &Settings) -> Outcome {
         let Ok(compiled) = compile(settings) else { panic!("the rules were not checked") };
         match compiled.facts.first() {
-            Some(&(rule, Variable { name, .. })) => cannot_evaluate(
-                rule,
+            Some(&(part, Variable { name, .. })) => cannot_evaluate(
+                part,
                 "",
                 &format!("`{name}` needs a leader newer than release 0.3.0"),
             ),
@@ -100,9 +105,13 @@ fn judge(mut program: &[u8], input: &Input) -> Outcome {
     let variable = |index: usize| Some((VARIABLES[index].read)(input));
     let mut evaluator = Evaluator::new(&variable);
     while let Some(entry) = Entry::take_from(&mut program) {
-        let why = match (entry.rule, evaluator.run(entry.code)) {
-            (Some(_), Ok(Value::Bool(true))) => continue,
-            (Some(number), Ok(Value::Bool(false))) => {
+        // A holder has its lock already.
+        if entry.part == Part::NotBefore && input.request.is_renewal() {
+            continue;
+        }
+        let why = match (entry.part, evaluator.run(entry.code)) {
+            (Part::Rule(_), Ok(Value::Bool(true))) => continue,
+            (Part::Rule(number), Ok(Value::Bool(false))) => {
                 return with_message(&entry, &mut evaluator, &|message| {
                     let reason = match message {
                         "" => format!("failed rule: {}", entry.source()),
@@ -111,16 +120,25 @@ fn judge(mut program: &[u8], input: &Input) -> Outcome {
                     Outcome::deny(&format!("rule_{number}"), reason)
                 });
             }
-            (None, Ok(Value::Duration(nanos @ 1..))) => {
+            (Part::NotBefore, Ok(Value::Timestamp(seconds, nanos))) => {
+                let earliest_ms = seconds * 1_000 + i64::from(nanos.div_ceil(1_000_000));
+                let earliest_ms = u64::try_from(earliest_ms).unwrap_or(0);
+                match earliest_ms.saturating_sub(input.request.received_ms) {
+                    0 => continue,
+                    ms => return Outcome::not_yet(ms, format!("not before {}", entry.source())),
+                }
+            }
+            (Part::MaxTtl, Ok(Value::Duration(nanos @ 1..))) => {
                 let ttl_ms = Some((nanos.unsigned_abs() / 1_000_000).max(1));
                 return Outcome::adjust(Changes { ttl_ms, ..Changes::NONE });
             }
-            (Some(_), Ok(_)) => "the result is not a bool".to_owned(),
-            (None, Ok(_)) => "the result is not a duration above zero".to_owned(),
+            (Part::Rule(_), Ok(_)) => "the result is not a bool".to_owned(),
+            (Part::NotBefore, Ok(_)) => "the result is not a timestamp".to_owned(),
+            (Part::MaxTtl, Ok(_)) => "the result is not a duration above zero".to_owned(),
             (_, Err(error)) => error.explain(entry.source()),
         };
         return with_message(&entry, &mut evaluator, &|message| {
-            cannot_evaluate(entry.rule, message, &why)
+            cannot_evaluate(entry.part, message, &why)
         });
     }
     Outcome::allow()
@@ -149,9 +167,10 @@ fn with_message<'a>(
 }
 
 /// The rule's own message comes first, since a missing key is often just what it asks for.
-fn cannot_evaluate(rule: Option<u8>, message: &str, why: &str) -> Outcome {
-    let Some(number) = rule else {
-        return Outcome::deny("max_ttl_error", format!("max_ttl cannot be evaluated: {why}"));
+fn cannot_evaluate(part: Part, message: &str, why: &str) -> Outcome {
+    let Part::Rule(number) = part else {
+        let name = if part == Part::MaxTtl { "max_ttl" } else { "not_before" };
+        return Outcome::deny(&format!("{name}_error"), format!("{name} cannot be evaluated: {why}"));
     };
     let cause = format!("rule {number} cannot be evaluated: {why}");
     let reason = if message.is_empty() { cause } else { format!("{message} ({cause})") };

@@ -113,7 +113,7 @@ pub(crate) static VARIABLES: &[Variable] = &[
 
 /// The arguments of one call. A list or a map is built when a rule first reads it.
 pub(crate) struct Input<'a> {
-    request: &'a Request,
+    pub(crate) request: &'a Request,
     load: &'a Load,
     facts: &'a Facts,
     metadata: OnceCell<Value<'a>>,

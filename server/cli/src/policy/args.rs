@@ -15,7 +15,7 @@ new, check, test and bench need no server.
 
 Eight policies are built in: allow-list, cel, client-quota, hours, load-shedding, priority-class,
 required-metadata and ttl-limits. `policy show NAME` lists their settings. The policy cel evaluates
-the expressions that you pass with --rule and --max-ttl.
+the expressions that you pass with --rule, --not-before and --max-ttl.
 
 Examples:
   leasehold policy bind ticket --pattern 'prod/**' --rule 'has(metadata.ticket)'
@@ -32,8 +32,8 @@ Exit codes:
   74  the output could not be written";
 
 const AFTER_BIND: &str = "\
-A new binding needs --pattern and --policy. With --rule or --max-ttl, the policy defaults to cel.
-It starts in shadow mode, in which verdicts are recorded but not enforced.
+A new binding needs --pattern and --policy. With --rule, --not-before or --max-ttl, the policy
+defaults to cel. It starts in shadow mode, in which verdicts are recorded but not enforced.
 
 An existing binding keeps every value that you omit, including its mode, so a change to an enforced
 binding applies immediately. --rule replaces all its rules and messages. Switching to a different
@@ -156,6 +156,9 @@ pub(super) struct SettingFlags {
     /// A CEL expression that computes that message, such as '"No ticket for " + resource'
     #[arg(long, value_name = "EXPR")]
     pub(super) message_expression: Vec<String>,
+    /// A CEL expression for the earliest time of a grant, such as 'previous.ended + duration("10s")'
+    #[arg(long, value_name = "EXPR")]
+    pub(super) not_before: Option<String>,
     /// A CEL expression for the maximum TTL, such as 'duration("30s")'
     #[arg(long, value_name = "EXPR")]
     pub(super) max_ttl: Option<String>,
@@ -204,7 +207,7 @@ pub struct Test {
     pub context: Context,
     /// A JSON file of requests and their expected outcomes
     #[arg(long, value_name = "FILE", group = "input")]
-    #[arg(conflicts_with_all = ["set", "rule", "message", "message_expression", "max_ttl", "load", "facts", "at"])]
+    #[arg(conflicts_with_all = ["set", "rule", "message", "message_expression", "not_before", "max_ttl", "load", "facts", "at"])]
     pub cases: Option<PathBuf>,
     /// The .wasm file of a policy that the .toml file names; can be repeated
     #[arg(long, value_name = "POLICY[@VERSION]=FILE")]

@@ -51,6 +51,8 @@ pub(super) struct Entry {
     #[serde(default, skip_serializing_if = "is_default")]
     settings: Settings,
     #[serde(default, skip_serializing_if = "is_default")]
+    not_before: Option<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
     max_ttl: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     rules: Vec<Rule>,
@@ -62,10 +64,10 @@ impl Entry {
         Self { policy: rule.policy.clone(), sha256: Some(sha256), ..rule.into() }
     }
 
-    /// Turns `rules` and `max_ttl` into the policy and the settings that they stand for.
+    /// Turns `rules`, `not_before` and `max_ttl` into the policy and the settings that they stand for.
     fn expand_rules(&mut self) -> Result<(), String> {
         let written =
-            RuleSet { rules: std::mem::take(&mut self.rules), max_ttl: self.max_ttl.take() };
+            RuleSet { rules: std::mem::take(&mut self.rules), not_before: self.not_before.take(), max_ttl: self.max_ttl.take() };
         if self.policy.is_empty() {
             if written.is_empty() {
                 return Err("a binding needs `policy` or `rules`".to_owned());
@@ -74,8 +76,8 @@ impl Entry {
         }
         written.add_to(&mut self.settings).map_err(|key| {
             format!(
-                "`{key}` is set twice, by the binding's `rules` or `max_ttl` and in its \
-                 `settings`: remove the key from `settings`"
+                "`{key}` is set twice, by the binding itself and in its `settings`: \
+                 remove the key from `settings`"
             )
         })
     }
@@ -102,7 +104,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 impl From<SetBinding> for Entry {
     fn from(mut rule: SetBinding) -> Self {
-        let RuleSet { rules, max_ttl } = RuleSet::take(&rule.policy, &mut rule.settings);
+        let RuleSet { rules, not_before, max_ttl } = RuleSet::take(&rule.policy, &mut rule.settings);
         Self {
             pattern: rule.pattern,
             except: rule.except.unwrap_or_default(),
@@ -116,6 +118,7 @@ impl From<SetBinding> for Entry {
             on_turn: rule.on_turn.filter(|on_turn| !on_turn),
             count_by: rule.count_by.unwrap_or_default(),
             settings: rule.settings,
+            not_before,
             max_ttl,
             rules,
         }
@@ -243,6 +246,7 @@ mod tests {
             json!({"rules": ["a"], "max_ttl": "duration(\"1s\")"}),
             json!({"rules": ["a", "b"], "message_expressions": ["", "'no ' + resource"]}),
             json!({"rules": [], "max_ttl": "ttl"}),
+            json!({"not_before": "previous.ended", "max_ttl": "ttl"}),
             json!({"rules": ["a"], "messages": ["one", "too many"]}),
         ] {
             let settings: Settings = serde_json::from_value(settings).expect("settings");

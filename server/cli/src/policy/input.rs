@@ -70,9 +70,9 @@ pub fn typed(about: &PolicyAbout, key: &str, value: SettingValue) -> Result<Sett
 /// Whether the command line has a setting or a rule.
 #[must_use]
 pub fn has_settings(policy: &LocalPolicy) -> bool {
-    let SettingFlags { set, rule, message, message_expression, max_ttl } = &policy.settings;
+    let SettingFlags { set, rule, message, message_expression, not_before, max_ttl } = &policy.settings;
     let lists = [set, rule, message, message_expression];
-    lists.iter().any(|list| !list.is_empty()) || max_ttl.is_some()
+    lists.iter().any(|list| !list.is_empty()) || not_before.is_some() || max_ttl.is_some()
 }
 
 fn wrong_flag(flag: &str, typed: &str, why: impl Display) -> Failure {
@@ -135,12 +135,12 @@ fn add_rules(given: &ArgMatches, about: &PolicyAbout, new: &mut Settings) -> Res
     if !written.is_empty() && about.name != rules::POLICY {
         let name = escape(&about.name);
         return Err(Failure::Usage(format!(
-            "--rule and --max-ttl are for the policy `cel`, not `{name}`: use the policy `cel`, \
-             or give settings with --set"
+            "--rule, --not-before and --max-ttl are for the policy `cel`, not `{name}`: use the \
+             policy `cel`, or give settings with --set"
         )));
     }
     written.add_to(new).map_err(|key| {
-        Failure::Usage(format!("`{key}` is set twice: by --set, and by --rule or --max-ttl"))
+        Failure::Usage(format!("`{key}` is set twice: by --set, and by its own option"))
     })
 }
 

@@ -1,6 +1,6 @@
 //! Shows where a rule is wrong: its line, with a caret under the column that the policy names.
 
-use super::rules::{MAX_TTL, MESSAGE_EXPRESSIONS, RULES, texts};
+use super::rules::{MAX_TTL, MESSAGE_EXPRESSIONS, NOT_BEFORE, RULES, texts};
 use crate::failure::Failure;
 use crate::output::escape;
 use leasehold_wire::api::Settings;
@@ -16,16 +16,20 @@ pub fn point_at_mistakes(failure: Failure, settings: &Settings) -> Failure {
     if excerpts.is_empty() { failure } else { Failure::WithExcerpt(Box::new(failure), excerpts) }
 }
 
-/// After its key, a problem reads `rule N, line L, column C: ...`. That of `max_ttl` has no rule.
+/// After its key, a problem reads `rule N, line L, column C: ...`. A single expression has no rule.
 fn excerpt(problem: &str, settings: &Settings) -> Option<String> {
     let index = |number: &str| number.parse::<usize>().ok()?.checked_sub(1);
     let in_list = |list| Some((list, problem.split_once(&format!("`{list}`: rule "))?.1));
+    let single = |key| Some((key, problem.split_once(&format!("`{key}`: line "))?.1));
     let (expression, position) = match [RULES, MESSAGE_EXPRESSIONS].into_iter().find_map(in_list) {
         Some((list, rest)) => {
             let (rule, position) = rest.split_once(", line ")?;
             (texts(settings, list).get(index(rule)?)?, position)
         }
-        None => (texts(settings, MAX_TTL).first()?, problem.split_once("`max_ttl`: line ")?.1),
+        None => {
+            let (key, position) = [NOT_BEFORE, MAX_TTL].into_iter().find_map(single)?;
+            (texts(settings, key).first()?, position)
+        }
     };
     let (line, rest) = position.split_once(", column ")?;
     let (column, _) = rest.split_once(':')?;

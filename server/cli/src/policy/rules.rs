@@ -16,6 +16,7 @@ pub(super) const MESSAGES: &str = "messages";
 pub(super) const MESSAGE_EXPRESSIONS: &str = "message_expressions";
 /// The settings whose items correspond by position.
 pub(super) const LISTS: [&str; 3] = [RULES, MESSAGES, MESSAGE_EXPRESSIONS];
+pub(super) const NOT_BEFORE: &str = "not_before";
 pub(super) const MAX_TTL: &str = "max_ttl";
 
 #[derive(Default, Serialize, Deserialize)]
@@ -43,11 +44,12 @@ impl Rule {
 #[derive(Default)]
 pub(super) struct RuleSet {
     pub(super) rules: Vec<Rule>,
+    pub(super) not_before: Option<String>,
     pub(super) max_ttl: Option<String>,
 }
 
 impl RuleSet {
-    /// Reads `--rule`, `--message`, `--message-expression` and `--max-ttl`.
+    /// Reads `--rule`, `--message`, `--message-expression`, `--not-before` and `--max-ttl`.
     pub(super) fn of_flags(given: &ArgMatches) -> Result<Self, Failure> {
         let flags: SettingFlags = parsed(given)?;
         let positions = |flag: &str| given.indices_of(flag).into_iter().flatten();
@@ -69,7 +71,7 @@ impl RuleSet {
                 }
             }
         }
-        Ok(Self { rules, max_ttl: flags.max_ttl })
+        Ok(Self { rules, not_before: flags.not_before, max_ttl: flags.max_ttl })
     }
 
     /// Moves the rules out of a binding's settings. Lists that cannot be paired stay there.
@@ -88,20 +90,23 @@ impl RuleSet {
                 settings.remove(list);
             }
         }
-        if let Some(SettingValue::Text(expression)) = settings.get(MAX_TTL) {
-            taken.max_ttl = Some(expression.clone());
-            settings.remove(MAX_TTL);
+        for (key, slot) in [(NOT_BEFORE, &mut taken.not_before), (MAX_TTL, &mut taken.max_ttl)] {
+            if let Some(SettingValue::Text(expression)) = settings.get(key) {
+                *slot = Some(expression.clone());
+                settings.remove(key);
+            }
         }
         taken
     }
 
     /// Writes the rules as settings. The error is a key that `settings` has already.
     pub(super) fn add_to(mut self, settings: &mut Settings) -> Result<(), &'static str> {
-        if let Some(expression) = self.max_ttl {
-            if settings.contains_key(MAX_TTL) {
-                return Err(MAX_TTL);
+        for (key, expression) in [(NOT_BEFORE, self.not_before), (MAX_TTL, self.max_ttl)] {
+            let Some(expression) = expression else { continue };
+            if settings.contains_key(key) {
+                return Err(key);
             }
-            settings.insert(MAX_TTL.to_owned(), SettingValue::Text(expression));
+            settings.insert(key.to_owned(), SettingValue::Text(expression));
         }
         if self.rules.is_empty() {
             return Ok(());
@@ -119,7 +124,7 @@ impl RuleSet {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.rules.is_empty() && self.max_ttl.is_none()
+        self.rules.is_empty() && self.not_before.is_none() && self.max_ttl.is_none()
     }
 
     /// Each expression and message after its label, not yet escaped. A rule has the number that
@@ -135,6 +140,7 @@ impl RuleSet {
                 parts.push(format!("message expression: {message_expression}"));
             }
         }
+        parts.extend(self.not_before.iter().map(|expression| format!("not before: {expression}")));
         parts.extend(self.max_ttl.iter().map(|expression| format!("max TTL: {expression}")));
         parts
     }

@@ -8,7 +8,7 @@ use api::SettingValue::{Text, Texts};
 pub(super) const POLICY: &str = "cel";
 /// The policy takes no more.
 const RULES_MAX: usize = 16;
-const KEYS: [&str; 4] = ["rules", "messages", "message_expressions", "max_ttl"];
+const KEYS: [&str; 5] = ["rules", "messages", "message_expressions", "not_before", "max_ttl"];
 
 #[derive(Default)]
 pub(super) struct Expression {
@@ -44,6 +44,7 @@ type Column = fn(&Rule) -> &String;
 
 pub(super) struct Rules {
     pub(super) list: Vec<Rule>,
+    pub(super) not_before: Expression,
     pub(super) max_ttl: Expression,
 }
 
@@ -62,8 +63,8 @@ impl Rules {
             message: messages.get(at).cloned().unwrap_or_default(),
             computed: computed.get(at).map(|source| Expression::new(source)).unwrap_or_default(),
         });
-        let max_ttl = texts(settings, "max_ttl").first().map(|source| Expression::new(source));
-        Self { list: list.collect(), max_ttl: max_ttl.unwrap_or_default() }
+        let single = |key| Expression::new(texts(settings, key).first().map_or("", String::as_str));
+        Self { list: list.collect(), not_before: single("not_before"), max_ttl: single("max_ttl") }
     }
 
     /// Empty rows are dropped, so that the form numbers the rules as the policy does.
@@ -74,7 +75,8 @@ impl Rules {
             computed: Expression::new(cx.value(&format!("computed-{number}"))),
         });
         let list = rows.filter(|row| !row.is_empty());
-        Self { list: list.collect(), max_ttl: Expression::new(cx.value("max_ttl")) }
+        let single = |key| Expression::new(cx.value(key));
+        Self { list: list.collect(), not_before: single("not_before"), max_ttl: single("max_ttl") }
     }
 
     pub(super) fn add_empty_row(&mut self) {
@@ -106,8 +108,10 @@ impl Rules {
                 );
             }
         }
-        if !self.max_ttl.source.is_empty() {
-            settings.insert("max_ttl".into(), Text(self.max_ttl.source.clone()));
+        for (key, written) in [("not_before", &self.not_before), ("max_ttl", &self.max_ttl)] {
+            if !written.source.is_empty() {
+                settings.insert(key.into(), Text(written.source.clone()));
+            }
         }
         Ok(settings)
     }
@@ -120,7 +124,9 @@ impl Rules {
                 written.mistakes = Mistake::find(&failure.detail, &prefix, &written.source);
             }
         }
-        self.max_ttl.mistakes = Mistake::find(&failure.detail, "`max_ttl`: ", &self.max_ttl.source);
+        for (key, written) in [("not_before", &mut self.not_before), ("max_ttl", &mut self.max_ttl)] {
+            written.mistakes = Mistake::find(&failure.detail, &format!("`{key}`: "), &written.source);
+        }
     }
 }
 
