@@ -12,8 +12,8 @@ const byVersion = (counter) => rate(`${counter}{${CHOSEN}}`, "policy, version");
 
 /** @param {string} mode */
 function verdicts(mode) {
-  const counter = `leasehold_policy_evaluations_total{${CHOSEN}, mode="${mode}"}`;
-  return { [`${VERSION}: {{verdict}}`]: `${rate(counter, "policy, version, verdict")} > 0` };
+  const counter = `leasehold_binding_verdicts_total{${CHOSEN}, mode="${mode}"}`;
+  return { "{{binding}}: {{verdict}}": `${rate(counter, "binding, verdict")} > 0` };
 }
 
 export default dashboard({
@@ -25,7 +25,7 @@ export default dashboard({
     "What do they decide?",
     [
       graph("Enforced verdicts", {
-        help: "A jump in deny with a new version is a reason to roll back.",
+        help: "A jump in deny after a change of the binding is a reason to roll back.",
         show: verdicts("enforce"),
         unit: "ops",
         empty: "No enforced verdicts",

@@ -65,6 +65,7 @@ impl Evaluator {
         registry: &Registry,
     ) -> prometheus::Result<Self> {
         let make = Maker(registry);
+        policies.engine.count_verdicts_with(Box::new(statistics.verdict_counter()));
         Ok(Self {
             node,
             policies: Arc::clone(policies),

@@ -87,6 +87,10 @@ pub(crate) struct Service {
 }
 
 impl Service {
+    pub(crate) fn has_evaluated(&self) -> bool {
+        self.stages[Stage::Policy as usize].count() > 0
+    }
+
     pub(crate) fn merge(&mut self, other: &Self) {
         self.stages.iter_mut().zip(&other.stages).for_each(|(own, more)| own.merge(more));
         self.locks = self.locks.max(other.locks);

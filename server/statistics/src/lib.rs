@@ -5,6 +5,7 @@
 //! | `recorder` | what this node counts |
 //! | `journal` | how fast requests were in the last week, why some were refused, and what else happened |
 //! | `report`, `merge` | the figures of a period, and those of the last minutes in shorter steps |
+//! | `verdicts`, `activity` | what bindings have decided in a period, and since their last change |
 //! | `places` | which domains have figures of their own |
 //! | `series` | the figures for Prometheus |
 //! | `health` | which locks, clients and domains keep failing |
@@ -17,6 +18,7 @@
 //! of several attempts was the last. A request whose client hangs up is not counted, nor is a part of a
 //! wait that keeps its place.
 
+mod activity;
 mod attention;
 mod figures;
 mod for_policies;
@@ -35,13 +37,16 @@ mod ring;
 mod series;
 mod stale;
 mod strain;
+mod verdicts;
 
+pub use activity::Activity;
 pub use attention::ServerFacts;
 pub use figures::Measure;
 pub use for_policies::LatencyForPolicies;
 pub use journal::{Filter, Forgotten, Period, newest_entries};
 pub use keeper::RefusalFilter;
 pub use refusal::{Cause, Subject};
+pub use verdicts::VerdictHistory;
 
 use attention::AttentionGauges;
 use health::{Health, WINDOW_MS};
@@ -50,13 +55,14 @@ use journal::entry::Kind;
 use journal::filter::Found;
 use journal::row::Changed;
 use journal::store::Store;
+use journal::tier::MINUTE_MS;
 use keeper::Keeper;
 use leasehold_core::{ClientId, Principal, ResourceName, Scope};
 use leasehold_node::{Granted, LogStage, Node, Topic};
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{
     self, Gate, HealthReport, JournalKind, Performance, Problem, Refusal, RefusalKind, Refusals,
-    Stage, Time,
+    Stage, Time, Verdict,
 };
 use merge::Merged;
 use prometheus::Registry;
@@ -67,6 +73,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
+use verdicts::Revision;
 
 /// How long readers share a result. Less than the dashboard's tick, so that each shows news.
 const SHARED_FOR: Duration = Duration::from_millis(1_800);
@@ -90,6 +97,7 @@ pub struct Statistics {
     gate: parking_lot::Mutex<gate::Samples>,
     performance: Results<Performance>,
     refusals: Results<Refusals>,
+    verdicts: Results<VerdictHistory>,
 }
 
 impl Statistics {
@@ -124,6 +132,7 @@ impl Statistics {
             gate: Default::default(),
             performance: Default::default(),
             refusals: Default::default(),
+            verdicts: Default::default(),
         })
     }
 
@@ -282,6 +291,15 @@ impl Statistics {
         self.recorder.stage(Stage::Policy, took);
     }
 
+    /// Returns what counts a binding's last verdict on an attempt. It takes the binding's name, its
+    /// revision, whether that is in shadow mode, and the verdict or `None` for a failure.
+    pub fn verdict_counter(&self) -> impl Fn(&Arc<str>, u64, bool, Option<Verdict>) + use<> {
+        let recorder = Arc::clone(&self.recorder);
+        move |binding, number, is_shadow, verdict| {
+            recorder.judged(Revision { binding: Arc::clone(binding), number, is_shadow }, verdict);
+        }
+    }
+
     /// Counts one operation of many.
     pub fn operated<T>(
         &self,
@@ -399,7 +417,7 @@ impl Statistics {
         period: Period,
         domain: Option<&str>,
     ) -> Result<Arc<Performance>, Forgotten> {
-        let selection = Selection { domain: domain.map(str::to_owned), timings: true };
+        let selection = Selection { domain: domain.map(str::to_owned), timings: true, verdicts: false };
         self.collect(&self.performance, (period, selection), Merged::into_performance).await
     }
 
@@ -409,8 +427,25 @@ impl Statistics {
         period: Period,
         domain: Option<&str>,
     ) -> Result<Arc<Refusals>, Forgotten> {
-        let selection = Selection { domain: domain.map(str::to_owned), timings: false };
+        let selection = Selection { domain: domain.map(str::to_owned), timings: false, verdicts: false };
         self.collect(&self.refusals, (period, selection), Merged::into_refusals).await
+    }
+
+    /// The verdicts of all bindings, in the same steps as the refusals.
+    pub async fn verdicts(&self, period: Period) -> Result<Arc<VerdictHistory>, Forgotten> {
+        let selection = Selection { domain: None, timings: false, verdicts: true };
+        self.collect(&self.verdicts, (period, selection), Merged::into_verdicts).await
+    }
+
+    /// The verdicts of the revisions that were made from this time on. A disk that hangs does not
+    /// hold it up for long, because a rollback reads its binding first.
+    pub async fn activity(&self, since: Time) -> Activity {
+        // A revision has the leader's date, which the journal's clock only follows.
+        let from = Time(since.0.saturating_sub(MINUTE_MS));
+        let period = Period::Between(from, Time(u64::MAX));
+        let read = self.journal.read(period, |view, grid, _| Activity::read(view, &grid));
+        let read = tokio::time::timeout(JOURNAL_PATIENCE, read).await;
+        read.ok().and_then(Result::ok).unwrap_or_default()
     }
 
     async fn collect<T>(

@@ -7,6 +7,7 @@ use super::journal::row::{self, Change, Changed};
 use super::journal::store::View;
 use super::places::Configured;
 use super::report::{Report, Selection, Step};
+use super::verdicts::{VerdictHistory, Verdicts};
 use leasehold_node::JournalFault;
 use leasehold_wire::api::{
     self, ChangeKind, DomainRefusals, DomainTiming, Performance, RefusalReason, Refusals, Stage,
@@ -25,6 +26,7 @@ pub(crate) struct Merged {
     pub(crate) configured: Configured,
     /// Oldest first.
     steps: Vec<Step>,
+    verdicts: Vec<Verdicts>,
     total: Step,
     domains: Domains,
 }
@@ -33,6 +35,7 @@ impl Merged {
     fn new(grid: Grid, round: Round) -> Self {
         Self {
             steps: std::iter::repeat_with(Step::default).take(grid.steps).collect(),
+            verdicts: vec![Verdicts::default(); grid.steps],
             grid,
             round,
             changes: Vec::new(),
@@ -57,7 +60,11 @@ impl Merged {
             let figures = row.figures()?;
             let is_live = |run| round.drafts.iter().any(|draft| draft.span.run == run);
             let has_ended = row.span.is_none_or(|span| !is_live(span.run));
-            merged.has_ended_run |= has_ended && !figures.0.tallies.is_empty();
+            let had_requests = !figures.0.tallies.is_empty() || figures.1.has_evaluated();
+            merged.has_ended_run |= has_ended && had_requests;
+            if selection.verdicts {
+                merged.verdicts[step].merge(&row.verdicts()?);
+            }
             merged.changes.extend_from_slice(&row.changes);
             selection.add(&figures, &mut merged.steps[step], &mut merged.domains);
             Ok(())
@@ -80,11 +87,14 @@ impl Merged {
                 continue;
             };
             merged.round.nodes.push(id);
-            for (step, back) in report.steps.iter().zip(0..) {
-                let at_ms = report.now_ms.saturating_sub(back * step_ms);
-                if let Some(index) = merged.grid.step_of(at_ms) {
-                    merged.steps[index].merge(step);
-                }
+            let times_ms = (0..).map(|back| report.now_ms.saturating_sub(back * step_ms));
+            let indexes = times_ms.map_while(|at_ms| merged.grid.step_of(at_ms));
+            for (step, index) in report.steps.iter().zip(indexes.clone()) {
+                merged.steps[index].merge(step);
+            }
+            for (revision, course) in &report.verdicts {
+                let counted = course.iter().zip(indexes.clone()).filter(|(it, _)| it.total() > 0);
+                counted.for_each(|(counts, index)| merged.verdicts[index].add(revision, counts));
             }
             merged.domains.merge(&report.domains, Tally::merge);
         }
@@ -146,6 +156,11 @@ impl Merged {
             expired: self.points(|step| step.tally.expired),
             window,
         }
+    }
+
+    pub(crate) fn into_verdicts(mut self) -> VerdictHistory {
+        let window = Window { domains_capped: false, ..self.finish() };
+        VerdictHistory { window, steps: self.verdicts }
     }
 
     /// Without examples.

@@ -2,6 +2,7 @@
 
 use super::figures::{Domains, Service, Tally};
 use super::places::Configured;
+use super::verdicts::Courses;
 use serde::{Deserialize, Serialize};
 
 /// The step of each ring.
@@ -15,6 +16,9 @@ pub(crate) struct Selection {
     pub(crate) domain: Option<String>,
     /// Asks for durations instead of refusals. Both would not fit into one report.
     pub(crate) timings: bool,
+    /// Asks for the verdicts of bindings, which have a message of their own.
+    #[serde(skip)]
+    pub(crate) verdicts: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -38,6 +42,8 @@ pub(crate) struct Report {
     /// Newest first.
     pub(crate) steps: Vec<Step>,
     pub(crate) domains: Domains,
+    #[serde(skip)]
+    pub(crate) verdicts: Courses,
 }
 
 /// The step of the finest ring that covers a window, if one does.

@@ -1,6 +1,5 @@
 //! One binding in a chain: it asks its policy, and says what the answer means for the request.
 
-use super::denial_log::DenialLog;
 use super::load_parts::LoadParts;
 use super::metrics::{Cause, Metrics, Series};
 use super::module::Module;
@@ -8,6 +7,7 @@ use super::nature::Nature;
 use super::quarantine::{Quarantine, Stop};
 use super::question::{Occasion, Question, TTL_ABOVE_CAP, settle};
 use super::recording::{REDACTED, Redaction, hide_words};
+use super::reports::Reports;
 use super::tally::Tally;
 use crate::catalog::Bound;
 use crate::refusal::{RETRY_MS, Refusal, unavailable};
@@ -66,7 +66,7 @@ pub(super) struct Link {
     /// The version of the catalog with which it came to this node.
     pub since: u64,
     series: Series,
-    denials: Arc<DenialLog>,
+    reports: Arc<Reports>,
     allow: Ruling,
     adjust: Ruling,
     failed_open: Ruling,
@@ -78,7 +78,7 @@ impl Link {
         module: Arc<Module>,
         since: u64,
         metrics: &Metrics,
-        denials: &Arc<DenialLog>,
+        reports: &Arc<Reports>,
     ) -> Self {
         let rule = &bound.binding.current;
         let policy: Arc<str> = rule.policy.as_str().into();
@@ -95,8 +95,8 @@ impl Link {
             quarantine: Quarantine::default(),
             tally: Arc::new(Tally::new()),
             since,
-            series: metrics.series(rule),
-            denials: Arc::clone(denials),
+            series: metrics.series(&bound.binding.name, rule),
+            reports: Arc::clone(reports),
             allow: ruling("allow"),
             adjust: ruling("adjust"),
             failed_open: ruling("failed_open"),
@@ -123,6 +123,9 @@ impl Link {
     pub(super) fn count(&self, verdict: Option<Verdict>) {
         self.series.count(verdict);
         self.tally.count(verdict);
+        if let Some(journal) = self.reports.journal.get() {
+            journal(&self.name, self.rule().revision, !self.enforced(), verdict);
+        }
     }
 
     /// Asks the policy, and notes whom it refuses. One above the tier `up_to` counts as busy.
@@ -160,7 +163,7 @@ impl Link {
             }
             // The other causes have lines or concerns of their own.
             if matches!(no.cause, Cause::Call(_)) && no.cause != BUSY {
-                self.denials.write(&self.name, self.rule(), &said, now);
+                self.reports.log.write(&self.name, self.rule(), &said, now);
             }
             self.tally.name(said);
         })?;
@@ -179,7 +182,7 @@ impl Link {
                 row.outcome.iter_mut().for_each(hide_words);
             }
             if outcome.verdict == Verdict::Deny {
-                self.denials.write(&self.name, self.rule(), &row, now);
+                self.reports.log.write(&self.name, self.rule(), &row, now);
             }
             self.tally.name(row);
         }

@@ -47,6 +47,8 @@ declare_metrics! {
         evaluations: IntCounterVec = counters("leasehold_policy_evaluations_total",
             "Requests that a policy evaluated, by verdict.",
             &["policy", "version", "mode", "verdict"]),
+        by_binding: IntCounterVec = counters("leasehold_binding_verdicts_total",
+            "Requests that a binding evaluated, by verdict.", &["binding", "policy", "mode", "verdict"]),
         failures: IntCounterVec = counters("leasehold_policy_failures_total",
             "Requests that a policy failed to evaluate.", &["policy", "version", "kind"]),
         fuel: IntCounterVec = counters("leasehold_policy_fuel_total",
@@ -61,24 +63,39 @@ declare_metrics! {
 pub(super) struct Series {
     pub seconds: Histogram,
     pub fuel: IntCounter,
-    verdicts: Vec<IntCounter>,
-    failed: IntCounter,
+    /// In the order of [`verdict_words`]: the counter of the version, and that of the binding.
+    verdicts: Vec<[IntCounter; 2]>,
     causes: [(Cause, IntCounter); Cause::ALL.len()],
 }
 
+fn verdict_words() -> impl Iterator<Item = &'static str> {
+    Verdict::WORDS.iter().copied().chain([FAILED])
+}
+
 impl Metrics {
-    pub(super) fn series(&self, rule: &BindingRevision) -> Series {
+    pub(super) fn series(&self, binding: &str, rule: &BindingRevision) -> Series {
         let (policy, version, mode) =
             (&*rule.policy, &*rule.version.to_string(), rule.mode.as_str());
-        let verdict =
-            |word: &str| self.evaluations.with_label_values(&[policy, version, mode, word]);
+        let verdict = |word: &str| {
+            [
+                self.evaluations.with_label_values(&[policy, version, mode, word]),
+                self.by_binding.with_label_values(&[binding, policy, mode, word]),
+            ]
+        };
         let failures = |kind: &str| self.failures.with_label_values(&[policy, version, kind]);
         Series {
             seconds: self.seconds.with_label_values(&[policy, version]),
             fuel: self.fuel.with_label_values(&[policy, version]),
-            verdicts: Verdict::WORDS.iter().copied().map(verdict).collect(),
-            failed: verdict(FAILED),
+            verdicts: verdict_words().map(verdict).collect(),
             causes: Cause::ALL.map(|cause| (cause, failures(cause.name()))),
+        }
+    }
+
+    /// Removes the series of a binding that no longer runs this policy in this mode.
+    pub(super) fn forget_binding(&self, binding: &str, rule: &BindingRevision) {
+        for verdict in verdict_words() {
+            let labels = [binding, &rule.policy, rule.mode.as_str(), verdict];
+            let _ = self.by_binding.remove_label_values(&labels);
         }
     }
 
@@ -91,7 +108,7 @@ impl Metrics {
             let _ = self.failures.remove_label_values(&[policy, version, cause.name()]);
         }
         for &mode in BindingMode::WORDS {
-            for &verdict in Verdict::WORDS.iter().chain(&[FAILED]) {
+            for verdict in verdict_words() {
                 let _ = self.evaluations.remove_label_values(&[policy, version, mode, verdict]);
             }
         }
@@ -100,7 +117,8 @@ impl Metrics {
 
 impl Series {
     pub(super) fn count(&self, verdict: Option<Verdict>) {
-        verdict.map_or(&self.failed, |said| &self.verdicts[said as usize]).inc();
+        let index = verdict.map_or(Verdict::WORDS.len(), |said| said as usize);
+        self.verdicts[index].iter().for_each(IntCounter::inc);
     }
 
     pub(super) fn failed(&self, cause: Cause) {

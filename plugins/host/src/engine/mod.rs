@@ -19,6 +19,7 @@ mod quarantine;
 mod question;
 mod recording;
 mod refused;
+mod reports;
 mod snapshot;
 mod status;
 mod survey;
@@ -35,6 +36,7 @@ pub use offline::{Judged, Offline};
 pub use previous::ReadsPrevious;
 pub use question::{Occasion, Question};
 pub use recording::Redaction;
+pub use reports::VerdictCounter;
 pub use status::{Lacks, add_states};
 pub use survey::{Inquiry, Survey};
 pub use trial::Trial;
@@ -101,6 +103,11 @@ impl Policies {
             compiler: Compiler::new(sandbox, registry)?,
             metrics: Metrics::register(Maker(registry))?,
         })
+    }
+
+    /// Tells `counter` of all verdicts from now on. Only the first call has an effect.
+    pub fn count_verdicts_with(&self, counter: Box<VerdictCounter>) {
+        let _ = self.snapshot().reports.journal.set(counter);
     }
 
     /// The version of the catalog that requests are evaluated by.

@@ -1,10 +1,10 @@
 //! One catalog, arranged for evaluation. Compiled code and quarantines pass from one to the next.
 
-use super::denial_log::DenialLog;
 use super::link::Link;
 use super::metrics::Metrics;
 use super::module::Module;
 use super::recording::Recording;
+use super::reports::Reports;
 use super::tally::Tally;
 use crate::catalog::{Catalog, builtin_name};
 use crate::refusal::Refusal;
@@ -25,7 +25,7 @@ pub(super) struct Snapshot {
     pub recording: Arc<Recording>,
     /// By binding, the last of its earlier revisions that has refused anybody on this node.
     pub earlier: BTreeMap<String, (u64, Arc<Tally>)>,
-    denials: Arc<DenialLog>,
+    pub reports: Arc<Reports>,
     /// Indexes into `links`, for patterns with a fixed first segment.
     by_segment: BTreeMap<String, Vec<usize>>,
     /// The other indexes.
@@ -43,6 +43,13 @@ impl Snapshot {
                 metrics.forget(name, old.version);
             }
         }
+        for link in &self.links {
+            let old = link.rule();
+            let new = catalog.binding(&link.name).map(|it| (&it.current.policy, it.current.mode));
+            if new.ok() != Some((&old.policy, old.mode)) {
+                metrics.forget_binding(&link.name, old);
+            }
+        }
         let modules = catalog.versions().map(|(_, version)| {
             let new = || Arc::new(Module::new(version, catalog.chunks(version)));
             (version.sha256.clone(), self.modules.get(&version.sha256).map_or_else(new, Arc::clone))
@@ -51,7 +58,7 @@ impl Snapshot {
             modules: modules.collect(),
             catalog: Arc::new(catalog),
             recording: Arc::clone(&self.recording),
-            denials: Arc::clone(&self.denials),
+            reports: Arc::clone(&self.reports),
             ..Self::default()
         };
         next.earlier = self.earlier_in(&next.catalog);
@@ -103,7 +110,7 @@ impl Snapshot {
                     Arc::clone(module),
                     self.catalog.version(),
                     metrics,
-                    &self.denials,
+                    &self.reports,
                 )),
             });
         }

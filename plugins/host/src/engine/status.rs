@@ -7,7 +7,7 @@ use super::snapshot::Snapshot;
 use crate::catalog::json;
 use leasehold_wire::api::PolicyState::{self, Compiling, Failed, Quarantined, Ready, Unknown};
 use leasehold_wire::api::{
-    About, Binding, BindingActivity, Concern, Policy, PolicyOnNode, Severity,
+    About, Binding, BindingActivity, Concern, Policy, PolicyOnNode, Severity, VerdictCounts,
 };
 use parking_lot::RwLock;
 use prometheus::core::{Collector, Desc};
@@ -186,8 +186,10 @@ impl Policies {
         Some(lacks)
     }
 
-    /// What the current revision of a binding did on this node, without the rows. `None` if it is off.
-    pub(super) fn activity(&self, binding: &Binding, now: Instant) -> Option<BindingActivity> {
+    /// How the current revision of a binding runs on this node, without counts and rows. `None` if it
+    /// is off.
+    #[must_use]
+    pub fn activity(&self, binding: &Binding, now: Instant) -> Option<BindingActivity> {
         let snapshot = self.snapshot();
         let wanted = (&*binding.name, binding.current.revision);
         let link =
@@ -197,7 +199,7 @@ impl Policies {
             None => compile_state(&link.module),
         };
         Some(BindingActivity {
-            verdicts: link.tally.verdicts(),
+            verdicts: VerdictCounts::default(),
             p99_us: link.tally.p99_us(),
             state,
             detail,

@@ -1,19 +1,19 @@
-//! What all members have counted and recorded. Each does so only while it leads, and in memory.
+//! Whom all members have refused, and what they have recorded. Each does so only while it leads, and
+//! in memory.
 
 use super::Policies;
 use super::refused::Refused;
 use crate::catalog::json;
 use leasehold_wire::api::{
-    Binding, Coverage, CoverageGap, EarlierActivity, RefusedRequest, Time, VerdictCounts,
+    Binding, CoverageGap, EarlierActivity, RefusedRequest, Time, VerdictCounts,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 /// What the leader asks the members. It travels as JSON.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Inquiry {
-    /// The verdicts of all bindings.
+    /// The verdicts of all bindings. Only a leader before release 0.7.0 asks for them.
     Verdicts,
     /// The verdicts of one binding, and whom it refused.
     Binding(String),
@@ -72,6 +72,25 @@ impl Survey {
             }
         }
         survey
+    }
+
+    /// Adds to a binding whom its current revision, and the last before it, have refused.
+    pub fn add_refused(&self, binding: &mut Binding) {
+        let earlier = self.reports.values().filter_map(|report| report.earlier.as_ref());
+        let revisions = earlier.clone().map(|part| part.revision);
+        let last = revisions.filter(|revision| *revision < binding.current.revision).max();
+        binding.earlier_activity = last.map(|revision| {
+            let (verdicts, refused) = sum(earlier, revision);
+            EarlierActivity::new(revision, verdicts, refused.rows(), refused.more)
+        });
+        let Some(activity) = &mut binding.activity else { return };
+        let parts = self.reports.values().filter_map(|report| report.bindings.get(&binding.name));
+        let (_, refused) = sum(parts, binding.current.revision);
+        activity.refused = refused.rows();
+        // The counts outlive a restart, and the rows do not.
+        let listed = activity.refused.iter().map(|row| row.count).sum();
+        let unlisted = activity.verdicts.refused().saturating_sub(listed);
+        binding.coverage.get_or_insert_default().more_refused = refused.more.max(unlisted);
     }
 
     /// The members that cannot account for all the time from `start` on.
@@ -144,32 +163,6 @@ impl Policies {
         });
         json(&Report { started, last_recorded: snapshot.recording.newest(), bindings, earlier })
     }
-
-    /// A binding with what its current revision, and the last before it, did on all members.
-    #[must_use]
-    pub fn with_activity(&self, mut binding: Binding, survey: &Survey, now: Instant) -> Binding {
-        let earlier = survey.reports.values().filter_map(|report| report.earlier.as_ref());
-        let revisions = earlier.clone().map(|part| part.revision);
-        let last = revisions.filter(|revision| *revision < binding.current.revision).max();
-        binding.earlier_activity = last.map(|revision| {
-            let (verdicts, refused) = sum(earlier, revision);
-            EarlierActivity::new(revision, verdicts, refused.rows(), refused.more)
-        });
-        let Some(mut activity) = self.activity(&binding, now) else {
-            return binding;
-        };
-        let parts = survey.reports.values().filter_map(|report| report.bindings.get(&binding.name));
-        let (verdicts, refused) = sum(parts, binding.current.revision);
-        activity.verdicts = verdicts;
-        activity.refused = refused.rows();
-        binding.activity = Some(activity);
-
-        let changed_at = binding.current.changed_at;
-        let first_start = survey.reports.values().map(|report| report.started).min();
-        let since = first_start.max(Some(changed_at));
-        binding.coverage = Some(Coverage::new(since, survey.gaps(changed_at), refused.more));
-        binding
-    }
 }
 
 /// What the members have counted for one revision.
@@ -177,19 +170,11 @@ fn sum<'a>(parts: impl Iterator<Item = &'a Counted>, revision: u64) -> (VerdictC
     let mut verdicts = VerdictCounts::default();
     let mut refused = Refused::default();
     for part in parts.filter(|part| part.revision == revision) {
-        add(&mut verdicts, part.verdicts);
+        verdicts.merge(&part.verdicts);
         if let Some((rows, more)) = &part.refused {
             rows.iter().rev().for_each(|row| refused.add(row.clone()));
             refused.more += more;
         }
     }
     (verdicts, refused)
-}
-
-fn add(sum: &mut VerdictCounts, part: VerdictCounts) {
-    sum.allow += part.allow;
-    sum.deny += part.deny;
-    sum.adjust += part.adjust;
-    sum.shed += part.shed;
-    sum.failed += part.failed;
 }

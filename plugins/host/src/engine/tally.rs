@@ -1,4 +1,4 @@
-//! The figures of one revision of a binding. The metrics go by version, and so mix bindings.
+//! What one revision of a binding has done on this node since its start.
 
 use super::failures::Failures;
 use super::refused::Refused;
@@ -14,8 +14,7 @@ const BUCKETS: usize = 161;
 
 #[derive(Debug)]
 pub(super) struct Tally {
-    verdicts: [AtomicU64; Verdict::WORDS.len()],
-    failed: AtomicU64,
+    verdicts: Mutex<VerdictCounts>,
     times: [AtomicU64; BUCKETS],
     refused: Mutex<Refused>,
     /// One bit for each of the last 64 verdicts, set for a denial.
@@ -31,8 +30,7 @@ impl Tally {
             denials: AtomicU64::new(0),
             last_denial: Mutex::default(),
             failures: Mutex::default(),
-            verdicts: Default::default(),
-            failed: AtomicU64::new(0),
+            verdicts: Mutex::default(),
             times,
             refused: Mutex::default(),
         }
@@ -40,7 +38,7 @@ impl Tally {
 
     /// Counts a verdict, or the lack of one.
     pub(super) fn count(&self, verdict: Option<Verdict>) {
-        verdict.map_or(&self.failed, |said| &self.verdicts[said as usize]).fetch_add(1, Relaxed);
+        self.verdicts.lock().count(verdict);
     }
 
     /// Notes a failure that [`Self::count`] has yet to count.
@@ -82,8 +80,7 @@ impl Tally {
     }
 
     pub(super) fn has_refused(&self) -> bool {
-        let VerdictCounts { deny, shed, failed, .. } = self.verdicts();
-        deny + shed + failed > 0
+        self.verdicts().refused() > 0
     }
 
     pub(super) fn observe(&self, took: Duration) {
@@ -92,14 +89,7 @@ impl Tally {
     }
 
     pub(super) fn verdicts(&self) -> VerdictCounts {
-        let count = |verdict: Verdict| self.verdicts[verdict as usize].load(Relaxed);
-        VerdictCounts {
-            allow: count(Verdict::Allow),
-            deny: count(Verdict::Deny),
-            adjust: count(Verdict::Adjust),
-            shed: count(Verdict::Shed),
-            failed: self.failed.load(Relaxed),
-        }
+        *self.verdicts.lock()
     }
 
     pub(super) fn p99_us(&self) -> Option<u64> {

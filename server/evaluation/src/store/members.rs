@@ -1,4 +1,4 @@
-//! Notices when a member leaves the cluster, since its counts of verdicts leave with it.
+//! Notices when a member leaves the cluster, since its recorded requests leave with it.
 
 use leasehold_wire::api::Time;
 

@@ -17,6 +17,7 @@ use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox, Tier};
 use leasehold_policy_host::{
     Catalog, Chain, Inquiry, Occasion, Options, Policies, Question, Refusal, Survey, Terms,
 };
+use leasehold_statistics::Activity;
 use leasehold_wire::api::{Binding, Concern, Time};
 use members::Members;
 use prometheus::Registry;
@@ -106,9 +107,16 @@ impl PolicyStore {
         concerns
     }
 
-    /// Adds to a binding what the members have counted for it.
-    pub fn with_activity(&self, binding: Binding, survey: &Survey) -> Binding {
-        self.engine.with_activity(binding, survey, Instant::now())
+    /// Adds to a binding how it runs on this node, and what the journal has counted for it.
+    pub fn add_activity(&self, binding: &mut Binding, counted: &Activity) {
+        binding.activity = self.engine.activity(binding, Instant::now());
+        counted.add_to(binding);
+    }
+
+    /// The policies and bindings that this node knows. It needs no leader.
+    pub async fn read_locally(self: &Arc<Self>) -> Result<Arc<Catalog>, Failure> {
+        self.sync().await?;
+        Ok(self.engine.catalog())
     }
 
     async fn follow(self: &Arc<Self>) {
@@ -202,7 +210,7 @@ impl PolicyStore {
         Ok(AtRevision { value: self.engine.catalog(), revision })
     }
 
-    /// Asks all members what they have counted while they led. It waits at most a second.
+    /// Asks all members whom they have refused while they led. It waits at most a second.
     pub async fn survey(&self, inquiry: Inquiry) -> Survey {
         let question = serde_json::to_vec(&inquiry).unwrap_or_default();
         let answers = self.node.reports(Topic::Policies, question).await;

@@ -26,10 +26,10 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
             caller.role >= Role::Operator && rank(caller) >= catalog.value.rank(&binding.name);
         binding.read_only = !may_change || !is_within(&caller.scope, &binding.current.pattern);
     }
-    let survey = app.policy_store.survey(Inquiry::Verdicts).await;
-    let with_activity = |it| app.policy_store.with_activity(it, &survey);
-    let items = page.items.into_iter().map(with_activity).collect();
-    let page = api::Page { items, next_cursor: page.next_cursor, total: page.total };
+    if let Some(oldest) = page.items.iter().map(|it| it.current.changed_at).min() {
+        let counted = app.statistics.activity(oldest).await;
+        page.items.iter_mut().for_each(|it| app.policy_store.add_activity(it, &counted));
+    }
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
 
@@ -38,9 +38,11 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let name = from_wire::catalog_name("name", request.segment(0))?;
     let catalog = app.policy_store.read().await?;
-    let binding = shown(&catalog.value, &name, &request.caller)?.clone();
-    let survey = app.policy_store.survey(Inquiry::Binding(name)).await;
-    let binding = app.policy_store.with_activity(binding, &survey);
+    let mut binding = shown(&catalog.value, &name, &request.caller)?.clone();
+    // The counts come first, so that they have no refusal that the list has yet to get.
+    let counted = app.statistics.activity(binding.current.changed_at).await;
+    app.policy_store.add_activity(&mut binding, &counted);
+    app.policy_store.survey(Inquiry::Binding(name)).await.add_refused(&mut binding);
     Ok(tagged(binding, &request.caller, catalog.revision))
 }
 

@@ -1,6 +1,7 @@
-//! `GET /v1/performance`, `GET /v1/refusals` and `GET /v1/gate`
+//! `GET /v1/performance`, `GET /v1/refusals`, `GET /v1/verdicts` and `GET /v1/gate`
 
 use super::journal::{self, forgotten, period};
+use super::policies;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
@@ -10,7 +11,7 @@ use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::Scope;
 use leasehold_node::Failure;
 use leasehold_statistics::RefusalFilter;
-use leasehold_wire::api::{ChangeKind, Invalid, Performance, RefusalKind, Refusals, Stage, Window};
+use leasehold_wire::api::{Binding, ChangeKind, Invalid, Performance, RefusalKind, Refusals, Stage, Window};
 use std::sync::Arc;
 
 pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
@@ -68,6 +69,28 @@ pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
             .collect(),
         recent: recent.map_err(forgotten)?,
     };
+    Ok(Answer::json(&shape).no_store())
+}
+
+pub(crate) async fn verdicts(app: &App, request: &Request<'_>) -> Answered {
+    let query = request.query()?;
+    let period = period(app, &query)?;
+    let only = query.text("binding").map(|name| from_wire::catalog_name("binding", name)).transpose()?;
+    let catalog = app.policy_store.read_locally().await?;
+    let scope = &request.caller.read_scope;
+    // A name may have been another team's before, so a caller with a scope gets only kept revisions.
+    let is_wanted = |name: &str, revision: Option<u64>| {
+        let is_in_scope = |binding: &Binding| {
+            let mut kept = [&binding.current].into_iter().chain(&binding.earlier);
+            let found = kept.find(|it| revision.is_none_or(|number| number == it.revision));
+            found.is_some_and(|it| policies::is_within(scope, &it.pattern))
+        };
+        let may_read = scope.is_whole() || catalog.binding(name).is_ok_and(is_in_scope);
+        only.as_deref().is_none_or(|only| only == name) && may_read
+    };
+    let shared = app.statistics.verdicts(period).await.map_err(forgotten)?;
+    let mut shape = shared.of(|name, revision| is_wanted(name, Some(revision)));
+    shape.window.changes.retain(|it| it.kind != ChangeKind::Binding || is_wanted(&it.name, None));
     Ok(Answer::json(&shape).no_store())
 }
 

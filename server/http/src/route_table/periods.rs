@@ -1,4 +1,4 @@
-//! The routes that tell of a period: the journal, latency, refusals and admission control.
+//! The routes that tell of a period: the journal, latency, refusals, verdicts and admission control.
 
 use super::parameters::{client_id, domain, limit, name_part, query, resource, text, words};
 use crate::app::Row;
@@ -87,6 +87,19 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<api::Refusals>()
             .fails([(404, Code::NotFound)])
             .to(statistics::refusals),
+        Route::new("GET /v1/verdicts", "verdicts", Permission::Read, Class::Read)
+            .scoped()
+            .here()
+            .about(
+                "Verdicts over time",
+                "Returns the numbers of requests that bindings allowed, adjusted, denied, shed or \
+                 failed on, from all nodes. They may be two seconds old.",
+            )
+            .with(period())
+            .with([text("binding", "The binding to filter by.")])
+            .gives::<api::Verdicts>()
+            .fails([(404, Code::NotFound)])
+            .to(statistics::verdicts),
         Route::new("GET /v1/stale-holders", "stale-holders", Permission::Read, Class::Read)
             .scoped()
             .here()

@@ -7,6 +7,7 @@ use super::fold::{Room, fold};
 use super::tier::{MINUTE_MS, Tier};
 use crate::figures::{Domains, Service, Tally};
 use crate::places::Configured;
+use crate::verdicts::Verdicts;
 use leasehold_node::JournalFault;
 use leasehold_wire::api::Window;
 use serde::{Deserialize, Serialize};
@@ -43,6 +44,7 @@ pub(crate) struct Sum {
     pub(crate) entries: Vec<Entry>,
     pub(crate) domains: Domains,
     pub(crate) service: Service,
+    pub(crate) verdicts: Verdicts,
 }
 
 /// A [`Sum`] whose large parts are decoded only by a reader that needs them.
@@ -57,6 +59,9 @@ pub(crate) struct Row<'a> {
     pub(crate) others_in: Vec<Option<String>>,
     pub(crate) entry_bytes: &'a [u8],
     figure_bytes: &'a [u8],
+    /// They follow the row, where releases before 0.7.0 neither write nor read them.
+    #[serde(skip)]
+    verdict_bytes: &'a [u8],
 }
 
 /// What one run has recorded within one minute. Once it is sealed, it never changes.
@@ -72,7 +77,11 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
 }
 
 pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, JournalFault> {
-    let value = bytes.strip_prefix(&[FORMAT]).and_then(|rest| postcard::from_bytes(rest).ok());
+    decode_start(bytes).map(|(value, _rest)| value)
+}
+
+fn decode_start<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), JournalFault> {
+    let value = bytes.strip_prefix(&[FORMAT]).and_then(|it| postcard::take_from_bytes(it).ok());
     value.ok_or_else(|| JournalFault::Damaged("a row has an unknown format".to_owned()))
 }
 
@@ -109,6 +118,7 @@ impl Sum {
         self.changes.extend_from_slice(&row.changes);
         self.domains.merge(&domains, Tally::merge);
         self.service.merge(&service);
+        self.verdicts.merge(&row.verdicts()?);
         Ok(())
     }
 
@@ -122,6 +132,7 @@ impl Sum {
         tidy(&mut self.changes);
         self.entries = fold(std::mem::take(&mut self.entries), room);
         self.domains.cap(configured);
+        self.verdicts.cap();
         let others = self.entries.iter().filter(|entry| entry.is_others());
         let others_in: BTreeSet<_> = others.map(|it| it.domain().map(str::to_owned)).collect();
         let mut kinds = Vec::new();
@@ -130,14 +141,16 @@ impl Sum {
                 kinds.push(entry.kind);
             }
         }
-        encode(&Row {
+        let row = encode(&Row {
             span,
             changes: self.changes.clone(),
             kinds,
             others_in: others_in.into_iter().collect(),
             entry_bytes: &encode(&self.entries),
             figure_bytes: &encode(&(&self.domains, &self.service)),
-        })
+            verdict_bytes: &[],
+        });
+        [row, encode(&self.verdicts)].concat()
     }
 
     pub(crate) fn segment(&mut self, span: Span, configured: &Configured) -> Segment {
@@ -145,7 +158,20 @@ impl Sum {
     }
 }
 
-impl Row<'_> {
+impl<'a> Row<'a> {
+    pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, JournalFault> {
+        let (row, verdict_bytes) = decode_start(bytes)?;
+        Ok(Self { verdict_bytes, ..row })
+    }
+
+    pub(crate) fn verdicts(&self) -> Result<Verdicts, JournalFault> {
+        if !self.verdict_bytes.is_empty() {
+            return decode(self.verdict_bytes);
+        }
+        let (_, service) = self.figures()?;
+        Ok(Verdicts { has_uncounted: service.has_evaluated(), ..Verdicts::default() })
+    }
+
     pub(crate) fn entries(&self) -> Result<Vec<Entry>, JournalFault> {
         decode(self.entry_bytes)
     }
@@ -158,8 +184,8 @@ impl Row<'_> {
 impl Segment {
     /// Checks what a member has sent, so that nothing unreadable reaches the file.
     pub(crate) fn received(bytes: &[u8]) -> Option<Self> {
-        let row: Row<'_> = decode(bytes).ok()?;
-        row.entries().and(row.figures()).ok()?;
+        let row = Row::read(bytes).ok()?;
+        row.entries().and(row.figures()).and(row.verdicts()).ok()?;
         let span = row.span?;
         let latest_ms = Tier::Minute.floor(span.from_ms).checked_add(MINUTE_MS)?;
         let is_in_one_minute = span.from_ms < span.to_ms && span.to_ms <= latest_ms;

@@ -202,7 +202,7 @@ impl<'a> View<'a> {
         visit: &mut dyn FnMut(u64, &Row<'_>) -> Result<(), JournalFault>,
     ) -> Result<(), JournalFault> {
         self.visit_bytes(tier, times_ms, &mut |(_, from_ms, ..), bytes| {
-            visit(from_ms, &decode(bytes)?).map(ControlFlow::Continue)
+            visit(from_ms, &Row::read(bytes)?).map(ControlFlow::Continue)
         })
     }
 

@@ -28,7 +28,7 @@ pub(crate) fn denial(resource: &str, client: &str, at_ms: u64) -> Entry {
 }
 
 pub(crate) fn timings() -> Selection {
-    Selection { domain: None, timings: true }
+    Selection { domain: None, timings: true, verdicts: false }
 }
 
 pub(crate) fn acquire(recorder: &Recorder, domain: &str, micros: u64) {

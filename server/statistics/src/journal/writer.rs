@@ -1,6 +1,6 @@
 //! Writes segments to the file, adds them to their sums, and keeps the file within its budget.
 
-use super::row::{Segment, Sum, decode, encode};
+use super::row::{Row, Segment, Sum, encode};
 use super::store::{CONTENTS, Contents, Store};
 use super::tier::Tier;
 use leasehold_node::{JournalFault, JournalKey, JournalVisitor};
@@ -113,13 +113,13 @@ impl Writer {
             for tier in Tier::SUMS {
                 sums.entry((tier, tier.key_of_sum(span.from_ms)))
                     .or_default()
-                    .add(&decode(bytes)?)?;
+                    .add(&Row::read(bytes)?)?;
             }
         }
         for ((tier, key), mut sum) in sums {
             let (_, from_ms, ..) = key;
             self.visit(tier.keys(from_ms..from_ms.saturating_add(1)), &mut |_, bytes| {
-                sum.add(&decode(bytes)?).map(ControlFlow::Continue)
+                sum.add(&Row::read(bytes)?).map(ControlFlow::Continue)
             })?;
             rows.push((key, sum.pack(None, tier.room(), &self.store.configured())));
         }

@@ -27,6 +27,8 @@ enum Message<'a> {
     },
     /// Asks for a [`Report`].
     Steps(Question),
+    /// Asks for the time and the verdicts of a [`Report`]. Releases before 0.7.0 do not answer.
+    Verdicts(Question),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -58,6 +60,7 @@ impl Shared {
                 }))
             }
             Message::Steps(question) => Some(encode(&self.recorder.report(&question, steady_ms)?)),
+            Message::Verdicts(question) => Some(encode(&self.recorder.verdicts(&question, steady_ms)?)),
         }
     }
 }
@@ -135,8 +138,16 @@ impl Keeper {
 
     /// The short steps that each member has in its memory; `None` for one that does not answer.
     pub(super) async fn steps(&self, question: Question) -> Vec<(u64, Option<Report>)> {
-        let answers = self.node.reports(Topic::Journal, encode(&Message::Steps(question))).await;
-        let read = |bytes: Vec<u8>| decode(&bytes).ok();
+        let of_verdicts = question.selection.verdicts;
+        let message = if of_verdicts { Message::Verdicts(question) } else { Message::Steps(question) };
+        let answers = self.node.reports(Topic::Journal, encode(&message)).await;
+        let read = |bytes: Vec<u8>| {
+            if !of_verdicts {
+                return decode(&bytes).ok();
+            }
+            let (now_ms, verdicts) = decode(&bytes).ok()?;
+            Some(Report { now_ms, verdicts, ..Report::default() })
+        };
         answers.into_iter().map(|(id, bytes)| (id, bytes.and_then(read))).collect()
     }
 }

@@ -1,5 +1,5 @@
 //! This node's figures and events. Each fact enters through one function: `stage`, `served`,
-//! `refused`, `ended`, `note`, `seal_now`, `tick`.
+//! `refused`, `judged`, `ended`, `note`, `seal_now`, `tick`.
 //!
 //! A request adds to the running second under a short lock. The tick moves that second into the
 //! rings and the journal's segment, and readers work on those, so that they do not hold up requests.
@@ -16,10 +16,11 @@ use super::journal::store::Store;
 use super::places::{Configured, PAUSE_MS, Places};
 use super::refusal::{Cause, Subject};
 use crate::series::{Operations, Outcome};
+use crate::verdicts::{Revision, Verdicts};
 use leasehold_core::command::LeftHow;
 use leasehold_core::{Owner, ResourceName};
 use leasehold_node::{EndedWait, Ending};
-use leasehold_wire::api::Stage;
+use leasehold_wire::api::{Stage, Verdict};
 use parking_lot::Mutex;
 use past::Past;
 use std::collections::BTreeMap;
@@ -42,6 +43,7 @@ pub(crate) struct Recorder {
     pub(crate) has_sealed: Notify,
     running: Mutex<Running>,
     service: Mutex<Service>,
+    verdicts: Mutex<Verdicts>,
     fresh: Mutex<Fresh>,
     metrics: Operations,
     store: Arc<Store>,
@@ -79,6 +81,7 @@ impl Recorder {
             has_sealed: Notify::new(),
             running: Mutex::new(Running::new()),
             service: Mutex::default(),
+            verdicts: Mutex::default(),
             fresh: Mutex::default(),
             metrics,
             store,
@@ -136,6 +139,11 @@ impl Recorder {
             tally.requests += 1;
         });
         self.note(cause.entry(subject, self.now_ms()));
+    }
+
+    /// Counts a binding's last verdict on an attempt.
+    pub(crate) fn judged(&self, revision: Revision, verdict: Option<Verdict>) {
+        self.verdicts.lock().counts.entry(revision).or_default().count(verdict);
     }
 
     pub(crate) fn ended(&self, resource: &ResourceName, owner: &Owner, ending: Ending<'_>) {

@@ -12,6 +12,7 @@ use crate::places::Configured;
 use crate::report::{Question, Report, STEPS_MAX, STEPS_MS};
 use crate::ring::Ring;
 use crate::strain::Strain;
+use crate::verdicts::{Courses, Verdicts};
 use leasehold_core::{ClientId, Token};
 use leasehold_wire::api::Stage;
 use std::mem::take;
@@ -19,6 +20,7 @@ use std::mem::take;
 pub(super) struct Past {
     flushed_ms: u64,
     rings: [Ring<(Domains, Service), STEPS_MAX>; STEPS_MS.len()],
+    verdict_rings: [Ring<Verdicts, STEPS_MAX>; STEPS_MS.len()],
     run: Run,
     role: Role,
     /// The start of the segment that is not sealed yet.
@@ -35,6 +37,7 @@ impl Past {
         Self {
             flushed_ms: now_ms,
             rings: Default::default(),
+            verdict_rings: Default::default(),
             run: Run { node, started_ms: now_ms },
             role: Role::Leaderless,
             from_ms: now_ms,
@@ -141,10 +144,18 @@ impl Recorder {
             step.1.merge(&service);
             ring.advance(now_ms / step_ms);
         }
+        let verdicts = take(&mut *self.verdicts.lock());
+        for (ring, step_ms) in past.verdict_rings.iter_mut().zip(STEPS_MS) {
+            let step = ring.advance(past.flushed_ms / step_ms);
+            step.merge(&verdicts);
+            step.cap();
+            ring.advance(now_ms / step_ms);
+        }
         past.flushed_ms = past.flushed_ms.max(now_ms);
 
         past.sum.domains.merge(&domains, Tally::merge);
         past.sum.service.merge(&service);
+        past.sum.verdicts.merge(&verdicts);
         self.fold_fresh(past);
         if now_ms >= past.minute_ends_ms() && past.end.is_none() {
             self.seal(past, now_ms);
@@ -188,6 +199,15 @@ impl Recorder {
         self.flush(&mut past, self.clock.at(steady_ms));
         let steps = past.rings[ring].newest_first();
         Some(Report::of(question, past.flushed_ms, steps, &self.configured()))
+    }
+
+    /// As [`Self::report`]: a time in the newest step, and the verdicts.
+    pub(crate) fn verdicts(&self, question: &Question, steady_ms: u64) -> Option<(u64, Courses)> {
+        let ring = STEPS_MS.iter().position(|ms| *ms == question.step_ms)?;
+        let mut past = self.past.lock();
+        self.flush(&mut past, self.clock.at(steady_ms));
+        let steps = Vec::from_iter(past.verdict_rings[ring].newest_first().take(question.steps));
+        Some((past.flushed_ms, Verdicts::courses(&steps)))
     }
 
     /// Shows `look` what this process has recorded in the last [`WINDOW_MS`].

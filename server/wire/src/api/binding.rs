@@ -257,7 +257,8 @@ pub struct BindingMatches {
     pub waiters: u64,
 }
 
-/// The statistics of a binding's current revision, summed over all members.
+/// The statistics of a binding's current revision, summed over all members. The verdicts reach back
+/// a week at most.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BindingActivity {
     /// The numbers of evaluated requests, by verdict.

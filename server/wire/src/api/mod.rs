@@ -7,7 +7,7 @@
 //! | [`access`], [`closed`] | credentials, roles, and who was denied |
 //! | [`policy`], [`facts`], [`policy_version`], [`binding`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
 //! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
-//! | [`event`], [`history`], [`audit`], [`journal`], [`stats`], [`performance`], [`refusals`], [`stale`], [`health_report`], [`gate`] | what happened, and how things are |
+//! | [`event`], [`history`], [`audit`], [`journal`], [`stats`], [`performance`], [`refusals`], [`verdicts`], [`stale`], [`health_report`], [`gate`] | what happened, and how things are |
 //! | [`code`], [`problem`] | the one error shape |
 //! | [`parse()`], `loose` | reading a request: first fast, then, only after a failure, lenient and precise |
 //! | [`mode`], [`metadata`], [`semaphore`], [`id`], [`time`], `words` | the pieces that several shapes share |
@@ -69,6 +69,7 @@ pub mod semaphore;
 pub mod stale;
 pub mod stats;
 pub mod time;
+pub mod verdicts;
 pub mod why;
 pub mod withdraw;
 
@@ -136,5 +137,6 @@ pub use semaphore::{PERMITS_MAX, Semaphore, Slot};
 pub use stale::{StaleHolder, StaleHolders};
 pub use stats::{About, Attention, Concern, Config, Latency, Setting, Severity, Stats};
 pub use time::Time;
+pub use verdicts::{BindingVerdicts, Verdicts};
 pub use why::{Usage, Why, WhyState};
 pub use withdraw::{Withdraw, Withdrawn};

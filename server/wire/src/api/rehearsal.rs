@@ -2,7 +2,7 @@
 
 use crate::api::facts::PolicyFacts;
 use crate::api::parse::{Field, Kind, Shape, given};
-use crate::api::policy::{PolicyLoad, PolicyOutcome, PolicyRequest, Settings};
+use crate::api::policy::{PolicyLoad, PolicyOutcome, PolicyRequest, Settings, Verdict};
 use crate::api::schema;
 use crate::api::time::Time;
 use schemars::JsonSchema;
@@ -206,7 +206,7 @@ impl Coverage {
 #[non_exhaustive]
 pub struct CoverageGap {
     /// The machine-readable reason: `restarted`, `silent`, `removed` or `old_release` for a member.
-    /// A back-test also has `nothing_recorded`, `evicted`, `out_of_time`, `other_leader` and
+    /// A binding also has `capped`, and a back-test `nothing_recorded`, `evicted`, `out_of_time`, `other_leader` and
     /// `missing_facts`. Later releases may add codes.
     pub code: String,
     /// A human-readable explanation of the gap.
@@ -260,6 +260,32 @@ pub struct VerdictCounts {
 }
 
 impl VerdictCounts {
+    /// Counts one verdict, or with `None` a failure.
+    pub fn count(&mut self, verdict: Option<Verdict>) {
+        *match verdict {
+            Some(Verdict::Allow) => &mut self.allow,
+            Some(Verdict::Deny) => &mut self.deny,
+            Some(Verdict::Adjust) => &mut self.adjust,
+            Some(Verdict::Shed) => &mut self.shed,
+            None => &mut self.failed,
+        } += 1;
+    }
+
+    /// Adds other counts to these.
+    pub fn merge(&mut self, more: &Self) {
+        self.allow = self.allow.saturating_add(more.allow);
+        self.deny = self.deny.saturating_add(more.deny);
+        self.adjust = self.adjust.saturating_add(more.adjust);
+        self.shed = self.shed.saturating_add(more.shed);
+        self.failed = self.failed.saturating_add(more.failed);
+    }
+
+    /// The calls that denied or shed their request, or failed.
+    #[must_use]
+    pub fn refused(&self) -> u64 {
+        self.deny.saturating_add(self.shed).saturating_add(self.failed)
+    }
+
     /// All calls.
     #[must_use]
     pub fn total(&self) -> u64 {

@@ -1,0 +1,76 @@
+//! What the current revision of a binding has decided since it was made, as far as the journal knows.
+
+use crate::journal::period::Grid;
+use crate::journal::store::View;
+use crate::verdicts::{REVISIONS_MAX, Revision, Verdicts};
+use leasehold_node::JournalFault;
+use leasehold_wire::api::{Binding, BindingMode, CoverageGap, JournalGap, Time};
+
+/// The verdicts of all revisions from some time on, and what they lack.
+#[derive(Debug, Default)]
+pub struct Activity {
+    verdicts: Verdicts,
+    /// `None` if the journal could not be read.
+    kept_since: Option<Time>,
+    /// The times for which the leader's record is missing.
+    lost: Vec<JournalGap>,
+    /// The ends of the last rows that lack the verdicts of an earlier release, or of some revisions.
+    uncounted_until: Option<Time>,
+    capped_until: Option<Time>,
+}
+
+impl Activity {
+    pub(crate) fn read(view: &View<'_>, grid: &Grid) -> Result<Self, JournalFault> {
+        let mut found = Self { kept_since: Some(Time(grid.kept_since_ms)), ..Self::default() };
+        found.lost.extend(grid.gaps.iter().filter(|gap| gap.leader).cloned());
+        view.visit(grid.tier, grid.row_times_ms(), &mut |from_ms, row| {
+            let verdicts = row.verdicts()?;
+            let end = Some(Time(row.span.map_or(from_ms + grid.step_ms, |span| span.to_ms)));
+            if verdicts.has_uncounted {
+                found.uncounted_until = found.uncounted_until.max(end);
+            }
+            if verdicts.is_capped() {
+                found.capped_until = found.capped_until.max(end);
+            }
+            found.verdicts.merge(&verdicts);
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// Fills in the counts of a binding that runs, and their coverage.
+    pub fn add_to(&self, binding: &mut Binding) {
+        let Binding { name, current, activity: Some(activity), coverage, .. } = binding else {
+            return;
+        };
+        let revision = Revision {
+            binding: name.as_str().into(),
+            number: current.revision,
+            is_shadow: current.mode == BindingMode::Shadow,
+        };
+        activity.verdicts = self.verdicts.counts.get(&revision).copied().unwrap_or_default();
+        let coverage = coverage.get_or_insert_default();
+        coverage.since = self.kept_since.max(Some(current.changed_at));
+        coverage.gaps = self.gaps(current.changed_at);
+    }
+
+    fn gaps(&self, since: Time) -> Vec<CoverageGap> {
+        let mut gaps = Vec::new();
+        if self.kept_since.is_none() {
+            gaps.push(CoverageGap::new("silent", "The leader could not read its journal in time."));
+        }
+        if let Some(JournalGap { from, to, .. }) = self.lost.last().filter(|gap| gap.to > since) {
+            let message = format!("A leader's counts are missing, most recently from {from} to {to}.");
+            gaps.push(CoverageGap::new("restarted", message));
+        }
+        if let Some(until) = self.uncounted_until.filter(|until| *until > since) {
+            let message = format!("The verdicts of an earlier release, up to {until}, are not counted.");
+            gaps.push(CoverageGap::new("old_release", message));
+        }
+        if self.capped_until > Some(since) {
+            let message = format!("At times more than {REVISIONS_MAX} bindings had verdicts, and only that many were counted.");
+            gaps.push(CoverageGap::new("capped", message));
+        }
+        gaps
+    }
+}

@@ -1,0 +1,120 @@
+//! The verdicts of bindings in a span of time. They can be added up, over time and over nodes.
+//!
+//! The journal stores these types, so the order of their fields is its format.
+
+use leasehold_wire::api::{self, BindingVerdicts, VerdictCounts, Window};
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The revisions that have counts of their own in one span. With the longest names they take 12 KiB.
+pub(crate) const REVISIONS_MAX: usize = 128;
+
+/// One revision of a binding.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Revision {
+    /// It is empty for all revisions that have found no room.
+    pub(crate) binding: Arc<str>,
+    pub(crate) number: u64,
+    pub(crate) is_shadow: bool,
+}
+
+impl Revision {
+    fn others(&self) -> Self {
+        Self { binding: "".into(), number: 0, is_shadow: self.is_shadow }
+    }
+
+    fn is_others(&self) -> bool {
+        self.binding.is_empty()
+    }
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Verdicts {
+    pub(crate) counts: BTreeMap<Revision, VerdictCounts>,
+    /// A release that counts no verdicts has evaluated requests in this time.
+    pub(crate) has_uncounted: bool,
+}
+
+/// The counts of each revision in the short steps of a ring, newest first.
+pub(crate) type Courses = BTreeMap<Revision, Vec<VerdictCounts>>;
+
+impl Verdicts {
+    pub(crate) fn add(&mut self, revision: &Revision, counts: &VerdictCounts) {
+        self.counts.entry(revision.clone()).or_default().merge(counts);
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.has_uncounted |= other.has_uncounted;
+        other.counts.iter().for_each(|(revision, counts)| self.add(revision, counts));
+    }
+
+    /// Keeps the revisions that have refused anybody, and then the busiest. The rest is added up.
+    pub(crate) fn cap(&mut self) {
+        if self.counts.len() <= REVISIONS_MAX {
+            return;
+        }
+        let mut ranked = Vec::from_iter(self.counts.extract_if(.., |it, _| !it.is_others()));
+        ranked.sort_by_key(|(_, counts)| Reverse((counts.refused() > 0, counts.total())));
+        for (rank, (revision, counts)) in ranked.into_iter().enumerate() {
+            self.add(&if rank < REVISIONS_MAX { revision } else { revision.others() }, &counts);
+        }
+    }
+
+    pub(crate) fn is_capped(&self) -> bool {
+        self.counts.keys().any(Revision::is_others)
+    }
+
+    /// Names each revision once, so that all steps fit into one report.
+    pub(crate) fn courses(steps: &[&Self]) -> Courses {
+        let mut kept = Self::default();
+        steps.iter().for_each(|step| kept.merge(step));
+        kept.cap();
+        let mut courses = Courses::new();
+        for (back, step) in steps.iter().enumerate() {
+            for (revision, counts) in &step.counts {
+                let is_kept = kept.counts.contains_key(revision);
+                let key = if is_kept { revision.clone() } else { revision.others() };
+                let none = || vec![VerdictCounts::default(); steps.len()];
+                courses.entry(key).or_insert_with(none)[back].merge(counts);
+            }
+        }
+        courses
+    }
+}
+
+/// The verdicts in each step of a window, which readers with different scopes share.
+#[derive(Debug)]
+pub struct VerdictHistory {
+    pub(crate) window: Window,
+    pub(crate) steps: Vec<Verdicts>,
+}
+
+impl VerdictHistory {
+    /// The verdicts of some revisions, by the name of their binding and their number. The empty name
+    /// stands for those that have no counts of their own.
+    pub fn of(&self, is_wanted: impl Fn(&str, u64) -> bool) -> api::Verdicts {
+        let mut shape = api::Verdicts::new(self.window.clone());
+        let mut bindings: BTreeMap<&str, BindingVerdicts> = BTreeMap::new();
+        for (index, step) in self.steps.iter().enumerate() {
+            shape.capped |= step.is_capped();
+            shape.uncounted_steps.extend(step.has_uncounted.then_some(index));
+            let wanted = step.counts.iter().filter(|(it, _)| is_wanted(&it.binding, it.number));
+            for (revision, counts) in wanted {
+                let own = bindings.entry(&revision.binding).or_default();
+                let (points, total) = match revision.is_shadow {
+                    true => (&mut shape.shadow, &mut own.shadow),
+                    false => (&mut shape.enforced, &mut own.enforced),
+                };
+                points[index].merge(counts);
+                total.merge(counts);
+            }
+        }
+        for (name, mut row) in bindings.into_iter().filter(|(name, _)| !name.is_empty()) {
+            row.name = name.to_owned();
+            shape.bindings.push(row);
+        }
+        shape
+    }
+}
