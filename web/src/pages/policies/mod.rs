@@ -4,6 +4,7 @@ mod changes;
 mod diff;
 mod editor;
 mod fields;
+mod history;
 mod mistakes;
 mod rules;
 mod subject;
@@ -15,7 +16,9 @@ pub(super) use editor::editor;
 pub(super) use testing::{backtest, test};
 pub(super) use versions::{delete, upload, upload_page};
 
+use super::period::Period;
 use super::prelude::*;
+use history::History;
 
 /// The service keeps no more bindings than this, and fewer policies.
 const CATALOG_MAX: usize = 1_024;
@@ -27,12 +30,15 @@ struct Catalog<'a> {
     bindings: Block<List<api::Binding>>,
     policies: Block<Vec<api::Policy>>,
     ready: Vec<api::Policy>,
+    period: Period,
+    history: Block<History>,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    let (bindings, policies, ready) =
-        join!(cx.get("/v1/bindings").list(), all_policies(cx), builtin_policies(cx));
-    cx.page(Catalog { cx, bindings, policies, ready })
+    let (bindings, policies, ready, history) =
+        join!(cx.get("/v1/bindings").list(), all_policies(cx), builtin_policies(cx), History::read(cx, ""));
+    let (period, history) = history?;
+    cx.page(Catalog { cx, bindings, policies, ready, period, history })
 }
 
 #[derive(Template)]
@@ -41,15 +47,18 @@ struct PolicyPage<'a> {
     cx: &'a Context<'a>,
     policy: api::Policy,
     bindings: Block<Vec<api::Binding>>,
+    period: Period,
+    history: Block<History>,
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("name")?;
-    let (policy, mut bindings) = join!(cx.get(policy_path(name)).send(), all_bindings(cx));
+    let (policy, mut bindings, history) = join!(cx.get(policy_path(name)).send(), all_bindings(cx), History::read(cx, ""));
+    let (period, history) = history?;
     if let Ok(bindings) = &mut bindings {
         bindings.retain(|binding| binding.current.policy == name);
     }
-    cx.page(PolicyPage { cx, policy: policy?, bindings })
+    cx.page(PolicyPage { cx, policy: policy?, bindings, period, history })
 }
 
 #[derive(Template)]
@@ -62,10 +71,15 @@ struct BindingPage<'a> {
     defaults: Vec<api::SettingHelp>,
     /// How to take a newer built-in policy.
     update: Option<String>,
+    period: Period,
+    history: Block<History>,
 }
 
 pub(super) async fn binding(cx: &Context<'_>) -> Reply {
-    let binding: api::Binding = cx.get(binding_path(cx.required("name")?)).send().await?;
+    let name = cx.required("name")?;
+    let (binding, history) = join!(cx.get(binding_path(name)).send(), History::read(cx, name));
+    let binding: api::Binding = binding?;
+    let (period, history) = history?;
     let rule = &binding.current;
     let version = subject::find_version(cx, &rule.policy, Some(rule.version)).await;
     let policy = version.as_ref().ok().map(|(policy, _)| policy);
@@ -74,7 +88,7 @@ pub(super) async fn binding(cx: &Context<'_>) -> Reply {
     let mut defaults = version.map(|(_, version)| version.about.settings).unwrap_or_default();
     defaults.retain(|setting| !rule.settings.contains_key(&setting.key));
     let rules = rules::Rules::of(rule);
-    cx.page(BindingPage { cx, binding, rules, defaults, update })
+    cx.page(BindingPage { cx, binding, rules, defaults, update, period, history })
 }
 
 fn verdicts(counts: &api::VerdictCounts) -> [(&'static str, u64); 5] {
@@ -111,11 +125,6 @@ async fn all_policies(cx: &Context<'_>) -> Block<Vec<api::Policy>> {
 /// A leader of an earlier release has none.
 async fn builtin_policies(cx: &Context<'_>) -> Vec<api::Policy> {
     cx.get("/v1/ready-policies").all(CATALOG_MAX).await.unwrap_or_default()
-}
-
-/// Whether the counts of any of them lack a part.
-fn has_gaps(bindings: &[api::Binding]) -> bool {
-    bindings.iter().filter_map(|it| it.coverage.as_ref()).any(|it| !it.gaps.is_empty())
 }
 
 /// What is probably wrong with the patterns of a binding.

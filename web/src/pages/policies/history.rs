@@ -1,0 +1,89 @@
+//! The verdicts of a period, as counts and as a chart.
+
+use crate::chart::{Chart, Frame, Kind, Series};
+use crate::format::Unit;
+use crate::pages::period::{HOUR_MS, Period};
+use crate::pages::prelude::*;
+use api::{BindingMode, VerdictCounts};
+
+/// In the order of [`super::verdicts`]. Refusals have the colours that they have on Overview.
+const COLOURS: [&str; 5] = ["1", "3", "policy", "shed", "unavailable"];
+
+pub(super) struct History(api::Verdicts);
+
+impl History {
+    /// Of the binding with this name, or with none of all. Only a wrong query fails the whole page.
+    pub(super) async fn read(cx: &Context<'_>, binding: &str) -> Block<(Period, Block<Self>)> {
+        let period = Period::read(cx, HOUR_MS)?;
+        match period.get(cx, "/v1/verdicts").query("binding", binding).send().await {
+            Err(failure) if failure.status == 400 => Err(failure),
+            counted => Ok((period, counted.map(Self))),
+        }
+    }
+
+    /// The modes that have verdicts, or else this one.
+    pub(super) fn modes(&self, otherwise: &BindingMode) -> Vec<BindingMode> {
+        let mut modes = vec![BindingMode::Enforce, BindingMode::Shadow];
+        modes.retain(|mode| self.total(mode).total() > 0);
+        if modes.is_empty() { vec![*otherwise] } else { modes }
+    }
+
+    fn points(&self, mode: BindingMode) -> &[VerdictCounts] {
+        if mode == BindingMode::Shadow { &self.0.shadow } else { &self.0.enforced }
+    }
+
+    pub(super) fn total(&self, mode: &BindingMode) -> VerdictCounts {
+        let mut total = VerdictCounts::default();
+        self.points(*mode).iter().for_each(|counts| total.merge(counts));
+        total
+    }
+
+    /// The verdicts of a binding in its present mode.
+    pub(super) fn of(&self, binding: &api::Binding) -> VerdictCounts {
+        let is_shadow = binding.current.mode == BindingMode::Shadow;
+        let row = self.0.bindings.iter().find(|row| row.name == binding.name);
+        row.map(|row| if is_shadow { row.shadow } else { row.enforced }).unwrap_or_default()
+    }
+
+    pub(super) fn chart(&self, cx: &Context<'_>, mode: &BindingMode) -> String {
+        let api::Verdicts { window, uncounted_steps, .. } = &self.0;
+        let totals = super::verdicts(&self.total(mode));
+        let occurred = (0..totals.len()).filter(|&verdict| totals[verdict].1 > 0);
+        let series = occurred.map(|verdict| {
+            let counts = self.points(*mode).iter().map(|step| super::verdicts(step)[verdict].1);
+            let mut values = window.rates_at_least(counts);
+            for (step, value) in values.iter_mut().enumerate() {
+                value.take_if(|rate| *rate == 0.0 && uncounted_steps.contains(&step));
+            }
+            Series { name: totals[verdict].0.to_owned(), colour: Some(COLOURS[verdict]), values }
+        });
+        let (id, title) = match mode {
+            BindingMode::Shadow => ("shadow-verdicts", "Verdicts in shadow mode"),
+            _ => ("enforced-verdicts", "Enforced verdicts"),
+        };
+        Chart {
+            id,
+            title,
+            note: "",
+            kind: Kind::Stacked,
+            unit: Unit::PerSecond,
+            window,
+            frame: Frame::of(cx, &[]),
+            series: series.collect(),
+            empty: if uncounted_steps.is_empty() { "No verdicts" } else { "None recorded" },
+        }
+        .draw()
+    }
+
+    /// Says why the counts may be too low, if they may.
+    pub(super) fn missing(&self) -> Option<&'static str> {
+        let api::Verdicts { window, uncounted_steps, capped, .. } = &self.0;
+        if !uncounted_steps.is_empty() {
+            Some("A part of this period has no counts, because an earlier release was running.")
+        } else if window.lost_total_ms() > 0 {
+            Some("Some statistics of this period are missing, so counts may be too low.")
+        } else {
+            capped.then_some("Too many bindings had verdicts to count each, so counts may be too low.")
+        }
+    }
+}
