@@ -206,7 +206,7 @@ impl Chain {
             let (counts, load) = (own.unwrap_or(of_service), &mut question.input.load);
             (load.client_held, load.client_queued) = counts;
             let mut ask = |question: &Question| {
-                let answer = link.ask(question, up_to, &recording.redaction, &mut now);
+                let answer = link.ask(question, up_to, recording, &mut now);
                 let verdict = answer.as_ref().ok().map(|outcome| outcome.verdict);
                 match &question.attempt {
                     Some(attempt) => attempt.note(link, verdict),

@@ -1,19 +1,20 @@
 //! One binding in a chain: it asks its policy, and says what the answer means for the request.
 
+use super::denials::Kept;
 use super::load_parts::LoadParts;
 use super::metrics::{Cause, Metrics, Series};
 use super::module::Module;
 use super::nature::Nature;
 use super::quarantine::{Quarantine, Stop};
 use super::question::{Occasion, Question, TTL_ABOVE_CAP, settle};
-use super::recording::{REDACTED, Redaction, hide_words};
+use super::recording::{REDACTED, Recording, Redaction, hide_words};
 use super::reports::Reports;
 use super::tally::Tally;
 use crate::catalog::Bound;
 use crate::refusal::{RETRY_MS, Refusal, unavailable};
 use crate::sandbox::{Evaluation, Failure, FailureKind};
 use leasehold_wire::api::{
-    BindingMode, BindingRevision, Code, OnFailure, PolicyOperation, PolicyOutcome, Problem, Tier,
+    BindingMode, BindingRevision, Code, Denial, OnFailure, PolicyOperation, PolicyOutcome, Problem, RefusedRequest, Tier,
     Verdict,
 };
 use std::sync::Arc;
@@ -135,9 +136,10 @@ impl Link {
         &self,
         question: &Question,
         up_to: Tier,
-        redaction: &Redaction,
+        recording: &Recording,
         clock: &mut Instant,
     ) -> Result<PolicyOutcome, NoAnswer> {
+        let redaction = &recording.redaction;
         let now = *clock;
         let mut answer = self.call(question, up_to, redaction, clock);
         let sheds = answer.as_ref().is_ok_and(|it| it.outcome.verdict == Verdict::Shed);
@@ -163,7 +165,7 @@ impl Link {
             }
             // The other causes have lines or concerns of their own.
             if matches!(no.cause, Cause::Call(_)) && no.cause != BUSY {
-                self.reports.log.write(&self.name, self.rule(), &said, now);
+                self.report(question, &said, recording, now);
             }
             self.tally.name(said);
         })?;
@@ -182,7 +184,7 @@ impl Link {
                 row.outcome.iter_mut().for_each(hide_words);
             }
             if outcome.verdict == Verdict::Deny {
-                self.reports.log.write(&self.name, self.rule(), &row, now);
+                self.report(question, &row, recording, now);
             }
             self.tally.name(row);
         }
@@ -191,6 +193,26 @@ impl Link {
             outcome.notes = vec![REDACTED.to_owned()];
         }
         Ok(outcome)
+    }
+
+    /// Logs a denial or a failure, and keeps its input, unless the operator wants no request recorded.
+    fn report(&self, question: &Question, row: &RefusedRequest, recording: &Recording, now: Instant) {
+        self.reports.log.write(&self.name, self.rule(), row, now);
+        if !recording.is_on() {
+            return;
+        }
+        let mut input = question.input.clone();
+        let redacted = recording.redaction.apply(&mut input);
+        let mut facts = question.facts.clone();
+        facts.holding = self.holding_seen(question).to_vec();
+        facts.previous = facts.previous.filter(|_| self.needs_previous());
+        let mut denial = Denial::new(row.clone(), input, facts);
+        denial.at.0 += question.backdated_ms;
+        denial.revision = self.rule().revision;
+        denial.occasion = question.occasion_word().to_owned();
+        denial.redacted = redacted;
+        let kept = Kept::new(denial);
+        self.tally.inputs.lock().add(kept);
     }
 
     /// The held locks that the policy was told of, and so may quote.

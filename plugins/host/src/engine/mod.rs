@@ -4,6 +4,7 @@ mod backtest;
 mod chain;
 mod compiler;
 mod denial_log;
+mod denials;
 mod dry_run;
 mod failures;
 mod last_verdicts;

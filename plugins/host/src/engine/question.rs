@@ -92,6 +92,17 @@ impl Question {
         idle
     }
 
+    /// The occasion as the API names it.
+    pub(super) fn occasion_word(&self) -> &'static str {
+        match self.occasion {
+            Occasion::Arrival if self.input.request.operation == PolicyOperation::Renew => "renewal",
+            Occasion::Arrival => "arrival",
+            Occasion::Waiting | Occasion::Review => "wait",
+            Occasion::Turn => "turn",
+            Occasion::Raise | Occasion::LongerTtl => "raise",
+        }
+    }
+
     /// Whether it asks for a lock that it could also take later. A holder cannot wait for its renewal.
     pub(super) fn can_come_back(&self) -> bool {
         self.input.request.operation == PolicyOperation::Acquire && self.occasion != Occasion::Raise

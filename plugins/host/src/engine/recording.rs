@@ -91,7 +91,7 @@ impl Redaction {
     }
 
     /// Returns whether it hid anything.
-    fn apply(&self, PolicyInput { request, load }: &mut PolicyInput) -> bool {
+    pub(super) fn apply(&self, PolicyInput { request, load }: &mut PolicyInput) -> bool {
         let mut hidden = false;
         let mut hide = |text: &mut String| {
             if !text.is_empty() {

@@ -5,10 +5,11 @@ use super::Policies;
 use super::refused::Refused;
 use crate::catalog::json;
 use leasehold_wire::api::{
-    Binding, CoverageGap, EarlierActivity, RefusedRequest, Time, VerdictCounts,
+    Binding, CoverageGap, Denial, EarlierActivity, RefusedRequest, Time, VerdictCounts,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What the leader asks the members. It travels as JSON.
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,6 +30,9 @@ struct Report {
     /// The last earlier revision that has refused anybody, of the binding that was asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     earlier: Option<Counted>,
+    /// Of both these revisions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    denials: Vec<Denial>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -83,6 +87,13 @@ impl Survey {
             let (verdicts, refused) = sum(earlier, revision);
             EarlierActivity::new(revision, verdicts, refused.rows(), refused.more)
         });
+        let mut denials = Vec::from_iter(self.reports.values().flat_map(|report| &report.denials));
+        denials.sort_by_key(|denial| Reverse(denial.at));
+        let mut ids = BTreeSet::new();
+        let is_shown = |revision| revision == binding.current.revision || Some(revision) == last;
+        denials.retain(|denial| is_shown(denial.revision) && ids.insert(&denial.id));
+        binding.denials = denials.into_iter().cloned().collect();
+
         let Some(activity) = &mut binding.activity else { return };
         let parts = self.reports.values().filter_map(|report| report.bindings.get(&binding.name));
         let (_, refused) = sum(parts, binding.current.revision);
@@ -139,10 +150,12 @@ impl Policies {
     pub fn answer(&self, inquiry: &Inquiry, started: Time) -> Vec<u8> {
         let snapshot = self.snapshot();
         let mut bindings = BTreeMap::new();
+        let mut denials = Vec::new();
         for link in &snapshot.links {
             let verdicts = link.tally.verdicts();
             let refused = match inquiry {
                 Inquiry::Binding(name) if name.as_str() == &*link.name => {
+                    denials = link.tally.inputs.lock().all();
                     Some(link.tally.refused())
                 }
                 Inquiry::Verdicts if verdicts.total() > 0 => None,
@@ -156,12 +169,14 @@ impl Policies {
             _ => None,
         };
         let earlier = earlier.map(|(revision, tally)| {
+            denials.extend(tally.inputs.lock().all());
             let (mut rows, more) = tally.refused();
             // Two lists with full notes would not fit into one report.
             rows.iter_mut().flat_map(|row| &mut row.outcome).for_each(|it| it.notes.clear());
             Counted { revision: *revision, verdicts: tally.verdicts(), refused: Some((rows, more)) }
         });
-        json(&Report { started, last_recorded: snapshot.recording.newest(), bindings, earlier })
+        let last_recorded = snapshot.recording.newest();
+        json(&Report { started, last_recorded, bindings, earlier, denials })
     }
 }
 

@@ -1,5 +1,6 @@
 //! What one revision of a binding has done on this node since its start.
 
+use super::denials::Denials;
 use super::failures::Failures;
 use super::refused::Refused;
 use leasehold_wire::api::{RefusedRequest, Verdict, VerdictCounts};
@@ -17,6 +18,7 @@ pub(super) struct Tally {
     verdicts: Mutex<VerdictCounts>,
     times: [AtomicU64; BUCKETS],
     refused: Mutex<Refused>,
+    pub inputs: Mutex<Denials>,
     /// One bit for each of the last 64 verdicts, set for a denial.
     denials: AtomicU64,
     last_denial: Mutex<Option<Instant>>,
@@ -33,6 +35,7 @@ impl Tally {
             verdicts: Mutex::default(),
             times,
             refused: Mutex::default(),
+            inputs: Mutex::default(),
         }
     }
 

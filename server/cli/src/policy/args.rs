@@ -5,7 +5,7 @@ use crate::service;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Command, Subcommand as _};
 use leasehold_builtin_policies::LANGUAGES;
-use leasehold_wire::api::{BindingMode, BindingRole, CountBy, OnFailure};
+use leasehold_wire::api::{BindingMode, BindingRole, CountBy, OnFailure, Verdict};
 use std::path::PathBuf;
 
 const AFTER: &str = "\
@@ -126,6 +126,7 @@ pub(super) enum Remote {
         /// The name of a policy or a binding
         name: String,
     },
+    Case(Case),
     Delete(Delete),
     Backtest(Backtest),
     Bind(Bind),
@@ -255,6 +256,21 @@ pub(super) struct Pull {
     pub(super) policy: Named,
     /// The .wasm file to create
     pub(super) file: PathBuf,
+}
+
+/// Print a recent denial as a file of test cases for `policy test --cases`
+#[derive(Debug, clap::Args)]
+pub(super) struct Case {
+    /// The name of the binding
+    pub(super) binding: String,
+    /// The id of the denial, which `policy show BINDING` lists [default: the newest]
+    pub(super) id: Option<String>,
+    /// The verdict that the request should get
+    #[arg(long, value_name = "allow|adjust|deny|shed", default_value = "allow")]
+    pub(super) expect: Verdict,
+    /// Leave out the binding's settings, for a test of a .toml file of bindings
+    #[arg(long)]
+    pub(super) no_settings: bool,
 }
 
 /// Delete a policy version that no binding uses

@@ -6,6 +6,7 @@
 //! | `versions`, `bindings` | the commands that call the service |
 //! | `apply`, [`file`](mod@file) | `apply` and `export`, and their TOML |
 //! | `rules`, `mistakes` | rules in CEL with their messages, and the caret under a wrong one |
+//! | `case` | `case` |
 //! | `project` | `new` |
 //! | [`input`] | reads files and `--set` |
 //! | [`render`] | text for people |
@@ -15,6 +16,7 @@
 mod apply;
 mod args;
 mod bindings;
+mod case;
 pub mod file;
 pub mod input;
 mod mistakes;
@@ -40,7 +42,7 @@ pub const NAME: &str = "policy";
 
 /// Whether the command is a quick read, which does not wait for unreachable servers.
 pub(crate) fn fails_fast(given: &ArgMatches) -> bool {
-    matches!(parsed::<Remote>(given), Ok(Remote::List | Remote::Show { .. }))
+    matches!(parsed::<Remote>(given), Ok(Remote::List | Remote::Show { .. } | Remote::Case(_)))
 }
 
 /// Runs a subcommand that calls the service.
@@ -53,6 +55,7 @@ pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
         Remote::Pull(given) => versions::pull(given, service).await,
         Remote::List => versions::list(service).await,
         Remote::Show { name } => versions::show(name, service).await,
+        Remote::Case(given) => case::print(given, service).await,
         Remote::Delete(given) => versions::delete(given, service).await,
         Remote::Backtest(given) => versions::backtest(given, line, service).await,
         Remote::Bind(given) => bindings::bind(given, line, service).await,

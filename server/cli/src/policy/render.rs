@@ -6,7 +6,7 @@ use crate::output::escape;
 use crate::table::Table;
 use crate::when;
 use leasehold_wire::api::{
-    Backtested, Binding, BindingMode, BindingRevision, Coverage, Policy, PolicyAbout, PolicyOnNode,
+    Backtested, Binding, BindingMode, BindingRevision, Coverage, Denial, Policy, PolicyAbout, PolicyOnNode,
     PolicyOutcome, PolicyUploaded, Present, RefusedRequest, Settings, VerdictCounts,
 };
 use serde_json::json;
@@ -264,7 +264,48 @@ fn said(answer: Option<&PolicyOutcome>, failure: Option<&str>) -> String {
 pub(super) fn history(one: &Binding) -> String {
     let all = [&one.current].into_iter().chain(&one.earlier).map(|revision| (&one.name, revision));
     let head = format!("{}\n\n{}", binding(one), revisions(all).without("BINDING"));
-    join([head].into_iter().chain(activity(one)).chain(earlier_activity(one)), "\n\n")
+    let parts = [Some(head), activity(one), earlier_activity(one), denials(one)];
+    join(parts.into_iter().flatten(), "\n\n")
+}
+
+/// The recent denials with what the policy saw, or that they are gone.
+fn denials(binding: &Binding) -> Option<String> {
+    if binding.denials.is_empty() {
+        let said = binding.activity.as_ref()?.verdicts;
+        let gone = "The denied requests are gone: a node keeps them only in memory, and only with \
+                    --policy-recording-max above 0.";
+        return (said.deny > 0).then(|| gone.to_owned());
+    }
+    let pairs = |one: &Denial| {
+        join(one.request.metadata.0.iter().map(|(key, value)| format!("{key}={value}")), " ")
+    };
+    let table = Table::of(&binding.denials)
+        .column("ID", |one| &one.id)
+        .column("WHEN", |one| when::ago(one.at))
+        .column("AT", |one| &one.occasion)
+        .column("LOCK", |one| &one.request.resource)
+        .column("CLIENT", |one| &one.request.client_id)
+        .column("TTL", |one| human(one.request.ttl_ms))
+        .column("METADATA", pairs)
+        .column("FACTS", facts)
+        .optional("CODE", |one| one.outcome.as_ref().map_or(Some("failed"), |it| it.code.as_deref()))
+        .table();
+    let name = &binding.name;
+    Some(format!(
+        "Recent denials. `leasehold policy case {name} ID` prints all that the policy saw, as a test:\n\n{table}"
+    ))
+}
+
+fn facts(Denial { facts, at, .. }: &Denial) -> String {
+    let ago = |ms| human(at.0.saturating_sub(ms));
+    let parts = [
+        facts.previous.map(|it| format!("previous {} {} before", it.how, ago(it.ended_ms))),
+        (facts.waited_ms > 0).then(|| format!("waited {}", human(facts.waited_ms))),
+        (facts.held_ms > 0).then(|| format!("held {}", human(facts.held_ms))),
+        facts.permits.map(|permits| format!("{permits} permits")),
+        (!facts.holding.is_empty()).then(|| format!("holding {}", facts.holding.join(", "))),
+    ];
+    join(parts.into_iter().flatten(), "; ")
 }
 
 /// A line for each node that reports a quarantine of this binding.

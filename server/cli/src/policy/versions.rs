@@ -193,7 +193,7 @@ pub(super) fn with_upgrade_hint(failure: Failure) -> Failure {
     }
 }
 
-fn not_found(detail: String) -> Failure {
+pub(super) fn not_found(detail: String) -> Failure {
     Error::from(Problem::new(404, Code::NotFound, detail)).into()
 }
 

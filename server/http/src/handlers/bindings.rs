@@ -225,6 +225,8 @@ fn tagged(mut binding: Binding, caller: &Caller, revision: u64) -> Answer {
     binding.earlier.retain(|earlier| is_within(&caller.read_scope, &earlier.pattern));
     if binding.last_refusing().is_none() {
         binding.earlier_activity = None;
+        binding.denials.retain(|denial| denial.revision == binding.current.revision);
     }
+    binding.denials.iter_mut().for_each(|it| it.hide_held(|name| caller.read_scope.covers(name)));
     Answer::json(&binding).tagged(binding.current.revision).at(revision).no_store()
 }

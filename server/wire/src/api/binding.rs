@@ -1,5 +1,6 @@
 //! `/v1/bindings`: which version of which policy judges which resources, and how.
 
+use crate::api::denial::Denial;
 use crate::api::parse::{Field, Kind, Shape, given};
 use crate::api::policy::Settings;
 use crate::api::policy_version::PolicyState;
@@ -189,6 +190,10 @@ pub struct Binding {
     /// change in the mode `enforce`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub present: Option<Present>,
+    /// The inputs of recent denials and failures, newest first, of the current revision and the one in
+    /// `earlier_activity`. They are kept only in memory. Absent in a list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub denials: Vec<Denial>,
 }
 
 /// The statistics of an earlier revision of a binding, from the members that have not restarted
@@ -234,6 +239,7 @@ impl Binding {
             coverage: None,
             earlier_activity: None,
             present: None,
+            denials: Vec::new(),
         }
     }
 

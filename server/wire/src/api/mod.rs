@@ -5,7 +5,7 @@
 //! | [`acquire`], [`renew`], [`release`], [`cancel_wait`], [`withdraw`], [`batch`], [`lease`], [`fence`] | one verb, its request and its answer |
 //! | [`force_release`], [`domain`], [`retention`], [`cluster`] | what operators ask for |
 //! | [`access`], [`closed`] | credentials, roles, and who was denied |
-//! | [`policy`], [`facts`], [`policy_version`], [`binding`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
+//! | [`policy`], [`facts`], [`policy_version`], [`binding`], [`denial`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
 //! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
 //! | [`event`], [`history`], [`audit`], [`journal`], [`stats`], [`performance`], [`refusals`], [`verdicts`], [`stale`], [`health_report`], [`gate`] | what happened, and how things are |
 //! | [`code`], [`problem`] | the one error shape |
@@ -35,6 +35,7 @@ pub mod client;
 pub mod closed;
 pub mod cluster;
 pub mod code;
+pub mod denial;
 pub mod domain;
 pub mod event;
 pub mod facts;
@@ -93,6 +94,7 @@ pub use cluster::{
     NodeStanding, SetTokenJump, TokenJump, TransferLeadership,
 };
 pub use code::Code;
+pub use denial::Denial;
 pub use domain::{Domain, DomainReset, SetDomain};
 pub use event::{Event, EventKind, Gap};
 pub use facts::{PolicyFacts, PreviousGrant};

@@ -1,0 +1,90 @@
+//! The inputs of a revision's recent denials, from which its author can make a test.
+
+use super::likeness::{Likeness, hash};
+use crate::catalog::json;
+use leasehold_wire::api::Denial;
+
+const DENIALS_MAX: usize = 20;
+/// Two lists of this size fit into a report to the leader, beside the refusal lists.
+const BYTES_MAX: usize = 24 << 10;
+
+/// Oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Denials(Vec<Kept>);
+
+#[derive(Debug)]
+pub(super) struct Kept {
+    denial: Denial,
+    likeness: Likeness,
+    bytes: usize,
+}
+
+impl Kept {
+    /// Gives it its id. That leaves out what changes between the attempts of one request, and the held
+    /// locks, which a reader could guess from it.
+    pub(super) fn new(mut denial: Denial) -> Self {
+        let request = &denial.request;
+        let code = denial.outcome.as_ref().map(|outcome| &outcome.code);
+        let caller = (&request.principal, &request.client_id);
+        let asked = (&request.resource, request.mode as u8, request.ttl_ms, &request.metadata.0);
+        let id = hash((denial.revision, &denial.occasion, code, caller, asked));
+        let likeness = Likeness::new(&request.principal, &request.client_id, &request.resource, hash(code));
+        denial.id = format!("{:08x}", id as u32);
+        Self { bytes: json(&denial).len(), likeness, denial }
+    }
+}
+
+impl Denials {
+    pub(super) fn add(&mut self, new: Kept) {
+        self.0.retain(|kept| kept.denial.id != new.denial.id);
+        while !self.0.is_empty() && !self.has_room_for(&new) {
+            self.drop_oldest_of_commonest();
+        }
+        self.0.push(new);
+    }
+
+    fn has_room_for(&self, new: &Kept) -> bool {
+        let bytes: usize = self.0.iter().map(|kept| kept.bytes).sum();
+        self.0.len() < DENIALS_MAX && bytes + new.bytes <= BYTES_MAX
+    }
+
+    /// So a busy client does not push out a rare job.
+    fn drop_oldest_of_commonest(&mut self) {
+        let alike = |one: &Kept| self.0.iter().filter(|it| it.likeness == one.likeness).count();
+        let commonest = (0..self.0.len()).rev().max_by_key(|&index| alike(&self.0[index]));
+        self.0.remove(commonest.unwrap_or(0));
+    }
+
+    pub(super) fn all(&self) -> Vec<Denial> {
+        self.0.iter().map(|kept| kept.denial.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn kept(client_id: &str, resource: &str, note: &str) -> Kept {
+        let request = json!({"resource": resource, "client_id": client_id, "metadata": {"note": note}});
+        let denial = json!({
+            "id": "", "revision": 1, "at": "2027-01-01T00:00:00.000Z", "occasion": "arrival",
+            "request": request, "load": {}, "facts": {}, "redacted": false,
+        });
+        Kept::new(serde_json::from_value(denial).expect("a denial"))
+    }
+
+    #[test]
+    fn a_flood_keeps_its_newest_within_both_bounds_and_spares_the_rare_job() {
+        for (note, count) in [(String::new(), DENIALS_MAX), ("n".repeat(4_000), 6)] {
+            let mut denials = Denials::default();
+            denials.add(kept("payroll", "pay/salaries", ""));
+            for number in (1..=100).flat_map(|number| [number; 3]) {
+                denials.add(kept("shop", &format!("pay/{number}"), &note));
+            }
+            let locks: Vec<_> = denials.all().into_iter().map(|it| it.request.resource).collect();
+            let newest = (102 - count..=100).map(|number| format!("pay/{number}"));
+            assert_eq!(locks, Vec::from_iter(["pay/salaries".to_owned()].into_iter().chain(newest)));
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! `policy case`: turns a recent denial into a case for `policy test`.
+
+use super::args::Case;
+use super::versions::not_found;
+use crate::failure::Failure;
+use crate::output::{self, escape};
+use crate::notice;
+use crate::service::Service;
+use leasehold_wire::api::{Binding, Denial};
+use serde_json::json;
+
+pub(super) async fn print(given: &Case, service: &Service) -> Result<(), Failure> {
+    let binding = service.client.api().binding(&given.binding).await?.value;
+    let denial = find(&binding, given.id.as_deref())?;
+    if denial.redacted {
+        notice::warning("a part of the input is redacted, so the test may give another verdict");
+    }
+    let Denial { request, load, facts, .. } = denial;
+    let name = format!("{} of {} by {}", request.operation, request.resource, request.client_id);
+    let mut case = json!({
+        "name": name,
+        "request": request,
+        "load": load,
+        "facts": facts,
+        "expect": {"verdict": given.expect},
+    });
+    let mut revisions = [&binding.current].into_iter().chain(&binding.earlier);
+    if let Some(revision) = revisions.find(|it| it.revision == denial.revision)
+        && !given.no_settings
+    {
+        case["settings"] = json!(revision.settings);
+    }
+    output::line(&format!("{:#}", json!([case])))
+}
+
+/// The denial with this id, or else the newest.
+fn find<'a>(binding: &'a Binding, id: Option<&str>) -> Result<&'a Denial, Failure> {
+    let found = binding.denials.iter().find(|denial| id.is_none_or(|id| id == denial.id));
+    found.ok_or_else(|| {
+        let which = id.map_or("recent denial".to_owned(), |id| format!("denial `{}`", escape(id)));
+        not_found(format!(
+            "the binding `{0}` has no {which}: a node keeps only the last ones, and forgets them \
+             when it restarts; `leasehold policy show {0}` lists them",
+            binding.name
+        ))
+    })
+}

@@ -1,0 +1,64 @@
+//! A request that a policy denied or failed on, with all that the policy saw.
+
+use crate::api::facts::PolicyFacts;
+use crate::api::policy::{PolicyInput, PolicyLoad, PolicyOutcome, PolicyRequest};
+use crate::api::rehearsal::RefusedRequest;
+use crate::api::time::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A recent request that a binding denied or failed on, or in shadow mode would have. `request`,
+/// `load` and `facts` are the input of a policy test.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Denial {
+    /// The id of the denial within its binding. A repeat of the request replaces it under the same id.
+    pub id: String,
+    /// The revision of the binding.
+    pub revision: u64,
+    /// The time of the evaluation.
+    pub at: Time,
+    /// Why the request was evaluated: `arrival`, `wait`, `turn`, `renewal` or `raise` (of the TTL).
+    pub occasion: String,
+    /// The request as the policy saw it.
+    pub request: PolicyRequest,
+    /// The load as the policy saw it. A part that a built-in policy does not read may be 0.
+    pub load: PolicyLoad,
+    /// The facts as the policy saw them. A held lock outside the caller's scope is `[redacted]`.
+    pub facts: PolicyFacts,
+    /// Whether a part of the input is `[redacted]`, so that a test may give another verdict.
+    pub redacted: bool,
+    /// The policy's verdict and its details. Absent if the policy failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<PolicyOutcome>,
+    /// The human-readable reason why the policy failed. Absent if it returned a verdict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+}
+
+impl Denial {
+    /// A denial with this input, and as yet without id, revision and occasion.
+    #[must_use]
+    pub fn new(refused: RefusedRequest, input: PolicyInput, facts: PolicyFacts) -> Self {
+        Self {
+            id: String::new(),
+            revision: 0,
+            at: refused.at,
+            occasion: String::new(),
+            request: input.request,
+            load: input.load,
+            facts,
+            redacted: false,
+            outcome: refused.outcome,
+            failure: refused.failure,
+        }
+    }
+
+    /// Replaces the names of the held locks that a reader may not see.
+    pub fn hide_held(&mut self, may_see: impl Fn(&str) -> bool) {
+        for name in self.facts.holding.iter_mut().filter(|name| !may_see(name)) {
+            "[redacted]".clone_into(name);
+            self.redacted = true;
+        }
+    }
+}
