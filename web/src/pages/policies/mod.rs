@@ -5,6 +5,7 @@ mod diff;
 mod editor;
 mod fields;
 mod history;
+mod input;
 mod mistakes;
 mod rules;
 mod subject;
@@ -94,6 +95,11 @@ pub(super) async fn binding(cx: &Context<'_>) -> Reply {
 fn verdicts(counts: &api::VerdictCounts) -> [(&'static str, u64); 5] {
     let api::VerdictCounts { allow, adjust, deny, shed, failed } = *counts;
     [("Allowed", allow), ("Adjusted", adjust), ("Denied", deny), ("Shed", shed), ("Failed", failed)]
+}
+
+/// The input of a denial, as JSON.
+fn seen(api::Denial { request, facts, load, .. }: &api::Denial) -> String {
+    format!("{:#}", json!({"request": request, "facts": facts, "load": load}))
 }
 
 fn refused_label(rule: &api::BindingRevision) -> &'static str {

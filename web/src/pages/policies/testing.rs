@@ -1,22 +1,14 @@
 //! Trying a version without effect: on one request, or on the recorded ones.
 
 use super::changes::pattern;
+use super::input::{self, ENDINGS, LOAD};
 use super::subject::Subject;
 use super::{fields, verdicts};
-use crate::pages::instant;
 use crate::pages::prelude::*;
+use std::collections::BTreeMap;
 
-/// The figures of the load that a test can set, with their labels.
-const LOAD: [(&str, &str); 8] = [
-    ("queue_depth", "Waiters for the lock"),
-    ("raft_lag", "Entries not applied"),
-    ("client_held", "Locks the client holds"),
-    ("client_queued", "Locks the client waits for"),
-    ("node_inflight", "Queued proposals"),
-    ("node_limit", "Proposal limit"),
-    ("p50_us", "Acquire P50 (µs)"),
-    ("p99_us", "Acquire P99 (µs)"),
-];
+const REDACTED: &str = "A part of this request is redacted, so the test may give another verdict.";
+const GONE: &str = "This denial is gone. A node keeps only the last ones, and forgets them when it restarts.";
 
 /// The tone and the word of an answer, or of the lack of one.
 fn label(outcome: &Option<api::PolicyOutcome>) -> (&'static str, &'static str) {
@@ -35,58 +27,49 @@ struct Test<'a> {
     cx: &'a Context<'a>,
     subject: Subject,
     tested: Option<api::PolicyTested>,
+    /// The fields of the denial that the form was opened with.
+    filled: BTreeMap<&'static str, String>,
+    /// What to know about that denial.
+    caveat: Option<&'static str>,
+}
+
+impl Test<'_> {
+    /// What a field has before anybody types into it.
+    fn first(&self, key: &str) -> &str {
+        let default = match key {
+            "ttl_ms" => "30s",
+            "wait_ms" => "0s",
+            _ => "",
+        };
+        self.filled.get(key).map_or(default, String::as_str)
+    }
+
     /// Whether one of the rarely used fields is set.
-    expanded: bool,
+    fn is_expanded(&self) -> bool {
+        !self.filled.is_empty()
+            || self.cx.has_any(&["operation", "mode", "at", "priority", "principal", "holders"])
+            || self.cx.has_any(&["holding", "previous", "waited_ms", "held_ms", "permits"])
+            || self.cx.has_any(&LOAD.map(|(key, _)| key))
+    }
 }
 
 pub(crate) async fn test(cx: &Context<'_>) -> Reply {
     let subject = Subject::read(cx).await?;
     let run = async {
-        let ms = |key, default| {
-            fields::read(cx, key, "int").map(|ms| ms.unwrap_or(api::SettingValue::Int(default)))
-        };
-        let request = json!({
-            "operation": cx.required("operation").unwrap_or("acquire"),
-            "resource": cx.required("resource")?,
-            "client_id": cx.required("client_id").unwrap_or("test"),
-            "principal": cx.value("principal"),
-            "mode": cx.required("mode").unwrap_or("exclusive"),
-            "ttl_ms": ms("ttl_ms", 10_000)?,
-            "wait_ms": ms("wait_ms", 0)?,
-            "priority": cx.number("priority")?.unwrap_or(0),
-            "metadata": metadata(cx.value("metadata"))?,
-            "received_ms": received(cx)?.0,
-        });
-        let mut body = json!({"request": request, "settings": subject.settings(cx)?});
-        for (key, _) in LOAD {
-            body["load"][key] = cx.number(key)?.unwrap_or(0).into();
-        }
+        let mut body = input::read(cx)?;
+        body["settings"] = json!(subject.settings(cx)?);
         cx.post(subject.path("test")).json(body).harmless().send().await
     };
     let tested = cx.attempt(run).await;
-    let expanded = cx.has_any(&["operation", "mode", "at", "priority", "principal"])
-        || cx.has_any(&LOAD.map(|(key, _)| key));
-    cx.page(Test { cx, subject, tested, expanded })
-}
-
-fn received(cx: &Context<'_>) -> Block<api::Time> {
-    let Ok(text) = cx.required("at") else { return Ok(cx.now) };
-    let detail = || format!("`{text:.64}` is not a valid time. Write it like 2026-05-04 03:12.");
-    instant::read(text, cx.now, &cx.zone).ok_or_else(|| Failure::invalid("at", detail()))
-}
-
-fn metadata(text: &str) -> Block<serde_json::Value> {
-    let mut pairs = json!({});
-    for line in text.lines().filter(|line| !line.trim().is_empty()) {
-        let invalid =
-            |fault| Failure::invalid("metadata", format!("The metadata `{line:.64}` {fault}."));
-        let (key, value) = line.split_once('=').ok_or_else(|| invalid("is not `key=value`"))?;
-        if pairs.get(key.trim()).is_some() {
-            return Err(invalid("repeats a key"));
-        }
-        pairs[key.trim()] = value.trim().into();
-    }
-    Ok(pairs)
+    let mut kept = subject.binding.iter().flat_map(|binding| &binding.denials);
+    let denial = kept.find(|denial| denial.id == cx.value("denial"));
+    let caveat = match denial {
+        Some(denial) if denial.redacted => Some(REDACTED),
+        None if cx.has_any(&["denial"]) && !cx.is_post() => Some(GONE),
+        _ => None,
+    };
+    let filled = denial.map(|denial| input::written(cx, denial)).unwrap_or_default();
+    cx.page(Test { cx, subject, tested, filled, caveat })
 }
 
 #[derive(Template)]
