@@ -176,6 +176,10 @@ fn long_names_and_widely_spread_durations_fit_into_every_message() {
     let measures = [Measure::Acquire, Measure::Release, Measure::Renew, Measure::Wait];
     for step in 0..=60 {
         recorder.tick(step * 15_000, None);
+        for number in 0..=verdicts::REVISIONS_MAX as u64 {
+            let binding = format!("{number:064}").into();
+            recorder.judged(Revision { binding, number: u64::MAX, is_shadow: true }, None);
+        }
         for (n, code) in Code::ALL.iter().enumerate() {
             let domain = format!("{n:0510}");
             for took in [Duration::ZERO, Duration::from_secs(60)] {

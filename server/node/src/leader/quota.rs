@@ -369,3 +369,28 @@ fn crowded(table: &LockTable, request: &Acquire, ahead: usize, own: u32) -> Opti
     full(Bound::Queue, queue_length as u64, table.queue_max(&request.resource))
         .or_else(|| full(Bound::ClientTickets, tickets.into(), table.limits().client_tickets_max))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::tests::{acquire, start};
+    use futures_util::FutureExt as _;
+    use leasehold_core::RequestId;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_denial_waits_only_for_attempts_with_its_own_id() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let node = start(dir.path()).await;
+        let request = |id| Acquire { request_id: RequestId::parse(id).ok(), ..acquire(&node, "r") };
+        let (own, other) = (request("own"), request("other"));
+        let quota = &node.inner.leader.quota;
+        let in_flight = quota.try_count(&node.table(), Demand::Grant(&own), None, None);
+        assert_eq!(node.will_remember(&other).now_or_never(), Some(false));
+
+        let mut repeat = Box::pin(node.will_remember(&own));
+        assert_eq!((&mut repeat).now_or_never(), None);
+        drop(in_flight);
+        assert_eq!(repeat.now_or_never(), Some(false));
+        node.shutdown().await;
+    }
+}

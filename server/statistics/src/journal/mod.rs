@@ -32,6 +32,8 @@ pub(crate) mod testing;
 mod tests;
 pub(crate) mod tier;
 #[cfg(test)]
+mod verdict_tests;
+#[cfg(test)]
 mod week_tests;
 pub(crate) mod writer;
 

@@ -121,5 +121,6 @@ fn pause_after_expiry(ann: &mut Client) {
     let token = ann.acquire(&plain("ledgers/1")).token();
     ann.let_go("ledgers/1", token);
     ann.acquire(&ask("ledgers/1", "a", SHORTEST_TTL_MS)).token();
-    assert_eq!(denial(ann, &with(plain("ledgers/1"), json!({"wait_ms": 60_000}))), "rule_1");
+    let paused = ann.acquire(&with(plain("ledgers/1"), json!({"wait_ms": 60_000})));
+    assert_eq!(paused.problem(429, "shed")["reason"], "not_yet");
 }

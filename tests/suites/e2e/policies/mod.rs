@@ -3,22 +3,25 @@
 mod author;
 mod backtests;
 mod cookbook;
+mod denials;
 mod emergency;
 mod facts;
 mod failures;
 mod file;
 mod holders;
 mod offline;
+mod pauses;
 mod pipeline;
 mod quotas;
 mod rules;
 mod turns;
 mod uploads;
 mod verbs;
+mod verdicts;
 mod waiters;
 
 use leasehold_harness::process::{clean_command, client_of, text};
-use leasehold_harness::{Client, Server, Value, ask, json, leasehold_bin, with};
+use leasehold_harness::{Client, Server, Value, ask, enforced, json, leasehold_bin, with};
 use tempfile::TempDir;
 
 const TTL_MS: u64 = 600_000;
@@ -36,6 +39,22 @@ fn guarded(guest: &str, settings: Value) -> (Server, Client) {
 
 fn plain(resource: &str) -> Value {
     ask(resource, "a", TTL_MS)
+}
+
+fn waiter(resource: &str, name: &str) -> Value {
+    with(ask(resource, name, TTL_MS), json!({"wait_ms": 60_000}))
+}
+
+/// Ends a grant as an operator would.
+fn force(client: &mut Client, resource: &str, token: u64) {
+    let order = json!({"resource": resource, "token": token, "when": "now", "reason": "stuck"});
+    client.post("/v1/lock/force-release", &order).ok();
+}
+
+/// Binds CEL to a domain, under the domain's name.
+fn bind_cel(client: &mut Client, domain: &str, mode: &str, settings: Value) {
+    let binding = enforced("cel", &format!("{domain}/**"), settings);
+    client.bind(domain, &with(binding, json!({"mode": mode}))).ok();
 }
 
 fn with_ticket(resource: &str) -> Value {

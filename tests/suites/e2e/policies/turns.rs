@@ -4,7 +4,7 @@ use leasehold_harness::{
     Client, Server, Value, ask, ask_on, enforced, eventually, json, padded_guest, with,
 };
 
-use super::{TTL_MS, plain};
+use super::{TTL_MS, force, plain, waiter};
 use crate::cli::expect_ok;
 
 const ONCE_A_DAY: &str = "now - previous.ended >= duration('20h')";
@@ -12,10 +12,6 @@ const AFTER_A_RELEASE: &str = "previous.how in ['', 'released'] && now >= previo
 
 fn rule(client: &mut Client, domain: &str, rule: &str) {
     client.enforce(domain, "cel", &format!("{domain}/**"), json!({"rules": [rule]}));
-}
-
-fn waiter(resource: &str, name: &str) -> Value {
-    with(ask(resource, name, TTL_MS), json!({"wait_ms": 60_000}))
 }
 
 fn release_and_acquire(client: &mut Client, resource: &str) -> Value {
@@ -34,6 +30,7 @@ fn rules_see_the_state_at_the_grant() {
     the_head_is_not_punished(&server, &mut client);
     an_outdated_verdict_fails_nothing(&server, &mut client);
     the_reader_that_ends_last_is_previous(&server, &mut client);
+    a_cap_by_the_queue_holds_at_the_turn(&server, &mut client);
 }
 
 fn once_a_day(server: &Server, client: &mut Client) {
@@ -110,9 +107,42 @@ fn the_reader_that_ends_last_is_previous(server: &Server, client: &mut Client) {
         .map(|()| client.acquire(&with(plain("hot/read"), json!({"mode": "shared"}))).token());
     let mut writer = server.enqueue(&waiter("hot/read", "w"), 1);
     client.let_go("hot/read", second);
-    let force = json!({"resource": "hot/read", "token": first, "when": "now", "reason": "stuck"});
-    client.post("/v1/lock/force-release", &force).ok();
+    force(client, "hot/read", first);
     writer.finish().problem(403, "policy_denied");
+}
+
+fn a_cap_by_the_queue_holds_at_the_turn(server: &Server, client: &mut Client) {
+    let cap = json!({"max_ttl": "load.queue_depth > 0 ? duration('50s') : duration('1h')"});
+    client.enforce("fair", "cel", "fair/**", cap.clone());
+    let mut token = client.acquire(&plain("fair/x")).token();
+    let waiting = [1, 2, 3].map(|n| server.enqueue(&waiter("fair/x", &format!("w{n}")), n));
+    let terms = [(TTL_MS, "allow"), (50_000, "adjust"), (TTL_MS, "allow")];
+    for (turn, (mut next, (ttl_ms, verdict))) in waiting.into_iter().zip(terms).enumerate() {
+        if turn == 2 {
+            // A changed binding decides anew.
+            client.enforce("fair", "cel", "fair/**", cap.clone());
+        }
+        client.let_go("fair/x", token);
+        let grant = next.finish();
+        assert_eq!(grant.ok()["ttl_ms"], ttl_ms, "turn {turn}");
+        assert_eq!(grant.ok()["policies"][0]["verdict"], verdict, "turn {turn}");
+        token = grant.token();
+    }
+}
+
+#[test]
+fn an_edit_of_a_large_policy_costs_no_waiter_its_place() {
+    let server = crate::configured().flag("--large-policies", true).start();
+    let mut client = server.client();
+    client.upload("large", &padded_guest("ttl-limits", 1 << 20)).ok();
+    let mut token = client.acquire(&plain("pay/x")).token();
+    let waiting: Vec<_> =
+        (1..=200).map(|n| server.enqueue(&waiter("pay/x", &format!("w{n}")), n)).collect();
+    client.enforce("cap", "large", "pay/**", json!({}));
+    for mut next in waiting {
+        client.let_go("pay/x", token);
+        token = next.finish().token();
+    }
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn the_renewal_of_an_old_grant_does_not_lengthen_the_covered_period() -> Test {
 }
 
 #[test]
-fn the_counts_of_a_revision_are_merged_and_each_missing_member_is_named() -> Test {
+fn the_refusals_of_a_revision_are_merged_and_each_missing_member_is_named() -> Test {
     let mut node = Node::new();
     node.add("p", &guest::deny("no", "never"), json!({"mode": "shadow"}));
     let inquiry = Inquiry::Binding("p".into());
@@ -85,22 +85,21 @@ fn the_counts_of_a_revision_are_merged_and_each_missing_member_is_named() -> Tes
     node.bind("p", json!({"mode": "shadow"}));
     node.ask(json!({}))?;
     let started = |at| Some(node.policies.answer(&inquiry, at));
-    let binding = node.store.0.binding("p")?;
-    let merge = |answers, removed_at| {
-        let survey = Survey::new(1, answers, Some((9, removed_at)));
-        node.policies.with_activity(binding.clone(), &survey, node.now)
-    };
+    let mut binding = node.store.0.binding("p")?.clone();
+    binding.activity = node.policies.activity(&binding, node.now);
+    let since = binding.current.changed_at;
 
-    let whole = merge(vec![(1, started(early)), (2, started(early)), (3, outdated)], early);
-    let did = whole.activity.as_ref().expect("it runs");
-    assert_eq!((did.verdicts.deny, did.refused.len(), did.refused[0].count), (2, 1, 2));
-    assert!(gaps(whole.coverage.as_ref()).is_empty());
-    assert_eq!(whole.coverage.and_then(|it| it.since), Some(binding.current.changed_at));
+    let answers = vec![(1, started(early)), (2, started(early)), (3, outdated)];
+    let whole = Survey::new(1, answers, Some((9, early)));
+    whole.add_refused(&mut binding);
+    let did = binding.activity.expect("it runs");
+    assert_eq!((did.refused.len(), did.refused[0].count), (1, 2));
+    assert_eq!(whole.gaps(since), []);
 
     let of_old_release = Some(node.policies.report(node.now));
-    let partial = merge(vec![(1, started(late)), (2, None), (3, of_old_release)], late);
-    assert_eq!(gaps(partial.coverage.as_ref()), ["silent", "old_release", "restarted", "removed"]);
-    assert_eq!(partial.coverage.and_then(|it| it.since), Some(late));
+    let answers = vec![(1, started(late)), (2, None), (3, of_old_release)];
+    let partial = Coverage::new(None, Survey::new(1, answers, Some((9, late))).gaps(since), 0);
+    assert_eq!(gaps(Some(&partial)), ["silent", "old_release", "restarted", "removed"]);
     Ok(())
 }
 
