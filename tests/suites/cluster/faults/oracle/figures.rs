@@ -69,6 +69,8 @@ pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
     let requests = bounds(&[Granted, Released, Held, Shed, Denied, NoLeader]);
     reading.compare("the count of requests", count(&refusals["requests"]), requests);
 
+    judge_verdicts(reading, query.is_empty().then(|| bounds(&[Denied])))?;
+
     for page in ["", "shedding"] {
         let html = reading.page(page)?;
         judge_tiles(reading, page, &html, &refusals);
@@ -84,6 +86,18 @@ pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
         }
     }
     Some(())
+}
+
+/// The night's only binding covers all locks, so only a reader without a scope may see its denials.
+fn judge_verdicts(reading: &mut Reading<'_>, denied: Option<RangeInclusive<u64>>) -> Option<()> {
+    let verdicts = reading.api("verdicts")?;
+    let bounds = denied.unwrap_or(0..=0);
+    let rows = items(&verdicts["bindings"]).iter().filter(|row| row["name"] == "freeze");
+    let of_binding = rows.map(|row| count(&row["enforced"]["deny"])).sum();
+    reading.compare("the denials of the binding", of_binding, bounds);
+    let of_steps = items(&verdicts["enforced"]).iter().map(|step| count(&step["deny"])).sum();
+    reading.compare("the denials in the chart", of_steps, of_binding..=of_binding);
+    reading.page("policies").map(drop)
 }
 
 /// The sum of the rows of one kind.

@@ -80,8 +80,13 @@ impl Caller<'_> {
                     .expect("no test thread panicked")
                     .insert(client.to_owned());
             }
+            let is_paused = answer.json()["reason"] == "not_yet";
+            if is_paused {
+                // It comes back with the same id, and at times too early.
+                self.pause(400);
+            }
             let goes_on = body["keep_place"] == true && answer.json()["code"] == "wait_timeout";
-            if !goes_on {
+            if !goes_on && !is_paused {
                 return (answer.status == 200).then(|| answer.json());
             }
         }

@@ -75,7 +75,7 @@ impl Log<'_> {
             Rule::Quota => {
                 self.held.values().filter(|lock| is_covered(lock)).count() as u64 >= limit
             }
-            Rule::Spacing => {
+            Rule::Spacing | Rule::Pause => {
                 // The time in which the cluster's clock was behind is dated at half speed.
                 let has_wrong_clock = scene.has_wrong_clock.load(Ordering::Relaxed);
                 let limit = if has_wrong_clock { limit / 2 } else { limit };

@@ -1,6 +1,6 @@
 //! Policies that keep changing under load, and the promise that each grant obeys them.
 //!
-//! An operator enforces, tightens and lifts four rules, and `callers` take every way to a grant
+//! An operator enforces, tightens and lifts five rules, and `callers` take every way to a grant
 //! meanwhile. The level of a rule follows from the number of its revision. So the events alone tell the
 //! `checker` what was enforced at each point of the log, also after a change that got no answer.
 
@@ -23,11 +23,13 @@ pub(super) use checker::judge;
 
 /// Enough to keep a queue at most of the locks.
 const CALLERS: usize = 10;
-const LOCKS: [&str; 5] =
-    ["r/frozen/lock", "r/counted/0", "r/counted/1", "r/spaced/lock", "r/plain"];
+const LOCKS: [&str; 6] =
+    ["r/frozen/lock", "r/counted/0", "r/counted/1", "r/spaced/lock", "r/paused/lock", "r/plain"];
 pub(super) const POOLS: [&str; 2] = ["r/frozen/pool", "r/counted/pool"];
 /// After this time without an answer, a call is tried at another node.
 const ATTEMPT: Duration = Duration::from_secs(4);
+/// The name under which this release's `cel` is stored. A trial may begin with an earlier release.
+const TODAYS_CEL: &str = "todays-cel";
 
 /// The clients that were told 403. Each makes one request.
 pub(super) type Denied = Mutex<BTreeSet<String>>;
@@ -38,6 +40,8 @@ enum Rule {
     Cap,
     Quota,
     Spacing,
+    /// As `Spacing`, but it tells its callers to come back.
+    Pause,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +58,7 @@ impl Level {
 }
 
 impl Rule {
-    const ALL: [Self; 4] = [Self::Freeze, Self::Cap, Self::Quota, Self::Spacing];
+    const ALL: [Self; 5] = [Self::Freeze, Self::Cap, Self::Quota, Self::Spacing, Self::Pause];
 
     fn name(self) -> String {
         format!("{self:?}").to_lowercase()
@@ -68,6 +72,7 @@ impl Rule {
             Self::Cap => "r/",
             Self::Quota => "r/counted/",
             Self::Spacing => "r/spaced/",
+            Self::Pause => "r/paused/",
         }
     }
 
@@ -77,7 +82,7 @@ impl Rule {
             Self::Freeze => (0, 0),
             Self::Cap => (ttl_ms(scene, 400), ttl_ms(scene, 0)),
             Self::Quota => (3, 1),
-            Self::Spacing => (150, 400),
+            Self::Spacing | Self::Pause => (150, 400),
         };
         if level == Level::Tight { tight } else { loose }
     }
@@ -91,6 +96,9 @@ impl Rule {
             Self::Spacing => {
                 let rule = format!("now - previous.ended >= duration('{limit}ms')");
                 ("cel", json!({"rules": [rule]}))
+            }
+            Self::Pause => {
+                (TODAYS_CEL, json!({"not_before": format!("previous.ended + duration('{limit}ms')")}))
             }
         };
         let prefix = self.prefix(level);
@@ -136,6 +144,13 @@ fn raised_ttl_ms(scene: &Scene) -> u64 {
 /// Binds the rules in shadow mode, so that they are compiled before the load begins.
 pub(super) fn bind_all(scene: &Scene) {
     let mut roaming = Roaming::by(scene.book.clone());
+    let file = include_bytes!("../../../../../plugins/builtin/built/cel.wasm");
+    let path = format!("/v1/policies/{TODAYS_CEL}/versions");
+    let headers = [("Content-Type", "application/wasm")];
+    within(PATIENCE, "the policy is stored", || {
+        let answer = roaming.attempt(|client| client.try_call("POST", &path, &headers, file))?;
+        (answer.status < 300).then_some(())
+    });
     for rule in Rule::ALL {
         within(PATIENCE, "a rule is bound", || {
             (rule.revision(&mut roaming)? > 0 || rule.advance(0, &mut roaming, scene)).then_some(())
