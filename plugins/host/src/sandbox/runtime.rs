@@ -30,7 +30,8 @@ impl Runtime {
                 })
             });
         started.map_err(|error| {
-            Rejection::transient(Step::Link, format!("cannot start the sandbox: {error:#}"))
+            let advice = "it needs address space, so check the node's `ulimit -v`";
+            Rejection::transient(Step::Link, format!("cannot start the sandbox ({advice}): {error:#}"))
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Bounds one kind of slow work: a few run, some wait, the rest are refused at once.
 
 use leasehold_convert::{ApiError, problem};
-use leasehold_node::Failure;
+use leasehold_wire::api::{Code, Problem};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -54,7 +54,13 @@ pub(super) async fn on_own_thread<T: Send + 'static>(
 ) -> Result<T, ApiError> {
     let (done, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name("policy-work".to_owned());
-    thread.spawn(move || drop(done.send(work()))).map_err(|_| Failure::Overloaded)?;
+    thread.spawn(move || drop(done.send(work()))).map_err(|error| {
+        let detail = format!(
+            "the node cannot start a thread for the policy ({error}): check its limits on address \
+             space (`ulimit -v`) and on threads"
+        );
+        Problem::new(503, Code::PolicyUnavailable, detail)
+    })?;
     result.await.map_err(|_| {
         ApiError::internal("a policy operation failed with an internal error (panic)".to_owned())
     })
@@ -64,7 +70,6 @@ pub(super) async fn on_own_thread<T: Send + 'static>(
 mod tests {
     use super::*;
     use futures_util::FutureExt as _;
-    use leasehold_wire::api::Code;
 
     #[tokio::test]
     async fn abandoned_work_keeps_its_place_and_a_full_lane_refuses_at_once() {
