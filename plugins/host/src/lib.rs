@@ -24,7 +24,7 @@ pub mod sandbox;
 
 pub use catalog::{Author, Catalog, Change, Rank, Writes};
 pub use engine::{
-    Chain, Inquiry, Judged, Lacks, LastVerdicts, LoadParts, Occasion, Offline, Options, Policies, Question,
-    ReadsPrevious, Redaction, Ruling, Survey, Terms, Trial, VerdictCounter, add_states,
+    Chain, Inquiry, Judged, Lacks, LastVerdicts, LoadParts, Occasion, Offline, Options, Policies,
+    Question, ReadsPrevious, Redaction, Ruling, Survey, Terms, Trial, VerdictCounter, add_states,
 };
 pub use refusal::Refusal;

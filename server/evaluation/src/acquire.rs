@@ -90,7 +90,13 @@ impl Evaluator {
         }
     }
 
-    async fn attempt(&self, call: Call, asked: &Acquire, wait: Wait, last: &LastVerdicts) -> Result<Attempt, ApiError> {
+    async fn attempt(
+        &self,
+        call: Call,
+        asked: &Acquire,
+        wait: Wait,
+        last: &LastVerdicts,
+    ) -> Result<Attempt, ApiError> {
         let mut acquire = Box::new(asked.clone());
         acquire.approval.catalog_version = self.node.catalog_version();
         self.policies.sync().await?;
@@ -152,7 +158,8 @@ impl Evaluator {
         last: &LastVerdicts,
     ) -> Result<(Verdict<Terms>, Vec<QuotaMutexGuard>), ApiError> {
         let mut operation = [Operation::Acquire(acquire.clone())];
-        let (mut verdicts, quota_mutexes) = self.evaluate(call, &mut operation, std::slice::from_ref(last), wait_ms).await?;
+        let (mut verdicts, quota_mutexes) =
+            self.evaluate(call, &mut operation, std::slice::from_ref(last), wait_ms).await?;
         let ([Operation::Acquire(evaluated)], Some(verdict)) = (operation, verdicts.pop()) else {
             return Err(send_again().into());
         };

@@ -187,7 +187,9 @@ impl Evaluator {
         for index in from_random_start(operations.len()) {
             let last = &lasts[index];
             let mut verdict = match (&operations[index], &mut renewals) {
-                (Operation::Acquire(acquire), Some(renewals)) => renewals.repeat(acquire, last).await,
+                (Operation::Acquire(acquire), Some(renewals)) => {
+                    renewals.repeat(acquire, last).await
+                }
                 (Operation::Renew(grant, ttl), Some(renewals)) => {
                     renewals.grant(grant, ttl.map(|ttl| ttl.ms), last).await
                 }

@@ -56,7 +56,8 @@ impl Evaluator {
             _ => chain.limiting_ttl(),
         };
 
-        let mut question = self.of_renewal(&chain, &grant, old_ttl_ms, Some(ttl.ms)).in_attempt(last);
+        let mut question =
+            self.of_renewal(&chain, &grant, old_ttl_ms, Some(ttl.ms)).in_attempt(last);
         input::as_if_not_held(&mut question);
         question.occasion = Occasion::Raise;
         if !is_rebound {
@@ -81,7 +82,8 @@ impl Evaluator {
         let chain = self.policies.engine.chain(named.resource.as_str(), PolicyOperation::Acquire);
         let chain = chain.filter(|chain| chain.has_shadow_binding() && !chain.is_large())?;
         let (grant, ttl_ms) = self.raised_grant(named, new_ttl_ms)?;
-        let mut question = self.of_renewal(&chain, &grant, ttl_ms, Some(new_ttl_ms)).in_attempt(last);
+        let mut question =
+            self.of_renewal(&chain, &grant, ttl_ms, Some(new_ttl_ms)).in_attempt(last);
         question.input.request.ttl_ms = ttl_ms;
         question.input.request.received_ms = date_of(grant.granted_at_ms);
         question.backdated_ms = question.facts.held_ms;

@@ -47,7 +47,8 @@ impl Evaluator {
         if let Some(mut renewals) = self.renewals(call).await? {
             for index in from_random_start(leases.len()) {
                 let last = LastVerdicts::default();
-                verdicts[index] = Box::pin(renewals.lease(&caller, leases[index], None, &last)).await;
+                verdicts[index] =
+                    Box::pin(renewals.lease(&caller, leases[index], None, &last)).await;
             }
         }
         retain_allowed(&mut leases, &verdicts);
@@ -80,7 +81,12 @@ pub(crate) struct Renewals<'a> {
 }
 
 impl Renewals<'_> {
-    pub(crate) async fn grant(&mut self, named: &GrantRef, new_ttl_ms: Option<u64>, last: &LastVerdicts) -> Verdict {
+    pub(crate) async fn grant(
+        &mut self,
+        named: &GrantRef,
+        new_ttl_ms: Option<u64>,
+        last: &LastVerdicts,
+    ) -> Verdict {
         match self.evaluator.node.live_grant(named.token) {
             Some(grant) if grant.resource == named.resource && !grant.draining => {
                 // Renewing one grant renews its whole lease.
@@ -99,7 +105,13 @@ impl Renewals<'_> {
         self.grant(&named, None, last).await
     }
 
-    async fn lease(&mut self, caller: &Caller, lease: LeaseId, new_ttl_ms: Option<u64>, last: &LastVerdicts) -> Verdict {
+    async fn lease(
+        &mut self,
+        caller: &Caller,
+        lease: LeaseId,
+        new_ttl_ms: Option<u64>,
+        last: &LastVerdicts,
+    ) -> Verdict {
         let node = &self.evaluator.node;
         let live = node.live_lease(lease).filter(|(owner, _)| caller.is(owner));
         let Some((_, ttl_ms)) = live else { return Ok(()) };
@@ -125,7 +137,13 @@ impl Renewals<'_> {
         Ok(())
     }
 
-    async fn one(&self, grant: &Grant, ttl_ms: u64, new_ttl_ms: Option<u64>, last: &LastVerdicts) -> Verdict {
+    async fn one(
+        &self,
+        grant: &Grant,
+        ttl_ms: u64,
+        new_ttl_ms: Option<u64>,
+        last: &LastVerdicts,
+    ) -> Verdict {
         let evaluator = self.evaluator;
         let host = &self.evaluator.policies;
         let Some(chain) = host.engine.chain(grant.resource.as_str(), PolicyOperation::Renew) else {

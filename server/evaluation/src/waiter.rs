@@ -165,7 +165,9 @@ impl WaitReviewer for Reviewer<'_> {
     async fn granted(&mut self, grant: &Grant) {
         let engine = &self.evaluator.policies.engine;
         let shadows = self.shadows_asked_in.and_then(|version| {
-            engine.chain(grant.resource.as_str(), PolicyOperation::Acquire)?.shadows_of_turn(version)
+            engine
+                .chain(grant.resource.as_str(), PolicyOperation::Acquire)?
+                .shadows_of_turn(version)
         });
         let Some(chain) = shadows else { return };
         let mut question = self.evaluator.of_acquire(&chain, &self.asked, self.left_ms(), |_| 0);
@@ -213,7 +215,8 @@ impl Reviewer<'_> {
         let question = question.in_attempt(self.last);
         self.evaluator.terms(Call::now(), chain, question, &mut acquire).await?;
         // At its turn nobody is ahead of it, so a cap that depends on the queue would never apply.
-        let had_lower_cap = ticket.ttl_cap_ms.zip(acquire.ttl_cap_ms).is_some_and(|(had, has)| had < has);
+        let had_lower_cap =
+            ticket.ttl_cap_ms.zip(acquire.ttl_cap_ms).is_some_and(|(had, has)| had < has);
         if had_lower_cap && !node.is_rebound_since_arrival(ticket) {
             acquire.ttl_cap_ms = ticket.ttl_cap_ms;
             acquire.policies.clone_from(&ticket.policies);
@@ -231,7 +234,8 @@ impl Reviewer<'_> {
         let call = Call::now();
         let mut question = self.evaluator.of_waiter(&chain, &self.asked, ticket, self.left_ms());
         question.occasion = Occasion::Review;
-        let terms = self.evaluator.evaluate_waiter(call, chain, question.in_attempt(self.last)).await?;
+        let terms =
+            self.evaluator.evaluate_waiter(call, chain, question.in_attempt(self.last)).await?;
         if let Some(wait_ms) = terms.wait_ms {
             self.ends = call.received + Duration::from_millis(wait_ms);
             self.is_shortened = true;

@@ -60,15 +60,19 @@ impl Activity {
             gaps.push(CoverageGap::new("silent", "The leader could not read its journal in time."));
         }
         if let Some(JournalGap { from, to, .. }) = self.lost.last().filter(|gap| gap.to > since) {
-            let message = format!("A leader's counts are missing, most recently from {from} to {to}.");
+            let message =
+                format!("A leader's counts are missing, most recently from {from} to {to}.");
             gaps.push(CoverageGap::new("restarted", message));
         }
         if let Some(until) = self.uncounted_until.filter(|until| *until > since) {
-            let message = format!("The verdicts of an earlier release, up to {until}, are not counted.");
+            let message =
+                format!("The verdicts of an earlier release, up to {until}, are not counted.");
             gaps.push(CoverageGap::new("old_release", message));
         }
         if self.capped_until > Some(since) {
-            let message = format!("At times more than {REVISIONS_MAX} bindings had verdicts, and only that many were counted.");
+            let message = format!(
+                "At times more than {REVISIONS_MAX} bindings had verdicts, and only that many were counted."
+            );
             gaps.push(CoverageGap::new("capped", message));
         }
         gaps

@@ -417,7 +417,8 @@ impl Statistics {
         period: Period,
         domain: Option<&str>,
     ) -> Result<Arc<Performance>, Forgotten> {
-        let selection = Selection { domain: domain.map(str::to_owned), timings: true, verdicts: false };
+        let selection =
+            Selection { domain: domain.map(str::to_owned), timings: true, verdicts: false };
         self.collect(&self.performance, (period, selection), Merged::into_performance).await
     }
 
@@ -427,7 +428,8 @@ impl Statistics {
         period: Period,
         domain: Option<&str>,
     ) -> Result<Arc<Refusals>, Forgotten> {
-        let selection = Selection { domain: domain.map(str::to_owned), timings: false, verdicts: false };
+        let selection =
+            Selection { domain: domain.map(str::to_owned), timings: false, verdicts: false };
         self.collect(&self.refusals, (period, selection), Merged::into_refusals).await
     }
 

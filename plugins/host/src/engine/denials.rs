@@ -28,7 +28,8 @@ impl Kept {
         let caller = (&request.principal, &request.client_id);
         let asked = (&request.resource, request.mode as u8, request.ttl_ms, &request.metadata.0);
         let id = hash((denial.revision, &denial.occasion, code, caller, asked));
-        let likeness = Likeness::new(&request.principal, &request.client_id, &request.resource, hash(code));
+        let likeness =
+            Likeness::new(&request.principal, &request.client_id, &request.resource, hash(code));
         denial.id = format!("{:08x}", id as u32);
         Self { bytes: json(&denial).len(), likeness, denial }
     }
@@ -66,7 +67,8 @@ mod tests {
     use serde_json::json;
 
     fn kept(client_id: &str, resource: &str, note: &str) -> Kept {
-        let request = json!({"resource": resource, "client_id": client_id, "metadata": {"note": note}});
+        let request =
+            json!({"resource": resource, "client_id": client_id, "metadata": {"note": note}});
         let denial = json!({
             "id": "", "revision": 1, "at": "2027-01-01T00:00:00.000Z", "occasion": "arrival",
             "request": request, "load": {}, "facts": {}, "redacted": false,
@@ -84,7 +86,10 @@ mod tests {
             }
             let locks: Vec<_> = denials.all().into_iter().map(|it| it.request.resource).collect();
             let newest = (102 - count..=100).map(|number| format!("pay/{number}"));
-            assert_eq!(locks, Vec::from_iter(["pay/salaries".to_owned()].into_iter().chain(newest)));
+            assert_eq!(
+                locks,
+                Vec::from_iter(["pay/salaries".to_owned()].into_iter().chain(newest))
+            );
         }
     }
 }

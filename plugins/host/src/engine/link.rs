@@ -14,8 +14,8 @@ use crate::catalog::Bound;
 use crate::refusal::{RETRY_MS, Refusal, unavailable};
 use crate::sandbox::{Evaluation, Failure, FailureKind};
 use leasehold_wire::api::{
-    BindingMode, BindingRevision, Code, Denial, OnFailure, PolicyOperation, PolicyOutcome, Problem, RefusedRequest, Tier,
-    Verdict,
+    BindingMode, BindingRevision, Code, Denial, OnFailure, PolicyOperation, PolicyOutcome, Problem,
+    RefusedRequest, Tier, Verdict,
 };
 use std::sync::Arc;
 use std::time::Instant;
@@ -196,7 +196,13 @@ impl Link {
     }
 
     /// Logs a denial or a failure, and keeps its input, unless the operator wants no request recorded.
-    fn report(&self, question: &Question, row: &RefusedRequest, recording: &Recording, now: Instant) {
+    fn report(
+        &self,
+        question: &Question,
+        row: &RefusedRequest,
+        recording: &Recording,
+        now: Instant,
+    ) {
         self.reports.log.write(&self.name, self.rule(), row, now);
         if !recording.is_on() {
             return;
@@ -324,7 +330,11 @@ impl Link {
     }
 
     /// What an answer means if the binding is enforced.
-    pub(super) fn answered(&self, outcome: &PolicyOutcome, can_come_back: bool) -> Result<Ruling, Refusal> {
+    pub(super) fn answered(
+        &self,
+        outcome: &PolicyOutcome,
+        can_come_back: bool,
+    ) -> Result<Ruling, Refusal> {
         let noted = |ruling: &Ruling| Ruling { notes: outcome.notes.clone(), ..ruling.clone() };
         let detail = |what: &str| match outcome.reason.as_deref() {
             None | Some("") => format!("{} {what}", self.title()),

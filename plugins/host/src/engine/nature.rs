@@ -34,15 +34,17 @@ impl Nature {
 
     /// A rule can reach a variable only by its name. The same word in a string counts too, which is safe.
     fn of_rules(settings: &Settings) -> Self {
-        let expressions =
-            ["rules", "not_before", "max_ttl"].into_iter().flat_map(|key| match settings.get(key) {
+        let expressions = ["rules", "not_before", "max_ttl"].into_iter().flat_map(|key| {
+            match settings.get(key) {
                 Some(SettingValue::Text(rule)) => std::slice::from_ref(rule),
                 Some(SettingValue::Texts(rules)) => rules,
                 _ => &[],
-            });
+            }
+        });
         let is_separator = |letter: char| !letter.is_ascii_alphabetic() && letter != '_';
         let words: Vec<_> = expressions.flat_map(|rule| rule.split(is_separator)).collect();
-        let reads_moment = ["now", "load", "previous", "waited"].iter().any(|it| words.contains(it));
+        let reads_moment =
+            ["now", "load", "previous", "waited"].iter().any(|it| words.contains(it));
         Self {
             varies: reads_moment || settings.contains_key("not_before"),
             limits_ttl: settings.contains_key("max_ttl") || words.contains(&"ttl"),

@@ -95,7 +95,9 @@ impl Question {
     /// The occasion as the API names it.
     pub(super) fn occasion_word(&self) -> &'static str {
         match self.occasion {
-            Occasion::Arrival if self.input.request.operation == PolicyOperation::Renew => "renewal",
+            Occasion::Arrival if self.input.request.operation == PolicyOperation::Renew => {
+                "renewal"
+            }
             Occasion::Arrival => "arrival",
             Occasion::Waiting | Occasion::Review => "wait",
             Occasion::Turn => "turn",

@@ -31,7 +31,10 @@ impl Runtime {
             });
         started.map_err(|error| {
             let advice = "it needs address space, so check the node's `ulimit -v`";
-            Rejection::transient(Step::Link, format!("cannot start the sandbox ({advice}): {error:#}"))
+            Rejection::transient(
+                Step::Link,
+                format!("cannot start the sandbox ({advice}): {error:#}"),
+            )
         })
     }
 }

@@ -186,7 +186,8 @@ pub(super) fn outcome(wit::Outcome { decision, notes }: wit::Outcome) -> PolicyO
         wit::Decision::Allow => allow,
         wit::Decision::Deny(wit::Denial { code, reason }) => {
             let retry_after_ms = pause_in(&code);
-            let code = Some(if retry_after_ms.is_some() { NOT_YET_CODE.into() } else { name(code) });
+            let code =
+                Some(if retry_after_ms.is_some() { NOT_YET_CODE.into() } else { name(code) });
             let reason = Some(line(reason));
             PolicyOutcome { verdict: Verdict::Deny, code, reason, retry_after_ms, ..allow }
         }

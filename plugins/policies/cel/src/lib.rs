@@ -170,7 +170,10 @@ fn with_message<'a>(
 fn cannot_evaluate(part: Part, message: &str, why: &str) -> Outcome {
     let Part::Rule(number) = part else {
         let name = if part == Part::MaxTtl { "max_ttl" } else { "not_before" };
-        return Outcome::deny(&format!("{name}_error"), format!("{name} cannot be evaluated: {why}"));
+        return Outcome::deny(
+            &format!("{name}_error"),
+            format!("{name} cannot be evaluated: {why}"),
+        );
     };
     let cause = format!("rule {number} cannot be evaluated: {why}");
     let reason = if message.is_empty() { cause } else { format!("{message} ({cause})") };

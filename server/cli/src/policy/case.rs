@@ -3,8 +3,8 @@
 use super::args::Case;
 use super::versions::not_found;
 use crate::failure::Failure;
-use crate::output::{self, escape};
 use crate::notice;
+use crate::output::{self, escape};
 use crate::service::Service;
 use leasehold_wire::api::{Binding, Denial};
 use serde_json::json;

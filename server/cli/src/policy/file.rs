@@ -66,8 +66,11 @@ impl Entry {
 
     /// Turns `rules`, `not_before` and `max_ttl` into the policy and the settings that they stand for.
     fn expand_rules(&mut self) -> Result<(), String> {
-        let written =
-            RuleSet { rules: std::mem::take(&mut self.rules), not_before: self.not_before.take(), max_ttl: self.max_ttl.take() };
+        let written = RuleSet {
+            rules: std::mem::take(&mut self.rules),
+            not_before: self.not_before.take(),
+            max_ttl: self.max_ttl.take(),
+        };
         if self.policy.is_empty() {
             if written.is_empty() {
                 return Err("a binding needs `policy` or `rules`".to_owned());
@@ -104,7 +107,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 impl From<SetBinding> for Entry {
     fn from(mut rule: SetBinding) -> Self {
-        let RuleSet { rules, not_before, max_ttl } = RuleSet::take(&rule.policy, &mut rule.settings);
+        let RuleSet { rules, not_before, max_ttl } =
+            RuleSet::take(&rule.policy, &mut rule.settings);
         Self {
             pattern: rule.pattern,
             except: rule.except.unwrap_or_default(),

@@ -70,7 +70,8 @@ pub fn typed(about: &PolicyAbout, key: &str, value: SettingValue) -> Result<Sett
 /// Whether the command line has a setting or a rule.
 #[must_use]
 pub fn has_settings(policy: &LocalPolicy) -> bool {
-    let SettingFlags { set, rule, message, message_expression, not_before, max_ttl } = &policy.settings;
+    let SettingFlags { set, rule, message, message_expression, not_before, max_ttl } =
+        &policy.settings;
     let lists = [set, rule, message, message_expression];
     lists.iter().any(|list| !list.is_empty()) || not_before.is_some() || max_ttl.is_some()
 }

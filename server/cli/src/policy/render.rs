@@ -6,8 +6,8 @@ use crate::output::escape;
 use crate::table::Table;
 use crate::when;
 use leasehold_wire::api::{
-    Backtested, Binding, BindingMode, BindingRevision, Coverage, Denial, Policy, PolicyAbout, PolicyOnNode,
-    PolicyOutcome, PolicyUploaded, Present, RefusedRequest, Settings, VerdictCounts,
+    Backtested, Binding, BindingMode, BindingRevision, Coverage, Denial, Policy, PolicyAbout,
+    PolicyOnNode, PolicyOutcome, PolicyUploaded, Present, RefusedRequest, Settings, VerdictCounts,
 };
 use serde_json::json;
 
@@ -288,7 +288,9 @@ fn denials(binding: &Binding) -> Option<String> {
         .column("TTL", |one| human(one.request.ttl_ms))
         .column("METADATA", pairs)
         .column("FACTS", facts)
-        .optional("CODE", |one| one.outcome.as_ref().map_or(Some("failed"), |it| it.code.as_deref()))
+        .optional("CODE", |one| {
+            one.outcome.as_ref().map_or(Some("failed"), |it| it.code.as_deref())
+        })
         .table();
     let name = &binding.name;
     Some(format!(

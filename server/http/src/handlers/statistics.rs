@@ -11,7 +11,9 @@ use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::Scope;
 use leasehold_node::Failure;
 use leasehold_statistics::RefusalFilter;
-use leasehold_wire::api::{Binding, ChangeKind, Invalid, Performance, RefusalKind, Refusals, Stage, Window};
+use leasehold_wire::api::{
+    Binding, ChangeKind, Invalid, Performance, RefusalKind, Refusals, Stage, Window,
+};
 use std::sync::Arc;
 
 pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
@@ -75,7 +77,8 @@ pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn verdicts(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let period = period(app, &query)?;
-    let only = query.text("binding").map(|name| from_wire::catalog_name("binding", name)).transpose()?;
+    let only =
+        query.text("binding").map(|name| from_wire::catalog_name("binding", name)).transpose()?;
     let catalog = app.policy_store.read_locally().await?;
     let scope = &request.caller.read_scope;
     // A name may have been another team's before, so a caller with a scope gets only kept revisions.

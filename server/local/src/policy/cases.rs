@@ -203,5 +203,6 @@ fn difference(
 /// `cel` denies a request on which a rule fails, as it does on a misspelt key.
 fn is_error_of_rule(code: &str) -> bool {
     let number = code.strip_prefix("rule_").and_then(|rest| rest.strip_suffix("_error"));
-    matches!(code, "max_ttl_error" | "not_before_error") || number.is_some_and(|number| number.parse::<u32>().is_ok())
+    matches!(code, "max_ttl_error" | "not_before_error")
+        || number.is_some_and(|number| number.parse::<u32>().is_ok())
 }

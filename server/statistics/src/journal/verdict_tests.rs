@@ -57,7 +57,8 @@ fn too_many_bindings_keep_their_sum_and_the_one_that_denies() {
     let (steps, bindings) = (60, 2 * REVISIONS_MAX as u64);
     for step in 0..steps {
         member.recorder.tick(step * 15_000, None);
-        (0..bindings).for_each(|number| judge(&member, &format!("{:064}", step + number), Verdict::Allow));
+        (0..bindings)
+            .for_each(|number| judge(&member, &format!("{:064}", step + number), Verdict::Allow));
     }
     judge(&member, "rare", Verdict::Deny);
     let seen = read(&member, steps * 15_000);

@@ -60,7 +60,9 @@ impl Shared {
                 }))
             }
             Message::Steps(question) => Some(encode(&self.recorder.report(&question, steady_ms)?)),
-            Message::Verdicts(question) => Some(encode(&self.recorder.verdicts(&question, steady_ms)?)),
+            Message::Verdicts(question) => {
+                Some(encode(&self.recorder.verdicts(&question, steady_ms)?))
+            }
         }
     }
 }
@@ -139,7 +141,8 @@ impl Keeper {
     /// The short steps that each member has in its memory; `None` for one that does not answer.
     pub(super) async fn steps(&self, question: Question) -> Vec<(u64, Option<Report>)> {
         let of_verdicts = question.selection.verdicts;
-        let message = if of_verdicts { Message::Verdicts(question) } else { Message::Steps(question) };
+        let message =
+            if of_verdicts { Message::Verdicts(question) } else { Message::Steps(question) };
         let answers = self.node.reports(Topic::Journal, encode(&message)).await;
         let read = |bytes: Vec<u8>| {
             if !of_verdicts {

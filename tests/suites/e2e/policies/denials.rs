@@ -21,7 +21,9 @@ fn a_denial_keeps_what_its_policy_saw() {
     assert!(shell(&server, "leasehold policy show pay").contains("The denied requests are gone"));
     assert!(shell(&server, "leasehold policy case pay 2>&1 || true").contains("no recent denial"));
     let mut client = server.client();
-    client.acquire(&with(plain("pay/3"), json!({"metadata": {"amount": "900", "shop": "a"}}))).token();
+    client
+        .acquire(&with(plain("pay/3"), json!({"metadata": {"amount": "900", "shop": "a"}})))
+        .token();
     let denial = &denials(&mut client, "pay")[0];
     assert_eq!(denial["request"]["metadata"], json!({"amount": "[redacted]", "shop": "a"}));
     assert_eq!(denial["redacted"], true);
@@ -41,7 +43,10 @@ fn it_becomes_a_failing_test(server: &Server, client: &mut Client) {
     let path = cases.path().display();
     let test = format!("leasehold policy test cel --cases {path}");
     let before = shell(server, &format!("leasehold policy case pay {id} > {path}; {test} || true"));
-    assert!(before.contains("FAILED  acquire of pay/1 by a") && before.contains("rule_1"), "{before}");
+    assert!(
+        before.contains("FAILED  acquire of pay/1 by a") && before.contains("rule_1"),
+        "{before}"
+    );
     let mend = "s/metadata.amount <= '1000'/int(metadata.amount) <= 1000/";
     assert!(shell(server, &format!("sed -i \"{mend}\" {path}; {test}")).contains("1 passed"));
 }
@@ -50,8 +55,13 @@ fn foreign_held_locks_are_hidden(server: &Server, client: &mut Client) {
     bind_cel(client, "order", "enforce", json!({"rules": ["size(holding) == 0"]}));
     let held = ["hr/secret", "order/own"]
         .map(|lock| json!({"resource": lock, "token": client.acquire(&plain(lock)).token()}));
-    client.acquire(&with(plain("order/next"), json!({"holding": held}))).problem(403, "policy_denied");
+    client
+        .acquire(&with(plain("order/next"), json!({"holding": held})))
+        .problem(403, "policy_denied");
     let holding = |reader: &mut Client| denials(reader, "order")[0]["facts"]["holding"].clone();
     assert_eq!(holding(client), json!(["hr/secret", "order/own"]));
-    assert_eq!(holding(&mut caller(server, "team", &["order/"])), json!(["[redacted]", "order/own"]));
+    assert_eq!(
+        holding(&mut caller(server, "team", &["order/"])),
+        json!(["[redacted]", "order/own"])
+    );
 }

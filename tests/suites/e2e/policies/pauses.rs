@@ -28,11 +28,16 @@ fn waiters_and_newcomers_are_told(server: &Server, client: &mut Client) {
     let mut told = Vec::from(waiting.map(|mut one| one.finish().problem(429, "shed")));
     // A waiter comes back with the same id.
     told.extend((0..20).map(|_| client.acquire(&asked(1)).problem(429, "shed")));
-    told.push(client.batch(&[with(plain("long/x"), json!({"op": "acquire"}))])[0]["problem"].clone());
+    told.push(
+        client.batch(&[with(plain("long/x"), json!({"op": "acquire"}))])[0]["problem"].clone(),
+    );
     let advised_ms = HOUR_MS - began.elapsed().as_millis() as u64 - 1..=HOUR_MS + 1_000;
     for problem in told {
         assert_eq!([&problem["reason"], &problem["binding"]], ["not_yet", "long"]);
-        assert!(advised_ms.contains(&problem["retry_after_ms"].as_u64().expect("a time")), "{problem}");
+        assert!(
+            advised_ms.contains(&problem["retry_after_ms"].as_u64().expect("a time")),
+            "{problem}"
+        );
     }
     assert_eq!(client.lock("long/x")["last_token"], token);
 }
@@ -47,7 +52,12 @@ fn a_pause_is_no_overload(client: &mut Client) {
 }
 
 fn jobs_run_after_the_pause(server: &Server, client: &mut Client) {
-    bind_cel(client, "short", "enforce", json!({"not_before": "previous.ended + duration('300ms')"}));
+    bind_cel(
+        client,
+        "short",
+        "enforce",
+        json!({"not_before": "previous.ended + duration('300ms')"}),
+    );
     client.acquire(&ask("short/x", "dead", SHORTEST_TTL_MS)).token();
     let job = "leasehold exec --resource short/x --wait 10m -- echo ran";
     assert_eq!(shell(server, &format!("{job} & {job} & wait")), "ran\nran\n");

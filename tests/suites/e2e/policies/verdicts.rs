@@ -80,7 +80,8 @@ fn the_counts_outlive_a_restart_and_stay_in_their_scope() {
         assert_eq!(client.get("/v1/refusals").ok()["reasons"][0]["count"], denied);
         assert_eq!(client.get("/v1/verdicts?binding=ticket").ok()["bindings"], json!([own]));
 
-        let of_team = caller(&server, &format!("team-{is_restarted}"), &["pay/"]).get("/v1/verdicts").ok();
+        let of_team =
+            caller(&server, &format!("team-{is_restarted}"), &["pay/"]).get("/v1/verdicts").ok();
         assert_eq!(of_team["bindings"], json!([own]));
         assert!(!of_team.to_string().contains("foreign"), "{of_team}");
 

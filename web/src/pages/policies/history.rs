@@ -83,7 +83,9 @@ impl History {
         } else if window.lost_total_ms() > 0 {
             Some("Some statistics of this period are missing, so counts may be too low.")
         } else {
-            capped.then_some("Too many bindings had verdicts to count each, so counts may be too low.")
+            capped.then_some(
+                "Too many bindings had verdicts to count each, so counts may be too low.",
+            )
         }
     }
 }

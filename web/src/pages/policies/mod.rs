@@ -36,8 +36,12 @@ struct Catalog<'a> {
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    let (bindings, policies, ready, history) =
-        join!(cx.get("/v1/bindings").list(), all_policies(cx), builtin_policies(cx), History::read(cx, ""));
+    let (bindings, policies, ready, history) = join!(
+        cx.get("/v1/bindings").list(),
+        all_policies(cx),
+        builtin_policies(cx),
+        History::read(cx, "")
+    );
     let (period, history) = history?;
     cx.page(Catalog { cx, bindings, policies, ready, period, history })
 }
@@ -54,7 +58,8 @@ struct PolicyPage<'a> {
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("name")?;
-    let (policy, mut bindings, history) = join!(cx.get(policy_path(name)).send(), all_bindings(cx), History::read(cx, ""));
+    let (policy, mut bindings, history) =
+        join!(cx.get(policy_path(name)).send(), all_bindings(cx), History::read(cx, ""));
     let (period, history) = history?;
     if let Ok(bindings) = &mut bindings {
         bindings.retain(|binding| binding.current.policy == name);

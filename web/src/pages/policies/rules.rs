@@ -124,8 +124,10 @@ impl Rules {
                 written.mistakes = Mistake::find(&failure.detail, &prefix, &written.source);
             }
         }
-        for (key, written) in [("not_before", &mut self.not_before), ("max_ttl", &mut self.max_ttl)] {
-            written.mistakes = Mistake::find(&failure.detail, &format!("`{key}`: "), &written.source);
+        for (key, written) in [("not_before", &mut self.not_before), ("max_ttl", &mut self.max_ttl)]
+        {
+            written.mistakes =
+                Mistake::find(&failure.detail, &format!("`{key}`: "), &written.source);
         }
     }
 }

@@ -8,7 +8,8 @@ use crate::pages::prelude::*;
 use std::collections::BTreeMap;
 
 const REDACTED: &str = "A part of this request is redacted, so the test may give another verdict.";
-const GONE: &str = "This denial is gone. A node keeps only the last ones, and forgets them when it restarts.";
+const GONE: &str =
+    "This denial is gone. A node keeps only the last ones, and forgets them when it restarts.";
 
 /// The tone and the word of an answer, or of the lack of one.
 fn label(outcome: &Option<api::PolicyOutcome>) -> (&'static str, &'static str) {

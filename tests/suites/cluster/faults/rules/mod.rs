@@ -97,9 +97,10 @@ impl Rule {
                 let rule = format!("now - previous.ended >= duration('{limit}ms')");
                 ("cel", json!({"rules": [rule]}))
             }
-            Self::Pause => {
-                (TODAYS_CEL, json!({"not_before": format!("previous.ended + duration('{limit}ms')")}))
-            }
+            Self::Pause => (
+                TODAYS_CEL,
+                json!({"not_before": format!("previous.ended + duration('{limit}ms')")}),
+            ),
         };
         let prefix = self.prefix(level);
         let stars = if prefix.ends_with('/') { "**" } else { "*" };
