@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use leasehold_harness::{Client, Value, WallClock, ask};
+use leasehold_harness::{Client, Value, WallClock, ask, eventually, json, with};
 
 use super::since_0_5_0::start_two_hours_after_recording;
 use super::{
@@ -36,7 +36,18 @@ fn a_single_node_keeps_its_reserve_its_withdrawals_and_its_called_waiter() {
         assert_withdrawn_requests_are_refused(&mut client, &dir);
         // The log has only a call and an approval for this grant.
         assert_eq!(client.lock("turns/1")["holders"][0]["client_id"], "second");
+        assert_stored_rules_cost_no_second_entry(client, client_as("deputy", &server, &dir));
     }
+}
+
+/// The stored edition of `cel` is known, although this release has a newer one.
+fn assert_stored_rules_cost_no_second_entry(mut client: Client, mut waiting: Client) {
+    let token = client.acquire(&ask("pools/hot", "first", LONG)).token();
+    let waiter = with(ask("pools/hot", "second", LONG), json!({"wait_ms": 60_000}));
+    waiting.begin_acquire(&waiter);
+    eventually("it waits", || client.queue_length("pools/hot") == 1);
+    let released = client.release("pools/hot", token).revision();
+    assert_eq!(waiting.finish().revision(), released);
 }
 
 #[test]
