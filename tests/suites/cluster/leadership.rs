@@ -140,6 +140,23 @@ fn a_leader_that_is_stopped_does_not_stand_against_its_slow_successor() {
 }
 
 #[test]
+fn on_disks_that_have_become_slow_a_hand_over_takes_one_election() {
+    let (mut cluster, leader, _dir) = with_slow_followers();
+    let survivor = cluster.follower();
+    let term =
+        |cluster: &Cluster| cluster.client(survivor).get("/v1/cluster").ok()["term"].as_u64();
+    for name in ["a", "b"] {
+        cluster.client(leader).acquire(&ask(name, "a", 600_000)).token();
+    }
+    let before = term(&cluster).expect("a term");
+    assert!(cluster.stop(leader, DRAIN).success());
+    eventually("a lock is granted", || {
+        cluster.client(survivor).acquire(&ask("c", "a", 600_000)).status != 503
+    });
+    assert_eq!(term(&cluster), Some(before + 1));
+}
+
+#[test]
 fn a_transfer_waits_for_the_election_of_a_slow_successor() {
     let (cluster, leader, _dir) = with_slow_followers();
     let transferred = cluster.client(leader).post("/v1/cluster/transfer", &json!({})).ok();

@@ -70,7 +70,7 @@ pub(crate) struct LogSync {
 pub(crate) struct VoteSaved {
     pub(crate) at: Instant,
     took: Duration,
-    /// The shorter of the last two saves. One stall does not make a disk slow.
+    /// As `took`, if the vote or the commit before it was as slow. One stall does not make a disk slow.
     pub(crate) usually_takes: Duration,
 }
 
@@ -114,6 +114,8 @@ struct View {
     /// When the commit began that is being written.
     writing_since: Mutex<Option<Instant>>,
     vote_saved: Mutex<Option<VoteSaved>>,
+    /// How long the last commit has waited for the disk.
+    last_sync: Mutex<Duration>,
     /// The node is known to have been a member of its cluster.
     was_member: AtomicBool,
 }
@@ -134,6 +136,7 @@ impl LogStore {
         let queue = Arc::new(Queue::default());
         let view = Arc::new(View {
             vote_saved: Mutex::default(),
+            last_sync: Mutex::default(),
             tail: Mutex::new(Tail::new(&contents, setup.tail_bytes)),
             committed: Mutex::new(committed),
             was_member: AtomicBool::new(contents.was_member),

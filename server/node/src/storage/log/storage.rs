@@ -24,6 +24,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        /// The log has one, and the watermark two.
+        const SYNCS_OF_A_VOTE: u32 = 3;
+        let expected = SYNCS_OF_A_VOTE * *self.core.view.last_sync.lock();
         let began = runtime::now();
         let (done, durable) = oneshot::channel();
         self.submit(Op::Vote { vote: *vote, done })?;
@@ -33,7 +36,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             Err(self.core.queue.fault().unwrap_or_else(closed).to_io())
         })?;
         let took = runtime::since(began);
-        let usually_takes = self.vote_saved().map_or(took, |before| before.took.min(took));
+        let usually_takes =
+            self.vote_saved().map_or(took, |before| before.took.max(expected).min(took));
         *self.core.view.vote_saved.lock() =
             Some(VoteSaved { at: runtime::now(), took, usually_takes });
         Ok(())

@@ -24,20 +24,11 @@ pub(super) struct Writer {
     backlog: VecDeque<Queued>,
     /// Those who wait for a growth that has begun.
     growing: Vec<mpsc::Sender<io::Result<()>>>,
-    last_sync: Duration,
 }
 
 impl Writer {
     pub(super) fn new(wal: Wal, queue: Arc<Queue>, view: Arc<View>, setup: LogSetup) -> Self {
-        Self {
-            wal,
-            queue,
-            view,
-            setup,
-            backlog: VecDeque::new(),
-            growing: Vec::new(),
-            last_sync: Duration::ZERO,
-        }
+        Self { wal, queue, view, setup, backlog: VecDeque::new(), growing: Vec::new() }
     }
 
     pub(super) fn run(mut self) {
@@ -80,7 +71,7 @@ impl Writer {
         if !self.backlog.is_empty() {
             return Some(Duration::ZERO);
         }
-        self.wal.is_rewriting().then_some(self.last_sync)
+        self.wal.is_rewriting().then(|| *self.view.last_sync.lock())
     }
 
     fn free_purged(&mut self) -> io::Result<()> {
@@ -131,7 +122,7 @@ impl Writer {
         *self.view.writing_since.lock() = None;
         self.view.tail.lock().mark_durable(&batch.written);
         let summary = batch.summary(started, write);
-        self.last_sync = summary.sync;
+        *self.view.last_sync.lock() = summary.sync;
         self.setup.observer.synced(&summary);
         Ok(())
     }
