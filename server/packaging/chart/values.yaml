@@ -60,7 +60,7 @@ extraVolumes: []
 extraVolumeMounts: []
 
 # Threads follow the CPU limit. The memory limit decides the caches, the connections and the default of
-# settings.grants_max, 403200 for 1Gi, which is fixed at bootstrap. docs/operating.md has the formula.
+# settings.grants_max, 403340 for 1Gi, which is fixed at bootstrap. docs/operating.md has the formula.
 # Without a request for memory, Kubernetes takes the limit.
 resources:
   requests: { cpu: 500m }

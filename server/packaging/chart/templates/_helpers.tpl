@@ -80,8 +80,8 @@ is missing or in another unit.
 {{- $unit := regexFind "[A-Za-z]*$" $limit }}
 {{- $unitBytes := get (dict "" 1 "M" 1e6 "G" 1e9 "Mi" 1048576 "Gi" 1073741824) $unit }}
 {{- $mib := div (mulf (trimSuffix $unit $limit) $unitBytes | int64) 1048576 }}
-{{- $baseMib := 64 }}
-{{- $grantsPerMib := 420 }}
+{{- $baseMib := 86 }}
+{{- $grantsPerMib := 430 }}
 {{- $serverDefault := 2000000 }}
 {{- $grants := mul (sub $mib $baseMib) $grantsPerMib }}
 {{- if and (gt $grants 0) (lt $grants $serverDefault) }}{{ $grants }}{{ end }}
