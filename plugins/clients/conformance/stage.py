@@ -74,7 +74,7 @@ class Node(LocalNode):
         answer = await self.call("/v1/batch", independent=True, operations=[release])
         Node.takes_independent_batches = "results" in answer
         # Another failure must not pass for an older node, on which the scenarios expect less.
-        is_older = "unknown field `independent`" in answer.get("detail", "")
+        is_older = answer.get("field") == "independent"
         assert Node.takes_independent_batches or is_older, f"a batch has failed: {answer}"
 
     async def leader(self) -> int:
