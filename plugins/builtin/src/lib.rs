@@ -7,7 +7,7 @@ mod template;
 mod update;
 
 pub use template::{LANGUAGES, project};
-pub use update::{update, update_of};
+pub use update::{EARLIER_EDITIONS, replaces, update, update_of};
 
 /// The world of policies.
 pub const WIT: &str = include_str!("../../wit/policy.wit");

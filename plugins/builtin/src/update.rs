@@ -16,6 +16,20 @@ static OWN: LazyLock<BTreeMap<String, (String, Vec<u64>)>> = LazyLock::new(|| {
     all.into_iter().filter_map(own).collect()
 });
 
+/// The names and digests of released editions that the present ones only extend: with the same
+/// settings, both read the same inputs and give the same verdicts.
+///
+/// Without its entry, a stored edition would count as an upload and cost each hand-over a second
+/// commit, and a file of bindings that pins it would be refused.
+pub const EARLIER_EDITIONS: [(&str, &str); 1] =
+    [("cel", "ecd7279382f13876dc52cba598a24892c4ca12bff7150a1fc812065011df4d66")];
+
+/// Whether the file with the digest `found` is this release's edition, and extends the one with `pinned`.
+#[must_use]
+pub fn replaces(name: &str, found: &str, pinned: &str) -> bool {
+    EARLIER_EDITIONS.contains(&(name, pinned)) && OWN.get(name).is_some_and(|(own, _)| own == found)
+}
+
 fn number(about: &PolicyAbout) -> Vec<u64> {
     about.version.split('.').map_while(|part| part.parse().ok()).collect()
 }

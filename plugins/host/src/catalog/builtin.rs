@@ -6,6 +6,7 @@
 use super::Catalog;
 use super::stored::{POLICY, StoredVersion};
 use crate::sandbox::sha256;
+use leasehold_builtin_policies::EARLIER_EDITIONS;
 use leasehold_wire::api::{Policy, PolicyAbout, Tier, Time};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -27,11 +28,6 @@ static BUILTIN: LazyLock<BTreeMap<&str, (StoredVersion, &[u8])>> = LazyLock::new
     });
     all.collect()
 });
-
-/// Editions that clusters have stored, and that read no more than the present ones. Without its
-/// entry, an edition would count as an upload, and cost each hand-over a second commit.
-const EARLIER_EDITIONS: [(&str, &str); 1] =
-    [("cel", "ecd7279382f13876dc52cba598a24892c4ca12bff7150a1fc812065011df4d66")];
 
 /// The name of the built-in policy whose file has this digest.
 pub(crate) fn builtin_name(sha256: &str) -> Option<&'static str> {

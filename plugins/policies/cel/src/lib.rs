@@ -125,7 +125,7 @@ fn judge(mut program: &[u8], input: &Input) -> Outcome {
                 let earliest_ms = u64::try_from(earliest_ms).unwrap_or(0);
                 match earliest_ms.saturating_sub(input.request.received_ms) {
                     0 => continue,
-                    ms => return Outcome::not_yet(ms, format!("not before {}", entry.source())),
+                    ms => return Outcome::not_yet(ms, "the lock is paused"),
                 }
             }
             (Part::MaxTtl, Ok(Value::Duration(nanos @ 1..))) => {

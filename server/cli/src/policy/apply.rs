@@ -9,6 +9,7 @@ use super::{bindings, input, render, versions};
 use crate::failure::Failure;
 use crate::output::{self, Output, escape};
 use crate::service::Service;
+use leasehold_builtin_policies::replaces;
 use leasehold_wire::api::{
     Binding, BindingMode, PolicyRequest, PolicyVersion, SetBinding, TestPolicy,
 };
@@ -179,7 +180,9 @@ async fn version(declared: &Declared, service: &Service) -> Result<PolicyVersion
     };
     let name = &declared.policy.name;
     let stored = service.client.policy(name).await?.value.versions;
-    stored.into_iter().find(|version| version.sha256 == *pinned).ok_or_else(|| {
+    let same = stored.iter().find(|version| version.sha256 == *pinned);
+    let successor = || stored.iter().find(|version| replaces(name, &version.sha256, pinned));
+    same.or_else(successor).cloned().ok_or_else(|| {
         Failure::Usage(format!(
             "no version of the policy `{name}` has the SHA-256 {pinned}: push that file first{}",
             file::pin_advice(name)

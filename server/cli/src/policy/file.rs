@@ -5,6 +5,7 @@ use super::input;
 use super::mistakes::point_at_mistakes;
 use super::rules::{self, Rule, RuleSet};
 use crate::failure::Failure;
+use leasehold_builtin_policies::replaces;
 use leasehold_wire::api::pattern::{Pattern, doubt};
 use leasehold_wire::api::policy_version::{NAME_ALLOWED, is_name};
 use leasehold_wire::api::{
@@ -193,9 +194,10 @@ impl Declared {
 
     /// The binding of this version, with its settings in the types that the version names.
     pub fn bound_to(&self, version: &PolicyVersion) -> Result<SetBinding, String> {
-        if let Some(pinned) = self.sha256.as_ref().filter(|pinned| **pinned != version.sha256) {
-            let Named { name, .. } = &self.policy;
-            let found = &version.sha256;
+        let Named { name, .. } = &self.policy;
+        let found = &version.sha256;
+        let is_other = |pinned: &&String| *pinned != found && !replaces(name, found, pinned);
+        if let Some(pinned) = self.sha256.as_ref().filter(is_other) {
             return Err(format!(
                 "`sha256` is {pinned}, but the file of `{name}` has {found}{}",
                 pin_advice(name)
