@@ -125,7 +125,7 @@ fn parse(text: &str, fields: &[&str]) -> Result<Vec<(Case, PolicyInput)>, String
     }
 }
 
-fn try_one(policy: &Policy, case: Case, asked: &PolicyInput) -> Tried {
+fn try_one(policy: &Policy, mut case: Case, asked: &PolicyInput) -> Tried {
     let typed = |(key, value): (String, _)| match input::typed(policy.about(), &key, value) {
         Ok(value) => Ok((key, value)),
         Err(why) => Err(format!("the setting `{key}`: {why}")),
@@ -136,6 +136,11 @@ fn try_one(policy: &Policy, case: Case, asked: &PolicyInput) -> Tried {
     let mut tried = Tried { name: case.name, failure: None, fuel: Some(0), notes: Vec::new() };
     match settings.map(|settings| policy.evaluate(asked, &case.facts, &settings)) {
         Ok(Ok(answer)) => {
+            let PolicyOutcome { ttl_ms, wait_ms, priority, .. } = answer.outcome;
+            let is_within_cap = ttl_ms.is_some_and(|cap_ms| asked.request.ttl_ms <= cap_ms);
+            if is_within_cap && wait_ms.is_none() && priority.is_none() {
+                accept_cap_for_allow(&mut case.expect);
+            }
             tried.failure = difference(&case.expect, &answer.outcome, None);
             tried.fuel = Some(answer.fuel);
             tried.notes = answer.outcome.notes;
@@ -152,11 +157,8 @@ fn try_one(policy: &Policy, case: Case, asked: &PolicyInput) -> Tried {
 fn try_all(offline: &Offline, mut case: Case, asked: PolicyInput) -> Tried {
     let judged = bindings::judge(offline, asked, case.facts);
     let binding = judged.binding.as_deref();
-    if judged.is_only_capped
-        && let Some(verdict) = case.expect.get_mut("verdict")
-        && verdict == "allow"
-    {
-        *verdict = "adjust".into();
+    if judged.is_only_capped {
+        accept_cap_for_allow(&mut case.expect);
     }
     let failure = match &judged.outcome {
         Ok(outcome) => difference(&case.expect, outcome, binding),
@@ -179,6 +181,13 @@ fn try_all(offline: &Offline, mut case: Case, asked: PolicyInput) -> Tried {
         notes.extend(judged.refused_in_shadow.iter().map(hint));
     }
     Tried { name: case.name, failure, fuel: None, notes }
+}
+
+/// A node counts a request that is within its TTL cap as allowed.
+fn accept_cap_for_allow(expect: &mut Map<String, Value>) {
+    if let Some(verdict) = expect.get_mut("verdict").filter(|verdict| **verdict == "allow") {
+        *verdict = "adjust".into();
+    }
 }
 
 fn difference(
