@@ -98,7 +98,7 @@ pub fn escape(text: &str) -> String {
 }
 
 /// Control characters, and invisible or bidirectional ones that could disguise a name.
-fn steers(c: char) -> bool {
+pub(crate) fn steers(c: char) -> bool {
     c.is_control()
         || (c.is_whitespace() && c != ' ')
         || matches!(c,

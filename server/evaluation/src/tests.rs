@@ -44,8 +44,9 @@ async fn a_policy_is_told_the_request_and_the_load_as_they_are() {
         from_wire::acquire(shape, None, &rules).expect("it is valid").0
     };
     let wait = leasehold_node::Wait { ms: 60_000, shed_early: false };
-    let acquire =
-        |resource, client| evaluator.evaluate_and_acquire(call, ask(resource, client).into(), wait);
+    let acquire = |resource, client| {
+        evaluator.evaluate_and_acquire(call, ask(resource, client).into(), wait, Default::default())
+    };
     acquire("pay/x", "holder").await.expect("it is free");
     let mut waiter = Box::pin(acquire("pay/x", "a"));
     assert!((&mut waiter).now_or_never().is_none());

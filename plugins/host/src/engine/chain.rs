@@ -134,6 +134,12 @@ impl Chain {
         self.links().any(|link| !link.enforced())
     }
 
+    /// Whether a binding is enforced.
+    #[must_use]
+    pub fn has_enforced_binding(&self) -> bool {
+        self.links().any(|link| link.enforced())
+    }
+
     /// Whether a policy may read the previous grant.
     #[must_use]
     pub fn needs_previous(&self) -> bool {

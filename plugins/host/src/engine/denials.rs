@@ -2,7 +2,7 @@
 
 use super::likeness::{Likeness, hash};
 use crate::catalog::json;
-use leasehold_wire::api::Denial;
+use leasehold_wire::api::DeniedRequest;
 
 const DENIALS_MAX: usize = 20;
 /// Two lists of this size fit into a report to the leader, beside the refusal lists.
@@ -14,7 +14,7 @@ pub(super) struct Denials(Vec<Kept>);
 
 #[derive(Debug)]
 pub(super) struct Kept {
-    denial: Denial,
+    denial: DeniedRequest,
     likeness: Likeness,
     bytes: usize,
 }
@@ -22,7 +22,7 @@ pub(super) struct Kept {
 impl Kept {
     /// Gives it its id. That leaves out what changes between the attempts of one request, and the held
     /// locks, which a reader could guess from it.
-    pub(super) fn new(mut denial: Denial) -> Self {
+    pub(super) fn new(mut denial: DeniedRequest) -> Self {
         let request = &denial.request;
         let code = denial.outcome.as_ref().map(|outcome| &outcome.code);
         let caller = (&request.principal, &request.client_id);
@@ -37,8 +37,11 @@ impl Kept {
 
 impl Denials {
     pub(super) fn add(&mut self, new: Kept) {
+        if new.bytes > BYTES_MAX {
+            return;
+        }
         self.0.retain(|kept| kept.denial.id != new.denial.id);
-        while !self.0.is_empty() && !self.has_room_for(&new) {
+        while !self.has_room_for(&new) {
             self.drop_oldest_of_commonest();
         }
         self.0.push(new);
@@ -56,7 +59,7 @@ impl Denials {
         self.0.remove(commonest.unwrap_or(0));
     }
 
-    pub(super) fn all(&self) -> Vec<Denial> {
+    pub(super) fn all(&self) -> Vec<DeniedRequest> {
         self.0.iter().map(|kept| kept.denial.clone()).collect()
     }
 }

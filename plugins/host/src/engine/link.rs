@@ -7,15 +7,15 @@ use super::module::Module;
 use super::nature::Nature;
 use super::quarantine::{Quarantine, Stop};
 use super::question::{Occasion, Question, TTL_ABOVE_CAP, settle};
-use super::recording::{REDACTED, Recording, Redaction, hide_words};
+use super::recording::{HOLDING_MAX, REDACTED, Recording, Redaction, hide_words};
 use super::reports::Reports;
 use super::tally::Tally;
 use crate::catalog::Bound;
 use crate::refusal::{RETRY_MS, Refusal, unavailable};
 use crate::sandbox::{Evaluation, Failure, FailureKind};
 use leasehold_wire::api::{
-    BindingMode, BindingRevision, Code, Denial, OnFailure, PolicyOperation, PolicyOutcome, Problem,
-    RefusedRequest, Tier, Verdict,
+    BindingMode, BindingRevision, Code, DeniedRequest, OnFailure, PolicyOperation, PolicyOutcome,
+    Problem, RefusedRequest, Tier, Verdict,
 };
 use std::sync::Arc;
 use std::time::Instant;
@@ -210,13 +210,14 @@ impl Link {
         let mut input = question.input.clone();
         let redacted = recording.redaction.apply(&mut input);
         let mut facts = question.facts.clone();
-        facts.holding = self.holding_seen(question).to_vec();
+        let holding = self.holding_seen(question);
+        facts.holding = holding.iter().take(HOLDING_MAX).cloned().collect();
         facts.previous = facts.previous.filter(|_| self.needs_previous());
-        let mut denial = Denial::new(row.clone(), input, facts);
+        let mut denial = DeniedRequest::new(row.clone(), input, facts);
         denial.at.0 += question.backdated_ms;
         denial.revision = self.rule().revision;
         denial.occasion = question.occasion_word().to_owned();
-        denial.redacted = redacted;
+        denial.redacted = redacted || holding.len() > HOLDING_MAX;
         let kept = Kept::new(denial);
         self.tally.inputs.lock().add(kept);
     }
@@ -353,8 +354,8 @@ impl Link {
                 problem
             }
             Verdict::Deny if can_come_back && let Some(pause_ms) = outcome.retry_after_ms => {
-                shed(detail("does not allow the request yet"), pause_ms.into())
-                    .with_reason(Problem::NOT_YET)
+                let what = format!("allows the request only in {} s", pause_ms.div_ceil(1_000));
+                shed(detail(&what), pause_ms.into()).with_reason(Problem::NOT_YET)
             }
             Verdict::Deny => {
                 let mut problem =

@@ -21,7 +21,7 @@ pub(super) const REDACTED: &str = "[redacted]";
 /// The samples add a tenth to a ring of the default size.
 const SAMPLES_MAX: usize = 1_000;
 /// How many names of `holding` a record keeps. All of them could take a hundred times its size.
-const HOLDING_MAX: usize = 16;
+pub(super) const HOLDING_MAX: usize = 16;
 /// So many requests of each second get their whole load, even if no binding reads it. More would
 /// cost a busy node time for records that soon leave the ring.
 const WHOLE_LOADS_PER_SECOND: u32 = 1_000;

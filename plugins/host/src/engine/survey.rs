@@ -5,7 +5,7 @@ use super::Policies;
 use super::refused::Refused;
 use crate::catalog::json;
 use leasehold_wire::api::{
-    Binding, CoverageGap, Denial, EarlierActivity, RefusedRequest, Time, VerdictCounts,
+    Binding, CoverageGap, DeniedRequest, EarlierActivity, RefusedRequest, Time, VerdictCounts,
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -32,7 +32,7 @@ struct Report {
     earlier: Option<Counted>,
     /// Of both these revisions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    denials: Vec<Denial>,
+    denials: Vec<DeniedRequest>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -101,7 +101,11 @@ impl Survey {
         // The counts outlive a restart, and the rows do not.
         let listed = activity.refused.iter().map(|row| row.count).sum();
         let unlisted = activity.verdicts.refused().saturating_sub(listed);
-        binding.coverage.get_or_insert_default().more_refused = refused.more.max(unlisted);
+        let coverage = binding.coverage.get_or_insert_default();
+        coverage.more_refused = refused.more.max(unlisted);
+        if unlisted > 0 {
+            coverage.gaps.extend(self.unheard.iter().cloned());
+        }
     }
 
     /// The members that cannot account for all the time from `start` on.

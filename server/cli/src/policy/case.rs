@@ -4,9 +4,9 @@ use super::args::Case;
 use super::versions::not_found;
 use crate::failure::Failure;
 use crate::notice;
-use crate::output::{self, escape};
+use crate::output::{self, escape, steers};
 use crate::service::Service;
-use leasehold_wire::api::{Binding, Denial};
+use leasehold_wire::api::{Binding, DeniedRequest};
 use serde_json::json;
 
 pub(super) async fn print(given: &Case, service: &Service) -> Result<(), Failure> {
@@ -15,7 +15,7 @@ pub(super) async fn print(given: &Case, service: &Service) -> Result<(), Failure
     if denial.redacted {
         notice::warning("a part of the input is redacted, so the test may give another verdict");
     }
-    let Denial { request, load, facts, .. } = denial;
+    let DeniedRequest { request, load, facts, .. } = denial;
     let name = format!("{} of {} by {}", request.operation, request.resource, request.client_id);
     let mut case = json!({
         "name": name,
@@ -30,11 +30,22 @@ pub(super) async fn print(given: &Case, service: &Service) -> Result<(), Failure
     {
         case["settings"] = json!(revision.settings);
     }
-    output::line(&format!("{:#}", json!([case])))
+    output::line(&for_terminal(&format!("{:#}", json!([case]))))
+}
+
+/// JSON leaves some characters as they are that a terminal would obey.
+fn for_terminal(json: &str) -> String {
+    let safe = |letter: char| {
+        if letter == '\n' || !steers(letter) {
+            return letter.to_string();
+        }
+        letter.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect()
+    };
+    json.chars().map(safe).collect()
 }
 
 /// The denial with this id, or else the newest.
-fn find<'a>(binding: &'a Binding, id: Option<&str>) -> Result<&'a Denial, Failure> {
+fn find<'a>(binding: &'a Binding, id: Option<&str>) -> Result<&'a DeniedRequest, Failure> {
     let found = binding.denials.iter().find(|denial| id.is_none_or(|id| id == denial.id));
     found.ok_or_else(|| {
         let which = id.map_or("recent denial".to_owned(), |id| format!("denial `{}`", escape(id)));

@@ -6,8 +6,9 @@ use crate::output::escape;
 use crate::table::Table;
 use crate::when;
 use leasehold_wire::api::{
-    Backtested, Binding, BindingMode, BindingRevision, Coverage, Denial, Policy, PolicyAbout,
-    PolicyOnNode, PolicyOutcome, PolicyUploaded, Present, RefusedRequest, Settings, VerdictCounts,
+    Backtested, Binding, BindingMode, BindingRevision, Coverage, DeniedRequest, Policy,
+    PolicyAbout, PolicyOnNode, PolicyOutcome, PolicyUploaded, Present, RefusedRequest, Settings,
+    VerdictCounts,
 };
 use serde_json::json;
 
@@ -241,7 +242,10 @@ fn coverage(covered: Option<&Coverage>) -> String {
 fn refused(head: &str, all: &[RefusedRequest], more: u64) -> Option<String> {
     let more = match more {
         0 => String::new(),
-        _ => format!("\nand {}", count(more, "more request")),
+        _ => format!(
+            "\nand {}: this list has a limit, and a restart empties it",
+            count(more, "more request")
+        ),
     };
     let table = Table::of(all)
         .column("LAST", |one| when::ago(one.at))
@@ -276,7 +280,7 @@ fn denials(binding: &Binding) -> Option<String> {
                     --policy-recording-max above 0.";
         return (said.deny > 0).then(|| gone.to_owned());
     }
-    let pairs = |one: &Denial| {
+    let pairs = |one: &DeniedRequest| {
         join(one.request.metadata.0.iter().map(|(key, value)| format!("{key}={value}")), " ")
     };
     let table = Table::of(&binding.denials)
@@ -298,10 +302,10 @@ fn denials(binding: &Binding) -> Option<String> {
     ))
 }
 
-fn facts(Denial { facts, at, .. }: &Denial) -> String {
+fn facts(DeniedRequest { facts, at, .. }: &DeniedRequest) -> String {
     let ago = |ms| human(at.0.saturating_sub(ms));
     let parts = [
-        facts.previous.map(|it| format!("previous {} {} before", it.how, ago(it.ended_ms))),
+        facts.previous.map(|it| format!("previous {} {} before", json!(it.how), ago(it.ended_ms))),
         (facts.waited_ms > 0).then(|| format!("waited {}", human(facts.waited_ms))),
         (facts.held_ms > 0).then(|| format!("held {}", human(facts.held_ms))),
         facts.permits.map(|permits| format!("{permits} permits")),

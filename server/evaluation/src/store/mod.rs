@@ -191,7 +191,9 @@ impl PolicyStore {
         // A waiter is not shed, and a release or a changed binding can wake many at once.
         let is_woken = matches!(question.occasion, Occasion::Review | Occasion::Turn);
         let pass = match portion {
-            _ if is_woken && chain.enforces_large() => Some(lane.enter_even_if_full().await),
+            _ if is_woken && (chain.enforces_large() || !chain.has_enforced_binding()) => {
+                Some(lane.enter_even_if_full().await)
+            }
             Some(None) => None,
             _ => lane.enter().await.ok(),
         };

@@ -2,7 +2,7 @@
 
 use super::coverage::Role;
 use super::entry::{Entry, Kind, NO_LEADER, Names};
-use super::row::Segment;
+use super::row::{Row, Segment, decode, encode};
 use super::testing::{Member, acquire, denial, timings};
 use super::tier::MINUTE_MS;
 use super::{Filter, Period};
@@ -239,8 +239,9 @@ fn a_member_cannot_plant_an_unreadable_segment() {
     member.recorder.note(denial("pay/1", "job", 1));
     acquire(&member.recorder, "pay", 1_000);
     let whole = member.recorder.draft(10).bytes.to_vec();
+    let without_verdicts = encode(&decode::<Row<'_>>(&whole).expect("a row")).len();
     for (place, change) in (0..whole.len()).flat_map(|place| [(place, 1), (place, 0x80)]) {
-        assert!(Segment::received(&whole[..place]).is_none());
+        assert_eq!(Segment::received(&whole[..place]).is_some(), place == without_verdicts);
         let mut bytes = whole.clone();
         bytes[place] ^= change;
         let reader = Member::start(2, "/nonexistent".as_ref(), BUDGET, 0);

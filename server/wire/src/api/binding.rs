@@ -1,6 +1,6 @@
 //! `/v1/bindings`: which version of which policy judges which resources, and how.
 
-use crate::api::denial::Denial;
+use crate::api::denial::DeniedRequest;
 use crate::api::parse::{Field, Kind, Shape, given};
 use crate::api::policy::Settings;
 use crate::api::policy_version::PolicyState;
@@ -193,7 +193,7 @@ pub struct Binding {
     /// The inputs of recent denials and failures, newest first, of the current revision and the one in
     /// `earlier_activity`. They are kept only in memory. Absent in a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub denials: Vec<Denial>,
+    pub denials: Vec<DeniedRequest>,
 }
 
 /// The statistics of an earlier revision of a binding, from the members that have not restarted

@@ -11,14 +11,14 @@ use serde::{Deserialize, Serialize};
 /// `load` and `facts` are the input of a policy test.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
-pub struct Denial {
+pub struct DeniedRequest {
     /// The id of the denial within its binding. A repeat of the request replaces it under the same id.
     pub id: String,
     /// The revision of the binding.
     pub revision: u64,
     /// The time of the evaluation.
     pub at: Time,
-    /// Why the request was evaluated: `arrival`, `wait`, `turn`, `renewal` or `raise` (of the TTL).
+    /// The occasion of the evaluation: `arrival`, `wait`, `turn`, `renewal` or `raise` (of the TTL).
     pub occasion: String,
     /// The request as the policy saw it.
     pub request: PolicyRequest,
@@ -26,7 +26,8 @@ pub struct Denial {
     pub load: PolicyLoad,
     /// The facts as the policy saw them. A held lock outside the caller's scope is `[redacted]`.
     pub facts: PolicyFacts,
-    /// Whether a part of the input is `[redacted]`, so that a test may give another verdict.
+    /// Whether a part of the input is `[redacted]`, or `holding` is cut to 16 locks, so that a test
+    /// may give another verdict.
     pub redacted: bool,
     /// The policy's verdict and its details. Absent if the policy failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,7 +37,7 @@ pub struct Denial {
     pub failure: Option<String>,
 }
 
-impl Denial {
+impl DeniedRequest {
     /// A denial with this input, and as yet without id, revision and occasion.
     #[must_use]
     pub fn new(refused: RefusedRequest, input: PolicyInput, facts: PolicyFacts) -> Self {

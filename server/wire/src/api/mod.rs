@@ -94,7 +94,7 @@ pub use cluster::{
     NodeStanding, SetTokenJump, TokenJump, TransferLeadership,
 };
 pub use code::Code;
-pub use denial::Denial;
+pub use denial::DeniedRequest;
 pub use domain::{Domain, DomainReset, SetDomain};
 pub use event::{Event, EventKind, Gap};
 pub use facts::{PolicyFacts, PreviousGrant};

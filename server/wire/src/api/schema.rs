@@ -38,6 +38,9 @@ pub struct Schemas {
     answers: SchemaGenerator,
 }
 
+/// An answer has these so that they can be sent back. They keep the looser schema of the request.
+const ECHOED: [&str; 4] = ["PolicyRequest", "PolicyLoad", "PolicyHolder", "PolicyFacts"];
+
 impl Default for Schemas {
     fn default() -> Self {
         let settings = || {
@@ -69,6 +72,9 @@ impl Schemas {
     pub fn into_components(mut self) -> Map<String, Value> {
         let mut all = self.requests.take_definitions(true);
         for (name, schema) in self.answers.take_definitions(true) {
+            if ECHOED.contains(&name.as_str()) && all.contains_key(&name) {
+                continue;
+            }
             let twin = all.insert(name.clone(), schema.clone());
             // What both directions use has no optional fields, or it would need two names.
             debug_assert!(twin.is_none_or(|twin| twin == schema), "{name} has two meanings");

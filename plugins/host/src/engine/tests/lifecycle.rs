@@ -24,8 +24,13 @@ fn a_deleted_policy_leaves_nothing_behind() -> Test {
 #[test]
 fn each_revision_of_a_binding_has_its_own_figures() -> Test {
     let allowed = |node: &Node| {
-        let all = node.store.0.bindings().map(|binding| node.policies.activity(binding, node.now));
-        all.map(|did| did.map(|did| (did.verdicts.allow, did.p99_us.is_some()))).collect::<Vec<_>>()
+        let snapshot = node.policies.snapshot();
+        let figures = |binding: &leasehold_wire::api::Binding| {
+            let did = node.policies.activity(binding, node.now)?;
+            let link = snapshot.links.iter().find(|link| *link.name == binding.name)?;
+            Some((link.tally.verdicts().allow, did.p99_us.is_some()))
+        };
+        node.store.0.bindings().map(figures).collect::<Vec<_>>()
     };
     let mut node = Node::new();
     node.add("p", &guest::allow(), json!({}));
