@@ -20,8 +20,6 @@ fn api(call: &Request, coverage: Option<&Coverage>) -> Response {
         body["activity"]["refused"] = refused;
         body["activity"]["p99_us"] = Value::Null;
         body["coverage"] = json!(coverage);
-    } else if call.path == "/v1/bindings" {
-        body["items"][0]["coverage"] = json!(coverage);
     }
     answer(&body)
 }
@@ -59,9 +57,13 @@ fn a_gap_gets_one_quiet_line_except_before_enforcing() {
     let partial = Coverage::new(None, gaps, 0);
     let is_boxed = |page: String| page.contains("callout warn\"><p>These counts");
     assert_eq!(pages(Some(&partial)).map(is_boxed), [false, true, false, false]);
-    for (coverage, lines) in [(partial, 1), (Coverage::default(), 0)] {
-        let list = visit(get("policies"), |call| api(call, Some(&coverage))).body;
-        assert_eq!(list.matches("may be incomplete").count(), lines);
+}
+
+#[test]
+fn a_period_without_counts_is_marked() {
+    for page in ["policies", "binding?name=cel"] {
+        let html = visit(get(page), |call| api(call, None)).body;
+        assert!(html.contains("A part of this period has no counts"), "{html}");
     }
 }
 

@@ -51,6 +51,7 @@ static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
         ("refusals", of.answer::<api::Refusals>()),
         ("stale-holders", of.answer::<api::StaleHolders>()),
         ("stats", of.answer::<api::Stats<'_>>()),
+        ("verdicts", of.answer::<api::Verdicts>()),
     ];
     of.into_components().into_iter().chain(reads.map(|(path, it)| (path.into(), it))).collect()
 });

@@ -7,7 +7,7 @@ use crate::pages::prelude::*;
 use api::{BindingMode, VerdictCounts};
 
 /// In the order of [`super::verdicts`]. Refusals have the colours that they have on Overview.
-const COLOURS: [&str; 5] = ["1", "3", "policy", "shed", "unavailable"];
+const COLOURS: [&str; 5] = ["client", "3", "policy", "shed", "unavailable"];
 
 pub(super) struct History(api::Verdicts);
 
@@ -80,7 +80,7 @@ impl History {
         let api::Verdicts { window, uncounted_steps, capped, .. } = &self.0;
         if !uncounted_steps.is_empty() {
             Some("A part of this period has no counts, because an earlier release was running.")
-        } else if window.lost_total_ms() > 0 {
+        } else if window.lost_total_ms() > 0 || !window.missing_nodes.is_empty() {
             Some("Some statistics of this period are missing, so counts may be too low.")
         } else {
             capped.then_some(

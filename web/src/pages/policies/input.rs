@@ -46,7 +46,7 @@ pub(super) fn read(cx: &Context<'_>) -> Block<Value> {
             "metadata": metadata(cx.value("metadata"))?,
             "received_ms": time(cx, "at")?.0,
         },
-        "load": {"resource_holders": parsed("holders", cx.required("holders").unwrap_or("[]"))?},
+        "load": {"resource_holders": parsed::<Value>("holders", cx.required("holders").unwrap_or("[]"))?},
         "facts": {
             "holding": fields::read(cx, "holding", "texts")?.unwrap_or(Texts(Vec::new())),
             "waited_ms": ms("waited_ms", 0)?,
@@ -66,15 +66,18 @@ pub(super) fn read(cx: &Context<'_>) -> Block<Value> {
 }
 
 /// The text of each field.
-pub(super) fn written(cx: &Context<'_>, denial: &api::Denial) -> BTreeMap<&'static str, String> {
-    let api::Denial { request, load, facts, .. } = denial;
-    let unless_default = |word: &str, default| if word == default { "" } else { word }.to_owned();
+pub(super) fn written(
+    cx: &Context<'_>,
+    denial: &api::DeniedRequest,
+) -> BTreeMap<&'static str, String> {
+    let api::DeniedRequest { request, load, facts, .. } = denial;
+    let word = |value: Value| value.as_str().unwrap_or_default().to_owned();
     let mut texts = BTreeMap::from([
-        ("operation", unless_default(request.operation.as_str(), "acquire")),
+        ("operation", word(json!(request.operation))),
         ("resource", request.resource.clone()),
         ("client_id", request.client_id.clone()),
         ("principal", request.principal.clone()),
-        ("mode", unless_default(request.mode.as_str(), "exclusive")),
+        ("mode", word(json!(request.mode))),
         ("ttl_ms", format!("{}ms", request.ttl_ms)),
         ("wait_ms", format!("{}ms", request.wait_ms)),
         ("priority", request.priority.to_string()),
@@ -89,7 +92,7 @@ pub(super) fn written(cx: &Context<'_>, denial: &api::Denial) -> BTreeMap<&'stat
     texts.extend(LOAD.map(|(key, _)| (key, figures[key].to_string())));
     texts.extend(facts.permits.map(|permits| ("permits", permits.to_string())));
     if let Some(previous) = facts.previous {
-        texts.insert("previous", previous.how.to_string());
+        texts.insert("previous", word(json!(previous.how)));
         texts.insert("ended", cx.zone.pinned(api::Time(previous.ended_ms)));
     }
     texts

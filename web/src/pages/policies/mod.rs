@@ -103,7 +103,7 @@ fn verdicts(counts: &api::VerdictCounts) -> [(&'static str, u64); 5] {
 }
 
 /// The input of a denial, as JSON.
-fn seen(api::Denial { request, facts, load, .. }: &api::Denial) -> String {
+fn seen(api::DeniedRequest { request, facts, load, .. }: &api::DeniedRequest) -> String {
     format!("{:#}", json!({"request": request, "facts": facts, "load": load}))
 }
 
