@@ -44,7 +44,7 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
     match name {
         "healthz" | "livez" | "readyz" | "openapi" => ("stranger", Own, none, no),
         "whoami" | "stats" | "attention" | "health" | "policies" | "policy" | "bindings"
-        | "ready-policies" | "resource-metrics" | "sign-in" | "sign-out" => {
+        | "ready-policies" | "resource-metrics" | "verdicts" | "sign-in" | "sign-out" => {
             ("viewer", Own, none, no)
         }
         "metrics" | "gate" => ("viewer", Closed, none, no),

@@ -208,6 +208,24 @@ test("a built-in policy is bound from a form, and names whom it would refuse", a
   assert.deepEqual([await acquire("known/2"), await acquire("known/test/2")], [403, 200]);
 });
 
+test("a denial opens in the test form with all that its policy saw", async (t) => {
+  const rule = "--rule=metadata.note != ' a=b' || previous.how != 'released'";
+  await node.command("policy", "bind", "odd", "--pattern=odd/**", rule);
+  await node.command("exec", "--resource=odd/1", "--metadata=note=c", "--", "true");
+  await node.command("exec", "--resource=odd/1", "--metadata=note= a=b", "--", "true");
+  const page = await open(t, node.ui("binding", { name: "odd" }));
+  await shows(page, /Verdicts in shadow mode[^]*Allowed\s+1\s+Adjusted\s+0\s+Denied\s+1/);
+  await assertAccessible(page);
+  await follow(page, "Test");
+  await submit(page, "Run test", {});
+  await shows(page, /Denied\s+rule_1:/);
+  await submit(page, "Run test", { Metadata: "note=d" });
+  await shows(page, "Allowed");
+
+  await page.goto(node.ui("test", { binding: "odd", denial: "0" }));
+  await shows(page, "This denial is gone");
+});
+
 test("a binding moves to another version, and drops no setting unseen", async (t) => {
   await enforce("hours", "--set=allowed=mon-fri 09:00-17:00");
   await node.command("policy", "push", "hours", guest("ttl-limits"));
@@ -219,7 +237,7 @@ test("a binding moves to another version, and drops no setting unseen", async (t
   await shows(page, "Policy hours@1 → hours@2");
   await follow(page, "Switch to shadow");
   await submit(page, "Switch to shadow", { Reason: "observe" });
-  await shows(page, "Verdicts, not applied");
+  await shows(page, "Verdicts in shadow mode");
   await page.goto(node.ui("delete-policy", { name: "hours", version: "2" }));
   await shows(page, "This version is in use");
 });

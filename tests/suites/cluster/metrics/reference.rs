@@ -4,8 +4,10 @@ use leasehold_harness::repository;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Labels whose values depend on the installation, and `code`, which has a table of its own.
-const OPEN_LABELS: [&str; 9] =
-    ["code", "commit", "domain", "member", "mode", "node", "policy", "resource", "version"];
+const OPEN_LABELS: [&str; 10] = [
+    "binding", "code", "commit", "domain", "member", "mode", "node", "policy", "resource",
+    "version",
+];
 
 /// A help text that ends like this says that one scrape may lack values of the labels.
 const ON_FIRST_USE: &str = "on first use";

@@ -90,8 +90,6 @@ impl<'a> Trial<'a> {
         assert!(shed.header("retry-after").is_some(), "{shed}");
         self.release("allow", &held);
         self.release("allow", &waiter.finish());
-        let is_evaluated_at_its_turn = self.name != "load-shedding";
-        *self.verdicts.entry("allow").or_default() += u64::from(is_evaluated_at_its_turn);
     }
 
     fn assert_recorded(mut self) {

@@ -30,6 +30,7 @@ fn catalog(client: &mut Client) -> (Vec<Value>, Value) {
     // It is kept in the leader's memory.
     binding["activity"].take();
     binding["coverage"].take();
+    binding["denials"].take();
     (client.list("policies", 100, ""), binding)
 }
 

@@ -31,7 +31,12 @@ fn a_denial_keeps_what_its_policy_saw() {
 
 fn it_becomes_a_failing_test(server: &Server, client: &mut Client) {
     // The bug: it compares texts.
-    bind_cel(client, "pay", "shadow", json!({"rules": ["metadata.amount <= '1000'"]}));
+    bind_cel(
+        client,
+        "pay",
+        "shadow",
+        json!({"rules": ["metadata.amount <= '1000'"], "max_ttl": "duration('1h')"}),
+    );
     for (lock, amount) in [("pay/1", "900"), ("pay/2", "5000")] {
         client.acquire(&with(plain(lock), json!({"metadata": {"amount": amount}}))).token();
     }

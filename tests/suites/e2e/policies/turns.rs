@@ -1,7 +1,7 @@
 //! A rule holds at the moment of the grant.
 
 use leasehold_harness::{
-    Client, Server, Value, ask, ask_on, enforced, eventually, json, padded_guest, with,
+    Client, Server, Value, ask_on, enforced, eventually, json, padded_guest, with,
 };
 
 use super::{TTL_MS, force, plain, waiter};
@@ -132,7 +132,7 @@ fn a_cap_by_the_queue_holds_at_the_turn(server: &Server, client: &mut Client) {
 
 #[test]
 fn an_edit_of_a_large_policy_costs_no_waiter_its_place() {
-    let server = crate::configured().flag("--large-policies", true).start();
+    let server = crate::configured().env("LEASEHOLD_LARGE_POLICIES", "true".as_ref()).start();
     let mut client = server.client();
     client.upload("large", &padded_guest("ttl-limits", 1 << 20)).ok();
     let mut token = client.acquire(&plain("pay/x")).token();
