@@ -79,6 +79,14 @@ impl Chaos<'_, '_> {
             let compiles =
                 |why: &str| why.contains(") to compile") || why.contains("policies to be read");
             let overdue = refusals.iter().find(|(_, why)| !compiles(why));
+            // A broken leader hands over only if a quorum cannot connect to it, as the manual says.
+            let is_shut_out_alone = !broken.is_empty()
+                && refusals.len() == 1
+                && refusals.values().all(|why| why.contains("cannot connect to its peer port"));
+            if is_last_chance && is_shut_out_alone {
+                self.tell("ShutOut", format_args!("nodes {:?}", refusals.keys()));
+                return Some(());
+            }
             if is_last_chance && let Some((id, why)) = overdue {
                 self.tell_leaders();
                 // An emptied member whose settings name only former members has nobody to refuse it.
