@@ -141,7 +141,8 @@ fn a_leader_that_is_stopped_does_not_stand_against_its_slow_successor() {
 
 #[test]
 fn on_disks_that_have_become_slow_a_hand_over_takes_one_election() {
-    let (mut cluster, leader, _dir) = with_slow_followers();
+    let (mut cluster, leader, dir) = with_slow_followers();
+    std::fs::write(dir.path().join(format!("delay-{leader}")), "400").expect("a file");
     let survivor = cluster.follower();
     let term =
         |cluster: &Cluster| cluster.client(survivor).get("/v1/cluster").ok()["term"].as_u64();
