@@ -34,7 +34,7 @@ NAME_BYTES = {
 METADATA_BYTES = 4096
 SETTINGS_KEYS = 32
 SETTINGS_BYTES = 4096
-OF_A_PERIOD = ("/journal", "/performance", "/refusals", "/stale-holders")
+OF_A_PERIOD = ("/journal", "/performance", "/refusals", "/stale-holders", "/verdicts")
 POLICY = (Path(__file__).parents[3] / "plugins/builtin/built/ttl-limits.wasm").read_bytes()
 
 schemathesis.serializer.alias("application/wasm", "application/octet-stream")
