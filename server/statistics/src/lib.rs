@@ -51,7 +51,7 @@ pub use verdicts::VerdictHistory;
 use attention::AttentionGauges;
 use health::{Health, WINDOW_MS};
 use journal::coverage::Role;
-use journal::entry::Kind;
+use journal::entry::{Entry, Kind};
 use journal::filter::Found;
 use journal::row::Changed;
 use journal::store::Store;
@@ -169,6 +169,7 @@ impl Statistics {
 
     /// Saves the figures and events of the last minute. Call it when nothing is served any more.
     pub async fn close(&self) {
+        self.note_standstill();
         self.journal.close().await;
     }
 
@@ -189,6 +190,7 @@ impl Statistics {
                 _ => Role::Leaderless,
             };
             recorder.take_role(role, recorder.now_ms());
+            self.note_standstill();
             recorder.set_configured(node.configured_domains());
             recorder.tick(recorder.now_ms(), is_leading.then(|| node.locks_and_waiters()));
             recorder.health.tick(is_leading);
@@ -197,6 +199,13 @@ impl Statistics {
             }
             tokio::time::sleep(Duration::from_millis(1_000 - recorder.now_ms() % 1_000)).await;
         }
+    }
+
+    fn note_standstill(&self) {
+        let Some(ages) = self.node.take_standstill() else { return };
+        let now_ms = self.recorder.now_ms();
+        let [from_ms, to_ms] = ages.map(|age| now_ms.saturating_sub(age.as_millis() as u64));
+        self.recorder.note(Entry::of_standstill(self.node.id(), from_ms..to_ms));
     }
 
     /// It never returns.

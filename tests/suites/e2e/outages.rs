@@ -1,10 +1,13 @@
-//! Commands that run for long say when their service is gone, and when it is back.
+//! Commands that run for long say when their service is gone, and when it is back. The journal lists
+//! a node that stood still.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 
 use leasehold_harness::process::{clean_command, client_of, text};
-use leasehold_harness::{Server, ask, fake_dns, free_ports, leasehold_bin};
+use leasehold_harness::{
+    Server, Value, ask, eventually, fake_dns, free_ports, leasehold_bin, slow_sync,
+};
 
 #[test]
 fn a_watch_and_both_kinds_of_wait_say_so() {
@@ -34,6 +37,51 @@ fn a_watch_and_both_kinds_of_wait_say_so() {
     for mut child in children {
         child.kill().and_then(|()| child.wait()).expect("it is ours");
     }
+}
+
+#[test]
+fn a_held_sync_and_a_freeze_are_outages_but_a_slow_commit_is_none() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let delay = dir.path().join("sync-ms");
+    let builder = Server::builder(leasehold_bin()).env("LD_PRELOAD", &slow_sync(dir.path()));
+    let server = builder.env("SLOW_SYNC_FILE", &delay).start();
+    let list = |path: &str, key: &str| -> Vec<Value> {
+        server.client().get(path).ok()[key].as_array().cloned().unwrap_or_default()
+    };
+    let outages = || list("/v1/journal?kind=outage", "entries");
+    let begin_with_delay = |lock: &str, sync_ms: &str| {
+        std::fs::write(&delay, sync_ms).expect("it is writable");
+        let mut client = server.client();
+        client.begin_acquire(&ask(lock, "job", 3_600_000));
+        client
+    };
+
+    begin_with_delay("slow", "1200").read().expect("an answer");
+    assert_eq!(outages(), Vec::<Value>::new());
+
+    let _stuck = begin_with_delay("stuck", "7000");
+    eventually("attention names the disk", || {
+        list("/v1/attention", "items").iter().any(|it| it["code"] == "commit_stalled")
+    });
+    std::fs::remove_file(&delay).expect("it is there");
+    eventually("the standstill is listed", || {
+        outages().iter().any(|it| it["reason"] == "standstill")
+    });
+    eventually("it grants again", || {
+        server.client().acquire(&ask("after", "job", 1_000)).status == 200
+    });
+
+    let before = outages()[0]["until"].take();
+    server.freeze();
+    // The length of the freeze is the input.
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    server.thaw();
+    // The freeze follows so closely that it may continue the first outage.
+    let second = |time: &Value| {
+        leasehold_client::wire::api::Time::parse(time.as_str().expect("a time")).expect("a time").0
+            / 1_000
+    };
+    eventually("the freeze is listed", || second(&outages()[0]["until"]) >= second(&before) + 5);
 }
 
 #[test]

@@ -14,6 +14,7 @@ pub(crate) mod propose;
 pub(crate) mod quota;
 pub(crate) mod refusals;
 pub(crate) mod retention;
+pub(crate) mod standstill;
 pub(crate) mod succession;
 pub(crate) mod takeover;
 pub(crate) mod teams;

@@ -27,6 +27,7 @@ use crate::leader::lease_timer::LeaseTimer;
 use crate::leader::quota::Quota;
 use crate::leader::refusals::Refusals;
 use crate::leader::retention::Trimmer;
+use crate::leader::standstill;
 use crate::leader::succession::Succession;
 use crate::leader::takeover::Seed;
 use crate::membership::bootstrap::Bootstrapper;
@@ -291,7 +292,9 @@ impl Node {
     }
 
     fn watch_network(&self, failover: Arc<Failover>) {
-        let Inner { replica, cluster, .. } = &*self.inner;
+        let Inner { replica, cluster, leader, .. } = &*self.inner;
+        let hub = leader.hub.clone();
+        let confirmer = leader.confirmer.clone();
         let monitors = monitor_members(
             replica.identity.clone(),
             replica.raft.clone(),
@@ -304,6 +307,7 @@ impl Node {
                 () = monitors => {}
                 () = failover.run() => {}
                 () = succession.watch() => {}
+                () = standstill::watch(&hub, &confirmer) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });

@@ -11,6 +11,7 @@ use crate::membership::MembershipError;
 use crate::membership::relocation::{ADVICE, ConfirmedMove, Relocation};
 use crate::membership::rivals::Surroundings;
 use crate::node::Node;
+use crate::runtime;
 use crate::status::NetworkStatus;
 use crate::types::Outdated;
 use crate::verbs::administer::Operator;
@@ -175,7 +176,21 @@ impl Node {
     /// What this node measures of the network between the members.
     #[must_use]
     pub fn network(&self) -> NetworkStatus {
-        self.inner.cluster.reporter.network()
+        let mut network = self.inner.cluster.reporter.network();
+        // Raft does not report an entry that is stuck on this node's own disk.
+        let waits_since = self.inner.leader.hub.memory().waits_for_commit_since();
+        if let Some(since) = waits_since.filter(|_since| self.is_leading()) {
+            network.stalled_ms = network.stalled_ms.max(runtime::ms(runtime::since(since)));
+        }
+        network
+    }
+
+    /// How long ago this leader's latest standstill began and was last seen, if there is news of it
+    /// since the last call. In a standstill it is frozen, or commits nothing, for 5 s or more.
+    #[must_use]
+    pub fn take_standstill(&self) -> Option<[Duration; 2]> {
+        let time = self.inner.leader.hub.standstill.lock().take()?;
+        Some([time.start, time.end].map(runtime::since))
     }
 
     /// Asks all members for their status. One that takes over a second counts as unreachable.

@@ -13,7 +13,7 @@ const FOLLOWS_ON_MS: u64 = 10_000;
 /// A node goes on serving while it seals and saves the minute that has just ended.
 const SAVING_MS: u64 = 3_000;
 /// Leaders are sampled each second, so a shorter time without one may be an ordinary handover.
-const OUTAGE_MS_MIN: u64 = 1_500;
+pub(super) const OUTAGE_MS_MIN: u64 = 1_500;
 
 /// One process of a node, from its start to its end. A jump of its clock begins a new run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -216,6 +216,12 @@ impl Coverage {
         (ended_ms < led_ms).then(|| [last.to_ms, led_ms].map(moment))
     }
 
+    /// The first time from `at_ms` on that is on record.
+    pub(crate) fn resumes_ms(&self, at_ms: u64) -> Option<u64> {
+        let later = self.spans.iter().filter(|span| span.to_ms > at_ms);
+        later.map(|span| span.from_ms.max(at_ms)).min()
+    }
+
     /// Whether some node ran throughout this time.
     pub(crate) fn has_witness(&self, time: &Range<u64>) -> bool {
         self.spans.iter().any(|span| span.run.started_ms <= time.start && time.end <= span.to_ms)
@@ -291,7 +297,7 @@ impl Coverage {
 }
 
 /// The parts of `time` that lie in none of `others`, which are sorted by their start.
-fn outside_of(others: &[Range<u64>], mut time: Range<u64>) -> Vec<Range<u64>> {
+pub(super) fn outside_of(others: &[Range<u64>], mut time: Range<u64>) -> Vec<Range<u64>> {
     let mut parts = Vec::new();
     for other in others.iter().take_while(|other| other.start < time.end) {
         if time.start < other.start {

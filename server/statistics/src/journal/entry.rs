@@ -1,9 +1,11 @@
 //! The notable events, as they are stored. The order of fields and variants is the format.
 
 use leasehold_core::{ClientId, ResourceName};
+use leasehold_util::name_form::{common_name, hash_form};
 use leasehold_wire::api::{JournalEntry, JournalKind, RefusalKind, Time};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::ops::Range;
 
 /// The code of the concern of a node that has no leader.
 pub(crate) const NO_LEADER: &str = "no_leader";
@@ -14,6 +16,11 @@ pub(crate) const NOT_PERMITTED: &str = "not_permitted";
 pub(crate) const OUT_OF_SCOPE: &str = "out_of_scope";
 /// Marks a concern whose node is the silent member. In release 0.5 it is the node that asked.
 const SILENT: &str = "silent";
+/// The reason of an outage in which the leader stood still. Such an outage is stored as a concern,
+/// because release 0.6.0 could not read a new kind.
+pub(crate) const STANDSTILL: &str = "standstill";
+/// An entry that counts others keeps no longer name. Two full segments must fit into one message.
+const NAME_BYTES_MAX: usize = 80;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Kind {
@@ -42,6 +49,8 @@ pub(crate) struct Entry {
     /// The code of a refusal, or how the grant of a stale holder ended. For [`Names::Others`], the
     /// lock and the client that all its events share, each on a line that may be empty.
     pub(crate) code: Cow<'static, str>,
+    /// The words for people. For [`Names::Others`] that count one job, the patterns of its locks
+    /// and of its clients, each on a line. Earlier releases drop them when they read the entry.
     pub(crate) detail: String,
     pub(crate) token: Option<u64>,
     /// When the grant of a stale holder ended.
@@ -123,6 +132,23 @@ impl Entry {
         }
     }
 
+    /// The outage of a leader that has stood still.
+    pub(crate) fn of_standstill(leader: u64, time_ms: Range<u64>) -> Self {
+        let names = Names::Of { resource: None, client: None, node: Some(leader) };
+        Self {
+            reason: STANDSTILL.into(),
+            until_ms: time_ms.end,
+            detail: format!("Node {leader} stood still, so nothing was granted or released."),
+            ..Self::new(Kind::Concern, names, time_ms.start)
+        }
+    }
+
+    /// An entry that will count events of this kind and reason in `domain`, and has none yet.
+    pub(crate) fn empty_count(&self, domain: Option<&str>) -> Self {
+        let names = Names::Others(domain.map(str::to_owned));
+        Self { reason: self.reason.clone(), count: 0, ..Self::new(self.kind, names, self.at_ms) }
+    }
+
     pub(crate) fn silent_node(&self) -> Option<u64> {
         let Names::Of { node, .. } = self.names else { return None };
         if self.code == SILENT { node } else { None }
@@ -162,8 +188,6 @@ impl Entry {
 
     /// Counts an event among the others, and keeps the names that all of them share.
     pub(crate) fn absorb_other(&mut self, event: &Self) {
-        /// With longer names, two full segments might not fit into one message.
-        const NAME_BYTES_MAX: usize = 80;
         let (lock, client) = event.shared_names();
         let own = self.shared_names();
         let is_first = self.count == 0;
@@ -175,6 +199,25 @@ impl Entry {
             self.code = format!("{lock}\n{client}").into();
         }
         self.absorb(event);
+    }
+
+    /// The patterns of its locks and of its clients, if all of its events belong to one job.
+    pub(crate) fn patterns(&self) -> Option<(&str, &str)> {
+        if self.is_others() {
+            return self.detail.split_once('\n');
+        }
+        let (lock, client) = self.shared_names();
+        let fits = lock.len().max(client.len()) <= NAME_BYTES_MAX;
+        (!lock.is_empty() && fits).then_some((lock, client))
+    }
+
+    /// Counts an event of the job that this entry counts, and widens its patterns to cover the event.
+    pub(crate) fn absorb_of_job(&mut self, event: &Self) {
+        if let Some((lock, client)) = event.patterns() {
+            let (own_lock, own_client) = self.patterns().unwrap_or((lock, client));
+            self.detail = [common_name(own_lock, lock), common_name(own_client, client)].join("\n");
+        }
+        self.absorb_other(event);
     }
 
     /// Stores a name for which the format has no field, as a further line of `detail`.
@@ -201,6 +244,11 @@ impl Entry {
 
     /// Counts the events of `other` as its own.
     pub(crate) fn absorb(&mut self, other: &Self) {
+        // One binding can have several rules, and only their words tell them apart.
+        let is_denial = self.kind == Kind::Refusal(RefusalKind::Policy) && !self.is_others();
+        if is_denial && hash_form(&self.detail) != hash_form(&other.detail) {
+            self.detail.clear();
+        }
         self.at_ms = self.at_ms.min(other.at_ms);
         self.until_ms = self.until_ms.max(other.until_ms);
         self.count = self.count.saturating_add(other.count);
@@ -218,6 +266,12 @@ impl Entry {
         shape.client_id = self.client().map(ClientId::to_string);
         if let Names::Of { node, .. } = self.names {
             shape.node = node;
+        }
+        if shape.others {
+            let (lock, client) = self.patterns().unwrap_or_default();
+            shape.resource_pattern = unless_empty(lock.to_owned());
+            shape.client_pattern = unless_empty(client.to_owned());
+            self.detail.clear();
         }
         if shape.kind == JournalKind::Access {
             shape.principal = self.pop_name();

@@ -3,6 +3,7 @@
 //! Causes take turns, within them domains, within those jobs, then clients and locks. So the one
 //! refusal of a nightly job comes before the second of any flood, even if the flood has new names
 //! in each request. An entry without room is counted in another, so the sum of the counts stays.
+//! That other entry names a rule or a job only if all of its events belong to that rule or job.
 
 use super::entry::{Entry, Kind, Names};
 use crate::figures::DOMAINS_MAX;
@@ -27,18 +28,20 @@ pub(crate) struct Room {
     pub(crate) per_job: usize,
     /// Of one cause, and with the same names.
     pub(crate) repeats: usize,
+    /// So many jobs get an entry of their own that counts their events beyond `per_job`.
+    pub(crate) floods: usize,
 }
 
 impl Room {
     /// A row of a minute or a quarter of an hour. It lists each attempt of an ordinary job.
     pub(crate) const DETAILED: Self =
-        Self { entries: 256, bytes: 24 << 10, per_job: 32, repeats: 8 };
+        Self { entries: 256, bytes: 24 << 10, per_job: 32, repeats: 8, floods: 6 };
     /// A row of two hours. The list of a week reads 85 of them.
     pub(crate) const BRIEF: Self = Self { per_job: 4, repeats: 1, ..Self::DETAILED };
 
     /// An answer in which each event may have an entry.
     pub(crate) fn for_each(entries: usize) -> Self {
-        Self { entries, bytes: usize::MAX, per_job: entries, repeats: entries }
+        Self { entries, bytes: usize::MAX, per_job: entries, repeats: entries, floods: entries }
     }
 }
 
@@ -84,7 +87,12 @@ fn subject(entry: &Entry) -> u64 {
 pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
     let (others, named): (Vec<_>, Vec<_>) = entries.into_iter().partition(Entry::is_others);
     let mut rest = Others::default();
-    others.into_iter().for_each(|entry| rest.count(entry));
+    let mut floods = Floods::new(room.floods);
+    for entry in others {
+        if !floods.count(&entry) {
+            rest.count(entry);
+        }
+    }
 
     let mut kept: Vec<Entry> = Vec::new();
     let mut bytes = 0;
@@ -106,9 +114,13 @@ pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
         } else if let Some(last) = repeats.last() {
             kept[*last].absorb(&entry);
         } else {
-            rest.count(entry);
+            let is_counted = is_crowded && floods.count(&entry);
+            if !is_counted {
+                rest.count(entry);
+            }
         }
     }
+    kept.extend(floods.entries);
     kept.extend(rest.entries);
     kept
 }
@@ -172,6 +184,38 @@ fn join_lasting(entries: Vec<Entry>) -> Vec<Entry> {
     joined
 }
 
+/// The entries that count the events of a job beyond its examples: one for each cause, domain and job.
+struct Floods {
+    entries: Vec<Entry>,
+    places: HashMap<u64, usize>,
+    entries_max: usize,
+}
+
+impl Floods {
+    fn new(entries_max: usize) -> Self {
+        Self { entries: Vec::new(), places: HashMap::new(), entries_max }
+    }
+
+    /// Returns false if the event belongs to no known job, or if its job finds no room.
+    fn count(&mut self, event: &Entry) -> bool {
+        let Some((lock, client)) = event.patterns() else { return false };
+        let job = (hash_form(lock), hash_form(client));
+        let key = key((event.kind, &event.reason, &event.rule, event.domain(), job));
+        if let Some(place) = self.places.get(&key) {
+            self.entries[*place].absorb_of_job(event);
+            return true;
+        }
+        if self.entries.len() >= self.entries_max {
+            return false;
+        }
+        let mut entry = Entry { rule: event.rule.clone(), ..event.empty_count(event.domain()) };
+        entry.absorb_of_job(event);
+        self.places.insert(key, self.entries.len());
+        self.entries.push(entry);
+        true
+    }
+}
+
 /// The entries that count events without their names: one for each kind, reason and domain.
 #[derive(Default)]
 pub(crate) struct Others {
@@ -196,11 +240,8 @@ impl Others {
         }
         self.forms.insert(form_in(domain));
         self.places.insert(place_in(domain), self.entries.len());
-        let mut entry =
-            Entry::new(event.kind, Names::Others(domain.map(str::to_owned)), event.at_ms);
-        entry.count = 0;
+        let mut entry = event.empty_count(domain);
         entry.absorb_other(&event);
-        entry.reason = event.reason;
         self.entries.push(entry);
     }
 }
@@ -208,7 +249,46 @@ impl Others {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::journal::entry::Rule;
     use crate::journal::testing::denial;
+
+    fn denial_by(binding: &str, resource: &str, client: &str, at_ms: u64) -> Entry {
+        let rule = Rule { binding: Some(binding.to_owned()), ..Rule::default() };
+        Entry { rule: Some(Box::new(rule)), ..denial(resource, client, at_ms) }
+    }
+
+    #[test]
+    fn no_entry_counts_the_events_of_another_rule_or_job() {
+        let jobs =
+            [("approval", "refund-bot", 220), ("ticket", "payout-job", 12), ("ticket", "cron", 70)];
+        let mut entries = Vec::new();
+        for (binding, client, count) in jobs {
+            let deny = |at_ms| denial_by(binding, &format!("pay/{at_ms}"), client, at_ms);
+            entries.extend((1..=count).map(deny));
+        }
+        let stored = fold(fold(entries, Room::DETAILED), Room::BRIEF);
+        let listed = fold(stored, Room { per_job: 2, ..Room::for_each(50) });
+        let listed: Vec<_> = listed.into_iter().map(Entry::into_shape).collect();
+        for (binding, client, count) in jobs {
+            let own = listed.iter().filter(|it| {
+                let name = it.client_id.as_ref().or(it.client_pattern.as_ref());
+                it.binding.as_deref() == Some(binding) && name.is_some_and(|name| name == client)
+            });
+            assert_eq!(own.map(|it| it.count).sum::<u64>(), count, "{client}: {listed:#?}");
+        }
+        let mut counts = listed.iter().filter(|it| it.others);
+        assert!(counts.all(|it| it.resource_pattern.as_deref() == Some("pay/*")));
+    }
+
+    #[test]
+    fn repeats_that_two_rules_of_a_binding_have_denied_quote_neither() {
+        let words = |details: [&str; 2]| {
+            let deny = |detail: &str| Entry { detail: detail.into(), ..denial("pay/1", "job", 1) };
+            fold(details.map(deny).into(), Room::BRIEF).remove(0).detail
+        };
+        assert_eq!(words(["Name a ticket", "Needs an approver"]), "");
+        assert!(words(["500 is too much", "700 is too much"]).ends_with("is too much"));
+    }
 
     #[test]
     fn a_flood_is_counted_and_does_not_hide_a_rare_job() {
@@ -231,7 +311,7 @@ mod tests {
             let listed = fold(fold(entries, Room::BRIEF), Room::for_each(2));
             assert!(listed.contains(&denial("pay/nightly", "nightly", 1)), "{resource}, {client}");
             assert_eq!(listed.iter().map(|entry| entry.count).sum::<u64>(), 5_000);
-            assert!(listed.len() <= 3 + DOMAINS_MAX, "{}", listed.len());
+            assert!(listed.len() <= 5 + DOMAINS_MAX, "{}", listed.len());
         }
     }
 

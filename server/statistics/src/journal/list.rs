@@ -1,13 +1,14 @@
 //! The answer of `/v1/journal`: changes, outages and events in one list.
 
-use super::coverage::{Coverage, End, Role};
-use super::entry::{Entry, Kind, NO_LEADER, Names};
+use super::coverage::{Coverage, End, OUTAGE_MS_MIN, Role, outside_of};
+use super::entry::{Entry, Kind, NO_LEADER, Names, STANDSTILL};
 use super::filter::{Filter, Found};
 use super::fold::{Room, SAME_SPELL_MS, fold};
 use super::period::{Grid, Round};
 use super::row::{self, Change, Changed};
 use super::store::View;
 use crate::keys::key;
+use leasehold_core::Scope;
 use leasehold_node::JournalFault;
 use leasehold_wire::api::{Journal, JournalEntry, JournalKind, RefusalKind, Time};
 use std::cmp::Reverse;
@@ -16,8 +17,10 @@ use std::ops::Range;
 
 /// So many examples show what a flood was.
 const EXAMPLES_PER_JOB: usize = 5;
-/// These concerns would give a second count for requests that are listed themselves.
-const RESTATING: [&str; 2] = ["shedding", "always_shed"];
+/// These concerns would repeat what is listed as a refusal or as an outage.
+const RESTATING: [&str; 3] = ["shedding", "always_shed", STANDSTILL];
+/// So many of the newest outages have counts of their own for the requests that they refused.
+const OUTAGES_COUNTED: usize = 20;
 /// A running node notes within this time that a member has stopped answering.
 const NOTICED_MS: u64 = 8_000;
 
@@ -47,10 +50,16 @@ pub(crate) fn events(
     let concerns = fold(concerns, Room::for_each(usize::MAX));
 
     let mut journal = Journal::new(Time(grid.from_ms), Time(grid.to_ms), Time(grid.kept_since_ms));
-    journal.entries = newest_entries(outages(&view.contents.coverage, grid, round), filter.limit);
+    let mut outages = outages(&view.contents.coverage, grid, round);
+    if is_wanted(JournalKind::Outage) {
+        outages.extend(standstills(view, grid)?);
+    }
+    journal.entries = newest_entries(outages, filter.limit);
     for outage in journal.entries.iter_mut().filter(|outage| !outage.others) {
         outage.detail = nodes_down(&view.contents.coverage, round, outage.at.0..outage.until.0);
     }
+    let newest_outages = journal.entries.iter().take(OUTAGES_COUNTED);
+    let outage_starts: Vec<Time> = newest_outages.map(|outage| outage.at).collect();
     if filter.is_of_cluster() {
         let crashes = crashes(&view.contents.coverage, grid, round, &concerns);
         journal.entries.extend(newest_entries(crashes, filter.limit));
@@ -65,7 +74,7 @@ pub(crate) fn events(
     let listed = if filter.has_name() {
         newest(entries, filter.limit)
     } else {
-        examples(entries, filter.limit, kinds)
+        examples(entries, filter.limit, kinds, &outage_starts)
     };
     journal.entries.extend(listed.into_iter().map(Entry::into_shape));
     journal.capped = is_capped;
@@ -114,6 +123,31 @@ fn outages(coverage: &Coverage, grid: &Grid, round: &Round) -> Vec<JournalEntry>
         outage
     };
     grid.outages.iter().map(entry).collect()
+}
+
+/// The outages in which a leader stood still. They hit everybody, so no filter applies.
+fn standstills(view: &View<'_>, grid: &Grid) -> Result<Vec<JournalEntry>, JournalFault> {
+    // A frozen process notes its standstill when it runs again, which may be after the period.
+    let resumed_ms = view.contents.coverage.resumes_ms(grid.to_ms).unwrap_or(grid.to_ms);
+    let until_noted = Grid { to_ms: resumed_ms + grid.tier.step_ms(), ..grid.clone() };
+    let everything = Filter::new(Scope::default(), usize::MAX);
+    let mut noted = everything.find(view, &until_noted, false, &|it| it == Kind::Concern)?.entries;
+    noted.retain(|entry| entry.reason == STANDSTILL);
+
+    let mut outages = Vec::new();
+    for spell in fold(noted, Room::for_each(usize::MAX)) {
+        let Names::Of { node, .. } = spell.names else { continue };
+        // The time without a leader is an outage already, and must not count twice.
+        for time in outside_of(&grid.outages, spell.at_ms..spell.until_ms) {
+            if grid.overlaps(&time) && time.end - time.start >= OUTAGE_MS_MIN {
+                let mut outage = lasting(JournalKind::Outage, &time);
+                outage.reason = Some(STANDSTILL.to_owned());
+                outage.node = node;
+                outages.push(outage);
+            }
+        }
+    }
+    Ok(outages)
 }
 
 /// Names the members that were down during an outage, and why.
@@ -201,14 +235,27 @@ pub fn newest_entries(mut entries: Vec<JournalEntry>, limit: usize) -> Vec<Journ
 }
 
 /// A few events of each job, and counts of the others.
-fn examples(mut entries: Vec<Entry>, limit: usize, kinds: &[JournalKind]) -> Vec<Entry> {
+fn examples(
+    mut entries: Vec<Entry>,
+    limit: usize,
+    kinds: &[JournalKind],
+    outage_starts: &[Time],
+) -> Vec<Entry> {
     // An outage refuses everybody, and their names would bury it in a list of all kinds.
     let is_by_outage = |entry: &mut Entry| {
         kinds.is_empty() && entry.kind == Kind::Refusal(RefusalKind::Unavailable)
     };
-    let unserved = entries.extract_if(.., is_by_outage).collect();
-    entries.extend(fold(unserved, Room::for_each(0)));
-    fold(entries, Room { repeats: 1, per_job: EXAMPLES_PER_JOB, ..Room::for_each(limit) })
+    let mut by_outage: BTreeMap<_, Vec<Entry>> = BTreeMap::new();
+    for refusal in entries.extract_if(.., is_by_outage) {
+        // A node samples its role, so the first refusals can come before their outage is on record.
+        let latest = Time(refusal.at_ms.saturating_add(OUTAGE_MS_MIN));
+        let outage = outage_starts.iter().filter(|start| **start <= latest).max();
+        by_outage.entry(outage).or_default().push(refusal);
+    }
+    let room = Room { repeats: 1, per_job: EXAMPLES_PER_JOB, ..Room::for_each(limit) };
+    let mut listed = fold(entries, room);
+    listed.extend(by_outage.into_values().flat_map(|unserved| fold(unserved, Room::for_each(0))));
+    listed
 }
 
 /// The story of one name is read from its end. The kinds take turns, so that many refusals hide no

@@ -178,6 +178,27 @@ fn a_node_without_a_leader_is_an_outage_only_if_no_node_led() {
 }
 
 #[test]
+fn a_standstill_is_one_outage_for_every_reader_and_in_every_period_that_it_touches() {
+    let files = dir();
+    let member = Member::start(1, files.path(), BUDGET, 0);
+    let time_ms = 50_000..10 * MINUTE_MS + 5_000;
+    member.recorder.tick(time_ms.start, None);
+    member.recorder.tick(time_ms.end, None);
+    member.recorder.note(Entry::of_standstill(1, time_ms.start..time_ms.end - 1_000));
+    member.recorder.note(Entry::of_standstill(1, time_ms.clone()));
+
+    let mut of_team = Filter::new(Scope::of(["pay/".to_owned()]), 100);
+    of_team.domain = Some("pay".into());
+    let middle = Period::Between(Time(3 * MINUTE_MS), Time(4 * MINUTE_MS));
+    for (period, filter) in [(Period::Last(HOUR_MS), all()), (middle, all()), (middle, of_team)] {
+        let mut entries = member.list(period, time_ms.end + 1_000, &filter).entries;
+        entries.retain(|entry| entry.kind != JournalKind::Start);
+        let seen: Vec<_> = entries.iter().map(|it| (it.kind, it.at.0..it.until.0)).collect();
+        assert_eq!(seen, [(JournalKind::Outage, time_ms.clone())], "{period:?}");
+    }
+}
+
+#[test]
 fn outages_beyond_the_limit_are_counted() {
     let files = dir();
     let member = Member::start(1, files.path(), BUDGET, 0);

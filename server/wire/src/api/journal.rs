@@ -75,7 +75,8 @@ words! {
     #[non_exhaustive]
     JournalKind {
         /// The cluster had no leader, so nothing was granted, renewed or released. With the reason
-        /// `unconfirmed`, the node that answers may only be cut off from the others.
+        /// `unconfirmed`, the node that answers may only be cut off from the others. With the reason
+        /// `standstill`, the leader `node` was frozen or committed nothing for 5 s or more.
         Outage = "outage",
         /// A node started.
         Start = "start",
@@ -155,8 +156,8 @@ pub struct JournalEntry {
     pub until: Time,
     /// The number of events in this entry.
     pub count: u64,
-    /// Whether this entry sums up the events of its kind, reason and domain that have no entry of
-    /// their own.
+    /// Whether this entry sums up events of its kind, reason and domain that have no entry of
+    /// their own. It names a binding or a pattern only if that holds for all of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub others: bool,
     /// A refusal's reason as in `/v1/refusals`, a concern's code, what a stale holder tried
@@ -217,6 +218,13 @@ pub struct JournalEntry {
     /// The result of an action as in `/v1/audit`, unless it is `done`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<String>,
+    /// With `others`, if all events belong to one job: the name of their locks, with `*` for the
+    /// numbers and ids in which they differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resource_pattern: Option<String>,
+    /// With `resource_pattern`: the id of their clients, with `*` for the parts that differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_pattern: Option<String>,
 }
 
 impl JournalEntry {
@@ -246,6 +254,8 @@ impl JournalEntry {
             principal: None,
             target: None,
             result: None,
+            resource_pattern: None,
+            client_pattern: None,
         }
     }
 }

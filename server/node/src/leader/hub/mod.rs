@@ -50,6 +50,8 @@ pub(crate) struct Hub {
     /// Wakes the lease timer when something is due earlier.
     pub(crate) changed: Notify,
     leaving: AtomicBool,
+    /// The latest time in which this leader stood still, until the statistics take it.
+    pub(crate) standstill: Mutex<Option<std::ops::Range<Instant>>>,
     stages: Stages,
     events: LockEvents,
 }
@@ -61,6 +63,8 @@ pub(crate) struct Memory {
     pub(crate) clock: LeaseClock,
     pub(crate) waiting: HashMap<TicketId, Vec<Acquirer>>,
     pub(crate) batches: HashMap<u64, InFlight>,
+    /// When this leader last applied a batch.
+    applied_at: Option<Instant>,
     pub(crate) due: DueList,
     pub(crate) losses: Losses,
     pub(crate) drains: Drains,
@@ -107,6 +111,7 @@ impl Hub {
             groups: Arc::default(),
             changed: Notify::new(),
             leaving: AtomicBool::new(false),
+            standstill: Mutex::default(),
             stages: metrics.stages.clone(),
             events: metrics.events.clone(),
         })
@@ -337,10 +342,17 @@ impl Memory {
     /// Counts a slow entry as an outage: nothing else could commit meanwhile.
     pub(crate) fn count_stall(&mut self, handed: Instant) {
         let now = runtime::now();
+        self.applied_at = Some(now);
         let took = now.saturating_duration_since(handed);
         if took > SILENT {
             self.clock.add_outage(took, now);
         }
+    }
+
+    /// Since when a batch has been in flight without any commit. `None` if no batch is in flight.
+    pub(crate) fn waits_for_commit_since(&self) -> Option<Instant> {
+        let oldest = self.batches.values().map(|batch| batch.handed).min()?;
+        Some(self.applied_at.map_or(oldest, |applied_at| applied_at.max(oldest)))
     }
 
     /// A draining grant ends at the deadline that its lease has now.

@@ -22,6 +22,8 @@ const PROBE_TTL_MS: u64 = 3_000;
 const LONG_HOLD_MS: u64 = 1_200;
 /// More than the journal lists of one job in a minute.
 const FLOOD_MIN: u64 = 35;
+/// Each of these jobs is denied so often by a binding of its own name.
+pub(super) const RULED_JOBS: [(&str, u64); 2] = [("refund", 150), ("payout", 12)];
 const ACQUIRE: &str = "/v1/acquire-lock";
 
 #[derive(Default)]
@@ -94,6 +96,15 @@ impl Jobs<'_> {
             self.callers.log().waits.push(Wait { call: holder.call.clone(), culprit, held_ms });
         }
         self.release(&holder)
+    }
+
+    pub(super) fn break_rules(&mut self) {
+        for (job, count) in RULED_JOBS {
+            for _ in 0..count {
+                let body = self.request(job);
+                self.call(ACQUIRE, &body);
+            }
+        }
     }
 
     /// An operator ends the grant of a stuck job.

@@ -3,6 +3,7 @@
 use leasehold_harness::Value;
 
 use super::LOCKS;
+use super::callers::RULED_JOBS;
 use super::figures::sum_of;
 use super::log::{Call, Log, Outcome, Span, count, items, text};
 use super::night::Step;
@@ -26,6 +27,7 @@ pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
     judge_waits(reading, log)?;
     if reading.reader.role == "admin" {
         judge_bad_credentials(reading, log)?;
+        judge_blame(reading, log)?;
     }
     Some(())
 }
@@ -145,6 +147,27 @@ fn judge_counts(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
         let chip = words(chips, &format!("kind={kind}"), "</a>").unwrap_or_default();
         let shown = number(&chip, "").unwrap_or_default();
         reading.compare(&format!("the count of {kind} on /ui/journal"), shown, listed..=listed);
+    }
+    Some(())
+}
+
+/// The rows that name a job and its binding count the denials of that job, and no others.
+fn judge_blame(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
+    let gaps = reading.gaps();
+    let html = reading.page("")?;
+    for (job, _) in RULED_JOBS {
+        let is_its = |call: &Call| call.client.starts_with(job);
+        let bounds = log.bounds(&[Outcome::Denied], is_its, |call| gaps.hide(call));
+        let mut listed = entries(&reading.journal, "denial");
+        listed.retain(|entry| entry["binding"] == job);
+        let told = sum_of(&listed.into(), "denial");
+        reading.compare(&format!("the denials by {job}"), told, bounds.clone());
+        // Overview has room for only a few rows.
+        let row = words(&html, &format!("binding?name={job}\""), "</b>").unwrap_or_default();
+        if let Some(shown) = number(&row, "") {
+            let at_most = 0.0..=*bounds.end() as f64;
+            reading.compare(&format!("the denials by {job} on /ui/"), shown, at_most);
+        }
     }
     Some(())
 }

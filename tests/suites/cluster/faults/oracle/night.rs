@@ -6,11 +6,11 @@ use leasehold_client::wire::api::Time;
 use leasehold_harness::process::clean_command;
 use leasehold_harness::{
     Client, Cluster, Nodes, Random, Response, Value, by_tier, enforced, free_ports, json,
-    leasehold_bin, within,
+    leasehold_bin, slow_sync, within,
 };
 use tempfile::TempDir;
 
-use super::callers::{Callers, Jobs, PAUSE, QUEUE_MAX};
+use super::callers::{Callers, Jobs, PAUSE, QUEUE_MAX, RULED_JOBS};
 use super::log::{Action, Call, Gaps, Log, Outage, Outcome, Span, items, now_ms, text};
 use super::{LOCKS, PERIOD};
 use crate::PATIENCE;
@@ -20,10 +20,14 @@ use crate::faults::{members, trial};
 const OUTAGE_MS: u64 = 3_200;
 /// A leader serves so long before its crash. The checker would notice an outage in that time.
 const UNRECORDED_MS: u64 = 4_500;
+/// A shorter standstill than 5 s is no outage.
+const STANDSTILL_MS: u64 = 6_000;
 /// The longest calm time. With it, the faults of a long night fall into all parts of a minute.
 const CALM_MS_MAX: u64 = 20_000;
 /// Only an unplanned election or a stall spoils a step, and not so often in a row.
 const REPEATS_MAX: usize = 5;
+/// A night replaces at most two of its three members.
+const NODE_ID_MAX: u64 = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
@@ -39,6 +43,9 @@ pub(super) enum Step {
     LoseQuorum,
     ReplaceMember,
     IsolateFollower,
+    FreezeAll,
+    HoldSyncs,
+    FloodRules,
 }
 
 pub(super) struct Night {
@@ -58,7 +65,11 @@ impl Step {
 
     pub(super) fn draw(size: u64, random: &mut Random) -> Vec<Self> {
         let mut steps = Self::WORK.to_vec();
-        steps.push(Self::CrashLeader);
+        steps.extend([Self::CrashLeader, Self::FloodRules]);
+        if size == 1 {
+            steps.push(Self::FreezeAll);
+        }
+        steps.extend(by_tier(None, Some(Self::HoldSyncs)));
         if size > 1 {
             steps.extend([Self::HandOver, Self::LoseQuorum, Self::ReplaceMember]);
             steps.extend(by_tier(None, Some(Self::IsolateFollower)));
@@ -94,12 +105,17 @@ impl Night {
             assert!(made.is_ok_and(|it| it.status.success()), "a {kind} is generated");
             path.display().to_string()
         };
-        let nodes = trial::nodes()
+        let mut nodes = trial::nodes()
             .flag("--queue-max", QUEUE_MAX)
             .flag("--auth", "required")
             .flag("--admin-credential-file", generate("credential", "admin"))
             .flag("--cluster-key-file", generate("cluster-key", "key"));
         generate("cluster-key", "wrong-key");
+        let library = slow_sync(secrets.path());
+        let delay = secrets.path().join("sync-ms");
+        for id in 1..=NODE_ID_MAX {
+            nodes = nodes.with(id, "LD_PRELOAD", &library).with(id, "SLOW_SYNC_FILE", &delay);
+        }
         let mut night = Self {
             cluster: nodes.clone().start(size),
             callers: Callers::default(),
@@ -155,6 +171,9 @@ impl Night {
             Step::LoseQuorum => self.lose_quorum(),
             Step::ReplaceMember => self.replace_member(),
             Step::IsolateFollower => self.isolate_follower(),
+            Step::FreezeAll => self.freeze_all(),
+            Step::HoldSyncs => self.hold_syncs(),
+            Step::FloodRules => self.flood_rules(),
         }
         self.cluster.restart_all();
         self.probe_until("a lock is granted", |_, call| call.outcome == Outcome::Granted);
@@ -193,6 +212,50 @@ impl Night {
         let began_ms = now_ms();
         self.as_admin(|it| it.call("DELETE", "/v1/bindings/freeze", &[("If-Match", "*")], b""));
         self.note("delete_binding", began_ms);
+    }
+
+    /// Two bindings deny two jobs in one domain, one of them far more often.
+    fn flood_rules(&mut self) {
+        for (job, _) in RULED_JOBS {
+            let rule = json!({"rules": [format!("!client_id.startsWith('{job}')")]});
+            let binding = enforced("cel", "payments/**", rule);
+            let bound = self.as_admin(|client| client.bind_over(job, None, &binding));
+            assert!(matches!(bound.status, 200 | 412), "{bound}");
+        }
+        let random = self.random.fork();
+        self.jobs(LOCKS[0], random).break_rules();
+    }
+
+    fn freeze_all(&mut self) {
+        let witnesses = self.cluster.up();
+        witnesses.iter().for_each(|id| self.cluster.node(*id).freeze());
+        let began_ms = now_ms();
+        std::thread::sleep(Duration::from_millis(STANDSTILL_MS));
+        let time = Span::since(began_ms);
+        witnesses.iter().for_each(|id| self.cluster.node(*id).thaw());
+        self.note_standstill(time);
+    }
+
+    /// One sync on each node takes long, so one acquire does.
+    fn hold_syncs(&mut self) {
+        let file = self.secrets.path().join("sync-ms");
+        let random = self.random.fork();
+        let mut jobs = self.jobs(LOCKS[2], random);
+        std::fs::write(&file, STANDSTILL_MS.to_string()).expect("it is writable");
+        let began_ms = now_ms();
+        std::thread::scope(|scope| {
+            scope.spawn(move || jobs.probe());
+            std::thread::sleep(Duration::from_millis(STANDSTILL_MS - 1_000));
+            std::fs::remove_file(&file).expect("it is there");
+        });
+        self.note_standstill(Span { from: began_ms, to: began_ms + STANDSTILL_MS - 1_000 });
+    }
+
+    /// Waits for the leader's next sample, so that no crash of the next step comes before it.
+    fn note_standstill(&mut self, time: Span) {
+        self.probe_for(2_000);
+        let outage = Outage { time, witnesses: self.cluster.up() };
+        self.callers.log().outages.push(outage);
     }
 
     fn hand_over(&self) {
