@@ -6,6 +6,18 @@ const sumBy = (labels) => (labels ? `sum by (${labels}) ` : "sum");
 /** @param {string} counter */
 export const rate = (counter, by = "") => `${sumBy(by)}(rate(${counter}[$__rate_interval]))`;
 
+/**
+ * The rate of a counter whose series appear at their first use. `rate` alone misses the first value
+ * of a series, which can be a whole flood. A series is new if its node was scraped without it.
+ * @param {string} counter @param {string} by
+ */
+export function rateFromZero(counter, by) {
+  const before = "offset $__rate_interval";
+  const seconds = `(time() - timestamp(leasehold_leading ${before}))`;
+  const ofNew = `(${counter} unless ${counter} ${before}) / on (job, namespace, instance) group_left () ${seconds}`;
+  return `${sumBy(by)}(${ofNew} or rate(${counter}[$__rate_interval]))`;
+}
+
 /** Events in the chosen time range. @param {string} counter */
 export const total = (counter, by = "") => `round(${sumBy(by)}(increase(${counter}[$__range])))`;
 

@@ -2,7 +2,7 @@
 
 import { dashboard } from "../dashboard.mjs";
 import { graph } from "../panels.mjs";
-import { BOUND_USAGE, percentiles, quantile, rate } from "../queries.mjs";
+import { BOUND_USAGE, percentiles, quantile, rate, rateFromZero } from "../queries.mjs";
 
 const REFUSED = 'leasehold_operations_total{outcome=~"shed|unavailable|policy"}';
 
@@ -62,13 +62,13 @@ export default dashboard({
     [
       graph("Operations by domain", {
         help: "Where the load comes from. Domains beyond 16 count as other.",
-        show: { "{{domain}}": rate("leasehold_domain_operations_total", "domain") },
+        show: { "{{domain}}": rateFromZero("leasehold_domain_operations_total", "domain") },
         unit: "ops",
       }),
       graph("Shed by domain", {
         help: "Shedding in a single domain points to its clients or its policy.",
         show: {
-          "{{domain}}: {{reason}}": `${rate("leasehold_domain_shed_total", "domain, reason")} > 0`,
+          "{{domain}}: {{reason}}": `${rateFromZero("leasehold_domain_shed_total", "domain, reason")} > 0`,
         },
         unit: "ops",
         empty: "Nothing shed",

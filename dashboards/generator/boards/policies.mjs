@@ -2,7 +2,7 @@
 
 import { dashboard, filter } from "../dashboard.mjs";
 import { graph, stat, table } from "../panels.mjs";
-import { mean, orRow, quantile, rate, total } from "../queries.mjs";
+import { mean, orRow, quantile, rate, rateFromZero, total } from "../queries.mjs";
 
 const CHOSEN = 'policy=~"$policy"';
 const VERSION = "{{policy}}@{{version}}";
@@ -13,7 +13,7 @@ const byVersion = (counter) => rate(`${counter}{${CHOSEN}}`, "policy, version");
 /** @param {string} mode */
 function verdicts(mode) {
   const counter = `leasehold_binding_verdicts_total{${CHOSEN}, mode="${mode}"}`;
-  return { "{{binding}}: {{verdict}}": `${rate(counter, "binding, verdict")} > 0` };
+  return { "{{binding}}: {{verdict}}": `${rateFromZero(counter, "binding, verdict")} > 0` };
 }
 
 export default dashboard({

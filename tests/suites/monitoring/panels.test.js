@@ -56,6 +56,23 @@ test("Leaders counts one cluster, with or without a namespace, and is green only
   );
 });
 
+test("Shed by domain shows a flood that lies wholly before the first sample of its series", () => {
+  const shed = 'leasehold_domain_shed_total{namespace="prod", reason="queue_full"';
+  const input_series = series({
+    'leasehold_leading{namespace="prod", instance="a"}': "1x5",
+    [`${shed}, instance="a", domain="quiet"}`]: "_ _ 240 240 240 240",
+    // Node b is scraped for the first time, so its old total is no flood.
+    'leasehold_leading{namespace="prod", instance="b"}': "_ _ 0 0 0 0",
+    [`${shed}, instance="b", domain="old"}`]: "_ _ 900 900 900 900",
+  });
+  const name = "admission: Shed by domain";
+  const promql_expr_test = [
+    shows(name, "prod", "2m", { '{domain="quiet", reason="queue_full"}': 4 }),
+    shows(name, "prod", "4m", {}),
+  ];
+  runScenarios([{ input_series, promql_expr_test }]);
+});
+
 test("a step of 10 minutes finds an election and each restart, however it is aligned", () => {
   // All happen near minute 30. Node a is down for 3 minutes, and pod b returns as c.
   const input_series = series({
