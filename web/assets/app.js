@@ -75,7 +75,9 @@
    */
   function keepRows(table, freshRegion) {
     const rows = [...(table.tBodies[0]?.rows ?? [])];
-    const body = [...freshRegion.querySelectorAll("table")].find(
+    // The incidents of the Journal have tables with equal heads.
+    const owner = freshRegion.querySelector(`[id="${table.closest("[id]")?.id}"]`) ?? freshRegion;
+    const body = [...owner.querySelectorAll("table")].find(
       (other) => other.tHead?.textContent === table.tHead?.textContent,
     )?.tBodies[0];
     if (!body || !rows[0]?.id || ids(rows) === ids(body.rows)) return false;

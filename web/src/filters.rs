@@ -37,6 +37,14 @@ pub fn text(value: impl Display, _: &dyn Values) -> Result<Safe<String>> {
     Ok(Safe(crate::text::html(&value.to_string())))
 }
 
+/// The name of a lock, which may break after each slash.
+#[askama::filter_fn]
+pub fn path(value: impl Display, _: &dyn Values) -> Result<Safe<String>> {
+    let html = crate::text::html(&value.to_string());
+    // A `<` of the name is escaped, so each `</` belongs to a closing tag.
+    Ok(Safe(html.replace('/', "/<wbr>").replace("</<wbr>", "</")))
+}
+
 #[askama::filter_fn]
 pub fn plain(value: impl Display, _: &dyn Values) -> Result<String> {
     Ok(crate::text::plain(&value.to_string()))

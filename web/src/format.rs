@@ -32,14 +32,15 @@ pub(crate) fn capital(text: &str) -> String {
     first.to_ascii_uppercase() + rest
 }
 
-/// `250 ms`, `4 s`, `3 min 10 s`: at most two units, rounded down.
+/// `250 ms`, `4 s`, `3 min 10 s`: at most two units. It rounds to the nearest second, so that two
+/// measurements of one TTL, such as 2,999 and 3,001 ms, read the same.
 pub(crate) fn duration(ms: u64) -> String {
     let two = |large: u64, unit: &str, small: u64, subunit: &str| match small {
         0 => format!("{large} {unit}"),
         _ => format!("{large} {unit} {small} {subunit}"),
     };
-    match ms / 1_000 {
-        0 if ms > 0 => format!("{ms} ms"),
+    match ms.saturating_add(500) / 1_000 {
+        _ if (1..1_000).contains(&ms) => format!("{ms} ms"),
         s @ ..60 => format!("{s} s"),
         s @ 60..3_600 => two(s / 60, "min", s % 60, "s"),
         s @ 3_600..86_400 => two(s / 3_600, "h", s / 60 % 60, "min"),

@@ -16,7 +16,6 @@ macro_rules! notices {
 
 notices! {
     Released "released" "Grant ended.";
-    Draining "draining" "Renewals stopped. The grant ends when its time runs out.";
     Revoked "revoked" "Lease revoked.";
     Deleted "deleted" "Version deleted.";
     Bound "bound" "Binding saved.";

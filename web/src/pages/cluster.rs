@@ -43,6 +43,9 @@ impl Quorum {
     }
 }
 
+/// The limit of tokens is so high that its digits say nothing.
+const QUADRILLION: u64 = 10_u64.pow(15);
+
 #[derive(Template)]
 #[template(path = "cluster.html")]
 struct Page<'a> {

@@ -75,8 +75,20 @@ fn has_code(entry: &JournalEntry, code: Code) -> bool {
     entry.reason.as_deref() == Some(code.as_str())
 }
 
-fn span_ms(entry: &JournalEntry) -> u64 {
+pub(super) fn span_ms(entry: &JournalEntry) -> u64 {
     entry.until.0.saturating_sub(entry.at.0)
+}
+
+/// The rows for the page of one name. A late renewal or release is both a refusal and the act of a
+/// stale holder, and is shown only as the latter.
+pub(super) fn without_repeats(entries: &[JournalEntry]) -> Vec<JournalEntry> {
+    let mut rows = floods::folded(entries);
+    rows.retain(|row| {
+        let is_same =
+            |it: &JournalEntry| it.kind == JournalKind::StaleHolder && it.token == row.token;
+        !(has_code(row, Code::GrantEnded) && entries.iter().any(is_same))
+    });
+    rows
 }
 
 /// A page for the time from `from` to `to`, with a margin.
@@ -101,6 +113,9 @@ pub(super) trait Told {
 
     /// The service's or the operator's own words, unless the summary has them.
     fn words(&self) -> Option<&str>;
+
+    /// Whether it is an outage that only this node may have had, because it is cut off.
+    fn is_unconfirmed(&self) -> bool;
 
     /// Whether one of its names stands for several, as `report-*` does.
     fn is_form(&self, name: &str) -> bool;
@@ -128,9 +143,10 @@ impl Told for JournalEntry {
         let took = |ms: Option<u64>| format!("{bound}{}", format::duration(ms.unwrap_or_default()));
         match self.kind {
             JournalKind::Outage | JournalKind::Crash if self.others => "Earlier ones".to_owned(),
-            JournalKind::Outage if reason == "unconfirmed" => {
+            JournalKind::Outage if self.is_unconfirmed() => {
                 "This node has reached no leader".to_owned()
             }
+            JournalKind::Outage if reason == "standstill" => format!("Node {node} stood still"),
             JournalKind::Outage => "No leader".to_owned(),
             JournalKind::Start => format!("Node {node} started"),
             JournalKind::Stop => format!("Node {node} shut down"),
@@ -176,15 +192,28 @@ impl Told for JournalEntry {
 
     fn words(&self) -> Option<&str> {
         match self.kind {
-            JournalKind::Outage if self.reason.is_some() => {
+            JournalKind::Outage if self.is_unconfirmed() => {
                 Some("Nothing is granted, unless the other nodes serve without it")
             }
+            JournalKind::Outage if self.reason.is_some() => Some(
+                "It was the leader, but was frozen or could not commit, so nothing was granted",
+            ),
             JournalKind::Outage if self.detail.is_none() => {
                 Some("Nothing was granted, renewed or released")
             }
             JournalKind::Concern => None,
+            // The API's own sentence is written for a program's log.
+            JournalKind::Shed | JournalKind::Refusal if self.binding.is_none() => {
+                let (_, meaning) = shedding::explain(self.reason.as_deref().unwrap_or_default());
+                let words = if meaning.is_empty() { self.detail.as_deref() } else { Some(meaning) };
+                words.filter(|_words| self.behind.is_none())
+            }
             _ => self.detail.as_deref().filter(|_words| self.behind.is_none()),
         }
+    }
+
+    fn is_unconfirmed(&self) -> bool {
+        self.reason.as_deref() == Some("unconfirmed")
     }
 
     fn is_form(&self, name: &str) -> bool {

@@ -94,9 +94,9 @@ pub(super) fn behind(grant: &GrantRecord<'_>, entries: &[JournalEntry]) -> Optio
 pub(super) fn outcome_of(how: Option<EndedHow>) -> (&'static str, &'static str) {
     match how {
         None => ("Held", "ok"),
-        Some(EndedHow::Released) => ("Released", ""),
-        Some(EndedHow::Cancelled) => ("Cancelled", ""),
-        Some(EndedHow::PassedOn) => ("Never claimed", ""),
+        Some(EndedHow::Released) => ("Released", "info"),
+        Some(EndedHow::Cancelled) => ("Cancelled", "info"),
+        Some(EndedHow::PassedOn) => ("Never claimed", "info"),
         Some(EndedHow::Expired) => ("Expired", "warn"),
         Some(EndedHow::Restored) => ("Ended by restore", "warn"),
         Some(EndedHow::Forced) => ("Force-released", "bad"),

@@ -1,10 +1,11 @@
-//! What happened in a period: outages, changes, long waits, expiries and refusals in one list.
+//! What happened in a period: its incidents, or the events of one kind or name as a list.
 
 use super::entries::{self, Told};
 use super::period::Period;
 use super::prelude::*;
+use super::{incidents, strip};
 use crate::message::Response;
-use api::{Journal, JournalKind};
+use api::{Journal, JournalKind, Refusals};
 
 const NAMES: [&str; 2] = ["resource", "client_id"];
 const FILTERS: [&str; 4] = ["kind", "domain", "resource", "client_id"];
@@ -15,6 +16,8 @@ struct Page<'a> {
     cx: &'a Context<'a>,
     period: Period,
     journal: Block<Journal>,
+    /// For the strip. `None` if the visitor may not read them, or has asked for a kind or a name.
+    refusals: Option<Refusals>,
     limit: u64,
 }
 
@@ -25,11 +28,17 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         Err(failure) => {
             // The form stays, with the wrong field marked.
             let journal = Err(cx.failure.get_or_init(|| failure).clone());
-            return cx.page(Page { cx, period: Period::Last(format::DAY_MS), journal, limit });
+            let period = Period::Last(format::DAY_MS);
+            return cx.page(Page { cx, period, journal, refusals: None, limit });
         }
     };
     let call = period.get(cx, "/v1/journal").pass(&FILTERS).query("limit", limit);
-    cx.page(Page { cx, period, journal: call.send().await.map(Journal::merged), limit })
+    let refusals = async {
+        let call = period.get(cx, "/v1/refusals").pass(&["domain"]).query("limit", 1);
+        if cx.has_any(&["kind"]) || cx.has_any(&NAMES) { None } else { call.send().await.ok() }
+    };
+    let (journal, refusals) = join!(call.send(), refusals);
+    cx.page(Page { cx, period, journal: journal.map(Journal::merged), refusals, limit })
 }
 
 /// Runbooks and bookmarks have this address.
@@ -48,13 +57,9 @@ impl Page<'_> {
         groups.into_iter().chain(kinds).collect()
     }
 
-    /// Who asks for one kind or one name gets the examples of a flood too.
-    fn rows(&self, journal: &Journal) -> Vec<api::JournalEntry> {
-        let is_one_kind = JournalKind::WORDS.contains(&self.cx.value("kind"));
-        if is_one_kind || self.cx.has_any(&NAMES) {
-            return journal.entries.clone();
-        }
-        super::floods::folded(&journal.entries)
+    /// A visitor who asks for one kind or one name gets every row, with the examples of a flood.
+    fn is_list(&self) -> bool {
+        JournalKind::WORDS.contains(&self.cx.value("kind")) || self.cx.has_any(&NAMES)
     }
 
     /// Whether the period begins before the journal does.

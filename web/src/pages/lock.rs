@@ -6,6 +6,7 @@ use super::period::Period;
 use super::policies;
 use super::prelude::*;
 use super::timeline::{Sources, Timeline};
+use crate::message::Response;
 
 /// The history has the rest.
 const TIMELINE_ROWS: usize = 20;
@@ -160,7 +161,12 @@ pub(super) async fn force_release(cx: &Context<'_>) -> Reply {
         cx.post("/v1/lock/force-release").json(body).send::<api::ForceReleased>().await
     };
     if let Some(answer) = cx.attempt(action).await {
-        return cx.done(back, if answer.ended { Notice::Released } else { Notice::Draining });
+        // The lock's page marks a draining holder by itself, and only for as long as it drains.
+        return if answer.ended {
+            cx.done(back, Notice::Released)
+        } else {
+            Ok(Response::redirect(back))
+        };
     }
     let get = |path| cx.get(path).query("resource", resource);
     let (grant, lock) = join!(

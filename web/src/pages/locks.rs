@@ -11,19 +11,33 @@ const FILTERS: &[&str] = &["search", "prefix", "domain", "client_id", "state", "
 struct Locks<'a> {
     cx: &'a Context<'a>,
     locks: Block<List<api::LockSummary<'a>>>,
+    /// Empty if the visitor may not read them.
+    concerns: Vec<api::Concern<'a>>,
     filtered: bool,
     /// The API's order without `sort`.
     order: &'static str,
 }
 
+impl Locks<'_> {
+    fn concern_about(&self, lock: &api::LockSummary<'_>) -> Option<&str> {
+        let is_about =
+            |it: &&api::Concern<'_>| it.about.resource.as_deref() == Some(&lock.resource);
+        self.concerns.iter().find(is_about).map(|concern| &*concern.message)
+    }
+}
+
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
     let call = cx.get("/v1/locks").pass(FILTERS).pass(&["sort"]);
-    let mut locks = call.list::<api::LockSummary<'_>>().await;
+    let (mut locks, attention) = join!(
+        call.list::<api::LockSummary<'_>>(),
+        cx.get("/v1/attention").send::<api::Attention<'_>>(),
+    );
+    let concerns = attention.map(|attention| attention.items).unwrap_or_default();
     for lock in locks.iter_mut().flat_map(|list| &mut list.items) {
         super::lock::name_principals(&mut lock.holders, &lock.holder_principals);
     }
     let order = if cx.has_any(&["client_id"]) { "Unsorted" } else { "Name" };
-    cx.page(Locks { cx, locks, order, filtered: cx.has_any(FILTERS) })
+    cx.page(Locks { cx, locks, concerns, order, filtered: cx.has_any(FILTERS) })
 }
 
 /// One row a lock. The API lists only some holders of a shared lock, so the row names the first

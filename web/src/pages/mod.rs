@@ -15,6 +15,7 @@ mod gate;
 mod grants;
 mod history;
 mod holders;
+mod incidents;
 mod instant;
 mod journal;
 mod leases;
@@ -28,6 +29,7 @@ mod policies;
 mod reference;
 mod search;
 mod shedding;
+mod strip;
 mod timeline;
 mod zone;
 

@@ -9,6 +9,8 @@ pub(super) const FIELDS: Fields = Fields { start: "from", end: "to" };
 /// The journal's shortest step, and how often the nodes share their records.
 const MINUTE_MS: u64 = 60_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
+/// Figures are kept by the second. A shorter gap, as a quick failover leaves, gets no notice.
+pub(super) const GAP_MS_MIN: u64 = 1_000;
 /// The ranges that a page offers.
 pub(super) const RANGES_MS: [u64; 7] =
     [MINUTE_MS, 300_000, 900_000, HOUR_MS, 6 * HOUR_MS, format::DAY_MS, Journal::KEPT_MS];
@@ -132,11 +134,16 @@ fn moved(cx: &Context<'_>, from_ms: u64, length_ms: u64) -> Link {
     period.added_to(cx, &cx.timeless())
 }
 
+/// The gaps of a journal that are long enough to mention.
+pub(super) fn notable_gaps(journal: &Journal) -> Vec<&api::JournalGap> {
+    journal.gaps.iter().filter(|gap| gap.to.0.saturating_sub(gap.from.0) >= GAP_MS_MIN).collect()
+}
+
 /// Says which statistics a period lacks, if any.
 pub(super) fn missing(cx: &Context<'_>, journal: &Journal) -> Option<String> {
     let when = |at| format::when(cx.zone.local(at), cx.zone.local(cx.now));
     let is_unshared = journal.to.0.saturating_add(MINUTE_MS) >= cx.now.0;
-    let lack = match journal.gaps.as_slice() {
+    let lack = match notable_gaps(journal).as_slice() {
         [] if journal.missing_nodes.is_empty() || !is_unshared => return None,
         [] => "while a node does not answer".to_owned(),
         [only] => {

@@ -3,6 +3,7 @@
 use super::entries::{REFUSALS, Told};
 use super::grants::Grant;
 use super::prelude::*;
+use crate::message::Response;
 use api::{GrantRecord, Page};
 
 const SHOWN: usize = 10;
@@ -39,15 +40,36 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
             add_if_new(grants, named.clone());
         }
     }
-    cx.page(Search {
-        cx,
-        text,
-        locks,
-        clients,
-        names,
-        grants,
-        journal: journal.map(api::Journal::merged),
-    })
+    let journal = journal.map(api::Journal::merged);
+    let search = Search { cx, text, locks, clients, names, grants, journal };
+    match search.exact_match() {
+        Some(page) if cx.value("exact") == "open" => Ok(Response::redirect(page)),
+        _ => cx.page(search),
+    }
+}
+
+impl Search<'_> {
+    /// The page of the lock, client or token whose whole name was typed, if there is only one such page.
+    fn exact_match(&self) -> Option<Link> {
+        let Self { cx, text, .. } = *self;
+        let grants = || self.grants.iter().flatten();
+        let refused = || self.journal.iter().flat_map(|journal| &journal.entries);
+        let is_lock = self.locks.iter().flat_map(|page| &page.items).any(|it| it.resource == text)
+            || grants().any(|it| it.resource == text)
+            || refused().any(|it| it.resource.as_deref() == Some(text));
+        let is_client =
+            self.clients.iter().flat_map(|page| &page.items).any(|it| it.client_id == text)
+                || grants().any(|it| it.client_id == text)
+                || refused().any(|it| it.client_id.as_deref() == Some(text));
+        let token =
+            cx.number("q").ok().flatten().filter(|token| grants().any(|it| it.token == *token));
+        match (is_lock, is_client, token) {
+            (true, false, None) => Some(cx.timed("lock").with("resource", text)),
+            (false, true, None) => Some(cx.timed("client").with("client_id", text)),
+            (false, false, Some(token)) => Some(link("history").with("token", token)),
+            _ => None,
+        }
+    }
 }
 
 /// The newest grant of each lock and client that match: of any time for a whole name or token.

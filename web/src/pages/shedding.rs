@@ -43,7 +43,7 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
 }
 
 /// The refusals of a kind in each step.
-fn points(refusals: &Refusals, kind: RefusalKind) -> Vec<u64> {
+pub(super) fn points(refusals: &Refusals, kind: RefusalKind) -> Vec<u64> {
     let picked = || refusals.reasons.iter().filter(|reason| reason.kind == kind);
     let sum = |step| picked().filter_map(|reason| reason.points.get(step)).sum();
     (0..refusals.window.steps).map(sum).collect()

@@ -88,7 +88,7 @@ impl Bar {
             class: tone.to_owned(),
             title: format!("Token {}: {outcome}, {held}", grant.token),
             label: grant.token.to_string(),
-            is_cut_short: !tone.is_empty() && grant.ended_at.is_some(),
+            is_cut_short: matches!(tone, "warn" | "bad"),
         }
     }
 }

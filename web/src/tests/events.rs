@@ -38,16 +38,74 @@ fn a_flood_has_one_row_with_its_whole_count_and_a_rare_job_keeps_its_own() {
         let mut entry = JournalEntry::new(JournalKind::Shed, Time(0));
         entry.domain = Some("pay".to_owned());
         entry.client_id = client.map(str::to_owned);
+        entry.resource = client.map(|_| "pay/1".to_owned());
         entry.others = client.is_none();
         entry.count = count;
         entry
     };
-    let listed = [(Some("bot-1"), 1), (Some("nightly"), 1), (Some("bot-2"), 1), (None, 958)];
-    let page = journal_of(listed.map(shed).into());
-    assert_eq!(page.matches("<tr id=\"entry-").count(), 2);
-    for words in ["960 times", "bot-*", "client_id=nightly"] {
+    let listed = [(Some("bot-1"), 1), (Some("nightly"), 1), (Some("bot-2"), 1), (None, 77)];
+    let mut entries = Vec::from(listed.map(shed));
+    let mut of_bots = shed((None, 958));
+    of_bots.resource_pattern = Some("pay/1".to_owned());
+    of_bots.client_pattern = Some("bot-*".to_owned());
+    entries.push(of_bots);
+    let page = journal_of(entries);
+    assert_eq!(page.matches("<tr id=\"entry-").count(), 3);
+    for words in ["960 times", "77 times", "bot-*", "client_id=nightly"] {
         assert!(page.contains(words), "no `{words}` in {page}");
     }
+}
+
+#[test]
+fn an_outage_takes_in_its_causes_and_victims_and_comes_before_newer_routine() {
+    let event = |kind, second: u64, node| {
+        let mut entry = JournalEntry::new(kind, Time(second * 1_000));
+        entry.node = node;
+        entry
+    };
+    let mut outage = event(JournalKind::Outage, 11, None);
+    outage.until = Time(19_000);
+    let mut refused = event(JournalKind::Refusal, 12, None);
+    refused.reason = Some("no_leader".to_owned());
+    refused.domain = Some("pay".to_owned());
+    refused.count = 40;
+    let page = journal_of(vec![
+        event(JournalKind::Start, 55, Some(2)),
+        event(JournalKind::Leader, 19, Some(1)),
+        event(JournalKind::Start, 18, Some(3)),
+        refused,
+        outage,
+        event(JournalKind::Stop, 10, Some(3)),
+        event(JournalKind::Crash, 9, Some(2)),
+    ]);
+    let lines = page.split("<details id=\"incident-").skip(1);
+    let lines: Vec<_> = lines.filter_map(|it| it.split("</summary>").next()).collect();
+    let [trouble, routine] = lines[..] else { panic!("{page}") };
+    let story = "Node 2 crashed → Node 3 shut down → Node 3 started → Node 1 became the leader";
+    for words in ["No leader for 8 s", story, "Every client", "40 requests failed in pay"] {
+        assert!(trouble.contains(words), "no `{words}` in {trouble}");
+    }
+    assert!(routine.contains("Node 2 started"), "{routine}");
+    // The crash marks its second and the one before, and the outage every second up to its end.
+    assert_eq!(page.matches("<a class=\"bad\"").count(), 12);
+}
+
+#[test]
+fn a_late_renewal_is_one_row_on_the_page_of_its_lock() {
+    let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
+    for (kind, reason) in
+        [(JournalKind::StaleHolder, "renewal"), (JournalKind::Refusal, "grant_ended")]
+    {
+        let mut entry = JournalEntry::new(kind, Time(0));
+        entry.reason = Some(reason.to_owned());
+        entry.token = Some(1);
+        journal.entries.push(entry);
+    }
+    let api = |call: &Request| match call.path.as_str() {
+        "/v1/journal" => answer(&json!(journal)),
+        _ => sample(call, "pay", 0),
+    };
+    assert_eq!(visit(get("lock?resource=pay"), api).body.matches("<tr id=\"entry-").count(), 1);
 }
 
 #[test]

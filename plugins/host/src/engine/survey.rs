@@ -111,11 +111,10 @@ impl Survey {
     /// The members that cannot account for all the time from `start` on.
     pub(super) fn gaps(&self, start: Time) -> Vec<CoverageGap> {
         let mut gaps = self.unheard.clone();
-        for (node, report) in self.reports.iter().filter(|(_, report)| report.started > start) {
+        for (node, _) in self.reports.iter().filter(|(_, report)| report.started > start) {
             let message = format!(
-                "Node {node} started at {}. If it was the leader before that, the requests that it \
-                 evaluated then are missing from these results.",
-                report.started
+                "Node {node} has started in this period. If it was the leader before that, the \
+                 requests that it evaluated then are missing from these results."
             );
             gaps.push(CoverageGap::new("restarted", message));
         }
@@ -128,9 +127,9 @@ impl Survey {
     /// The other members that have recorded requests from `start` on.
     pub(super) fn other_recordings(&self, start: Time) -> impl Iterator<Item = CoverageGap> {
         self.reports.iter().filter_map(move |(node, report)| {
-            let last = report.last_recorded.filter(|at| *at >= start && *node != self.leader)?;
+            report.last_recorded.filter(|at| *at >= start && *node != self.leader)?;
             let message = format!(
-                "The requests that node {node} evaluated as leader until {last} are missing from \
+                "The requests that node {node} evaluated as an earlier leader are missing from \
                  these results."
             );
             Some(CoverageGap::new("other_leader", message))

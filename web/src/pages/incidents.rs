@@ -1,0 +1,209 @@
+//! Folds the rows of the journal that belong together, such as an outage with its crashes, its
+//! refusals and its new leader. It is only a view: nothing is stored.
+
+use super::entries::{self, Told};
+use super::prelude::*;
+use api::{JournalEntry, JournalKind, Time};
+use std::cmp::Reverse;
+
+/// Changes of the cluster that follow each other within this time are one incident.
+const CLUSTER_PAUSE_MS: u64 = 15_000;
+/// The same for the events of clients, whose jobs often run once in a few minutes.
+const CLIENT_PAUSE_MS: u64 = 300_000;
+/// The refusals that a cluster without a working leader sends.
+const UNAVAILABLE: [&str; 5] =
+    ["no_leader", "not_ready", "outcome_unknown", "request_timeout", "shutting_down"];
+/// A line has room for so many names, and a story for twice as many sentences.
+const NAMES_SHOWN: usize = 3;
+
+/// What the rows of an incident have in common.
+#[derive(PartialEq)]
+enum Topic<'a> {
+    Cluster,
+    /// A lock that a client went on using after it had lost it.
+    LostLock(&'a str),
+    /// The rows of one kind, with their binding or else their domain.
+    Kind(JournalKind, Option<&'a str>),
+}
+
+pub(super) struct Incident<'a> {
+    topic: Topic<'a>,
+    /// Oldest first.
+    pub(super) rows: Vec<JournalEntry>,
+    pub(super) from: Time,
+    pub(super) to: Time,
+}
+
+/// The incidents that have hurt somebody, and the routine ones. In both lists the newest comes first.
+pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>) {
+    let mut oldest_first = Vec::from_iter(rows);
+    // The incidents of the cluster come first, so that the rows of their victims can join them.
+    oldest_first.sort_by_key(|row| (!is_of_cluster(row), start(row)));
+    let mut incidents: Vec<Incident<'_>> = Vec::new();
+    for row in oldest_first {
+        if let Some(cause) = incidents.iter_mut().find(|incident| incident.explains(row)) {
+            cause.rows.push(row.clone());
+            continue;
+        }
+        let topic = topic(row, rows);
+        let pause_ms = if topic == Topic::Cluster { CLUSTER_PAUSE_MS } else { CLIENT_PAUSE_MS };
+        let goes_on =
+            |it: &&mut Incident<'_>| it.topic == topic && start(row).0 <= it.to.0 + pause_ms;
+        if let Some(incident) = incidents.iter_mut().find(goes_on) {
+            incident.to = incident.to.max(row.until);
+            incident.rows.push(row.clone());
+        } else {
+            let rows = vec![row.clone()];
+            incidents.push(Incident { topic, rows, from: start(row), to: row.until });
+        }
+    }
+    for incident in &mut incidents {
+        incident.rows.sort_by_key(|row| (row.at, row.kind == JournalKind::Outage));
+    }
+    incidents.sort_by_key(|incident| Reverse(incident.from));
+    incidents.into_iter().partition(Incident::is_trouble)
+}
+
+/// When a row began. A crash is known for sure only at its latest moment.
+pub(super) fn start(row: &JournalEntry) -> Time {
+    if row.kind == JournalKind::Crash { row.until } else { row.at }
+}
+
+fn is_of_cluster(row: &JournalEntry) -> bool {
+    use JournalKind::{Crash, Leader, Member, Outage, Start, Stop};
+    let is_transfer = row.reason.as_deref() == Some("transfer_leadership");
+    // A row that counts the older outages spans the calm times between them too.
+    !row.others
+        && (is_transfer || matches!(row.kind, Outage | Crash | Leader | Member | Start | Stop))
+}
+
+fn topic<'a>(row: &'a JournalEntry, rows: &[JournalEntry]) -> Topic<'a> {
+    let is_by_same_holder = |it: &JournalEntry| {
+        it.kind == JournalKind::StaleHolder && it.resource == row.resource && it.token == row.token
+    };
+    match (row.kind, &row.resource) {
+        _ if is_of_cluster(row) => Topic::Cluster,
+        (_, Some(lock)) if row.kind != JournalKind::Wait && rows.iter().any(is_by_same_holder) => {
+            Topic::LostLock(lock)
+        }
+        (JournalKind::Concern | JournalKind::Action | JournalKind::Refusal, _) => {
+            Topic::Kind(row.kind, row.reason.as_deref())
+        }
+        _ => Topic::Kind(row.kind, row.binding.as_deref().or(row.domain.as_deref())),
+    }
+}
+
+fn is_unavailable(row: &JournalEntry) -> bool {
+    row.kind == JournalKind::Refusal && UNAVAILABLE.contains(&row.reason.as_deref().unwrap_or(""))
+}
+
+impl Incident<'_> {
+    /// Whether this is an incident of the cluster, and the row is one of its effects.
+    fn explains(&self, row: &JournalEntry) -> bool {
+        let around = self.from.0.saturating_sub(CLUSTER_PAUSE_MS)..=self.to.0 + CLUSTER_PAUSE_MS;
+        let is_node_concern = row.kind == JournalKind::Concern && row.resource.is_none();
+        let is_effect = is_node_concern || (is_unavailable(row) && around.contains(&row.until.0));
+        self.topic == Topic::Cluster && is_effect && around.contains(&row.at.0)
+    }
+
+    /// The worst row, which gives the incident its name.
+    pub(super) fn worst(&self) -> &JournalEntry {
+        let own = self.rows.iter().filter(|row| self.topic != Topic::Cluster || is_of_cluster(row));
+        own.min_by_key(|row| (row.kind.rank(), Reverse((row.waited_ms, row.count))))
+            .expect("an incident begins with a row")
+    }
+
+    /// Whether it has hurt a client or a node. Waits and orderly changes are routine.
+    fn is_trouble(&self) -> bool {
+        matches!(self.worst().title().1, "bad" | "warn") || self.rows.iter().any(is_unavailable)
+    }
+
+    /// What happened, in one line.
+    pub(super) fn headline(&self) -> String {
+        let worst = self.worst();
+        let alike = || self.rows.iter().filter(|row| row.kind == worst.kind);
+        let total = alike().map(|row| row.count).sum();
+        let count = |noun| format::count(total, noun);
+        let longest = format::duration(worst.waited_ms.unwrap_or_default());
+        match worst.kind {
+            JournalKind::Outage if !worst.others => {
+                let lasted = format::duration(alike().map(entries::span_ms).sum());
+                match total {
+                    1 => format!("{} for {lasted}", worst.summary()),
+                    _ => format!("{total} outages, {lasted} in all"),
+                }
+            }
+            JournalKind::Crash if !worst.others => {
+                format!("{}, without an outage", worst.summary())
+            }
+            JournalKind::StaleHolder => "A client used a lock that it had lost".to_owned(),
+            JournalKind::Shed => format!("{} shed", count("request")),
+            JournalKind::Denial => match &worst.binding {
+                Some(binding) => format!("{} denied by `{binding}`", count("request")),
+                None => format!("{} denied", count("request")),
+            },
+            JournalKind::Expiry => format!("{} expired", count("grant")),
+            JournalKind::Wait => format!("{}, up to {longest}", count("long wait")),
+            JournalKind::Timeout => format!("{} timed out", count("wait")),
+            _ if total > 1 && self.topic != Topic::Cluster => {
+                format!("{}, {}", worst.summary(), count("time"))
+            }
+            _ => worst.summary(),
+        }
+    }
+
+    /// The steps of an incident of the cluster or of a lost lock in their order, or else its cause.
+    pub(super) fn story(&self) -> String {
+        if matches!(self.topic, Topic::Kind(..)) {
+            return self.rows.iter().find_map(Told::words).unwrap_or_default().to_owned();
+        }
+        let is_step = |row: &&JournalEntry| {
+            !matches!(row.kind, JournalKind::Concern | JournalKind::Refusal | JournalKind::Outage)
+        };
+        let mut steps = Vec::from_iter(self.rows.iter().filter(is_step).map(Told::summary));
+        steps.dedup();
+        steps.retain(|step| *step != self.headline());
+        if steps.len() > 2 * NAMES_SHOWN {
+            steps.splice(NAMES_SHOWN..=steps.len() - NAMES_SHOWN, ["…".to_owned()]);
+        }
+        steps.join(" → ")
+    }
+
+    /// Who was hit: a few clients, or everybody.
+    pub(super) fn who(&self) -> String {
+        match self.worst() {
+            worst if worst.is_unconfirmed() => "The clients of this node".to_owned(),
+            worst if worst.kind == JournalKind::Outage => "Every client".to_owned(),
+            _ => self.names(|row| row.client_id.as_ref().or(row.principal.as_ref())),
+        }
+    }
+
+    /// The locks that were hit, or the requests that the cluster has refused.
+    pub(super) fn place(&self) -> String {
+        let refused = self.rows.iter().filter(|row| is_unavailable(row)).map(|row| row.count).sum();
+        let names = self.names(|row| row.resource.as_ref().or(row.domain.as_ref()));
+        match (refused, &self.topic) {
+            (1.., Topic::Cluster) if names.is_empty() => {
+                format!("{} failed", format::count(refused, "request"))
+            }
+            (1.., Topic::Cluster) => {
+                format!("{} failed in {names}", format::count(refused, "request"))
+            }
+            _ => names,
+        }
+    }
+
+    fn names(&self, name_of: fn(&JournalEntry) -> Option<&String>) -> String {
+        let names = self.rows.iter().filter_map(name_of).map(String::as_str);
+        let names = Vec::from_iter(std::collections::BTreeSet::from_iter(names));
+        match names.split_at_checked(NAMES_SHOWN) {
+            Some((shown, [_, ..])) => format!("{} and more", shown.join(", ")),
+            _ => names.join(", "),
+        }
+    }
+
+    /// It stays the same while the incident grows.
+    pub(super) fn key(&self) -> String {
+        self.rows.first().map(Told::key).unwrap_or_default()
+    }
+}

@@ -1,0 +1,62 @@
+//! The strip above the Journal: where in the period the trouble lies.
+
+use super::entries::Told;
+use super::prelude::*;
+use super::{incidents, shedding};
+use api::{Journal, JournalEntry, JournalKind, RefusalKind, Refusals, Time};
+
+/// A cell is wide enough for a pointer.
+const CELLS: u64 = 60;
+
+/// A part of the period that has trouble.
+pub(super) struct Cell {
+    /// Its distance from the left, in percent.
+    pub(super) x: f64,
+    pub(super) tone: &'static str,
+    pub(super) title: String,
+    pub(super) zoom: Link,
+}
+
+/// A time that has trouble, with the name and the tone of that trouble.
+type Mark = (Time, Time, (&'static str, &'static str));
+
+/// A row that counts many events has only their first and last time. `refusals` have the times between.
+pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refusals>) -> Vec<Cell> {
+    let mut marks = Vec::from_iter(journal.entries.iter().flat_map(marks_of_row));
+    marks.extend(refusals.into_iter().flat_map(marks_of_floods));
+    let length_ms = journal.to.0.saturating_sub(journal.from.0);
+    let edge = |index: u64| Time(journal.from.0 + length_ms * index / CELLS);
+    let cell = |index: u64| {
+        let (from, to) = (edge(index), edge(index + 1));
+        let within = Vec::from_iter(marks.iter().filter(|mark| mark.0 <= to && from <= mark.1));
+        let has = |tone| within.iter().any(|mark| mark.2.1 == tone);
+        let tone = ["bad", "warn"].into_iter().find(|tone| has(*tone))?;
+        let names = std::collections::BTreeSet::from_iter(within.iter().map(|mark| mark.2.0));
+        let time = format::when(cx.zone.local(from), cx.zone.local(cx.now));
+        Some(Cell {
+            x: 100.0 * index as f64 / CELLS as f64,
+            tone,
+            title: format!("{time}: {}", Vec::from_iter(names).join(", ")),
+            zoom: cx.timeless().with("from", cx.zone.pinned(from)).with("to", cx.zone.pinned(to)),
+        })
+    };
+    (0..CELLS).filter_map(cell).collect()
+}
+
+fn marks_of_row(row: &JournalEntry) -> [Mark; 2] {
+    let from = incidents::start(row);
+    let lasts = matches!(row.kind, JournalKind::Outage | JournalKind::Concern) && !row.others;
+    [(from, if lasts { row.until } else { from }, row.title()), (row.until, row.until, row.title())]
+}
+
+fn marks_of_floods(refusals: &Refusals) -> Vec<Mark> {
+    let edge = |step: usize| Time(refusals.window.from.0 + step as u64 * refusals.window.step_ms);
+    let mut marks = Vec::new();
+    for (kind, name) in [(RefusalKind::Shed, "Shed"), (RefusalKind::Policy, "Denied")] {
+        for (step, count) in shedding::points(refusals, kind).into_iter().enumerate() {
+            let middle = Time(edge(step).0.midpoint(edge(step + 1).0));
+            marks.extend((count > 0).then_some((middle, middle, (name, "warn"))));
+        }
+    }
+    marks
+}
