@@ -17,6 +17,9 @@ pub const WIT_WITH_FACTS: &str = include_str!("../../wit/0.2.0/policy.wit");
 /// What `describe` of each built-in policy answers, as JSON by name. So listing them compiles nothing.
 pub const ABOUT: &str = include_str!("../built/about.json");
 
+/// The example in Rust, compiled. It is not built in: the demo uploads it, as a user would.
+pub const EXAMPLE: &[u8] = include_bytes!("../built/example-rust.wasm");
+
 macro_rules! built {
     ($($name:literal),*) => {
         [$(($name, include_bytes!(concat!("../built/", $name, ".wasm")))),*]

@@ -16,7 +16,7 @@ import { scenePages } from "./harness/pages.js";
 import { ROOT } from "./harness/process.js";
 import { playScene } from "./harness/scene.js";
 
-const README = ["overview", "lock", "performance-dark"];
+const README = ["overview", "lock", "policy", "performance-dark"];
 const LOOKS = { "": {}, "-dark": { dark: true }, "-narrow": { width: 360 } };
 
 /** @param {string} text */
@@ -32,7 +32,8 @@ async function stageDemo(ms) {
   const { links, stop } = await playDemo();
   const [overview, lock] = links;
   await sleep(ms);
-  return { pages: { overview, lock, performance: `${overview}performance` }, stop };
+  const policy = `${overview}binding?name=large-payments`;
+  return { pages: { overview, lock, policy, performance: `${overview}performance` }, stop };
 }
 
 /** Some pages need more than the demo has. @param {number} ms @returns {Promise<Stage>} */

@@ -6,7 +6,7 @@ use crate::files::root;
 
 #[test]
 fn no_source_is_newer_than_the_builtin_policies() {
-    let sources = "find Cargo.lock Cargo.toml wit sdk policies -type f \
+    let sources = "find Cargo.lock Cargo.toml wit sdk policies examples/rust -type f \
         \\( -name '*.rs' -o -name 'Cargo.*' -o -name '*.wit' \\) | LC_ALL=C sort | xargs sha256sum";
     let compared = Command::new("sh")
         .args(["-c", &format!("{sources} | diff builtin/built/sources.sha256 -")])

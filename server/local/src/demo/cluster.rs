@@ -91,6 +91,10 @@ impl Cluster {
         Ok(())
     }
 
+    pub(super) fn process_id(&self, id: u64) -> Option<u32> {
+        self.processes.get(&id).map(Process::id)
+    }
+
     /// Kills a node with SIGKILL, and returns the id that its process had.
     pub(super) fn kill(&mut self, id: u64) -> Result<u32, Failure> {
         let process = self.processes.remove(&id);

@@ -9,17 +9,14 @@ use super::{Failure, PATIENCE};
 use leasehold_client::Client;
 use leasehold_client::api::Error;
 use leasehold_wire::api::SetDomain;
-use std::time::Duration;
 use tokio::task::JoinSet;
 
-const DOMAIN: &str = "reports";
+pub(super) const DOMAIN: &str = "reports";
 const RESOURCE: &str = "reports/monthly";
 const QUEUE_MAX: usize = 8;
-/// Each has a connection, and all fit the smallest usual limit of open files.
-const CLIENTS: usize = 32;
-// Together these make a flood of two seconds that a debug build can answer.
-const TRIES: u64 = 40;
-const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// Ten shed requests in a row would be a concern, and so would a hundred in five minutes.
+const CLIENTS: usize = QUEUE_MAX + 9;
+const WAVES: usize = 3;
 
 /// What became of a flood's requests.
 #[derive(Default)]
@@ -28,7 +25,15 @@ struct Tally {
     served: u64,
 }
 
-type Flood = JoinSet<Result<Tally, Error>>;
+/// Each client tells whether it was served.
+type Wave = JoinSet<Result<bool, Error>>;
+
+pub(super) async fn limit_queues(operator: &Client) -> Result<(), Failure> {
+    let mut settings = SetDomain::default();
+    settings.queue_max = Some(QUEUE_MAX as u64);
+    operator.api().set_domain(DOMAIN, &settings, None, Some("Reports must not pile up")).await?;
+    Ok(())
+}
 
 pub(super) async fn play(
     client: &Client,
@@ -36,28 +41,26 @@ pub(super) async fn play(
     narrator: &Narrator,
 ) -> Result<(), Failure> {
     narrator.heading("A flood is shed while payments go on");
-    let mut settings = SetDomain::default();
-    settings.queue_max = Some(QUEUE_MAX as u64);
-    client.api().set_domain(DOMAIN, &settings, None, Some("Reports must not pile up")).await?;
     narrator
         .event(&format!("The domain {DOMAIN} allows {QUEUE_MAX} waiters per lock (queue_max)."));
-
-    let holder = client.with_client_id("exporter").acquire(RESOURCE).await?;
+    narrator
+        .event(&format!("{CLIENTS} clients ask for {RESOURCE} while it is held, {WAVES} times."));
     let paid_before = ledger.payments();
-    let mut flood = Flood::new();
-    for number in 1..=CLIENTS {
-        flood.spawn(insist(client.with_client_id(&format!("report-{number}"))));
-    }
-    narrator.event(&format!("{CLIENTS} clients keep asking for {RESOURCE}, which is held."));
-
-    // The clients in the queue can finish only after the release.
     let mut tally = Tally::default();
-    tally.collect(&mut flood, QUEUE_MAX).await?;
-    ledger.payment_after(holder.token()).await?;
-    let paid = ledger.payments() - paid_before;
-    holder.release().await?;
-    tally.collect(&mut flood, 0).await?;
+    for _ in 0..WAVES {
+        let holder = client.with_client_id("exporter").acquire(RESOURCE).wait(PATIENCE).await?;
+        let mut wave = Wave::new();
+        for number in 1..=CLIENTS {
+            wave.spawn(ask(client.with_client_id(&format!("report-{number}"))));
+        }
+        // The clients in the queue can finish only after the release.
+        tally.collect(&mut wave, QUEUE_MAX).await?;
+        ledger.payment_after(holder.token()).await?;
+        holder.release().await?;
+        tally.collect(&mut wave, 0).await?;
+    }
 
+    let paid = ledger.payments() - paid_before;
     let Tally { shed, served } = tally;
     narrator.event(&format!("The service shed {shed} requests, and served {served} in turn."));
     narrator.event(&format!("Meanwhile the ledger accepted {paid} payments."));
@@ -67,30 +70,27 @@ pub(super) async fn play(
 
 impl Tally {
     /// Adds up the clients as they finish, until only `left` of them run.
-    async fn collect(&mut self, flood: &mut Flood, left: usize) -> Result<(), Failure> {
-        while flood.len() > left
-            && let Some(finished) = flood.join_next().await
+    async fn collect(&mut self, wave: &mut Wave, left: usize) -> Result<(), Failure> {
+        while wave.len() > left
+            && let Some(finished) = wave.join_next().await
         {
-            let tally = finished??;
-            self.shed += tally.shed;
-            self.served += tally.served;
+            let is_served = finished??;
+            self.served += u64::from(is_served);
+            self.shed += u64::from(!is_served);
         }
         Ok(())
     }
 }
 
-/// A careless client: it ignores the service's advice on when to come back.
-async fn insist(client: Client) -> Result<Tally, Error> {
-    for shed in 0..TRIES {
-        // Without `shed_early`, the library would back off and hide the refusal.
-        match client.acquire(RESOURCE).wait(PATIENCE).shed_early().api().await {
-            Ok(guard) => {
-                guard.release().await?;
-                return Ok(Tally { shed, served: 1 });
-            }
-            Err(Error::Shed(_)) => tokio::time::sleep(RETRY_AFTER).await,
-            Err(error) => return Err(error),
+/// Returns whether the client got the lock.
+async fn ask(client: Client) -> Result<bool, Error> {
+    // Without `shed_early`, the library would back off and hide the refusal.
+    match client.acquire(RESOURCE).wait(PATIENCE).shed_early().api().await {
+        Ok(guard) => {
+            guard.release().await?;
+            Ok(true)
         }
+        Err(Error::Shed(_)) => Ok(false),
+        Err(error) => Err(error),
     }
-    Ok(Tally { shed: TRIES, served: 0 })
 }

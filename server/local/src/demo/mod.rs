@@ -4,8 +4,9 @@
 //!
 //! | file | does |
 //! | --- | --- |
-//! | `story` | the order of the scenes, and the denial by a policy |
-//! | `pause`, `flood`, `failover` | the longer scenes |
+//! | `story`, `encore` | the order of the scenes, and their repeats after the story |
+//! | `pause`, `policies`, `flood`, `failover` | the scenes |
+//! | `jobs` | the company's other locks, its semaphore and its election |
 //! | `workers`, `ledger` | the payments, and the storage behind the fence |
 //! | `narrator` | prints events and links |
 //! | `cluster`, `port` | the nodes and their addresses |
@@ -13,11 +14,14 @@
 
 pub mod cleanup;
 mod cluster;
+mod encore;
 mod failover;
 mod flood;
+mod jobs;
 mod ledger;
 mod narrator;
 mod pause;
+mod policies;
 mod port;
 mod stop;
 mod story;
@@ -34,9 +38,9 @@ use std::time::Duration;
 pub const NAME: &str = "demo";
 
 const AFTER_HELP: &str = "\
-Starts three nodes in a temporary directory, with workers and a ledger behind a fence. A worker
-pauses and its late write is refused, a policy denies a request, a flood is shed, and the leader
-is killed. Light traffic then goes on until you press Ctrl-C, which removes everything.
+Starts three nodes in a temporary directory, with the jobs, policies and fenced ledger of a small
+company. A worker pauses and its late write is refused, a policy denies a request, a flood is shed,
+and the leader is killed. The jobs then go on until you press Ctrl-C, which removes everything.
 LEASEHOLD_ variables are ignored.
 
 Example:

@@ -7,11 +7,17 @@ use std::time::Instant;
 pub(super) struct Narrator {
     dashboard: String,
     began: Instant,
+    is_silent: bool,
 }
 
 impl Narrator {
     pub(super) fn new(node_url: &str) -> Self {
-        Self { dashboard: format!("{node_url}/ui/"), began: Instant::now() }
+        Self { dashboard: format!("{node_url}/ui/"), began: Instant::now(), is_silent: false }
+    }
+
+    /// A narrator that prints nothing.
+    pub(super) fn silenced(&self) -> Self {
+        Self { is_silent: true, ..self.clone() }
     }
 
     pub(super) fn dashboard(&self) -> &str {
@@ -19,16 +25,22 @@ impl Narrator {
     }
 
     pub(super) fn heading(&self, text: &str) {
-        STDOUT.line(format_args!("\n{text}"));
+        self.line(format_args!("\n{text}"));
     }
 
     /// Reports what has just happened, with the time since the start.
     pub(super) fn event(&self, text: &str) {
-        STDOUT.line(format_args!("{:5.1} s  {text}", self.began.elapsed().as_secs_f64()));
+        self.line(format_args!("{:5.1} s  {text}", self.began.elapsed().as_secs_f64()));
     }
 
     /// Links the page that shows the last events.
     pub(super) fn link(&self, page: &str) {
-        STDOUT.line(format_args!("         See {}{page}", self.dashboard));
+        self.line(format_args!("         See {}{page}", self.dashboard));
+    }
+
+    fn line(&self, text: std::fmt::Arguments<'_>) {
+        if !self.is_silent {
+            STDOUT.line(text);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Workers that pay into the ledger, each one payment at a time.
 
+use super::jobs::about;
 use super::ledger::Ledger;
 use super::narrator::Narrator;
 use super::{Failure, PATIENCE};
@@ -11,44 +12,46 @@ use tokio::time::sleep;
 /// The account of the paused worker.
 pub(super) const STORY_ACCOUNT: &str = "payments/alice";
 /// They are few, so that workers sometimes wait for each other.
-pub(super) const OTHER_ACCOUNTS: &[&str] = &["payments/bob", "payments/carol", "payments/dave"];
+const OTHER_ACCOUNTS: [&str; 3] = ["payments/bob", "payments/carol", "payments/dave"];
 
-const AMOUNT: u64 = 10;
+/// The workers take these in turn. The rule in shadow mode objects to the last.
+const AMOUNTS: [u64; 7] = [25, 140, 60, 10, 480, 75, 2_500];
 /// The pause between two payments of a worker keeps the traffic light.
-const REST: Duration = Duration::from_millis(200);
+const REST_SECONDS: f64 = 0.4;
 
 pub(super) struct Worker {
     pub(super) client: Client,
     pub(super) ledger: Arc<Ledger>,
-    /// How long it holds the lock between its read and its write.
+    /// About how long it holds the lock between its read and its write.
     pub(super) work: Duration,
 }
 
 impl Worker {
     /// Makes one payment, and returns its token.
     pub(super) async fn pay(&self, account: &str) -> Result<u64, Failure> {
-        let guard = lock(&self.client, account).await?;
+        let amount = AMOUNTS[self.ledger.payments() as usize % AMOUNTS.len()];
+        let guard = lock(&self.client, account).metadata("amount", amount.to_string()).await?;
         let token = guard.token();
         let balance = self.ledger.read(guard.api_grant()).await?;
-        sleep(self.work).await;
-        self.ledger.write(guard.api_grant(), balance, AMOUNT).await?;
+        sleep(about(self.work.as_secs_f64())).await;
+        self.ledger.write(guard.api_grant(), balance, amount).await?;
         guard.release().await?;
         Ok(token)
     }
 
     /// Pays into the accounts in turn until the demo ends. Of failures in a row it reports the first.
-    pub(super) async fn keep_paying(self, accounts: &'static [&'static str], narrator: Narrator) {
+    pub(super) async fn keep_paying(self, narrator: Narrator) {
         let mut is_failing = false;
         let mut next = 0;
         loop {
-            let paid = self.pay(accounts[next]).await;
+            let paid = self.pay(OTHER_ACCOUNTS[next]).await;
             if !is_failing && let Err(error) = &paid {
                 let name = self.client.client_id();
                 narrator.event(&format!("{name} could not finish a payment: {error}"));
             }
             is_failing = paid.is_err();
-            next = (next + 1) % accounts.len();
-            sleep(REST).await;
+            next = (next + 1) % OTHER_ACCOUNTS.len();
+            sleep(about(REST_SECONDS)).await;
         }
     }
 }

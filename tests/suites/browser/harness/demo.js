@@ -18,7 +18,7 @@ export async function playDemo() {
   const links = [];
   for await (const line of createInterface({ input: child.stdout })) {
     links.push(...(line.match(/http:\/\/\S+/g) ?? []));
-    if (line.startsWith("Press Ctrl-C")) return { links, stop };
+    if (line.endsWith("/ui/cluster")) return { links, stop };
   }
   throw new Error("the demo has ended before its story did");
 }

@@ -9,7 +9,7 @@ const ACCOUNT: &str = "payments/alice";
 #[test]
 fn every_event_of_the_story_has_happened() {
     let mut demo = Demo::start();
-    demo.read_until("Press Ctrl-C");
+    demo.read_until("/ui/cluster");
 
     check_late_write(&demo);
     check_stale_holder(&demo);
@@ -19,6 +19,7 @@ fn every_event_of_the_story_has_happened() {
     check_elections(&demo);
     check_ledger(&demo);
     check_links(&demo);
+    check_company(&demo);
 
     let paid = ledger(&demo).len();
     eventually("the traffic goes on", || ledger(&demo).len() > paid);
@@ -73,7 +74,7 @@ fn check_flood(demo: &Demo) {
 
     let shed = demo.number_after("The service shed");
     let served = demo.number_after("and served");
-    assert!(shed > 10 * served, "{shed} and {served}");
+    assert!(shed >= served && served > 0, "{shed} and {served}");
     eventually("the service has counted as many", || {
         let report = api.get("/v1/refusals?domain=reports").ok();
         let reasons = items(&report["reasons"]).iter();
@@ -86,9 +87,9 @@ fn check_flood(demo: &Demo) {
     let grants = api.list("grants", 100, "&resource=reports/monthly");
     let mut tokens: Vec<u64> = grants.iter().map(|grant| number(&grant["token"])).collect();
     tokens.sort_unstable();
-    assert_eq!(tokens.len() as u64, 1 + served);
-    // The flood lasted from the first holder's grant to that of the first waiter.
-    let flood = tokens[0]..tokens[1];
+    let waves = demo.number_after("while it is held,");
+    assert_eq!(tokens.len() as u64, waves + served);
+    let flood = tokens[0]..tokens[tokens.len() - 1];
     let paid = ledger(demo).iter().filter(|it| flood.contains(&number(&it["token"]))).count();
     let told = demo.number_after("the ledger accepted");
     // At either end, each of the three workers may have had a payment under way.
@@ -141,11 +142,33 @@ fn check_ledger(demo: &Demo) {
 
 fn check_links(demo: &Demo) {
     let links: Vec<_> = demo.lines.iter().filter_map(|it| it.split_once(demo.address())).collect();
-    assert_eq!(links.len(), 7, "{:#?}", demo.lines);
+    assert_eq!(links.len(), 10, "{:#?}", demo.lines);
     for (_, link) in links {
         let path = link.split_once('#').map_or(link, |(path, _)| path);
         assert_eq!(demo.api().get(path).status, 200, "{path}");
     }
+}
+
+/// The dashboard has something of everything to show, and nothing to warn of.
+fn check_company(demo: &Demo) {
+    let mut api = demo.api();
+    eventually("some twenty locks are held, with a semaphore and an election", || {
+        let locks = api.list("locks", 100, "");
+        let has_semaphore = locks.iter().any(|lock| lock["semaphore"].is_object());
+        locks.len() >= 20 && has_semaphore && locks.iter().any(|lock| lock["election"] == true)
+    });
+    for (binding, verdict) in [("large-payments", "deny"), ("import-limits", "adjust")] {
+        eventually(&format!("{binding} has the verdict {verdict}"), || {
+            let found = api.get(&format!("/v1/bindings/{binding}")).ok();
+            found["activity"]["verdicts"][verdict].as_u64() > Some(0)
+        });
+    }
+    // A busy machine may raise concerns of its own.
+    let attention = api.get("/v1/attention").ok();
+    let is_of_story = |it: &&Value| {
+        ["shedding", "always_shed", "policy_denies", "grants_lost"].contains(&text(&it["code"]))
+    };
+    assert_eq!(items(&attention["items"]).iter().find(is_of_story), None);
 }
 
 fn paused_token(demo: &Demo) -> u64 {

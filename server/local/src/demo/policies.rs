@@ -1,0 +1,70 @@
+//! The policies of the demo's company, and the scene in which one denies a request.
+
+use super::Failure;
+use super::narrator::Narrator;
+use super::workers::{STORY_ACCOUNT, lock};
+use leasehold_client::Client;
+use leasehold_client::api::Error;
+use leasehold_wire::api::{BindingMode, SetBinding, SettingValue};
+
+const TICKETS: &str = "payment-tickets";
+const UPLOADED: &str = "ticket-and-ttl";
+
+/// Binds a built-in policy, two CEL rules and an upload.
+pub(super) async fn bind(operator: &Client, narrator: &Narrator) -> Result<(), Failure> {
+    narrator.heading("The company sets up its policies");
+    let set = async |name, mut binding: SetBinding, mode, reason| {
+        binding.mode = Some(mode);
+        operator.api().set_binding(name, &binding, None, Some(reason)).await?;
+        narrator.event(&format!("{name} covers {} in the mode {mode}: {reason}.", binding.pattern));
+        Ok::<(), Failure>(())
+    };
+
+    // By default, this built-in policy requires a `ticket`.
+    let tickets = SetBinding::new("payments/**", "required-metadata");
+    set(TICKETS, tickets, BindingMode::Enforce, "Every payment needs a ticket").await?;
+
+    let message = "Only the release bot deploys";
+    let deployer = rule("deploys/**", r#"client_id == "release-bot""#, message);
+    set("deployer", deployer, BindingMode::Enforce, message).await?;
+
+    let message = "A payment above 1,000 needs an approver";
+    let is_approved = r#"int(metadata.?amount.orValue("0")) <= 1000 || has(metadata.approver)"#;
+    set("large-payments", rule("payments/**", is_approved, message), BindingMode::Shadow, message)
+        .await?;
+
+    let wasm = leasehold_builtin_policies::EXAMPLE.to_vec();
+    narrator
+        .event(&format!("{UPLOADED} is uploaded: {} KiB of Wasm, from Rust.", wasm.len() / 1024));
+    operator.upload_policy(UPLOADED, wasm, Some("The example policy in Rust")).await?;
+    let imports = SetBinding::new("imports/**", UPLOADED);
+    set("import-limits", imports, BindingMode::Enforce, "An import gets a TTL of at most 30 s")
+        .await
+}
+
+fn rule(pattern: &str, condition: &str, message: &str) -> SetBinding {
+    let mut binding = SetBinding::new(pattern, "cel");
+    for (key, text) in [("rules", condition), ("messages", message)] {
+        binding.settings.insert(key.to_owned(), SettingValue::Texts(vec![text.to_owned()]));
+    }
+    binding
+}
+
+pub(super) async fn play_denial(client: &Client, narrator: &Narrator) -> Result<(), Failure> {
+    narrator.heading("A policy denies a request");
+    narrator.event(&format!("old-script asks for {STORY_ACCOUNT} without a ticket."));
+    let script = client.with_client_id("old-script");
+    let problem = match script.acquire(STORY_ACCOUNT).api().await {
+        Err(Error::Denied(problem)) => problem,
+        Err(error) => return Err(error.into()),
+        Ok(_) => return Err("the policy allowed a request without a ticket".into()),
+    };
+    narrator.event(&format!("The service answers: {}", problem.detail));
+
+    // A job that is always denied would become a concern.
+    let guard = lock(&script, STORY_ACCOUNT).await?;
+    narrator.event(&format!("With a ticket, old-script gets token {}.", guard.token()));
+    guard.release().await?;
+    narrator.link(&format!("binding?name={TICKETS}"));
+    Ok(())
+}
