@@ -13,8 +13,12 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Checks refusals in this order: a repeat of an ended or different request, the grant pause after a
-    /// restore, the lease, capacity, the holders, the approval, queue bounds, deadlock.
+    /// Grants the lock, queues the request or refuses it.
+    ///
+    /// A repeat of a known request id is answered first, so that no limit or pause hides what the
+    /// first attempt got. A new request is then checked in this order, and the first failed check
+    /// is its refusal: the grant pause, the lease, the capacity of the service, the holders and
+    /// earlier waiters, the approval of the policies, the limits on queues, and deadlock.
     pub(crate) fn acquire(&mut self, request: &Acquire) -> Outcome {
         let fingerprint = fingerprint(request);
         let owner = self.state.intern(&request.owner);
@@ -49,7 +53,12 @@ impl Step<'_> {
         self.enqueue(request, owner, fingerprint)
     }
 
-    /// The lock is free, but the approval is outdated. A request that may wait keeps its turn.
+    /// Handles a request that finds the lock free, but whose policies must evaluate it again
+    /// because its approval is outdated.
+    ///
+    /// A request that may wait is queued and then called at once. The call reserves the lock during
+    /// the new evaluation, so no later request can take it. Any other request is refused as
+    /// `Outdated`, and the leader evaluates and proposes it again.
     fn call_at_once(&mut self, request: &Acquire, owner: Arc<Owner>, fingerprint: u64) -> Outcome {
         let may_queue = request.wait && self.check_queue(request, &owner).is_ok();
         if !may_queue {
@@ -60,6 +69,8 @@ impl Step<'_> {
         queued
     }
 
+    /// Checks that the request's lease can be opened or used, and that its TTL is within the cap
+    /// that the policies have set.
     fn check_basis(&self, request: &Acquire) -> Result<(), Refusal> {
         let limits = &self.state.limits;
         let ttl_ms = match request.basis {
@@ -86,8 +97,14 @@ impl Step<'_> {
         }
     }
 
-    /// The TTL of a new single lease. The command keeps the TTL that was asked for, so a repeat
-    /// matches whatever the cap is by then.
+    /// The TTL of a new single lease: the requested TTL, shortened to the policies' cap.
+    ///
+    /// The TTL is not shortened before command version 3, or if the cap is below the shortest
+    /// allowed TTL. `check_basis` then refuses a request that exceeds the cap.
+    ///
+    /// We shorten here, and not before the proposal, because the command's TTL is part of the
+    /// request's fingerprint. Otherwise a repeat would look like a different request once the cap
+    /// has changed.
     fn single_ttl(&self, asked_ms: u64, request: &Acquire) -> u64 {
         let shortens = self.state.head.command_version >= Command::THIRD;
         match request.ttl_cap_ms {
@@ -98,6 +115,8 @@ impl Step<'_> {
         }
     }
 
+    /// Checks that an existing lease can take one more grant or ticket of this request's owner, and
+    /// returns the lease's TTL.
     fn check_explicit(&self, id: LeaseId, request: &Acquire) -> Result<u64, Refusal> {
         let lease = self.state.live_lease(id)?;
         if *lease.owner != request.owner {
@@ -107,8 +126,9 @@ impl Step<'_> {
             return Err(Refusal::LeaseIsSingle);
         };
         let max = u64::from(self.state.limits.lease_items_max);
-        // A lost grant counts until the client confirms it. That bounds the list of lost grants
-        // without dropping any.
+        // A grant that was taken from this lease still counts against the lease's limit until the
+        // client has been told of the loss. That keeps the list of lost grants bounded, and we
+        // never have to drop an entry that the client has not seen.
         let lost = lease.extra.as_ref().map_or(0, |extra| extra.lost.len() as u64);
         self.check_room(
             Bound::LeaseItems,
@@ -125,7 +145,8 @@ impl Step<'_> {
         if !state.has_room_for(request.metadata.as_ref()) {
             self.check_room(Bound::Metadata, u64::MAX, state.limits.metadata_bytes_max, request)?;
         }
-        // Every ticket reserves a token.
+        // Count one token for each waiting ticket, so that granting to a waiter can never run out
+        // of tokens.
         let promised = state.head.last_token + state.tickets.len() as u64;
         self.check_room(Bound::Tokens, promised, Token::LIMIT - 1, request)
     }
@@ -210,8 +231,9 @@ impl Step<'_> {
         self.place_grant(grant.clone(), ttl_ms);
         self.note_newest_grant(&request.resource, request.approval);
         if has_queue {
-            // Ageing may have moved a compatible waiter to the front, or the first waiter's lease
-            // may be ending.
+            // This grant has passed the queue, which may now have a waiter to serve: being
+            // overtaken may have raised a compatible waiter's priority and moved it to the front.
+            // The first waiter may also have to be removed, because its lease is ending.
             self.grant_waiters(&request.resource);
         }
         Outcome::Granted { grant, ttl_ms, repeat: false }
@@ -260,7 +282,8 @@ impl Step<'_> {
         Outcome::Queued { ticket: id, attachment: 1, lease, queue_length }
     }
 
-    /// Opens the lease if it is a single one. Returns its id, its TTL and whether it is single.
+    /// Adds a new grant or ticket to the request's lease, and opens that lease first if it is a
+    /// single one. Returns the lease's id, its TTL, and whether it is single.
     fn put_on_lease(
         &mut self,
         request: &Acquire,
@@ -303,7 +326,8 @@ impl Step<'_> {
         TicketId(self.state.head.last_ticket)
     }
 
-    /// Turns a dequeued ticket into a grant.
+    /// Turns a ticket into a grant with a new token. The caller must already have removed the
+    /// ticket from its queue.
     pub(crate) fn grant_ticket(&mut self, ticket: &Ticket) {
         let token = self.next_token();
         let (ttl_ms, single) =
@@ -355,14 +379,16 @@ pub(crate) fn outdated(request: &Acquire) -> Outcome {
 }
 
 impl State {
-    /// Whether no holder and no earlier waiter blocks the request.
+    /// Whether a new request can have the lock at once: the holders admit it, and the next waiter,
+    /// if there is one, has a lower priority than the request.
     fn is_free_for(&self, lock: &Lock, request: &Acquire) -> bool {
         let next = self.next_in_turn(lock);
         let no_waiter_ahead = next.is_none_or(|(Reverse(priority), _)| priority < request.priority);
         no_waiter_ahead && lock.admits(request.mode, request.permits)
     }
 
-    /// A request without metadata always fits.
+    /// Whether `metadata` fits within the service's total limit on metadata. A request without
+    /// metadata always fits, even if the total is already above the limit.
     pub(crate) fn has_room_for(&self, metadata: Option<&crate::command::Metadata>) -> bool {
         let bytes = metadata_bytes(metadata);
         bytes == 0 || self.metadata_bytes + bytes <= self.limits.metadata_bytes_max

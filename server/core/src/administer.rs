@@ -1,5 +1,7 @@
-//! Operator actions. Each leaves an audit record, even if it is refused. The refusal of a write of the
-//! catalog is an action of its own.
+//! Applies the actions of operators.
+//!
+//! Every `Administer` command leaves an audit record, even if it is refused. A refused write to the
+//! catalog leaves none itself, so it is recorded by a separate action, `RefuseCatalog`.
 
 use crate::command::{Action, Administer, CatalogAudit, EndedHow, Expected, Stage, WriteCatalog};
 use crate::ids::{LeaseId, Revision};
@@ -69,7 +71,7 @@ impl Step<'_> {
         if before.map(|settings| settings.limits) == limits {
             return Ok(current);
         }
-        // The revision of the event below.
+        // The version of the new settings is the revision that `DomainChanged` gets below.
         let version = Revision(self.state.head.revision + 1);
         match limits {
             Some(limits) => {
@@ -81,8 +83,10 @@ impl Step<'_> {
         Ok(limits.map(|_| version))
     }
 
-    /// Makes all writes or none. A refusal leaves no audit record, so the history has nothing of
-    /// this command version while the catalog was never written.
+    /// Applies all writes of the command to the catalog, or none if the command is refused.
+    ///
+    /// A refusal leaves no audit record. So as long as the catalog was never written, the history
+    /// contains no record that a release without the catalog could not read.
     pub(crate) fn write_catalog(&mut self, write: &WriteCatalog) -> Outcome {
         let catalog = &mut self.state.catalog;
         if let Err(refusal) = catalog.check(write) {

@@ -1,4 +1,4 @@
-//! What stands between a waiter and its grant, for the prediction of its wait.
+//! Counts the holders and waiters ahead of a request, so that the leader can predict its wait.
 
 use crate::command::{Acquire, Mode};
 use crate::ids::{TicketId, Token};
@@ -10,10 +10,11 @@ use crate::semaphore::has_room;
 use crate::state::{Lock, QueueKey};
 use std::cmp::Reverse;
 
-/// Bounds the time of the read. A wait behind more waiters or holders is underestimated.
+/// The most waiters, and the most holders, that one prediction looks at. This bounds the time of
+/// the read. If there are more, the predicted wait is too short.
 const COUNTED_MAX: usize = 4_096;
 
-/// A request at its place in a queue.
+/// A request's position in a queue, with the mode and the permits that it asks for.
 #[derive(Debug, Clone, Copy)]
 pub struct Place {
     mode: Mode,
@@ -22,47 +23,54 @@ pub struct Place {
 }
 
 impl Place {
-    /// That of a new request without a priority.
+    /// The place that a new request of priority 0 would get: the end of the queue.
     #[must_use]
     pub fn last(mode: Mode, permits: Option<u16>) -> Self {
         Self { mode, permits, key: (Reverse(0), TicketId(u64::MAX)) }
     }
 
-    /// The one that this request would get.
+    /// The place that this new request would get: behind all waiters of its own or a higher
+    /// priority.
     #[must_use]
     pub fn of_request(request: &Acquire) -> Self {
         let key = (Reverse(request.priority), TicketId(u64::MAX));
         Self { mode: request.mode, permits: request.permits, key }
     }
 
-    /// The one that this ticket has.
+    /// The place that this ticket has in its queue now.
     #[must_use]
     pub fn of_ticket(ticket: &Ticket) -> Self {
         Self { mode: ticket.mode, permits: ticket.permits, key: queue_key(ticket) }
     }
 }
 
-/// The holds that must end, one after the other, before a waiter is granted.
+/// Describes how many holds must end, one after the other, before a waiter gets the lock. A *hold*
+/// is one period in which a holder, or a group of shared holders, has the lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Ahead {
-    /// How many they are. Readers in a row count as one, as far as their permits go.
+    /// The number of holds that must end in sequence. Consecutive shared requests hold the lock
+    /// together, so they count as one hold as long as their permits leave room for them.
     pub holds: usize,
-    /// The live grant that is the first of them.
+    /// The current grant whose end finishes the first of those holds, if the lock is held.
     pub first: Option<Token>,
-    /// How many holders could each let the waiter move up by their release.
+    /// The number of current holders that could each move the waiter up by releasing. It is above 1
+    /// only for a shared lock with no exclusive request up to the waiter's place.
     pub side_by_side: usize,
 }
 
 impl LockTable {
-    /// What a waiter at this place has before it, if holds end in the order in which they began.
+    /// Counts the holds that must end before a waiter at `place` gets the lock. Assumes that
+    /// holders release in the order in which they were granted.
     #[must_use]
     pub fn ahead(&self, resource: &ResourceName, place: Place) -> Ahead {
         let Some(lock) = self.state.locks.get(resource) else { return Ahead::default() };
         let mut line =
             self.waiters_before(lock, place).chain([(place.mode, place.permits)]).peekable();
 
-        // Up to the first exclusive waiter, each release of a shared holder can let one waiter in.
+        // If the lock is shared now, the shared requests before the first exclusive one need not
+        // wait for all holders: each release makes room for one of them. Count how many releases
+        // they need to fit within their permits.
         let holders = lock.holders.len();
         let is_pool = lock.shared && holders > 0;
         let mut joined = holders;
@@ -76,14 +84,16 @@ impl LockTable {
 
         let mut oldest_first = lock.holders.iter().take(COUNTED_MAX);
         let (turns, first) = match releases {
-            // All holders must leave, and the youngest leaves last.
+            // No request in the line needs just some of the holders to leave. So the current hold
+            // lasts until all have left, and we assume that the newest one leaves last.
             0 => (0, oldest_first.last()),
             _ => (releases.div_ceil(holders), oldest_first.nth((releases - 1) % holders)),
         };
         Ahead { holds: turns + whole_holds(lock, line), first, side_by_side }
     }
 
-    /// The mode and the permits of each.
+    /// The mode and the permits of each waiter ahead of `place`, in queue order. Leaves out the
+    /// detached tickets that the queue would skip.
     fn waiters_before(
         &self,
         lock: &Lock,
@@ -97,7 +107,8 @@ impl LockTable {
     }
 }
 
-/// How often the lock must become free until the last of `line` has it.
+/// How many times the lock must become completely free before the last request in `line` gets it.
+/// Shared requests join the preceding shared holders while their permits allow.
 fn whole_holds(lock: &Lock, line: impl Iterator<Item = (Mode, Option<u16>)>) -> usize {
     let mut holds = 0;
     let mut holders = lock.holders.len();

@@ -1,8 +1,12 @@
-//! Approvals: a verdict holds only for the state that its policies have seen.
+//! Approvals: a verdict of the policies holds only while the state that they saw is unchanged.
 //!
-//! Policies run on the leader, some time before their verdict reaches the log. So an acquire says
-//! what they saw, and the state machine grants nothing if that has changed. It knows no policy: it
-//! only remembers the changes that outdate an approval.
+//! Policies run on the leader, some time before their verdict reaches the log, and a waiter may get
+//! the lock much later still. Meanwhile an operator may bind a stricter policy, or another client
+//! may get the lock. So each acquire carries an *approval*, which says what its policies saw, and
+//! the state machine grants nothing if that has changed. The request is then evaluated again.
+//!
+//! The state machine runs no policy. It only remembers the recent changes that make an approval
+//! outdated.
 //!
 //! Source: the validation phase of optimistic concurrency control (Kung and Robinson 1981).
 
@@ -14,47 +18,59 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The prefixes whose last change is remembered. An older change counts as one of all locks, which
-/// costs a waiter from before it one more evaluation.
+/// The most name prefixes for which the last change of bindings is remembered.
+///
+/// When the list overflows, its oldest entry is widened to all locks, so a forgotten change is
+/// never missed. The only cost is that a waiter from before that change is evaluated once more.
 const REBINDINGS_MAX: usize = 64;
-/// More grants than are usually made while one acquire is on its way to the log. If there were more,
-/// that acquire is evaluated again.
+/// The most recent grants that are remembered for policies that read a lock's previous grant.
+///
+/// Usually far fewer grants are made between an acquire's evaluation and its log entry. If more
+/// were made, we cannot tell whether one was of the same lock, so the acquire is evaluated again.
 const GRANTS_MAX: usize = 1_024;
 
-/// What the policies of a request have seen. The default is that of an empty catalog.
+/// Says what the policies saw when they allowed a request, so that the state machine can tell
+/// whether their verdict still holds.
+///
+/// The default stands for an empty catalog, in which no policy is bound.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Approval {
-    /// They were bound as in this version of the catalog, or in a later one.
+    /// The request was evaluated with the bindings of this version of the catalog, or of a later
+    /// one. A change of the lock's bindings after this version outdates the approval.
     pub catalog_version: u64,
-    /// What their verdict is good for, while the lock's bindings stay as they were.
+    /// Which grants the verdict permits, as long as the lock's bindings do not change.
     pub covers: Covers,
 }
 
-/// What a verdict is good for.
+/// Which grants a verdict of the policies permits. That depends on what the policies have read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Covers {
-    /// It depends on the request alone, so it also holds after a wait.
+    /// The verdict depends on the request alone, so it permits a grant at once or after a wait.
     #[default]
     AnyGrant,
-    /// It depends on the time or the load, so it does not hold after a wait.
+    /// The verdict depends on the time or the load, so it permits only a grant at once. After a
+    /// wait, the request must be evaluated again.
     GrantNow,
-    /// It also depends on the previous grant, as of this newest token of the service. For an
-    /// exclusive request, a later grant of the lock outdates it.
+    /// The verdict permits only a grant at once, and also depends on the lock's previous grant.
+    ///
+    /// The token is the newest one that the service had issued when the policies ran. If the lock
+    /// has been granted since, an exclusive request must be evaluated again.
     GrantAfter(Token),
-    /// What it depends on will have changed by the time that the lock is free.
+    /// The verdict permits only a place in the queue, and no grant. The lock was taken when the
+    /// policies ran, so what they read will have changed by the time that it is free.
     PlaceOnly,
 }
 
 impl Approval {
-    /// An approval of these parts.
+    /// Creates an approval.
     #[must_use]
     pub fn new(catalog_version: u64, covers: Covers) -> Self {
         Self { catalog_version, covers }
     }
 
-    /// Whether it needs no room in a command or a row.
+    /// Whether this is the default approval, which is left out when a command or a row is encoded.
     #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
@@ -64,25 +80,30 @@ impl Approval {
 /// A change of the bindings that are enforced on some locks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Rebinding {
-    /// The names of those locks start with it.
+    /// The change affects the locks whose names start with this prefix.
     pub(crate) prefix: Arc<str>,
-    /// The first version that has the change.
+    /// The first version of the catalog that contains the change.
     pub(crate) catalog_version: u64,
-    /// The last token before the change.
+    /// The newest token at the time of the change. Grants up to this token were made under the
+    /// earlier bindings.
     pub(crate) last_token: Token,
 }
 
-/// The recent changes that outdate approvals, oldest first.
+/// The recent changes of bindings and the recent grants that can make an approval outdated. Both
+/// lists have their oldest entry first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outdating {
     pub(crate) rebindings: VecDeque<Rebinding>,
-    /// The grants under [`Covers::GrantAfter`], each with a hash of its lock's name. The locks
-    /// themselves cannot tell, because an idle one has no entry.
+    /// The recent grants whose policies read the previous grant ([`Covers::GrantAfter`]), each as
+    /// its token and a hash of its lock's name.
+    ///
+    /// We cannot look up a lock's last grant in the lock table, because a lock that has been
+    /// released again has no entry there.
     pub(crate) grants: VecDeque<(Token, u64)>,
 }
 
 impl Outdating {
-    /// Whether a command with this approval may make a grant itself.
+    /// Whether `approval` still permits a grant at once, in the command that carries it.
     pub(crate) fn allows_grant(
         &self,
         approval: Approval,
@@ -91,7 +112,8 @@ impl Outdating {
     ) -> bool {
         let is_covered = match approval.covers {
             Covers::AnyGrant | Covers::GrantNow => true,
-            // The requests for a busy semaphore would keep outdating each other.
+            // A later grant does not outdate a shared request. Otherwise the concurrent requests
+            // for a busy semaphore would keep outdating each other.
             Covers::GrantAfter(_) if mode == Mode::Shared => true,
             Covers::GrantAfter(token) => !self.is_granted_after(resource, token),
             Covers::PlaceOnly => false,
@@ -99,7 +121,8 @@ impl Outdating {
         is_covered && !self.is_rebound_after_version(resource, approval.catalog_version)
     }
 
-    /// Whether a waiter with this approval may be handed the lock.
+    /// Whether a waiter that joined the queue with `approval` may get the lock at its turn without
+    /// being evaluated again.
     pub(crate) fn allows_hand_over(&self, approval: Approval, resource: &ResourceName) -> bool {
         approval.covers == Covers::AnyGrant
             && !self.is_rebound_after_version(resource, approval.catalog_version)
@@ -118,6 +141,10 @@ impl Outdating {
         later.any(|change| resource.as_str().starts_with(&*change.prefix))
     }
 
+    /// Whether `resource` may have been granted with a token above `seen`.
+    ///
+    /// Also true if the list no longer reaches back to `seen`, or if two names have the same hash.
+    /// Such an error costs only another evaluation.
     fn is_granted_after(&self, resource: &ResourceName, seen: Token) -> bool {
         let first_later = self.grants.partition_point(|(token, _)| *token <= seen);
         let may_have_forgotten = first_later == 0 && self.grants.len() >= GRANTS_MAX;
@@ -125,10 +152,13 @@ impl Outdating {
         may_have_forgotten || self.grants.range(first_later..).any(|(_, lock)| *lock == own)
     }
 
+    /// Records a change of bindings, and drops the earlier changes whose locks it covers.
     pub(crate) fn note_rebinding(&mut self, change: Rebinding) {
         self.rebindings.retain(|earlier| !earlier.prefix.starts_with(&*change.prefix));
         self.rebindings.push_back(change);
         if self.rebindings.len() > REBINDINGS_MAX {
+            // Forget the oldest change, and widen the next one to all locks. The next one is at
+            // least as new, so it outdates every approval that the forgotten one did.
             self.rebindings.pop_front();
             self.rebindings[0].prefix = "".into();
         }

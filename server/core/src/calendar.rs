@@ -1,37 +1,52 @@
-//! Translates between stamps, which order the records, and dates, which are times on the wall clock.
+//! Translates between *stamps*, which order the records and never fall, and *dates*, which are
+//! times on the wall clock.
 //!
-//! The two are equal unless a leader's clock was set back. Stamps never fall, so from then on they
-//! advance at half speed until the clock has caught up with them. The calendar remembers where that
-//! began, and so knows the date of each stamp. Records from the future get the date of the set-back.
+//! The two are equal unless a leader's clock was set back. Say the clock was an hour ahead, and is
+//! corrected from 13:00 to 12:00. The stamps cannot follow it back. If they stood still, no record
+//! would age for an hour. So they go on from 13:00 at half speed, and the clock catches up with
+//! them at 14:00. The calendar remembers where each set-back began, and so knows the date of each
+//! stamp. The records that were stamped between 12:00 and 13:00 by the wrong clock all get the date
+//! 12:00.
 //!
-//! A clock that is behind looks just like one that was corrected. It shows itself by leaping back to
-//! its former time, which undoes the set-back. Because they were slow, the stamps have not passed that
-//! time. So stamps count no time twice, and neither does the token jump, which is measured on them.
+//! A clock that wrongly falls behind looks just like one that was corrected. The error shows when
+//! the clock later leaps forward to its former time, and the calendar then forgets the set-back.
+//! The stamps ran at half speed meanwhile, so they have not passed that time. Stamps thus count no
+//! period twice. Neither does the token jump, which is computed from them, so a clock that flaps
+//! cannot use up the tokens.
 
 use serde::{Deserialize, Serialize};
 
-/// After a smaller step back, stamps just stand still. The clocks of two leaders may differ by as much.
+/// The clock must go back by more than this to count as a set-back. After a smaller step, the
+/// stamps just stand still until the clock has caught up. The clocks of two leaders may differ by
+/// this much, so a change of leader should not count as a set-back.
 const SET_BACK_MIN_MS: u64 = 30_000;
-/// A clock that shows a time before 2026 is certainly wrong.
+/// The start of 2026. A clock that shows an earlier time is certainly wrong, so a step back to such
+/// a time is not recorded as a correction.
 const PLAUSIBLE_FROM_MS: u64 = 1_767_225_600_000;
-/// The token jump keeps half of its rate, which is still above any real one.
+/// After a set-back, stamps advance this many times slower than the clock.
+///
+/// The token jump is computed from stamps, so it is halved too. Half of its rate is still more than
+/// any real cluster grants.
 const SLOWDOWN: u64 = 2;
-/// A clock that is corrected in several attempts must not push out the first correction.
+/// The most set-backs that are remembered. We keep several, because an operator may need several
+/// attempts to correct a clock, and the later ones must not push out the first.
 const SET_BACKS_MAX: usize = 4;
 
-/// The stamp at which the clock was set back, and the date that it was set to. The order of fields is the format.
+/// One step back of the wall clock: the newest stamp at that moment, and the date that the clock
+/// was set to. The order of the fields is the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SetBack {
     pub(crate) stamp_ms: u64,
     pub(crate) date_ms: u64,
 }
 
-/// The last set-backs of the wall clock, newest first.
+/// The last set-backs of the wall clock, newest first. They tell the date of each stamp.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Calendar([Option<SetBack>; SET_BACKS_MAX]);
 
 impl Calendar {
-    /// The date of a stamp. A later stamp never has an earlier date.
+    /// The time on the wall clock that corresponds to a stamp. A later stamp never has an earlier
+    /// date.
     #[must_use]
     pub fn date_of(&self, stamp_ms: u64) -> u64 {
         let mut latest_ms = stamp_ms;
@@ -46,7 +61,8 @@ impl Calendar {
         latest_ms
     }
 
-    /// The last stamp whose date is not after this one.
+    /// The stamp that corresponds to a time on the wall clock: the last stamp whose date is not
+    /// after `date_ms`.
     #[must_use]
     pub fn stamp_of(&self, date_ms: u64) -> u64 {
         let Some(set_back) = self.set_backs().find(|it| it.date_ms <= date_ms) else {
@@ -55,10 +71,16 @@ impl Calendar {
         date_ms.max(set_back.stamp_ms.saturating_add((date_ms - set_back.date_ms) / SLOWDOWN))
     }
 
-    /// The calendar after an entry that is written at `now_ms`, when the newest stamp is `newest_ms`.
+    /// Updates the calendar for a log entry that is written when the wall clock shows `now_ms` and
+    /// the newest stamp is `newest_ms`.
+    ///
+    /// Forgets the set-backs that the clock has undone by a leap forward, and records a new one if
+    /// the clock has gone back.
     #[must_use]
     pub fn at(mut self, newest_ms: u64, now_ms: u64) -> Self {
-        // A hardware clock that is stuck returns to a little before its former time.
+        // A leap forward undoes a set-back if it has at least 15/16 of its size. We do not ask for
+        // the whole size, because a stuck hardware clock returns to a little before its former
+        // time. A much lower threshold would take ordinary downtime for a leap.
         while self.has_leapt(newest_ms, now_ms, |step_ms| step_ms - step_ms / 16) {
             self = self.without_newest();
         }
@@ -70,13 +92,17 @@ impl Calendar {
         self
     }
 
-    /// Whether stamps and dates are the same.
+    /// Whether no set-back is on record, so that every stamp equals its date.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.0[0].is_none()
     }
 
-    /// The size of the last set-back, if the clock was set to `since_ms` or later and has not made up for it.
+    /// By how many milliseconds the clock was last set back.
+    ///
+    /// Returns `None` if there was no set-back, if the clock was set to a date before `since_ms`,
+    /// or if the date of the newest stamp, `newest_ms`, has reached the time that the clock showed
+    /// before.
     #[must_use]
     pub fn set_back_since(&self, newest_ms: u64, since_ms: u64) -> Option<u64> {
         let set_back = self.0[0].filter(|it| it.date_ms >= since_ms)?;
@@ -84,8 +110,11 @@ impl Calendar {
         (self.date_of(newest_ms) < former_ms).then(|| former_ms.saturating_sub(set_back.date_ms))
     }
 
-    /// Whether an idle leader must write an entry: to record a step, or so that its idle time is not
-    /// taken for a leap.
+    /// Whether an idle leader must write a log entry only to keep the calendar right.
+    ///
+    /// The calendar learns the time from log entries alone. So an entry is needed when the clock
+    /// has stepped. After a set-back, one is also needed whenever an eighth of the set-back's size
+    /// has passed. Otherwise a long gap between two entries would look like a leap that undoes it.
     pub(crate) fn needs_entry(&self, newest_ms: u64, now_ms: u64) -> bool {
         self.at(newest_ms, now_ms) != *self
             || self.has_leapt(newest_ms, now_ms, |step_ms| step_ms / 8)
@@ -95,7 +124,8 @@ impl Calendar {
         self.0.into_iter().flatten()
     }
 
-    /// Whether the clock has passed the newest stamp's date by this part of the last set-back.
+    /// Whether `now_ms` is ahead of the newest stamp's date by more than `part` of the last
+    /// set-back's size. False if there is no set-back that the clock has yet to make up for.
     fn has_leapt(&self, newest_ms: u64, now_ms: u64, part: fn(u64) -> u64) -> bool {
         let leap_ms = now_ms.saturating_sub(self.date_of(newest_ms));
         self.set_back_since(newest_ms, 0).is_some_and(|step_ms| leap_ms > part(step_ms))

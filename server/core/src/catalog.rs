@@ -1,9 +1,11 @@
 //! The catalog: a bounded map from keys to bytes, with one version for compare-and-set.
 //!
-//! The core gives the bytes no meaning. A catalog that was never written has no row, so releases
-//! without it read the same snapshots and compute the same digests.
+//! The core gives the bytes no meaning: the node stores policies, bindings and credentials in them.
+//! A catalog that was never written has no row, so older releases that have no catalog read the
+//! same snapshots and compute the same digests.
 //!
-//! The bounds decide outcomes, so changing one takes a new command version.
+//! The limits below decide whether a write is refused, and all members must decide alike. So
+//! changing one of them needs a new command version.
 
 use crate::command::WriteCatalog;
 use crate::ids::Revision;
@@ -14,16 +16,18 @@ use std::sync::Arc;
 
 pub use crate::value::Value;
 
-/// The longest value.
+/// The largest size of one value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 128 << 10;
-/// The largest [`WriteCatalog::bytes`]. It leaves room for the audit in a log entry.
+/// The largest size of one write, as [`WriteCatalog::bytes`] counts it. This leaves room in the log
+/// entry for the write's audit record.
 pub const WRITE_BYTES_MAX: usize = 176 << 10;
-/// The most keys.
+/// The most keys that the catalog may have.
 pub const KEYS_MAX: usize = 16_384;
-/// The most bytes of keys and values.
+/// The largest total size of the catalog's keys and values, in bytes.
 pub const BYTES_MAX: u64 = 320 << 20;
 
-/// The catalog at one version. A clone copies nothing and never changes.
+/// The catalog at one version. Cloning is cheap, because the entries are shared, and later writes
+/// do not affect the clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalog {
     pub(crate) version: u64,
@@ -32,7 +36,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// The number of writes so far.
+    /// The catalog's version, which is the number of writes so far.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version
@@ -55,7 +59,9 @@ impl Catalog {
         self.entries.iter().map(|(key, value)| (key, value.bytes()))
     }
 
-    /// Returns the size after a write, or the reason to refuse it.
+    /// Checks a write against the catalog's version and limits, without applying it. Returns the
+    /// total size in bytes that the catalog would have afterwards, or the reason to refuse the
+    /// write.
     pub fn check(&self, write: &WriteCatalog) -> Result<u64, Refusal> {
         if write.expected != self.version {
             return Err(Refusal::VersionDiffers { current: Some(Revision(self.version)) });
@@ -97,7 +103,8 @@ impl Catalog {
         )
     }
 
-    /// Whether writes can have led to this catalog.
+    /// Whether the catalog is consistent: it has a version if it has entries, its byte count is
+    /// right, and it is within its limits.
     pub(crate) fn is_sound(&self) -> bool {
         let bytes: u64 = self.entries.iter().map(|(key, value)| size(key, Some(value))).sum();
         (self.version > 0 || self.entries.is_empty())

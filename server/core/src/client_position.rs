@@ -13,31 +13,35 @@ use std::sync::Arc;
 
 /// The most grants, tickets and holders that a [`ClientPosition`] lists.
 const SHOWN: usize = 8;
-/// The most principals of one client id that are searched for a request id.
+/// One client id can be in use under many principals. A search for a request id tries at most this
+/// many of them.
 const OWNERS_MAX: usize = 1_000;
-/// The most principals of one client id that are held against a scope. Each takes a scan.
+/// The most principals of one client id that are checked to find one within the caller's scope. The
+/// limit is low, because each check scans that client's grants and tickets.
 const SCOPED_OWNERS_MAX: usize = 16;
 
-/// The subject of a query. Request ids are scoped by owner, so a query without a client scans the
-/// resource's holders and waiters.
+/// The client or the request whose position is asked for.
+///
+/// A request id is unique only per owner. So a query without a client cannot look the request up,
+/// and scans the resource's holders and waiters instead.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Subject {
-    /// A client, under any principal.
+    /// Matches this client id, under any principal. `None` matches every client.
     pub client: Option<ClientId>,
-    /// A request.
+    /// Matches this request id. `None` matches every request.
     pub request: Option<RequestId>,
 }
 
-/// A client's position on a resource.
+/// Where a client stands on a resource: what it holds or waits for there, and what blocks it.
 #[derive(Debug, Clone)]
 pub struct ClientPosition {
-    /// The matching owner, if it has any lease.
+    /// The owner (principal and client id) that matches the query, if that owner has any lease.
     pub owner: Option<Arc<Owner>>,
-    /// Its grants on the resource, lowest token first; at most eight.
+    /// The client's grants on the resource, lowest token first; at most eight.
     pub grants: Vec<Arc<Grant>>,
-    /// Its first ticket in the queue.
+    /// The client's first ticket in the resource's queue.
     pub ticket: Option<Arc<Ticket>>,
-    /// The first eight waiters ahead of it. Without a ticket, all waiters are ahead.
+    /// The first eight waiters ahead of the client. If it has no ticket, all waiters are ahead.
     pub ahead: Vec<Arc<Ticket>>,
     /// The number of waiters ahead.
     pub ahead_total: usize,
@@ -47,24 +51,27 @@ pub struct ClientPosition {
     pub holders_total: usize,
     /// The highest `permits` among the holders, if it is a semaphore.
     pub permits: Option<u16>,
-    /// The refusal that an exclusive request without a wait would get.
+    /// The refusal that an exclusive acquire would get now if it did not wait.
     pub refusal: Option<Refusal>,
-    /// The bounds that apply to a wait.
+    /// The limits that can refuse a wait for this resource, each with its current usage.
     pub bounds: [Usage; 4],
-    /// The deadlock of the owner's current wait, or of a new exclusive one.
+    /// The deadlock cycle that the owner's current wait is part of, or that a new exclusive wait
+    /// would close.
     ///
-    /// It counts all of the owner's grants as declared. A request that declares none (no
-    /// `lease_id`, no `holding`) is still queued, because two threads may share a client id. Then
-    /// only the end of a wait or lease breaks the cycle.
+    /// This search assumes that the wait blocks all of the owner's grants. An acquire is refused
+    /// only for the grants that it declares by `lease_id` or `holding`, because two threads may
+    /// share a client id. So a request that declares none is queued despite this cycle, and then
+    /// only the end of a wait or of a lease breaks the cycle.
     pub cycle: Option<Vec<CycleStep>>,
-    /// False if the scan hit its bound and may have missed a grant or ticket.
+    /// False if the scan stopped at its limit, and so may have missed a grant or ticket of the
+    /// client.
     pub complete: bool,
 }
 
-/// A bound and its usage.
+/// One of the service's limits, and how much of it is used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
-    /// The bound.
+    /// Which limit this is.
     pub bound: Bound,
     /// The current usage.
     pub used: u64,
@@ -81,7 +88,7 @@ struct Holdings {
 }
 
 impl ClientPosition {
-    /// The first bound that would refuse a wait.
+    /// The first limit that is used up, and so would refuse a new wait.
     #[must_use]
     pub fn full(&self) -> Option<Usage> {
         self.bounds.into_iter().find(|usage| usage.used >= usage.max)
@@ -102,7 +109,10 @@ impl LockTable {
         self.client_position_within(resource, subject, &Scope::default())
     }
 
-    /// The same for a caller that sees only `scope`. Another team may use the same client id.
+    /// The position of `subject` on a resource, for a caller that may see only `scope`.
+    ///
+    /// Another team may use the same client id. So an owner that neither holds nor awaits this
+    /// resource is reported only if its locks are within `scope`.
     #[must_use]
     pub fn client_position_within(
         &self,
@@ -146,7 +156,9 @@ impl LockTable {
         }
     }
 
-    /// Requests are keyed by owner, so this needs no scan.
+    /// Finds the grant or ticket that a request of `client` has on `resource`. Requests are keyed
+    /// by owner, so this needs one look-up for each principal of the client id, and no scan of the
+    /// lock.
     fn find_by_request(
         &self,
         resource: &ResourceName,
@@ -174,7 +186,8 @@ impl LockTable {
     fn find_by_scan(&self, resource: &ResourceName, lock: &Lock, subject: &Subject) -> Holdings {
         let is = |grant: &Arc<Grant>| subject.is(&grant.owner, grant.request_id.as_ref());
         let (grants, all_grants) = match &subject.client {
-            // A shared lock can have a million holders, so scan the client's items instead.
+            // A shared lock can have a million holders. If it has too many to scan, look through
+            // the client's own grants instead.
             Some(client) if lock.holders.len() > SCAN_MAX => {
                 let mut scanned = 0;
                 let pieces = self.state.index.items_of(client, None).take(SCAN_MAX);
@@ -240,7 +253,8 @@ impl LockTable {
 }
 
 impl Lock {
-    /// Whether an attached ticket waits.
+    /// Whether any ticket in the queue is attached, which means that a request is waiting on it.
+    /// Called tickets are attached too.
     fn attached(&self) -> bool {
         self.queue
             .as_ref()

@@ -1,19 +1,19 @@
-//! Each owner's usage, and the one stored copy of its name.
+//! Counts what each owner has, and stores each owner's name once for all its grants and leases.
 
 use crate::cow_map::CowMap;
 use crate::name::Owner;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// One owner's usage.
+/// How many leases, grants, tickets and remembered requests one owner has.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Client {
     pub(crate) leases: u32,
     pub(crate) grants: u32,
     pub(crate) tickets: u32,
-    /// Its ended requests, oldest first.
+    /// The owner's ended requests, as keys of `State::ended`, oldest first.
     pub(crate) ended: VecDeque<u64>,
-    /// Its live requests that carry an id.
+    /// The number of the owner's waiting or granted requests that have a request id.
     pub(crate) requests: u32,
 }
 
@@ -23,7 +23,10 @@ impl Client {
     }
 }
 
-/// Every command searches the clients, so a key begins with a number. No outcome depends on the order.
+/// The key of an owner: the checksum of its client id, then the owner itself.
+///
+/// Every command searches this map, and comparing numbers is faster than comparing names. The
+/// resulting order is arbitrary, which is safe because no outcome depends on it.
 type Key = (u64, Arc<Owner>);
 
 #[derive(Debug, Clone, Default)]
@@ -38,7 +41,7 @@ impl Clients {
         self.entry(owner).map(|(_, client)| client)
     }
 
-    /// The stored copy of the owner.
+    /// The stored copy of `owner`, which callers share instead of allocating another.
     pub(crate) fn get_key(&self, owner: &Owner) -> Option<&Arc<Owner>> {
         self.entry(owner).map(|((_, owner), _)| owner)
     }

@@ -11,24 +11,28 @@ use std::cmp::Ordering;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-/// An insert moves half of a chunk, and a split half of the directory. At a million entries both
-/// cost about the same per insert.
+/// The most entries in one chunk.
+///
+/// An insert moves half of a chunk on average, and the split of a chunk moves half of the
+/// directory. With this size and a million entries, both cost about the same per insert.
 const CHUNK_MAX: usize = 128;
-/// So many entries do not fit the processor's cache.
+/// A map with this many entries no longer fits the processor's cache, so `count_leading` searches
+/// it differently.
 const LARGE: usize = 16_384;
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
 #[derive(Debug, Clone)]
 pub(crate) struct CowMap<K, V> {
-    /// None is empty.
+    /// The entries in key order, split into chunks. No chunk is empty.
     chunks: Vec<Chunk<K, V>>,
-    /// `bounds[n]` is above the keys of chunk `n`, and not above those of the next.
+    /// The keys that separate the chunks: `bounds[n]` is above all keys of chunk `n`, and at or
+    /// below all keys of chunk `n + 1`.
     bounds: Vec<K>,
     len: usize,
 }
 
-/// The number of a chunk, and a position in it.
+/// The position of an entry: the index of its chunk, and its index within that chunk.
 type Place = (usize, usize);
 
 impl<K, V> Default for CowMap<K, V> {
@@ -67,7 +71,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.find(key).ok().map(|(chunk, at)| &self.chunks[chunk][at].0)
     }
 
-    /// The entry whose key `compare` finds equal, for a key that would be costly to build.
+    /// Finds the entry for whose key `compare` returns `Equal`. This lets a caller search without
+    /// building a key, which may be costly.
     pub(crate) fn get_by(&self, compare: impl Fn(&K) -> Ordering) -> Option<&(K, V)> {
         self.find_by(compare).ok().map(|(chunk, at)| &self.chunks[chunk][at])
     }
@@ -122,8 +127,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         if self.len == 0 {
             self.chunks.clear();
         } else if self.chunks[chunk].len() < CHUNK_MAX / 4 {
-            // Both neighbours: a chunk that shrank beside a full one must merge once that one
-            // shrinks too.
+            // Try to merge with both neighbours. A neighbour may have shrunk earlier, while this
+            // chunk was still too full to merge with, and this is its next chance.
             self.merge_with_previous(chunk + 1);
             self.merge_with_previous(chunk);
         }
@@ -159,7 +164,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.chunks[chunk..].iter().flat_map(|chunk| chunk.iter()).skip(at).map(|(k, v)| (k, v))
     }
 
-    /// Entries whose keys are below `before`, the highest first; `None`: all of them.
+    /// The entries with keys below `before`, highest key first. With `None`, all entries.
     pub(crate) fn downwards_from(&self, before: Option<K>) -> impl Iterator<Item = (&K, &V)> {
         let end = before.map(|key| self.find(&key).unwrap_or_else(|gap| gap));
         let (chunk, at) = end.unwrap_or((self.chunks.len(), 0));
@@ -174,7 +179,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.range_from(start.as_ref()).take_while(move |(k, _)| range.contains(*k))
     }
 
-    /// Where the key is, or where it belongs.
+    /// Returns `Ok` with the place of the key, or `Err` with the place where it would be inserted.
     fn find<Q>(&self, key: &Q) -> Result<Place, Place>
     where
         K: Borrow<Q>,
@@ -183,10 +188,13 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.find_by(|stored| stored.borrow().cmp(key))
     }
 
-    /// `compare` says how a stored key relates to the wanted one.
+    /// Returns `Ok` with the place of the wanted key, or `Err` with the place where it would be
+    /// inserted. `compare` tells whether a stored key is less than, equal to or above the wanted
+    /// one.
     fn find_by(&self, compare: impl Fn(&K) -> Ordering) -> Result<Place, Place> {
         let Some(last) = self.chunks.last() else { return Err((0, 0)) };
-        // Tokens, tickets and the rows of a snapshot come in ascending order.
+        // Skip the search if the key is above all others. That is common, because tokens, tickets
+        // and the rows of a snapshot are inserted in ascending order.
         if last.last().is_some_and(|(highest, _)| compare(highest).is_lt()) {
             return Err((self.bounds.len(), last.len()));
         }
@@ -197,8 +205,11 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         if found { Ok((chunk, at)) } else { Err((chunk, at)) }
     }
 
-    /// As `partition_point`. A large map waits for memory, so it makes several probes a round, which
-    /// wait together.
+    /// Counts the items at the start of `items` for which `leads` is true, like
+    /// `slice::partition_point`.
+    ///
+    /// In a large map most probes miss the cache, and a binary search waits for each miss in turn.
+    /// So there we probe several items in each round, and the processor loads them in parallel.
     fn count_leading<T>(&self, mut items: &[T], leads: impl Fn(&T) -> bool) -> usize {
         const PARTS: usize = 4;
         if self.len < LARGE {
@@ -220,13 +231,16 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         (key, value)
     }
 
-    /// Returns the place of the new entry, which a split may change.
+    /// Inserts an entry at the given place, and splits the chunk first if it is full. Returns where
+    /// the entry has ended up, which differs from the given place if a split has moved it.
     fn insert_at(&mut self, (mut chunk, mut at): Place, key: K, value: V) -> Place {
         if self.chunks.is_empty() {
             self.chunks.push(Arc::default());
         } else if self.chunks[chunk].len() == CHUNK_MAX {
-            // With ascending keys, a split in the middle would leave every chunk half empty.
-            // Only at the end: elsewhere, descending keys would get a chunk each.
+            // A full chunk is normally split in the middle. With ascending keys that would leave
+            // every chunk half empty, so a key at the very end of the map starts a new chunk
+            // instead. We do not do this at the end of other chunks: there, descending keys would
+            // each get a chunk of their own.
             let appends = (chunk, at) == (self.bounds.len(), CHUNK_MAX);
             let kept = if appends { CHUNK_MAX } else { CHUNK_MAX / 2 };
             let mut upper = Vec::with_capacity(CHUNK_MAX);
@@ -242,7 +256,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         (chunk, at)
     }
 
-    /// Keeps the directory proportional to the entries.
+    /// Merges a chunk into the previous one if either is empty, or if together they are at most
+    /// half full. This makes the directory shrink when entries are removed.
     fn merge_with_previous(&mut self, chunk: usize) {
         let Some([lower, upper]) = self.chunks.get(chunk.wrapping_sub(1)..=chunk) else { return };
         if lower.is_empty() || upper.is_empty() || lower.len() + upper.len() <= CHUNK_MAX / 2 {

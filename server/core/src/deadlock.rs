@@ -1,11 +1,12 @@
 //! Deadlock detection: finds a cycle in the wait-for graph.
 //!
-//! The nodes are leases. A ticket has an edge to the lease of every incompatible holder and of
-//! every earlier incompatible ticket of its resource. It blocks its own lease and the leases of the
-//! grants that its owner declared (`behalf`).
+//! The nodes of the graph are leases. A waiting ticket blocks its own lease, and the leases of the
+//! grants that its owner has declared to hold (`behalf`). From these leases, the ticket makes an
+//! edge to the lease of every incompatible holder of its resource, and of every incompatible ticket
+//! ahead of it in the queue.
 //!
-//! A wait for a permit has no edge to the other shared holders: it needs any one of them to end, not
-//! all, so such edges would refuse waits that can succeed.
+//! A wait for a permit of a semaphore has no edge to the other shared holders. It needs any one of
+//! them to end, and not all, so such edges would refuse waits that can succeed.
 //!
 //! Source: the wait-for graph of database lock managers (Gray and Reuter 1993).
 
@@ -23,7 +24,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// The cycle that this wait would close.
+    /// The deadlock cycle that this request would close if it joined the queue, if any.
     pub(crate) fn cycle_of(&self, request: &Acquire) -> Option<Vec<CycleStep>> {
         let mut own: BTreeSet<LeaseId> =
             self.behalf_of(request).iter().flat_map(|ids| ids.iter().copied()).collect();
@@ -45,7 +46,11 @@ impl Step<'_> {
         self.state.find_cycle_of(&own, wait)
     }
 
-    /// The cycle through a ticket that reattaches. A grant that skipped it may have closed one.
+    /// The deadlock cycle that a detached ticket is part of, if any.
+    ///
+    /// This is checked when the ticket's client returns. The wait closed no cycle when it was
+    /// queued, but the lock may since have been granted past the detached ticket, to a client that
+    /// waits for the ticket's owner.
     pub(crate) fn cycle_of_ticket(&self, ticket: &Ticket) -> Option<Vec<CycleStep>> {
         let mut own: BTreeSet<LeaseId> =
             ticket.behalf.iter().flat_map(|ids| ids.iter().copied()).collect();
@@ -53,7 +58,8 @@ impl Step<'_> {
         self.state.find_cycle_of(&own, Wait::of(ticket, None))
     }
 
-    /// The leases of the declared grants.
+    /// The leases of the grants that the request declares to hold, or `None` if there are none. The
+    /// request's wait blocks these leases too.
     pub(crate) fn behalf_of(&self, request: &Acquire) -> Option<Arc<[LeaseId]>> {
         let held = self.state.declared_grants(request).map(|grant| grant.lease);
         let leases: BTreeSet<LeaseId> = held.collect();
@@ -61,7 +67,10 @@ impl Step<'_> {
     }
 }
 
-/// A wait to visit. `from` indexes the lease in `reached` that led to it.
+/// A wait that the search has to follow: an existing ticket, or the new request.
+///
+/// `from` is the index in `reached` of the lease that this wait blocks. It is `None` for the wait
+/// at which the search starts.
 #[derive(Clone, Copy)]
 struct Wait<'a> {
     owner: &'a Arc<Owner>,
@@ -71,7 +80,7 @@ struct Wait<'a> {
     from: Option<usize>,
 }
 
-/// A visited lease and the wait that led to it.
+/// A lease that the search has reached, and the wait that is blocked by that lease.
 struct Reached<'a> {
     lease: LeaseId,
     through: Wait<'a>,
@@ -99,7 +108,8 @@ fn clash(one: Mode, other: Mode) -> bool {
 }
 
 impl State {
-    /// The grants in `holding`. Only the caller's own live grants count.
+    /// The grants that the request declares in `holding`. Entries that are not live grants of the
+    /// request's own owner are ignored.
     pub(crate) fn declared_grants<'a>(
         &'a self,
         request: &'a Acquire,
@@ -110,6 +120,10 @@ impl State {
         })
     }
 
+    /// Searches for a cycle through the wait `new`, which blocks the leases in `own`.
+    ///
+    /// There can be none if nobody waits for the new waiter, that is, if it has no lease in `own`
+    /// and no ticket is queued behind it.
     fn find_cycle_of<'a>(
         &'a self,
         own: &BTreeSet<LeaseId>,
@@ -121,8 +135,11 @@ impl State {
         self.find_cycle(|lease| own.contains(&lease), new)
     }
 
-    /// The cycle through the owner's ticket, or through a new exclusive wait, counting all of the
-    /// owner's grants as declared.
+    /// The deadlock cycle through the owner's `ticket`, or without a ticket the cycle that a new
+    /// exclusive wait would close.
+    ///
+    /// Unlike an acquire, this assumes that the wait blocks all of the owner's grants, whether it
+    /// has declared them or not. It only explains a client's position, and refuses nothing.
     pub(crate) fn cycle_if_waiting(
         &self,
         owner: &Arc<Owner>,
@@ -132,7 +149,8 @@ impl State {
         let key = (Reverse(0), TicketId(u64::MAX));
         let new = Wait { owner, resource, mode: Mode::Exclusive, key, from: None };
         let wait = ticket.map_or(new, |ticket| Wait::of(ticket, None));
-        // A lease that only waits may belong to another thread of the client.
+        // Count only the owner's leases that hold a grant. A lease that only waits may belong to
+        // another thread of the client, which this wait does not block.
         let holds = |lease: &Lease| match lease.content {
             Content::Single(item) => matches!(item, Item::Grant(_)),
             Content::Many { grants, .. } => grants > 0,
@@ -142,8 +160,12 @@ impl State {
         self.find_cycle(own, wait)
     }
 
-    /// Searches breadth first, so it returns a shortest cycle. Tokens and queue order make the
-    /// search deterministic. It gives up after `walk_max` steps.
+    /// Searches the wait-for graph for a path from the wait `new` back to itself, or to a lease for
+    /// which `own` is true. Returns the waits on that path.
+    ///
+    /// The search is breadth first, so the cycle is a shortest one. It visits holders by token and
+    /// waiters in queue order, so all nodes get the same result. After `walk_max` steps it gives up
+    /// and reports no cycle, which bounds the work for one command.
     fn find_cycle<'a>(
         &'a self,
         own: impl Fn(LeaseId) -> bool,
@@ -152,15 +174,20 @@ impl State {
         let mut steps_left = self.limits.walk_max as usize;
         let mut seen = BTreeSet::new();
         let mut reached: Vec<Reached<'a>> = Vec::new();
-        // An exclusive wait leads to all holders and all earlier tickets, so no other wait needs to visit
-        // those again. Otherwise a long queue would use up the steps. Older logs count every visit.
+        // An exclusive wait has edges to all holders and all earlier tickets of its resource. Once
+        // we have followed those, no other wait for that resource needs to visit them again.
+        // Without this shortcut, one long queue would use up the steps.
+        //
+        // Before command version 6 every visit took a step. Old logs must give up at the same point
+        // as they did then, so the shortcut is off for them.
         let skips_visited = self.head.command_version >= Command::SIXTH;
         let mut visited_up_to: BTreeMap<&ResourceName, QueueKey> = BTreeMap::new();
         let mut waits = vec![new];
         let mut next = 0;
         loop {
             for wait in waits.drain(..) {
-                // The new wait is not queued yet, so check the edge to it separately.
+                // The new wait is not in its queue yet, so `blocking` cannot find it. Check here
+                // whether this wait would be stuck behind it, which closes a cycle.
                 if wait.from.is_some() && wait.is_behind(&new) {
                     return Some(path(&reached, wait));
                 }
@@ -201,8 +228,12 @@ impl State {
         })
     }
 
-    /// The leases that block a wait. A compatible ticket yields `None`, since it still costs a
-    /// step. With `visited`, the holders and the tickets before that place are left out.
+    /// The leases that block `wait`: those of the conflicting holders, then those of the
+    /// conflicting tickets ahead of it.
+    ///
+    /// A ticket that does not conflict yields `None`, so that the caller still counts a step for
+    /// it. If `visited` is set, the search has already seen the holders and the tickets before that
+    /// place, and they are left out.
     fn blocking<'a>(
         &'a self,
         wait: Wait<'a>,
@@ -221,7 +252,8 @@ impl State {
         holders.map(|token| self.grants.get(&token).map(|grant| grant.lease)).chain(tickets)
     }
 
-    /// The tickets that block a lease's owner.
+    /// The tickets that a lease's owner is waiting on: those on the lease itself, and those whose
+    /// requests declared a grant of this lease.
     fn waits_of(&self, lease: LeaseId) -> impl Iterator<Item = &Ticket> {
         let single = match self.leases.get(&lease).map(|lease| lease.content) {
             Some(Content::Single(Item::Ticket(id))) => Some(id),

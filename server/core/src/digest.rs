@@ -1,6 +1,7 @@
 //! A digest of rows that is stable across builds.
 //!
-//! Lengths and tags precede the fields, so different rows give different input.
+//! Each row starts with a tag for its kind, and each field of variable size with its length. So two
+//! different rows never feed the same bytes to the hash.
 
 use crate::approval::{Covers, Outdating};
 use crate::command::{EndedHow, Metadata, Mode, PolicyVerdict};
@@ -91,7 +92,8 @@ impl Digest {
                 self.word(11).text(key).word(value.digest as u64).word((value.digest >> 64) as u64);
             }
         }
-        // A missing address adds nothing, so releases without addresses compute the same digest.
+        // A row without an address adds nothing here. Older releases know no addresses, and must
+        // compute the same digest for such a row.
         if let Some(address) = row.address() {
             let bits = match address {
                 IpAddr::V4(address) => address.to_ipv6_mapped().to_bits(),
@@ -102,9 +104,10 @@ impl Digest {
         self.permits(row);
     }
 
-    /// Adds nothing to a row without permits, so that older members agree on it.
+    /// Adds the semaphore fields of a row to the digest. A row without them adds nothing, so that
+    /// members whose release has no semaphores compute the same digest.
     fn permits(&mut self, row: &Row) {
-        /// No kind of row has this number.
+        /// Marks the semaphore fields in the digest's input. It differs from the tags of all rows.
         const TAG: u64 = 20;
         match row {
             Row::Head(head) if head.has_used_permits => {
@@ -120,7 +123,8 @@ impl Digest {
         }
     }
 
-    /// Destructures `limits`, so that a forgotten new limit fails to compile.
+    /// Adds all limits to the digest. The struct is destructured without `..`, so that this fails
+    /// to compile if somebody adds a limit and forgets it here.
     fn limits(&mut self, limits: &Limits) {
         let Limits {
             ttl_min_ms,
@@ -195,7 +199,8 @@ impl Digest {
         self.metadata(ticket.metadata.as_ref())
             .maybe(ticket.ttl_cap_ms)
             .policies(ticket.policies.as_deref());
-        // Older members agree on a ticket without these.
+        // Add the call and the approval only if one is set. Older releases know neither, and must
+        // compute the same digest for a ticket without them.
         if ticket.called || !ticket.approval.is_default() {
             self.word(14).word(u64::from(ticket.called)).word(ticket.approval.catalog_version);
             match ticket.approval.covers {
@@ -242,7 +247,8 @@ impl Digest {
     }
 }
 
-/// These numbers are part of the digest and never change.
+/// The number that stands for `how` in the digest. Never change these numbers, or members of
+/// different releases would compute different digests of the same state.
 fn how_number(how: EndedHow) -> u64 {
     match how {
         EndedHow::Released => 1,

@@ -6,14 +6,20 @@ use crate::machine::Step;
 use crate::outcome::{Outcome, Refusal};
 
 impl Step<'_> {
-    /// All leases stop being renewable at once. `Continue` ends what exceeds one step.
+    /// Ends the leases whose deadlines have passed.
+    ///
+    /// One step removes only a limited number of grants and tickets. The leases that it cannot
+    /// finish are marked as ending, so none of them can be renewed any more, and `Continue`
+    /// commands remove the rest.
     pub(crate) fn expire(&mut self, leases: &[LeaseId]) -> Outcome {
-        // A lease that is already ending keeps its original reason.
+        // Skip the leases that are gone or already ending, so that a lease keeps its original
+        // reason for ending.
         let living: Vec<LeaseId> =
             leases.iter().copied().filter(|id| self.state.live_lease(*id).is_ok()).collect();
         self.end_all(&living, EndedHow::Expired)
     }
 
+    /// Ends a grant that an operator has drained, once the leader has seen its deadline pass.
     pub(crate) fn end_drained(&mut self, token: Token) -> Outcome {
         match self.state.grants.get(&token).cloned() {
             Some(grant) if grant.draining => {
@@ -25,9 +31,12 @@ impl Step<'_> {
         }
     }
 
+    /// Ends a grant that its client has not received or not claimed in time, and gives the lock to
+    /// the next waiter.
     pub(crate) fn pass_on(&mut self, token: Token, attachment: u32) -> Outcome {
         match self.state.grants.get(&token).cloned() {
-            // A repeat received the grant after the leader had decided to pass it on.
+            // A repeat of the request has received the grant since the leader decided to pass it
+            // on. That client may now be using the lock, so the grant must stay.
             Some(grant) if grant.attachment != attachment => Outcome::Refused(Refusal::Void),
             Some(grant) => {
                 self.end_grant(&grant, EndedHow::PassedOn);

@@ -26,7 +26,8 @@ impl Fnv {
     }
 }
 
-/// Two FNV-1a lanes with different bases, which make 128 bits.
+/// A 128-bit hash for digests, made of two 64-bit lanes in the style of FNV-1a with different start
+/// values.
 pub(crate) struct Digest {
     low: u64,
     high: u64,
@@ -41,7 +42,8 @@ impl Digest {
         (u128::from(self.high) << 64) | u128::from(self.low)
     }
 
-    /// Eight bytes at a time: a million rows are digested in well under a second.
+    /// Mixes eight bytes into the digest at once. Plain FNV takes one byte at a time; with whole
+    /// words, a million rows are digested in well under a second.
     pub(crate) fn word(&mut self, word: u64) -> &mut Self {
         self.low = (self.low ^ word).wrapping_mul(PRIME).rotate_left(23);
         self.high = (self.high ^ word.rotate_left(32))

@@ -8,7 +8,11 @@ use crate::outcome::{EventKind, Outcome};
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Ends or drains the grant. The token acts as a compare-and-set: other holders are unaffected.
+    /// Ends the grant with this token at once, or marks it as draining so that it cannot be
+    /// renewed.
+    ///
+    /// The operator names a token, and not just the lock. So if the lock has changed hands since
+    /// the operator looked, the command is refused and the new holder is unaffected.
     pub(crate) fn force_release(
         &mut self,
         resource: &ResourceName,

@@ -1,4 +1,5 @@
-//! Ids that the service issues. Their types are the stored format: see [`crate::stored`].
+//! The ids that the service issues. Their inner types are part of the stored format: see
+//! [`crate::stored`].
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -35,16 +36,19 @@ number! {
 }
 
 impl Token {
-    /// No token reaches this: the largest integer that a JSON number keeps exactly is one less.
+    /// All tokens are below 2^53, because many JSON readers cannot represent higher integers
+    /// exactly.
     pub const LIMIT: u64 = 1 << 53;
 }
 
 impl TicketId {
-    /// The exclusive upper bound. It lasts 100,000 years at a million tickets per second.
+    /// All ticket ids are below this limit. At a million tickets per second, they last for more
+    /// than 100,000 years.
     pub const LIMIT: u64 = 1 << 62;
 }
 
-/// For `#[serde(with)]`: 128 random bits as 16 big-endian bytes. A varint would be longer.
+/// Stores a `u128` as 16 big-endian bytes, for use with `#[serde(with)]`. Our ids are random, so
+/// postcard's usual variable-length encoding would be longer.
 pub mod be_bytes {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -59,7 +63,8 @@ pub mod be_bytes {
     }
 }
 
-/// 128 bits, mostly random, drawn when a cluster is bootstrapped or restored. It keeps clusters apart.
+/// The id that tells one cluster from another. Its 128 bits are mostly random, and are drawn when a
+/// cluster is bootstrapped or restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId(#[serde(with = "be_bytes")] pub u128);
 
@@ -79,7 +84,8 @@ impl fmt::Display for LeaseId {
     }
 }
 
-/// Debug output ends up in logs, where the whole id would let a reader act as its owner.
+/// Shows only the first 8 of the 32 digits. Debug output ends up in logs, and the whole id would
+/// let their reader act as the lease's owner.
 impl fmt::Debug for LeaseId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "LeaseId({:08x}..)", self.0 >> 96)

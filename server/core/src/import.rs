@@ -1,5 +1,7 @@
-//! Rebuilds the state from rows. Any contradiction fails the whole import, because a node would
-//! replicate a broken state.
+//! Rebuilds the state from the rows of a snapshot or backup.
+//!
+//! Any contradiction between the rows fails the whole import, because a node that accepted a broken
+//! state would pass it on to others.
 
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};
@@ -18,9 +20,10 @@ use std::sync::Arc;
 pub enum ImportError {
     /// The first row is not the head, or there is none.
     NoHead,
-    /// A second head.
+    /// There is more than one head row.
     SecondHead,
-    /// The second row is not the limits. Defaults cannot replace them: they may differ by build.
+    /// The second row is not the limits. We cannot fall back on the defaults, because they may
+    /// differ between builds, and the members would then disagree.
     NoLimits,
     /// A row is duplicated or out of order.
     OutOfOrder,
@@ -111,17 +114,20 @@ impl LockTable {
 /// A state being rebuilt.
 struct Import {
     state: State,
-    /// The previous row's key.
+    /// The sort key of the previous row, to check that the rows are in order.
     before: Option<Key>,
-    /// Tickets and grants with a request id whose request has not been read yet.
+    /// How many of the tickets and grants so far have a request id whose `Row::Live` has not been
+    /// read yet. It must be 0 at the end.
     unclaimed: usize,
-    /// Grants and tickets that are not on their leases yet.
+    /// The grants and tickets that have been read, but not yet added to their leases.
+    /// `put_on_leases` adds them all at the end.
     items: Vec<Unplaced>,
 }
 
 struct Unplaced {
     lease: LeaseId,
-    /// Whether the row says that its lease is a single one. A ticket does not say.
+    /// Whether the lease is a single one, according to the grant's row. It is `None` for a ticket,
+    /// whose row does not record that.
     single: Option<bool>,
     owner: Arc<Owner>,
     item: Item,
@@ -141,7 +147,8 @@ enum Key {
     Outdating,
 }
 
-/// Marks a single lease whose item has not been read yet. No ticket has this number.
+/// The placeholder in a single lease whose grant or ticket has not been added yet. It cannot be
+/// taken for a real ticket, because ticket ids start at 1.
 const NOTHING_YET: Item = Item::Ticket(TicketId(0));
 
 impl Import {
@@ -213,7 +220,8 @@ impl Import {
         if grant.token.0 > self.state.head.last_token {
             return Err(ImportError::BeyondCounter);
         }
-        // Most leases have one grant. Growing step by step would copy and touch twice the memory.
+        // Most leases have one grant, so reserve room for one item per lease. Growing the vector
+        // step by step would copy the items, and touch twice as much memory.
         self.items.reserve(self.state.leases.len().saturating_sub(self.items.len()));
         let (owner, client) = self.state.clients.get_or_default(&grant.owner);
         client.grants += 1;
@@ -257,8 +265,10 @@ impl Import {
         Ok(())
     }
 
-    /// Lease ids are random, so a look-up for each item would miss the cache. This sorts the items,
-    /// and walks them beside the leases.
+    /// Adds all grants and tickets to their leases, and checks that each fits its lease.
+    ///
+    /// Lease ids are random, so looking up the lease of each item would miss the cache every time.
+    /// Instead we sort the items by lease, and go through the items and the leases together.
     fn put_on_leases(&mut self) -> Result<(), ImportError> {
         let State { leases, on_lease, index, .. } = &mut self.state;
         self.items.sort_unstable_by_key(|unplaced| (unplaced.lease, unplaced.item));
@@ -300,7 +310,8 @@ impl Import {
         {
             return Err(ImportError::DanglingRequest);
         }
-        // Rows are sorted by owner and id, so none is counted twice.
+        // This cannot underflow: the grant or ticket was counted when it was read, and no request
+        // occurs twice, because `put` has checked that the rows strictly ascend.
         self.unclaimed -= 1;
         let owner = self.intern(&request.owner);
         self.state.change_client(&owner, |client| client.requests += 1);

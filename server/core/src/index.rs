@@ -1,10 +1,12 @@
-//! Secondary indexes, so that a page's cost depends on its size and not on the table's.
+//! Secondary indexes for lists, so that the cost of a page depends on the page's size and not on
+//! the table's.
 //!
 //! Snapshots omit them and an import rebuilds them. [`sound`](crate::LockTable::sound) checks them.
 //!
-//! Their keys omit the principal, so a list finds a client by its id alone. It shows that client's
-//! locks in the order of the index, not by name. Keys that hold a client id begin with its checksum,
-//! for speed. No outcome or row depends on that order.
+//! The keys omit the principal, so a list finds a client by its id alone. It shows that client's
+//! locks in the order of the index, not by name. Keys that hold a client id begin with the id's
+//! checksum, which is faster to compare. The resulting order of clients is arbitrary, and no
+//! outcome or row depends on it.
 
 use crate::cow_map::CowMap;
 use crate::ids::{LeaseId, TicketId, Token};
@@ -19,19 +21,23 @@ use std::sync::Arc;
 pub(crate) struct Index {
     /// Every ticket and grant, by client id.
     items: CowMap<Labelled<Piece>, ()>,
-    /// Explicit leases. A single lease is found through its item.
+    /// The explicit leases, by client id. Single leases are not listed here, because each is found
+    /// through its one grant or ticket in `items`.
     leases: CowMap<Labelled<LeaseId>, ()>,
-    /// Owners with a lease. Owners with only ended requests are left out: there may be a million.
+    /// The owners that have a lease. Owners that have only ended requests are left out, because
+    /// there may be a million of them.
     pub(crate) owners: CowMap<ByLabel, ()>,
     /// Resources with a queue.
     pub(crate) contended: CowMap<ResourceName, ()>,
 }
 
-/// The sort key of a ticket or grant in a client's lists: single leases before explicit ones, then
-/// tickets before grants, then by number. A ticket that is granted during paging may thus appear
-/// twice, but is never missed.
+/// The sort key of a ticket or grant in the lists of one client.
 ///
-/// It is packed into eight bytes because every lock has one.
+/// Items of single leases come before those of explicit leases. Within each kind, tickets come
+/// before grants, and then the number decides. A ticket that is granted between two pages thus
+/// moves towards the end: it may appear twice, but is never missed.
+///
+/// The key is packed into eight bytes, because every grant and ticket has one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Piece(u64);
 
@@ -57,13 +63,14 @@ impl Piece {
         }
     }
 
-    /// Whether its lease is a single one.
+    /// Whether the ticket or grant belongs to a single lease.
     #[must_use]
     pub fn single(self) -> bool {
         self.0 & Self::ON_MANY == 0
     }
 
-    /// Reads what [`fmt::Display`] writes, and nothing else.
+    /// Parses the text that [`fmt::Display`] writes, such as `sg42`. Any other spelling of the same
+    /// value, such as `sg042`, is rejected.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, digits) = text.split_at_checked(2)?;
@@ -96,8 +103,10 @@ impl fmt::Debug for Piece {
     }
 }
 
-/// Groups by client id, and sorts a group by `what`. Ids are unique without the principal, so cursors
-/// omit it. No reader sees the order of the groups.
+/// An index key that groups entries by client id, and sorts each group by `what`.
+///
+/// The principal is not compared. `what` is unique without it, so a cursor need not name the
+/// principal. The groups are in the order of their checksums, which no reader sees.
 #[derive(Debug, Clone)]
 struct Labelled<T> {
     checksum: u64,
@@ -113,7 +122,8 @@ impl<T> Labelled<T> {
 
 impl<T: Ord> Ord for Labelled<T> {
     fn cmp(&self, other: &Self) -> Ordering {
-        // Owners are interned, so this nearly always avoids comparing text.
+        // Compare the texts of the client ids only if the checksums are equal and the owners are
+        // different allocations. The state stores each owner once, so that is rare.
         let label = if self.checksum != other.checksum || Arc::ptr_eq(&self.owner, &other.owner) {
             self.checksum.cmp(&other.checksum)
         } else {
@@ -163,7 +173,8 @@ impl Index {
         self.items.insert(Labelled::new(owner.clone(), what), ());
     }
 
-    /// Inserts in the order of the index, which is several times faster for many items.
+    /// Adds many tickets and grants to the index. It sorts them first, because inserting in key
+    /// order is several times faster.
     pub(crate) fn put_all(&mut self, items: Vec<(Arc<Owner>, Piece)>) {
         let keys = items.into_iter().map(|(owner, what)| Labelled::new(owner, what));
         let mut keys: Vec<_> = keys.collect();
@@ -186,7 +197,7 @@ impl Index {
         self.leases.remove(&Labelled::new(owner.clone(), lease));
     }
 
-    /// The tickets and grants of a client after `after`.
+    /// The tickets and grants of a client, in ascending order, starting behind the cursor `after`.
     pub(crate) fn items_of(
         &self,
         client: &ClientId,
@@ -208,7 +219,7 @@ impl Index {
         below.take_while(move |item| item.owner.client == client).map(|item| item.what)
     }
 
-    /// The explicit leases of a client after `after`.
+    /// The explicit leases of a client, by id, starting behind the cursor `after`.
     pub(crate) fn leases_of(
         &self,
         client: &ClientId,
@@ -217,7 +228,8 @@ impl Index {
         of_label(&self.leases, client, after, LeaseId(0))
     }
 
-    /// Owners after `after`, optionally restricted to one client id.
+    /// The owners that have a lease, starting behind the cursor `after`. If `client` is given, only
+    /// those with that client id.
     pub(crate) fn owners_from(
         &self,
         client: Option<&ClientId>,
@@ -236,7 +248,7 @@ impl Index {
         owners.take_while(move |owner| label.as_ref().is_none_or(|label| owner.client == *label))
     }
 
-    /// The numbers of items, explicit leases, owners and contended resources.
+    /// The sizes of the four indexes: items, explicit leases, owners and contended resources.
     pub(crate) fn lens(&self) -> [usize; 4] {
         [self.items.len(), self.leases.len(), self.owners.len(), self.contended.len()]
     }
@@ -244,7 +256,7 @@ impl Index {
     pub(crate) fn has(&self, owner: &Arc<Owner>, item: Item, single: bool) -> bool {
         let what = Piece::new(item, single);
         let key = Labelled::new(owner.clone(), what);
-        // The key ignores the principal, so compare the whole owner.
+        // Keys compare equal whatever their principal, so check the stored owner as well.
         self.items.get_key(&key).is_some_and(|found| found.owner == *owner)
     }
 

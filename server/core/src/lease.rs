@@ -69,10 +69,12 @@ impl Step<'_> {
         self.end_all(&[id], how)
     }
 
-    /// Ends leases with their items, up to one step's budget.
+    /// Ends leases with their grants and tickets, but removes at most `piece_max` of those, so that
+    /// one command does not delay others. The outcome tells whether more remain.
     ///
-    /// Waiters are granted only after all removals, in the order of the ended tokens. Otherwise an
-    /// ending lease could receive a grant.
+    /// The freed locks go to their waiters only after all removals, in the order in which the
+    /// grants were removed. Otherwise a lock that the first lease frees could be granted to a
+    /// ticket of the second lease, which is about to end too.
     pub(crate) fn end_all(&mut self, leases: &[LeaseId], how: EndedHow) -> Outcome {
         let mut budget = self.state.limits.piece_max.max(1) as usize;
         let mut touched = Vec::new();
@@ -86,8 +88,11 @@ impl Step<'_> {
         Outcome::Done { more }
     }
 
-    /// Ends one lease within the budget and returns whether it is gone. A partly ended lease takes
-    /// no new items, renewals or grants.
+    /// Ends one lease, and returns whether it is completely gone.
+    ///
+    /// Removes at most `budget` of its grants and tickets, subtracts them from `budget`, and adds
+    /// their resources to `touched`. If some remain, the lease is marked as ending, and from then
+    /// on gets no renewals and no new grants or tickets.
     pub(crate) fn end_within(
         &mut self,
         id: LeaseId,
@@ -176,7 +181,8 @@ impl Step<'_> {
         Some(lease)
     }
 
-    /// Counts a lease, and the grant that it was opened for.
+    /// Adds a new lease to its owner's counts. If it is a single lease that is opened with a grant
+    /// as its `item`, that grant is counted too.
     pub(crate) fn count_lease(&mut self, owner: &Arc<Owner>, item: Option<Item>) {
         let granted = u32::from(matches!(item, Some(Item::Grant(_))));
         let first = self.state.change_client(owner, |client| {
@@ -213,7 +219,7 @@ impl Step<'_> {
         }
     }
 
-    /// A single lease ends with its item.
+    /// Removes a grant or ticket from its lease. A single lease has no other item, so it ends too.
     pub(crate) fn take_off_lease(&mut self, id: LeaseId, item: Item) {
         let Some(lease) = self.state.leases.get_mut(&id) else { return };
         if lease.single() {
@@ -230,7 +236,8 @@ impl Step<'_> {
         }
     }
 
-    /// Replaces a ticket by its grant. Returns the lease's TTL and whether it is single.
+    /// Replaces a ticket on its lease by the grant that it has become. Returns the lease's TTL, and
+    /// whether the lease is single.
     pub(crate) fn swap_on_lease(&mut self, id: LeaseId, ticket: Item, grant: Item) -> (u64, bool) {
         let Some(lease) = self.state.leases.get_mut(&id) else { return (0, false) };
         let (ttl_ms, single, owner) = (lease.ttl_ms, lease.single(), lease.owner.clone());
@@ -250,18 +257,25 @@ impl Step<'_> {
 }
 
 impl crate::state::State {
-    /// Ids are random, so a reused one is a bug in the proposer.
+    /// Whether a live lease, or an ended one that is still remembered, has this id.
+    ///
+    /// Callers refuse to open a lease with such an id. Ids are random, so that happens only through
+    /// a bug in the proposer.
     pub(crate) fn knows_lease(&self, id: LeaseId) -> bool {
         self.leases.contains(&id) || self.ended_leases.contains(&id)
     }
 
-    /// The lease's lost grants.
+    /// The grants that were taken from this lease while it lived on, and that renewals still have
+    /// to report to the client.
     pub(crate) fn lost_on(&self, id: LeaseId) -> &[LostGrant] {
         let extra = self.leases.get(&id).and_then(|lease| lease.extra.as_deref());
         extra.map_or(&[], |extra| &extra.lost)
     }
 
-    /// Returns the live lease, or how it ended if that is still remembered.
+    /// Returns the lease if it is live. A lease that is partly ended counts as ended.
+    ///
+    /// Otherwise the refusal tells how the lease ended, or that it is unknown if its end is no
+    /// longer remembered.
     pub(crate) fn live_lease(&self, id: LeaseId) -> Result<&Lease, Refusal> {
         let Some(lease) = self.leases.get(&id) else {
             let row = self.ended_leases.get(&id).and_then(|seq| self.ended.get(seq));
@@ -279,7 +293,7 @@ impl crate::state::State {
 }
 
 impl Content {
-    /// Whether `items` is the whole content.
+    /// Whether `items`, which were taken from this lease, are all of its grants and tickets.
     fn is_covered_by(self, items: &[Item]) -> bool {
         let all = match self {
             Self::Single(_) => 1,

@@ -9,12 +9,12 @@
 //! | `administer`, `force` | operator actions and audit records |
 //! | [`catalog`], `value` | a replicated map of bytes |
 //! | `queue`, `deadlock`, `requests` | queue order, deadlock detection, idempotency |
-//! | [`approval`], `turn` | how long a verdict of the policies holds, and the waiter that needs a new one |
+//! | [`approval`], `turn` | when a policy verdict holds, and when a waiter needs a new one |
 //! | `semaphore` | permits and slots |
 //! | [`row`], `snapshot`, `digest`, `import` | the state as canonical rows |
 //! | [`stored`] | the rules of the stored format |
 //! | [`restore`] | how a restored state starts anew |
-//! | [`view`], [`list`], `live`, [`client_position`] | reads: one item, a page, why a client waits |
+//! | [`view`], [`list`], `live`, [`client_position`] | reads: items, pages, why a client waits |
 //! | `index` | secondary indexes for lists |
 //! | [`sound`](LockTable::sound) | the invariants as a function |
 //!

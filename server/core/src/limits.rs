@@ -1,48 +1,51 @@
-//! Replicated limits. A node's own settings only seed them.
+//! The limits of the service. They are replicated, so that all nodes refuse the same requests. A
+//! node's own settings only provide the values with which a new cluster starts.
 //!
 //! The order of fields is the stored format: see [`crate::stored`].
 
 use crate::ids::Revision;
 use serde::{Deserialize, Serialize};
 
-/// Bounds and windows of the whole service.
+/// The limits and retention times of the whole service.
 ///
-/// Durations in milliseconds, counts in items, sizes in bytes.
+/// Durations are in milliseconds, and sizes in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     /// The shortest TTL of a new lease.
     pub ttl_min_ms: u64,
     /// The longest TTL of a new lease.
     pub ttl_max_ms: u64,
-    /// Tickets per resource, unless its domain overrides this.
+    /// The most tickets in the queue of one resource, unless its domain overrides this.
     pub queue_max: u32,
-    /// Tickets of one client.
+    /// The most tickets that one client may have.
     pub client_tickets_max: u32,
-    /// Total tickets.
+    /// The most tickets in the whole service.
     pub tickets_max: u64,
-    /// Total grants.
+    /// The most grants in the whole service. Tickets count too, since each may become a grant.
     pub grants_max: u64,
-    /// Total leases.
+    /// The most leases in the whole service.
     pub leases_max: u64,
-    /// Grants and tickets on one lease.
+    /// The most grants and tickets on one lease.
     pub lease_items_max: u32,
-    /// Total bytes of metadata.
+    /// The most bytes of client metadata in the whole service.
     pub metadata_bytes_max: u64,
-    /// Ended requests remembered for one client.
+    /// The most ended requests that are remembered for one client.
     pub client_ended_max: u32,
-    /// Total ended requests and leases remembered.
+    /// The most ended requests and leases that are remembered in the whole service.
     pub ended_max: u64,
-    /// Grants and tickets that one step may end.
+    /// The most grants and tickets that one command removes when leases end. Further commands
+    /// remove the rest.
     pub piece_max: u32,
-    /// Edges that one deadlock search may visit.
+    /// The most steps that one deadlock search takes before it gives up.
     pub walk_max: u32,
-    /// A waiter overtaken this often rises one step of priority.
+    /// A waiter's priority rises by one each time that it has been overtaken this often, so that
+    /// higher priorities cannot starve it.
     pub overtaken_max: u32,
-    /// How long a detached ticket keeps its place.
+    /// How long a ticket keeps its place in the queue after its client has disconnected.
     pub claim_window_ms: u64,
     /// How long an ended request is remembered.
     pub remember_ms: u64,
-    /// History records kept.
+    /// The most records that the history keeps.
     pub history_max: u64,
     /// How long history records are kept.
     pub history_ms: u64,
@@ -62,8 +65,8 @@ impl Default for Limits {
             metadata_bytes_max: 256 << 20,
             client_ended_max: 64,
             ended_max: 1_000_000,
-            // Small enough not to delay live traffic, large enough to end 10,000 grants in 40
-            // steps.
+            // A step of this size does not delay other requests noticeably, and a lease with 10,000
+            // grants still ends in 40 steps.
             piece_max: 256,
             walk_max: 10_000,
             overtaken_max: 64,
@@ -81,35 +84,39 @@ pub const DOMAINS_MAX: usize = 4_096;
 /// A domain's limits and their version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DomainSettings {
-    /// Its limits.
+    /// The domain's limits.
     pub limits: DomainLimits,
-    /// The revision that set them, for compare-and-set.
+    /// The revision at which these limits were set. An update can name it, to fail if somebody else
+    /// has changed them since.
     pub version: Revision,
 }
 
 /// Limits that a domain may override.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DomainLimits {
-    /// Tickets per resource.
+    /// The most tickets in the queue of one resource. `None` means the limit of the service.
     pub queue_max: Option<u32>,
-    /// From command version 4 on. No rule reads it.
+    /// The domain's settings for admission control and warnings, stored from command version 4 on.
+    /// No lock rule reads them.
     #[serde(skip)]
     pub share: Share,
 }
 
-/// What a domain gets from the leader's gate while more is asked than the log can do, and from its concerns.
+/// How admission control treats a domain during an overload, and whether long waits in the domain
+/// raise a warning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Share {
-    /// Its weight among the domains.
+    /// The domain's weight when the leader divides its capacity among the domains.
     pub weight: Option<u32>,
-    /// A flatter latency beside a flood, at the flood's cost.
+    /// Whether to keep this domain's latency nearly unchanged while another domain floods the
+    /// service. The flooding domain then loses more throughput.
     pub strict: bool,
-    /// A long wait is no concern.
+    /// Whether long waits are normal in this domain, and so raise no warning.
     pub long_waits: bool,
 }
 
 impl Share {
-    /// Whether it differs from that of a domain without settings.
+    /// Whether any of these settings differs from its default.
     #[must_use]
     pub fn is_set(self) -> bool {
         self != Self::default()

@@ -3,8 +3,8 @@
 //! Each list uses the most selective index and filters the rest. A page scans a bounded number of
 //! entries and then ends early with a cursor, so it never holds the table's lock for long.
 //!
-//! A cursor never names what is outside of the caller's scope. So a scan skips from one part of a scope
-//! to the next, and pages of leases and clients end at an item that is shown.
+//! A cursor must not reveal a name outside of the caller's scope. So a scan of locks skips from one
+//! part of the scope to the next, and a page of leases or clients ends at an item that is shown.
 
 use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::Piece;
@@ -17,27 +17,30 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Entries that one page may scan.
+/// The most entries that are scanned for one page. The page then ends early with a cursor.
 pub(crate) const SCAN_MAX: usize = 10_000;
-/// Skipping a domain takes a new search, which counts as this many scanned entries.
+/// Skipping all locks of a domain takes a new search in the map. Towards a page's scan limit, that
+/// counts as this many scanned entries.
 const JUMP_COST: usize = 10;
-/// Items that decide whether an owner is within a scope.
+/// The most grants and tickets of a client id that are checked to decide whether an owner is within
+/// a scope.
 const OWNER_ITEMS_MAX: usize = 256;
-/// Holders of a lock that a list shows.
+/// The most holders that a list shows for each lock.
 pub(crate) const HOLDERS_SHOWN: usize = 8;
 
 /// Selects the locks that meet all conditions.
 #[derive(Debug, Clone, Default)]
 pub struct LockFilter {
-    /// Only names in this scope. No cursor names another.
+    /// Only locks in this scope. The returned cursor does not reveal a name outside of it either.
     pub scope: Scope,
-    /// Only names that start with this.
+    /// Only locks whose names start with this prefix.
     pub prefix: Option<String>,
-    /// Only this domain.
+    /// Only locks in this domain.
     pub domain: Option<String>,
     /// Only locks that this client holds or waits for, under any principal.
     pub client: Option<ClientId>,
-    /// Only elections, or only other locks.
+    /// With `true`, only the locks that the winner of a leader election holds. With `false`, only
+    /// the other locks.
     pub election: Option<bool>,
     /// Only held locks.
     pub held: bool,
@@ -47,22 +50,25 @@ pub struct LockFilter {
     pub after: Option<LocksAfter>,
 }
 
-/// A cursor into locks. A list by client takes [`LocksAfter::Piece`], every other list
-/// [`LocksAfter::Name`]. The wrong kind is ignored.
+/// Where the next page of locks starts.
+///
+/// A list of one client's locks takes [`LocksAfter::Piece`], and every other list takes
+/// [`LocksAfter::Name`]. A cursor of the wrong kind is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LocksAfter {
-    /// Locks are listed by name.
+    /// Continue after the lock with this name.
     Name(ResourceName),
-    /// One client's locks are listed by its tickets and grants.
+    /// Continue after this ticket or grant of the client whose locks are listed.
     Piece(Piece),
 }
 
-/// A cursor into leases.
+/// Where the next page of leases starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeasesAfter {
-    /// Leases are listed by id.
+    /// Continue after the lease with this id.
     Lease(LeaseId),
-    /// One client's single leases follow its explicit ones, ordered by their item.
+    /// Continue after the single lease that has this ticket or grant. A list of one client's leases
+    /// shows the explicit ones first, and then the single ones in the order of their items.
     Piece(Piece),
 }
 
@@ -75,31 +81,31 @@ pub struct Slice<T, K> {
     pub next: Option<K>,
 }
 
-/// One owner's counts.
+/// How many leases, grants and tickets one owner has.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientView {
     /// The owner.
     pub owner: Arc<Owner>,
-    /// Its leases.
+    /// The number of the owner's leases.
     pub leases: u32,
-    /// Its grants.
+    /// The number of the owner's grants.
     pub grants: u32,
-    /// Its tickets.
+    /// The number of the owner's tickets.
     pub tickets: u32,
 }
 
-/// What some locks have.
+/// The totals of the locks that match a filter, as [`LockTable::count`] adds them up.
 #[derive(Debug, Default)]
 pub struct Counted {
-    /// The locks.
+    /// The number of locks.
     pub locks: usize,
-    /// Their grants.
+    /// The number of grants on those locks.
     pub grants: usize,
-    /// Their tickets.
+    /// The number of tickets in the queues of those locks.
     pub tickets: usize,
-    /// The leases of both.
+    /// The leases that those grants and tickets belong to.
     pub leases: BTreeSet<LeaseId>,
-    /// The owners of both.
+    /// The owners of those grants and tickets.
     pub owners: BTreeSet<Arc<Owner>>,
 }
 
@@ -153,7 +159,8 @@ impl LockTable {
         self.scan_locks(filter, Page::new(limit), view)
     }
 
-    /// Fills `page` with what `pick` makes of the locks that match.
+    /// Scans the locks that match `filter`, and adds the result of `pick` for each to `page`, until
+    /// the page is full. `pick` can skip a lock by returning `None`.
     pub(crate) fn scan_locks<'a, T>(
         &'a self,
         filter: &LockFilter,
@@ -224,7 +231,8 @@ impl LockTable {
         }
     }
 
-    /// Whether a lease holds or wants something, and nothing outside of `scope`.
+    /// Whether a lease has at least one grant or ticket, and all of them are on resources in
+    /// `scope`.
     #[must_use]
     pub fn is_lease_within(&self, id: LeaseId, scope: &Scope) -> bool {
         self.lease_view(id, usize::MAX).is_some_and(|LeaseView { grants, tickets, .. }| {
@@ -233,8 +241,10 @@ impl LockTable {
         })
     }
 
-    /// Whether a lease has something outside of `scope`. The caller vouches for the grants up to the
-    /// token `checked`.
+    /// Whether a lease has a grant or ticket on a resource outside of `scope`.
+    ///
+    /// Grants with tokens up to `checked` are skipped, because the caller has checked them before.
+    /// So the renewals of a large lease need not scan all its grants again.
     #[must_use]
     pub fn is_lease_beyond(&self, id: LeaseId, scope: &Scope, checked: Token) -> bool {
         let Some(lease) = self.state.leases.get(&id) else { return false };
@@ -251,7 +261,8 @@ impl LockTable {
         items.any(|((_, item), ())| is_beyond(*item))
     }
 
-    /// As [`LockTable::is_lease_within`] for an owner, by the first items of its client id.
+    /// Whether an owner has at least one grant or ticket, and all of them are on resources in
+    /// `scope`. Only the first `OWNER_ITEMS_MAX` items of the owner's client id are checked.
     #[must_use]
     pub fn is_owner_within(&self, owner: &Owner, scope: &Scope) -> bool {
         let pieces = self.state.index.items_of(&owner.client, None).take(OWNER_ITEMS_MAX);
@@ -259,7 +270,8 @@ impl LockTable {
         are_within(items.filter(|(_, of)| *of == owner).map(|(name, _)| name), scope)
     }
 
-    /// Adds up to `limit` locks of `filter` to `counts`. Returns the cursor, if more may follow.
+    /// Adds up to `limit` locks that match `filter` to `counts`. Returns the cursor for the next
+    /// call, if more locks may follow.
     pub fn count(
         &self,
         filter: &LockFilter,
@@ -304,11 +316,13 @@ impl LockTable {
                 continue;
             }
             if let Some(foreign) = filter.foreign_domain(name) {
-                // The whole domain sorts between these two. The cursor reveals none of its
-                // resources.
+                // Skip this whole domain: its names all sort between `domain/` and `domain0`,
+                // because `0` is the character after `/`. The cursor becomes `domain/`, which
+                // reveals no resource of that domain.
                 let (all, end) = (format!("{foreign}/"), format!("{foreign}0"));
                 names = self.names(filter.contended, Bound::Included(&end));
-                // The cursor's own domain is skipped again. That is free, so every page advances.
+                // A page that starts at the cursor `domain/` has to skip that domain again. We do
+                // not count that skip towards the scan limit, so every page makes progress.
                 if after != Some(all.as_str()) {
                     page.scanned += JUMP_COST;
                 }
@@ -379,8 +393,10 @@ impl LockTable {
         Box::new(first.into_iter().flatten().map(by_id).chain(second))
     }
 
-    /// The leases of `owner` among the first `scanned` of its client id, each with the time when it
-    /// opened. Cheaper than [`LockTable::leases`]: it needs one search for each.
+    /// The leases of `owner`, each with the time at which it was opened.
+    ///
+    /// Only the first `scanned` leases of the owner's client id are looked at. This is cheaper than
+    /// [`LockTable::leases`], because it needs only one look-up for each lease.
     pub fn lease_openings<'a>(
         &'a self,
         owner: &'a Owner,
@@ -390,7 +406,8 @@ impl LockTable {
         let explicit = index.leases_of(&owner.client, None);
         let explicit =
             explicit.filter_map(|id| leases.get(&id).map(|it| (&it.owner, id, it.opened_at_ms)));
-        // A single lease opens with the request for its item.
+        // A single lease was opened by the request for its grant or ticket. So that request's time
+        // is the lease's too, and we need not look up the lease.
         let single = index.items_of(&owner.client, None).take_while(|piece| piece.single());
         let single = single.filter_map(|piece| match piece.item() {
             Item::Ticket(id) => tickets.get(&id).map(|it| (&it.owner, it.lease, it.asked_at_ms)),
@@ -448,7 +465,8 @@ impl LockFilter {
     fn common_prefix(&self) -> Option<String> {
         let prefix = self.prefix.as_deref().unwrap_or("");
         match self.domain.as_deref() {
-            // The default domain's names are interleaved with all others.
+            // Names in the default domain have no common prefix: they sort among those of all other
+            // domains.
             None | Some(DEFAULT_DOMAIN) => Some(prefix.to_owned()),
             Some(domain) if domain.is_empty() || domain.contains('/') => None,
             Some(domain) => {

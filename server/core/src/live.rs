@@ -11,7 +11,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 impl LockTable {
-    /// Live grants with tokens below `before`, descending. `at_ms` excludes later grants.
+    /// A page of the live grants with tokens below `before`, highest token first. If `at_ms` is
+    /// given, grants that were made after that time are left out.
     #[must_use]
     pub fn newest_grants(
         &self,
@@ -25,7 +26,8 @@ impl LockTable {
         cut(all.map(|(token, grant)| (*token, Some(grant))), limit, |_| true)
     }
 
-    /// Grant times rise with tokens, which allows a binary search.
+    /// The token that separates the live grants made up to `at_ms` from later ones: the later ones
+    /// have this token or a higher one. Grant times rise with tokens, so a binary search finds it.
     fn first_granted_after(&self, at_ms: u64) -> Token {
         let (mut low, mut high) = (0, self.last_token().0 + 1);
         while low < high {
@@ -51,8 +53,8 @@ impl LockTable {
         cut(tokens.map(|token| (token, self.state.grants.get(&token))), limit, wanted)
     }
 
-    /// A client's live grants below `before`: on explicit leases first, each kind by descending
-    /// token.
+    /// A page of a client's live grants below the cursor `before`. Grants on explicit leases come
+    /// first, then those on single leases, each kind with the highest token first.
     pub fn newest_grants_of(
         &self,
         client: &ClientId,

@@ -36,13 +36,16 @@ impl LockTable {
     }
 }
 
-/// One entry being applied.
+/// The context in which the commands of one log entry are applied. The lock rules are its methods.
 pub(crate) struct Step<'a> {
     pub(crate) state: &'a mut State,
     term: u64,
     events: &'a mut Vec<Event>,
-    /// Renewal times from this entry's [`Command::NoteRenewals`].
+    /// When each lease was last renewed, as this entry's [`Command::NoteRenewals`] has told. The
+    /// times go into the history records of the grants that end in this entry.
     pub(crate) renewals: BTreeMap<LeaseId, u64>,
+    /// The tickets that this entry has called: their turn has come, and the leader must evaluate
+    /// their policies again.
     pub(crate) called: Vec<TicketId>,
 }
 
@@ -103,7 +106,12 @@ impl<'a> Step<'a> {
     }
 }
 
-/// The term in which a leader decided this from its memory.
+/// The Raft term in which a leader decided this command from its own memory, or `None` for commands
+/// that do not depend on that memory.
+///
+/// Such a command has no effect in an entry of another term. Say a leader decides to expire a
+/// lease, and is deposed before the command is logged. Its successor renews the lease, and then the
+/// first node leads again. Its old decision would now end a lease that the client relies on.
 fn decided_in(command: &Command) -> Option<u64> {
     match command {
         Command::Expire { term, .. }

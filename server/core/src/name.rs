@@ -24,7 +24,7 @@ pub enum NameError {
     },
     /// The text has a control character (C0, DEL or C1).
     ControlCharacter {
-        /// Where it starts, in bytes from the start.
+        /// The offset of that character in the text, in bytes.
         at_byte: usize,
     },
 }
@@ -52,8 +52,8 @@ fn validate(text: &str, max_bytes: usize) -> Result<SmolStr, NameError> {
     if text.len() > max_bytes {
         return Err(NameError::TooLong { max_bytes });
     }
-    // Most names are printable ASCII. Without an early exit, the compiler checks many bytes at
-    // once.
+    // Fast path: most names are printable ASCII. `fold` has no early exit, unlike `all`, so the
+    // compiler can check many bytes at once.
     if text.bytes().fold(true, |plain, byte| plain & matches!(byte, b' '..=b'~')) {
         return Ok(SmolStr::new(text));
     }
@@ -85,7 +85,7 @@ macro_rules! name {
             /// The longest name of this kind, in bytes of UTF-8.
             pub const MAX_BYTES: usize = $max;
 
-            /// Validates a text.
+            /// Checks that the text is not empty, not too long, and free of control characters.
             pub fn parse(text: &str) -> Result<Self, NameError> {
                 validate(text, Self::MAX_BYTES).map(Self)
             }
@@ -128,7 +128,8 @@ name! {
     RequestId, 128
 }
 
-/// Allows range queries that start at any text.
+/// Lets a map of resource names be searched with any `&str`, so that a range can start at a text
+/// that is no valid name.
 impl Borrow<str> for ResourceName {
     fn borrow(&self) -> &str {
         &self.0
@@ -136,7 +137,8 @@ impl Borrow<str> for ResourceName {
 }
 
 impl ClientId {
-    /// Tells ids apart in a map without following pointers. Equal checksums prove nothing.
+    /// A hash of the client id. Map keys begin with it, so that most comparisons need not read the
+    /// text. Different ids can have the same checksum, so on a tie the texts must be compared.
     pub(crate) fn checksum(&self) -> u64 {
         Fnv::new().bytes(self.0.as_bytes()).0
     }
@@ -146,19 +148,19 @@ impl ClientId {
 pub const DEFAULT_DOMAIN: &str = "default";
 
 impl Principal {
-    /// Stands for the service itself in the audit.
+    /// The principal that the audit log shows for actions of the service itself.
     #[must_use]
     pub fn service() -> Self {
         Self(SmolStr::new_static("leasehold"))
     }
 
-    /// Stands for every caller without a credential.
+    /// The principal of every caller without a credential.
     #[must_use]
     pub fn anonymous() -> Self {
         Self(SmolStr::new_static("anonymous"))
     }
 
-    /// Whether it is [`Principal::anonymous`].
+    /// Whether this principal is [`Principal::anonymous`].
     #[must_use]
     pub fn is_anonymous(&self) -> bool {
         *self == Self::anonymous()
@@ -166,16 +168,19 @@ impl Principal {
 }
 
 impl ResourceName {
-    /// The unit of isolation: the part before the first slash.
+    /// The resource's domain: the part of its name before the first slash, or the default domain if
+    /// there is no such part.
     #[must_use]
     pub fn domain(&self) -> &str {
         Self::domain_of(&self.0)
     }
 
-    /// The same for a text that may not be a valid name.
+    /// The domain of a text that need not be a valid name: the part before the first slash, or the
+    /// default domain if there is no such part.
     #[must_use]
     pub fn domain_of(text: &str) -> &str {
-        // Domains are short, and `split_once` takes longer to start than this to finish.
+        // A plain loop finds the slash sooner than `split_once`, whose set-up alone takes longer
+        // than scanning a short domain.
         match text.bytes().position(|byte| byte == b'/') {
             Some(end @ 1..) => &text[..end],
             _ => DEFAULT_DOMAIN,

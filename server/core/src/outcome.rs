@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// A live grant. The state, the outcome and the event share it.
+/// A live grant: one holder's right to a lock. The state, the outcome and the event share one copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Grant {
@@ -20,36 +20,38 @@ pub struct Grant {
     pub resource: ResourceName,
     /// The holder.
     pub owner: Arc<Owner>,
-    /// Its lease.
+    /// The lease that the grant belongs to.
     pub lease: LeaseId,
     /// Whether the lease was opened for this grant alone.
     pub single: bool,
     /// Exclusive or shared.
     pub mode: Mode,
-    /// The ticket that waited for it.
+    /// The ticket with which the request waited, or `None` if it was granted at once.
     pub ticket: Option<TicketId>,
-    /// Counts the first request and each repeat.
+    /// The number of the request's latest attempt: 1 for the first, and one more for each repeat. A
+    /// `PassOn` command that names an earlier attempt has no effect.
     pub attachment: u32,
-    /// The request that asked for it.
+    /// The id of the acquire request, if the client gave one.
     pub request_id: Option<RequestId>,
-    /// When it was asked for, by the proposer's wall clock.
+    /// The stamp (time in milliseconds) at which the lock was requested.
     pub asked_at_ms: u64,
-    /// When it was granted, by the proposer's wall clock.
+    /// The stamp (time in milliseconds) at which the lock was granted.
     pub granted_at_ms: u64,
-    /// The window in which it must be claimed, if the client asked for one.
+    /// If the client has asked for it, the milliseconds within which it must renew or release the
+    /// new grant. Otherwise the lock passes on to the next waiter.
     pub claim_ms: Option<u64>,
-    /// The longest TTL that its policies allowed.
+    /// The longest TTL that the policies allowed for this grant.
     pub ttl_cap_ms: Option<u64>,
     /// The verdicts of the policies.
     pub policies: Option<Arc<[PolicyVerdict]>>,
     /// The client's metadata.
     pub metadata: Option<Metadata>,
-    /// An operator is draining it, so renewals are refused.
+    /// Whether an operator is draining the grant: renewals are refused, so it ends at its deadline.
     pub draining: bool,
     /// The address that the request came from.
     #[serde(skip)]
     pub address: Option<IpAddr>,
-    /// Its place in a semaphore.
+    /// The grant's slot, if the lock is a semaphore.
     #[serde(skip)]
     pub permit: Option<Permit>,
 }
@@ -58,14 +60,14 @@ pub struct Grant {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Permit {
-    /// It is below `permits`, and no other holder has it.
+    /// The slot's number. It is below `permits`, and no other holder of the lock has the same one.
     pub slot: u16,
-    /// The number that the request named.
+    /// The most holders that the request allowed for the semaphore.
     pub permits: u16,
 }
 
 impl Permit {
-    /// A permit of these parts.
+    /// Creates a permit.
     #[must_use]
     pub fn new(slot: u16, permits: u16) -> Self {
         Self { slot, permits }
@@ -75,15 +77,16 @@ impl Permit {
 /// A grant that ended, for the history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GrantRecord {
-    /// The grant as it was.
+    /// The grant as it was when it ended.
     pub grant: Arc<Grant>,
-    /// How it ended.
+    /// How the grant ended.
     pub how: EndedHow,
-    /// The time, by the proposer's wall clock.
+    /// The stamp (time in milliseconds) at which the grant ended.
     pub ended_at_ms: u64,
-    /// The last renewal known to the leader that ended it, by that leader's wall clock.
+    /// When the grant was last renewed, as far as the leader that ended it knew, by that leader's
+    /// wall clock.
     pub renewed_at_ms: Option<u64>,
-    /// The metadata of its lease.
+    /// The metadata of the grant's lease, if that is an explicit lease.
     pub lease_metadata: Option<Metadata>,
 }
 
@@ -99,7 +102,7 @@ pub struct AuditRecord {
 /// The result of an operator's action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum AuditResult {
-    /// It succeeded.
+    /// The action succeeded.
     Done,
     /// The token was not a live grant of the resource.
     NotLive,
@@ -107,15 +110,15 @@ pub enum AuditResult {
     NoLease,
     /// The present version was not the expected one.
     VersionDiffers,
-    /// A bound was reached.
+    /// The action would have exceeded a limit.
     Full,
     /// A cluster change is about to start.
     Begun,
-    /// A cluster change was refused.
+    /// A change of the cluster or of the catalog was refused.
     Refused,
 }
 
-/// One step of a cycle of waits.
+/// One wait in a deadlock cycle: who waits, and for which resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CycleStep {
     /// The waiter.
@@ -140,45 +143,45 @@ impl Blockers {
     pub const SHOWN: usize = 8;
 }
 
-/// A bound that a command can hit.
+/// Names the limit for which a command was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bound {
-    /// Tickets for the resource.
+    /// The limit on tickets in the queue of one resource.
     Queue,
-    /// Tickets of the client.
+    /// The limit on the tickets of one client.
     ClientTickets,
-    /// Total tickets.
+    /// The limit on tickets in the whole service.
     Tickets,
-    /// Total grants.
+    /// The limit on grants in the whole service. Tickets count towards it too.
     Grants,
-    /// Total leases.
+    /// The limit on leases in the whole service.
     Leases,
-    /// Grants and tickets on the lease.
+    /// The limit on the grants and tickets of one lease.
     LeaseItems,
-    /// Total bytes of metadata.
+    /// The limit on bytes of client metadata in the whole service.
     Metadata,
-    /// All tokens below 2^53 are issued.
+    /// All tokens below 2^53 are issued, or reserved for waiting tickets.
     Tokens,
-    /// Domains with settings of their own.
+    /// The limit on domains with settings of their own.
     Domains,
-    /// Bytes of one value or one write of the catalog.
+    /// The limit on the size of one value, or of one write, of the catalog.
     CatalogWrite,
-    /// Keys in the catalog.
+    /// The limit on keys in the catalog.
     CatalogKeys,
-    /// Total bytes in the catalog.
+    /// The limit on the total size of the catalog.
     CatalogBytes,
 }
 
-/// Why a command changed nothing.
+/// Why a command was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
     /// The lock has an incompatible holder or an earlier waiter.
     Held(Blockers),
-    /// A bound is reached.
+    /// The command would exceed a limit.
     Full {
-        /// The bound.
+        /// Which limit is reached.
         bound: Bound,
-        /// Its value.
+        /// The value of that limit.
         max: u64,
         /// The number of waiters for the resource.
         queue_length: usize,
@@ -190,25 +193,26 @@ pub enum Refusal {
     },
     /// The TTL is outside the limits.
     TtlOutOfRange {
-        /// The minimum.
+        /// The shortest allowed TTL, in milliseconds.
         min_ms: u64,
-        /// The maximum.
+        /// The longest allowed TTL, in milliseconds.
         max_ms: u64,
     },
     /// The lease's TTL is longer than the policies allow for this grant.
     TtlAboveCap {
-        /// The cap.
+        /// The longest TTL that the policies allow, in milliseconds.
         cap_ms: u64,
     },
-    /// Only a single lease can change its TTL.
+    /// The renewal would change the TTL of an explicit lease. Only a single lease can change its
+    /// TTL.
     LeaseIsExplicit,
-    /// A single lease takes no second grant.
+    /// The acquire names a lease that was opened for one grant, and so cannot take a second one.
     LeaseIsSingle,
     /// The lease has ended.
     LeaseEnded {
-        /// How it ended, if known.
+        /// How the lease ended, if that is known.
         how: Option<EndedHow>,
-        /// When it ended.
+        /// When the lease ended, if that is known.
         ended_at_ms: Option<u64>,
     },
     /// No such lease is known.
@@ -219,35 +223,41 @@ pub enum Refusal {
     NotLive,
     /// The token is a live grant, and the caller is not its owner.
     NotHolder,
-    /// The grant is draining and cannot be renewed.
+    /// An operator is draining the grant, so it cannot be renewed.
     Draining,
     /// The named grant, or the earlier request with this id, has ended.
     RequestEnded {
-        /// The token that it had, if it had one.
+        /// The token of the grant, or `None` if the request was never granted.
         token: Option<Token>,
-        /// How it ended.
+        /// How the grant or request ended.
         how: EndedHow,
-        /// When it ended.
+        /// When the grant or request ended.
         ended_at_ms: u64,
     },
-    /// The request id was used with other content.
+    /// The request id was already used for a different request, such as one for another resource.
     RequestReused,
-    /// No such ticket waits.
+    /// The ticket or request is not in a queue, or no longer.
     NotWaiting,
-    /// The precondition on the version failed.
+    /// The domain's settings or the catalog do not have the version that the command expects.
     VersionDiffers {
         /// The current version, if any.
         current: Option<Revision>,
     },
-    /// The state was restored, and earlier grants may still be in use.
+    /// Grants are paused after a restore or a possible loss of log entries, because grants that the
+    /// state does not know may still be in use.
     GrantsPaused {
-        /// The whole grant pause from the leader's takeover, or the remainder by the leader's clock.
+        /// How long the pause lasts, in milliseconds. The state machine has no clock, so it gives
+        /// the whole length, counted from the leader's takeover. The leader may replace that by the
+        /// time that remains.
         pause_ms: u64,
     },
-    /// The command was decided in another term, or its subject changed since.
+    /// The command no longer applies. A leader decided it in another term, or the ticket, grant or
+    /// lease that it concerns has changed since.
     Void,
-    /// The policies must evaluate the request again. An acquire is handed back, so that no request
-    /// has to keep a copy for this rare case.
+    /// The policies must evaluate the request again, because what they saw has changed.
+    ///
+    /// If the command was an acquire, it is handed back here. So the leader need not keep a copy of
+    /// every request for this rare case.
     Outdated(Option<Box<Acquire>>),
 }
 
@@ -258,16 +268,17 @@ pub enum Outcome {
     Granted {
         /// The grant.
         grant: Arc<Grant>,
-        /// The TTL of its lease, in milliseconds.
+        /// The TTL of the grant's lease, in milliseconds.
         ttl_ms: u64,
-        /// The request is a repeat.
+        /// Whether the request is a repeat, and has got the grant of an earlier attempt.
         repeat: bool,
     },
     /// The caller is queued.
     Queued {
-        /// Its ticket.
+        /// The caller's ticket.
         ticket: TicketId,
-        /// The number of this request among those that waited on the ticket.
+        /// The number of this attempt among those that have waited on the ticket, from 1. Commands
+        /// that end the wait name it, so that they cannot end the wait of a later repeat.
         attachment: u32,
         /// The ticket's lease.
         lease: LeaseId,
@@ -276,7 +287,7 @@ pub enum Outcome {
     },
     /// The lease is open.
     LeaseOpened {
-        /// Its TTL, in milliseconds.
+        /// The lease's TTL, in milliseconds.
         ttl_ms: u64,
     },
     /// The lease's TTL is changed.
@@ -288,19 +299,20 @@ pub enum Outcome {
     },
     /// The grant is released.
     Released,
-    /// The request is withdrawn, and this was its state.
+    /// The request is withdrawn. The value tells which state it was in before.
     Withdrawn(RequestState),
     /// The command succeeded.
     Done {
-        /// Work remains after this step. For a lease, propose [`crate::Command::Continue`].
+        /// Whether the command had more work than fits in one step. If it ended leases, the leader
+        /// must propose [`crate::Command::Continue`] for the rest.
         more: bool,
     },
     /// The domain's settings are stored.
     DomainSet {
-        /// Their version, or `None` if they were removed.
+        /// The version of the new settings, or `None` if they were removed.
         version: Option<Revision>,
     },
-    /// Nothing changed.
+    /// The command was refused, for this reason.
     Refused(Refusal),
 }
 
@@ -308,53 +320,56 @@ pub enum Outcome {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RequestState {
-    /// It has a ticket.
+    /// The request waits in a queue.
     Waiting,
-    /// It has a grant.
+    /// The request holds the lock.
     Holding,
-    /// Its end is remembered.
+    /// The request has ended, and that is still remembered.
     Ended,
-    /// It has not arrived, was refused, or is forgotten.
+    /// The request id is unknown: the request has not arrived, was refused, or has been forgotten.
     Unknown,
 }
 
 /// One change of the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Its number.
+    /// The sequence number of this change.
     pub revision: Revision,
-    /// The time, by the proposer's wall clock.
+    /// The stamp (time in milliseconds) of the change.
     pub at_ms: u64,
     /// What changed.
     pub kind: EventKind,
 }
 
-/// A kind of change. A single lease opens and ends through the events of its item.
+/// What an event has changed.
+///
+/// A single lease has no events for its opening and its end: the events of its grant or ticket
+/// imply them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EventKind {
     /// An explicit lease was opened.
     LeaseOpened {
-        /// Its id.
+        /// The lease's id.
         lease: LeaseId,
-        /// Its owner.
+        /// The lease's owner.
         owner: Arc<Owner>,
-        /// Its TTL, in milliseconds.
+        /// The lease's TTL, in milliseconds.
         ttl_ms: u64,
     },
     /// The TTL of a lease changed.
     LeaseChanged {
-        /// Its id.
+        /// The lease's id.
         lease: LeaseId,
         /// The new TTL, in milliseconds.
         ttl_ms: u64,
     },
     /// An explicit lease ended. Its grants and tickets have their own events.
     LeaseEnded {
-        /// Its id.
+        /// The lease's id.
         lease: LeaseId,
-        /// Its owner.
+        /// The lease's owner.
         owner: Arc<Owner>,
-        /// How it ended.
+        /// How the lease ended.
         how: EndedHow,
     },
     /// A waiter joined a queue.
@@ -363,11 +378,11 @@ pub enum EventKind {
         ticket: TicketId,
         /// The awaited resource.
         resource: ResourceName,
-        /// The owner.
+        /// The waiter.
         owner: Arc<Owner>,
         /// Exclusive or shared.
         mode: Mode,
-        /// Its priority.
+        /// The waiter's priority.
         priority: u8,
     },
     /// A waiter left a queue without a grant.
@@ -376,16 +391,16 @@ pub enum EventKind {
         ticket: TicketId,
         /// The awaited resource.
         resource: ResourceName,
-        /// The owner.
+        /// The waiter.
         owner: Arc<Owner>,
-        /// The reason.
+        /// Why the waiter left.
         how: LeftHow,
     },
     /// A lock was granted.
     Granted {
         /// The grant.
         grant: Arc<Grant>,
-        /// The TTL of its lease, in milliseconds.
+        /// The TTL of the grant's lease, in milliseconds.
         ttl_ms: u64,
     },
     /// A grant ended.
@@ -397,9 +412,10 @@ pub enum EventKind {
     },
     /// An operator's action was recorded. It follows the events that the action caused.
     Audited(Arc<AuditRecord>),
-    /// A lease needs more than one step to end.
+    /// A lease has begun to end, but its grants and tickets could not all be removed in this step.
+    /// The leader continues with `Continue` commands.
     Ending {
-        /// Its id.
+        /// The lease's id.
         lease: LeaseId,
     },
     /// The limits changed.
@@ -411,14 +427,14 @@ pub enum EventKind {
     },
     /// History records that ended before this instant are dropped.
     HistoryTrimmed {
-        /// The cut-off, by the proposer's wall clock.
+        /// Records that ended before this time, in milliseconds, are dropped.
         before_ms: u64,
     },
     /// An audited write changed the catalog.
     CatalogChanged {
         /// The name of the action in the API.
         action: Arc<str>,
-        /// What it changed.
+        /// What the write changed.
         target: Arc<str>,
     },
 }
@@ -426,11 +442,11 @@ pub enum EventKind {
 /// The result of one log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Applied {
-    /// One per command, in order.
+    /// The outcome of each command, in the order of the commands.
     pub outcomes: Vec<Outcome>,
-    /// One per change, in order.
+    /// One event for each change of the state, in order.
     pub events: Vec<Event>,
-    /// The tickets that were [called](crate::row::Ticket::called). Only the leader acts on that, so it
-    /// is no event.
+    /// The tickets that this entry has [called](crate::row::Ticket::called), and whose policies the
+    /// leader must now evaluate again. Only the leader needs to know, so a call is not an event.
     pub called: Vec<TicketId>,
 }

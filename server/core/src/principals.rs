@@ -1,26 +1,29 @@
-//! What each principal uses of the service's bounds. The counts are derived, and no rule reads them:
-//! the leader does, for the quotas of teams.
+//! Counts the grants, tickets, leases and metadata of each principal.
+//!
+//! The counts are derived from the rest of the state, and no lock rule reads them. The leader uses
+//! them to enforce the quotas of teams.
 
 use crate::command::Metadata;
 use crate::name::{Owner, Principal};
 use std::collections::BTreeMap;
 use std::ops::{AddAssign, SubAssign};
 
-/// An amount of each bound that all clients share.
+/// An amount of the things that the service limits for all clients together: grants, tickets,
+/// leases and metadata.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Used {
-    /// Grants, and tickets too: each may become a grant.
+    /// The number of grants plus the number of tickets, since each ticket may become a grant.
     pub grants: u64,
-    /// Tickets.
+    /// The number of tickets.
     pub tickets: u64,
-    /// Leases.
+    /// The number of leases.
     pub leases: u64,
     /// Bytes of metadata.
     pub metadata_bytes: u64,
 }
 
 impl Used {
-    /// One grant, without its lease.
+    /// What one grant with this metadata uses, not counting its lease.
     #[must_use]
     pub fn grant(metadata: Option<&Metadata>) -> Self {
         Self { grants: 1, metadata_bytes: metadata_bytes(metadata), ..Self::default() }
@@ -30,7 +33,7 @@ impl Used {
         Self { tickets: 1, ..Self::grant(metadata) }
     }
 
-    /// One lease, without its grants and tickets.
+    /// What one lease with this metadata uses, not counting its grants and tickets.
     #[must_use]
     pub fn lease(metadata: Option<&Metadata>) -> Self {
         Self { leases: 1, metadata_bytes: metadata_bytes(metadata), ..Self::default() }
@@ -61,7 +64,8 @@ impl SubAssign for Used {
     }
 }
 
-/// An idle principal has no entry. Nor has the anonymous one, which is of no team.
+/// The usage of each principal. A principal that uses nothing has no entry. The anonymous principal
+/// is not counted, because it belongs to no team and so has no quota.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Principals(BTreeMap<Principal, Used>);
 
@@ -87,7 +91,8 @@ impl Principals {
     }
 }
 
-/// The size that counts against `metadata_bytes_max`.
+/// The size of `metadata` as it counts against `metadata_bytes_max`: the bytes of all its keys and
+/// values.
 pub(crate) fn metadata_bytes(metadata: Option<&Metadata>) -> u64 {
     metadata.map_or(0, |pairs| pairs.iter().map(|(k, v)| (k.len() + v.len()) as u64).sum())
 }

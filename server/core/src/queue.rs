@@ -1,8 +1,11 @@
 //! A resource's queue: joining, ageing, granting and leaving.
 //!
-//! A ticket is detached between two parts of a long wait, and after a change of leader. It gets no
-//! grant then, because its client may be gone. It is skipped if the holders would admit it, so that
-//! its lock or permit does not stand idle. Otherwise nobody passes it: readers that overlap would keep a
+//! A ticket is *detached* while no request waits on it: between two parts of a long wait, and after
+//! a change of leader. It gets no grant then, because its client may be gone.
+//!
+//! If the holders would admit a detached ticket, it is skipped, so that the lock or permit does not
+//! stand idle. If it conflicts with the holders, no later request may pass it. Otherwise new
+//! readers would join the current ones whenever a waiting writer is detached, and could keep that
 //! writer out for ever.
 
 use crate::command::{Command, EndedHow, LeftHow, Mode};
@@ -18,24 +21,29 @@ use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+/// The key that sorts a ticket in its queue. A called ticket gets the highest priority, because the
+/// lock is already reserved for it.
 pub(crate) fn queue_key(ticket: &Ticket) -> QueueKey {
     let priority = if ticket.called { u8::MAX } else { ticket.priority };
     (Reverse(priority), ticket.id)
 }
 
-/// The key in [`Queue::called`].
+/// The key of a called ticket in [`Queue::called`]: the most holders that its request tolerates,
+/// and then its id.
 pub(crate) fn call_key(ticket: &Ticket) -> (usize, TicketId) {
     (holders_max(ticket.mode, ticket.permits), ticket.id)
 }
 
 impl Step<'_> {
-    /// Grants from the head of the queue while the holders admit it.
+    /// Serves the waiters of `resource` in turn, until the next one conflicts with the holders.
     ///
-    /// Call it whenever a grant ends or a ticket leaves or reattaches.
+    /// Call this whenever a grant ends, or a ticket leaves, detaches or reattaches. Otherwise a
+    /// waiter could be left waiting for a lock that is free.
     pub(crate) fn grant_waiters(&mut self, resource: &ResourceName) {
         while let Some((ticket, admitted)) = self.first_in_queue(resource) {
             if self.state.live_lease(ticket.lease).is_err() {
-                // The ticket of a partly ended lease must neither be granted nor block others.
+                // The ticket's lease is being ended in steps, which have not reached this ticket
+                // yet. Remove it now: it must not get the lock, nor block the waiters behind it.
                 self.end_ticket(&ticket, LeftHow::LeaseEnded);
             } else if admitted && ticket.attached {
                 self.take_turn(&ticket);
@@ -46,7 +54,9 @@ impl Step<'_> {
         self.drop_idle(resource);
     }
 
-    /// Grants in every queue, after the rule of whose turn it is has changed.
+    /// Serves the waiters of every queue. This is needed when a new command version changes the
+    /// rule for whose turn it is, because no release may come to wake the waiters that the new rule
+    /// admits.
     pub(crate) fn grant_all_waiters(&mut self) {
         let contended = self.state.index.contended.iter().map(|(resource, ())| resource.clone());
         for resource in contended.collect::<Vec<_>>() {
@@ -54,7 +64,7 @@ impl Step<'_> {
         }
     }
 
-    /// Removes a lock without holders and waiters.
+    /// Removes the entry of a lock if it has neither holders nor waiters.
     pub(crate) fn drop_idle(&mut self, resource: &ResourceName) {
         self.state.locks.remove_if(resource, Lock::is_idle);
     }
@@ -67,7 +77,8 @@ impl Step<'_> {
         Some((ticket.clone(), lock.admits(ticket.mode, ticket.permits)))
     }
 
-    /// Whether it is this ticket's turn as soon as it is attached.
+    /// Whether this ticket would get its turn at once if a request attached to it. That is so if it
+    /// is already called, or if no waiter that counts is ahead of it and the holders admit it.
     pub(crate) fn would_be_next(&self, ticket: &Ticket) -> bool {
         let Some(lock) = self.state.locks.get(&ticket.resource) else { return false };
         let is_first = self.state.next_in_turn(lock).is_none_or(|next| next >= queue_key(ticket));
@@ -90,7 +101,8 @@ impl Step<'_> {
         self.state.tickets.insert(ticket.id, ticket);
     }
 
-    /// Dequeues a ticket. Its lease and request still refer to it.
+    /// Removes a ticket from its queue and from the state. Its lease and its request id still refer
+    /// to it, so the caller must update those.
     pub(crate) fn leave_queue(&mut self, ticket: &Ticket) {
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {
             self.state.on_behalf.remove(&(*lease, ticket.id));
@@ -108,7 +120,11 @@ impl Step<'_> {
         self.state.change_client(&ticket.owner, |client| client.tickets -= 1);
     }
 
-    /// Ages the attached waiters that arrived before `arrival`.
+    /// Notes that a request with this `priority` and the place `arrival` gets the lock before the
+    /// attached waiters that arrived earlier.
+    ///
+    /// Each of those waiters counts how often it was overtaken, and eventually rises in priority.
+    /// So a stream of requests with a high priority cannot starve it.
     pub(crate) fn overtake(&mut self, resource: &ResourceName, priority: u8, arrival: TicketId) {
         let Some(queue) = self.state.locks.get(resource).and_then(|lock| lock.queue.as_ref())
         else {
@@ -117,7 +133,8 @@ impl Step<'_> {
         if !queue.mixed && priority == 0 {
             return;
         }
-        // The granted request was first in the queue, so earlier arrivals have a lower priority.
+        // The request that gets the lock was first in the queue. So every attached waiter that
+        // arrived before it has a lower priority, and has just been overtaken.
         let behind: Vec<TicketId> =
             queue.attached.keys().map(|(_, id)| *id).filter(|id| *id < arrival).collect();
         for id in behind {
@@ -125,6 +142,8 @@ impl Step<'_> {
         }
     }
 
+    /// Counts that a ticket was overtaken once more. After `overtaken_max` times, raises its
+    /// priority by one and starts the count again.
     fn age_ticket(&mut self, id: TicketId) {
         let overtaken_max = self.state.limits.overtaken_max;
         let Some(slot) = self.state.tickets.get_mut(&id) else { return };
@@ -145,14 +164,16 @@ impl Step<'_> {
         }
     }
 
-    /// Ends a ticket. The caller must call `grant_waiters`.
+    /// Ends a ticket without a grant. The caller must then call `grant_waiters`, because the ticket
+    /// may have blocked the waiters behind it.
     pub(crate) fn end_ticket(&mut self, ticket: &Arc<Ticket>, how: LeftHow) {
         self.leave_queue(ticket);
         self.state.metadata_bytes -= metadata_bytes(ticket.metadata.as_ref());
         self.state.principals.uncount(&ticket.owner, Used::ticket(ticket.metadata.as_ref()));
         self.take_off_lease(ticket.lease, Item::Ticket(ticket.id));
         if how == LeftHow::Cancelled {
-            // A late copy of the cancelled request must not queue again.
+            // Remember that the request was cancelled. Otherwise a delayed copy of it would join
+            // the queue again, and get a lock that the client no longer wants.
             let id = ticket.request_id.as_ref();
             self.end_request(&ticket.owner, id, None, EndedHow::Cancelled);
         } else if let Some(id) = &ticket.request_id {
@@ -167,7 +188,9 @@ impl Step<'_> {
     }
 
     pub(crate) fn leave(&mut self, id: TicketId, attachment: u32, how: LeftHow) -> Outcome {
-        // A denial is of the request, so no other attempt of it may get the lock.
+        // Normally only the attempt that is attached to a ticket can make it leave. But a policy
+        // denies the request as a whole. So a denial removes the ticket even if a repeat has
+        // attached since, or that repeat could still get the lock.
         let ends_all =
             how == LeftHow::Denied && self.state.head.command_version >= Command::SEVENTH;
         let attachment = match self.state.tickets.get(&id) {
@@ -195,13 +218,20 @@ impl Step<'_> {
         }
     }
 
-    /// The ticket, unless it is gone or a newer request waits for it.
+    /// Returns the ticket if `attachment` is still its latest attempt.
+    ///
+    /// Fails if the ticket is gone, or if a repeat has attached to it since. So a late time-out or
+    /// hang-up of an earlier attempt cannot end the wait of the repeat.
     fn attached_as(&self, id: TicketId, attachment: u32) -> Result<Arc<Ticket>, Refusal> {
         let ticket = self.state.tickets.get(&id).ok_or(Refusal::NotWaiting)?;
         if ticket.attachment == attachment { Ok(ticket.clone()) } else { Err(Refusal::Void) }
     }
 
-    /// Attaches a repeated request to its ticket, which may be granted at once.
+    /// Attaches a repeated request to its existing ticket, and grants the lock if it is the
+    /// ticket's turn.
+    ///
+    /// If the ticket was detached and its wait has meanwhile become a deadlock, the ticket is
+    /// removed and the request is refused.
     pub(crate) fn attach_again(&mut self, ticket: &Arc<Ticket>) -> Outcome {
         if !ticket.attached
             && let Some(cycle) = self.cycle_of_ticket(ticket)
@@ -224,8 +254,10 @@ impl Step<'_> {
         }
     }
 
-    /// Finds a ticket's grant through its request. It need not be the newest grant, since
-    /// `grant_waiters` can grant several.
+    /// The outcome for a ticket that `grant_waiters` has just taken out of the queue.
+    ///
+    /// We find the grant through the request id. It need not be the newest grant, because
+    /// `grant_waiters` can grant to several shared waiters in a row.
     fn grant_of_ticket(&self, ticket: &Ticket) -> Outcome {
         let key = ticket.request_id.clone().map(|id| RequestKey::new(ticket.owner.clone(), id));
         let token = match key.and_then(|key| self.state.requests.get(&key)) {
@@ -248,7 +280,8 @@ impl Step<'_> {
         });
     }
 
-    /// Changes a ticket, and moves it within its queue.
+    /// Applies `change` to the stored ticket, and moves the ticket to the place in its queue that
+    /// matches its new state.
     pub(crate) fn change_ticket(&mut self, ticket: &Ticket, change: impl FnOnce(&mut Ticket)) {
         let Some(slot) = self.state.tickets.get_mut(&ticket.id) else { return };
         let changed = Arc::make_mut(slot);
@@ -278,28 +311,38 @@ impl Step<'_> {
 }
 
 impl State {
-    /// Whether a detached ticket counts as a waiter. Logs of earlier versions need the earlier rule.
+    /// Whether detached tickets count as waiters in deadlock detection. They do from command
+    /// version 6 on. Older logs must replay with the rule under which they were written.
     pub(crate) fn counts_detached(&self) -> bool {
         self.head.command_version >= Command::SIXTH
     }
 
-    /// The tickets that count as waiters.
+    /// The tickets of a lock that count as waiters in deadlock detection: all of them, or before
+    /// command version 6 only the attached ones.
     pub(crate) fn waiters<'a>(&self, lock: &'a Lock) -> Option<&'a Tickets> {
         let queue = lock.queue.as_ref()?;
         Some(if self.counts_detached() { &queue.all } else { &queue.attached })
     }
 
-    /// Whether later requests pass a detached ticket with this mode and these permits.
+    /// Whether later requests may pass a detached ticket with this mode and these permits.
+    ///
+    /// They may if the holders would admit the ticket: it cannot take the lock while it is
+    /// detached, so the lock would stand idle. They may not if it conflicts with the holders, or
+    /// overlapping readers could starve a writer.
     pub(crate) fn skips_detached(&self, lock: &Lock, mode: Mode, permits: Option<u16>) -> bool {
         match self.head.command_version {
             Command::SEVENTH.. => lock.admits(mode, permits),
-            // Logs of earlier versions need their own rules.
+            // Older logs must replay with the rules under which they were written. Version 6 skips
+            // a detached ticket only if the lock is free, and earlier versions always do.
             Command::SIXTH => lock.holders.is_empty(),
             _ => true,
         }
     }
 
-    /// The place of the first ticket that no later request may pass.
+    /// The place of the ticket whose turn is next, which no later request may pass.
+    ///
+    /// That is the first ticket that is either attached, or detached and not skipped. Called
+    /// tickets are left out, because they already count as holders.
     pub(crate) fn next_in_turn(&self, lock: &Lock) -> Option<QueueKey> {
         let queue = lock.queue.as_ref()?;
         let groups = queue.detached.iter();
@@ -311,7 +354,10 @@ impl State {
 }
 
 impl Lock {
-    /// Tickets are numbered in their order of arrival, so it is the first of some priority.
+    /// The ticket that has waited longest.
+    ///
+    /// Ticket ids rise in order of arrival, and tickets of one priority are sorted by id. So it is
+    /// enough to compare the first ticket of each priority.
     pub(crate) fn oldest_ticket(&self) -> Option<TicketId> {
         let all = &self.queue.as_ref()?.all;
         let firsts = std::iter::successors(all.keys().next(), |(Reverse(priority), _)| {

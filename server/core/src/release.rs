@@ -11,7 +11,8 @@ use crate::state::{Item, Lease};
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Ends a grant and grants to the next waiters in the same entry.
+    /// Ends a grant at its holder's request, and passes the lock to the next waiters in the same
+    /// log entry.
     pub(crate) fn release(&mut self, request: &GrantRef) -> Outcome {
         match self.live_grant(request) {
             Ok(grant) => {
@@ -23,14 +24,16 @@ impl Step<'_> {
         }
     }
 
-    /// The live grant that the caller names, if it may act for it.
+    /// Returns the grant that `request` names, if the grant is live and the caller may act for its
+    /// owner.
     pub(crate) fn live_grant(&self, request: &GrantRef) -> Result<Arc<Grant>, Refusal> {
         let grant = self.grant_of(&request.resource, request.token)?;
         if !request.caller.is(&grant.owner) {
             return Err(Refusal::NotHolder);
         }
         match self.state.leases.get(&grant.lease).and_then(|lease| lease.ending()) {
-            // The lease is partly ended, and a later step will remove this grant.
+            // The grant's lease is being ended in steps, and a later step will remove this grant.
+            // Treat the grant as ended already.
             Some(how) => Err(Refusal::RequestEnded {
                 token: Some(grant.token),
                 how,
@@ -51,7 +54,8 @@ impl Step<'_> {
         }
     }
 
-    /// Ends a grant. The caller must call `grant_waiters`.
+    /// Ends a grant for any reason, and emits its record for the history. The caller must then call
+    /// `grant_waiters`, so that the next waiter gets the lock.
     pub(crate) fn end_grant(&mut self, grant: &Arc<Grant>, how: EndedHow) {
         self.state.grants.remove(&grant.token);
         self.state.name_bytes -= grant.name_bytes();
@@ -64,7 +68,8 @@ impl Step<'_> {
         self.take_off_lease(grant.lease, Item::Grant(grant.token));
         self.note_loss(grant, how);
         self.end_request(&grant.owner, grant.request_id.as_ref(), Some(grant.token), how);
-        // Members exchange records, and an older release cannot read lease metadata in them.
+        // Include the lease's metadata only from command version 2 on. Members send history records
+        // to each other, and an older release could not read a record that has it.
         let with_lease = !grant.single && self.state.head.command_version >= Command::SECOND;
         let lease = with_lease.then(|| self.state.leases.get(&grant.lease)).flatten();
         let record = GrantRecord {
@@ -77,8 +82,12 @@ impl Step<'_> {
         self.emit(EventKind::Ended(Arc::new(record)));
     }
 
-    /// Records a grant that ended while its lease lives on. Renewals still succeed, so they must
-    /// report the loss. The other involuntary ends take the whole lease.
+    /// Adds a grant to its lease's list of lost grants, if it was forced or passed on while the
+    /// lease lives on.
+    ///
+    /// Renewals of that lease still succeed, so the client would believe that it holds the lock
+    /// unless they report the loss. The other ways to lose a grant, such as an expiry, end the
+    /// whole lease, which the client learns at its next renewal.
     fn note_loss(&mut self, grant: &Grant, how: EndedHow) {
         if !matches!(how, EndedHow::Forced | EndedHow::PassedOn) {
             return;

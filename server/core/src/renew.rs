@@ -1,5 +1,7 @@
-//! TTL changes. Plain renewals bypass the log: the leader keeps deadlines in memory and replicates
-//! only what its successor needs.
+//! Changes the TTL of a lease, and forgets the lost grants that renewals have reported.
+//!
+//! An ordinary renewal does not come here, because it bypasses the log. The leader keeps the
+//! deadlines in its memory, and replicates only what its successor needs, such as the TTL.
 
 use crate::command::GrantRef;
 use crate::ids::{LeaseId, Token};
@@ -47,7 +49,13 @@ impl Step<'_> {
         Ok(grant.lease)
     }
 
-    /// The grant's own cap holds for as long as the bindings that have set it.
+    /// Checks that the policies allow a grant's TTL to be raised to `ttl_ms`.
+    ///
+    /// If the leader has evaluated the new TTL, `approved_in` is the catalog version that it used.
+    /// Otherwise the cap from the grant's acquire decides. Either verdict holds only while the
+    /// lock's bindings are unchanged. After a change the raise is refused as `Outdated`, and the
+    /// leader evaluates it with the new bindings. So a holder cannot escape a cap that was added
+    /// later.
     fn check_raise(
         &self,
         grant: &Grant,
@@ -81,7 +89,8 @@ impl Step<'_> {
             return Outcome::Refused(refusal);
         }
         let confirmed: BTreeSet<Token> = tokens.iter().copied().collect();
-        // Check first, so that a no-op does not copy a list that a snapshot shares.
+        // Check first whether there is anything to remove. `extra_mut` copies the list if a
+        // snapshot shares it, which would be wasted if nothing changes.
         let lost = self.state.lost_on(id).iter().any(|lost| confirmed.contains(&lost.token));
         if let Some(lease) = self.state.leases.get_mut(&id).filter(|_| lost) {
             lease.extra_mut().lost.retain(|lost| !confirmed.contains(&lost.token));

@@ -12,13 +12,16 @@ use crate::row::{EndedRow, EndedWhat, Got};
 use crate::state::{Request, RequestKey};
 use std::sync::Arc;
 
-/// The fingerprint of a request that was withdrawn before it arrived. It matches any content.
+/// The fingerprint that is stored for a request that was withdrawn before it arrived. We never saw
+/// its content, so this fingerprint matches any request with that id.
 pub(crate) const UNSEEN: u64 = 0;
 
 impl Step<'_> {
-    /// Returns the outcome of a repeat, or `None` for a new request.
+    /// Answers an acquire whose request id is already known, so that it has no second effect.
+    /// Returns `None` for a new request.
     ///
-    /// A draining grant is returned unchanged, and the node must not renew it.
+    /// If an operator is draining the request's grant, the repeat still gets that grant, and the
+    /// node must not renew it.
     pub(crate) fn repeat(
         &mut self,
         key: &RequestKey,
@@ -38,10 +41,13 @@ impl Step<'_> {
                 } else if request.wait {
                     self.attach_again(&ticket)
                 } else if !self.would_be_next(&ticket) {
-                    // A repeat that does not wait must not displace the request that does.
+                    // This repeat does not wait, and it is not the ticket's turn. Refuse it without
+                    // attaching it, or it would displace the earlier attempt that is still waiting.
                     Outcome::Refused(Refusal::Held(self.blockers(&ticket.resource)))
                 } else if self.needs_call(&ticket) {
-                    // Only a request that waits can answer a call.
+                    // It is the ticket's turn, but the policies must evaluate it again first. Only
+                    // a waiting request can do that for a called ticket, so refuse this repeat as
+                    // outdated.
                     outdated(request)
                 } else {
                     self.attach_again(&ticket)
@@ -50,6 +56,10 @@ impl Step<'_> {
         }
     }
 
+    /// Gives a repeat the grant of its first attempt, unless the grant's lease is ending.
+    ///
+    /// The grant's attempt number rises. So if the leader has already proposed to pass the grant on
+    /// because the first attempt never received it, that command has no effect.
     fn repeat_grant(&mut self, token: Token) -> Option<Outcome> {
         let lease = self.state.leases.get(&self.state.grants.get(&token)?.lease)?;
         let (ttl_ms, ending) = (lease.ttl_ms, lease.ending());
@@ -94,7 +104,8 @@ impl Step<'_> {
         self.state.change_client(owner, |client| client.requests += 1);
     }
 
-    /// Points a request at the grant that its ticket became.
+    /// Makes a request id refer to the grant that its ticket has become, so that a repeat finds the
+    /// grant.
     pub(crate) fn update_request(&mut self, owner: &Arc<Owner>, id: Option<&RequestId>, now: Got) {
         let Some(id) = id else { return };
         let key = RequestKey::new(owner.clone(), id.clone());
@@ -103,7 +114,8 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the fingerprint of the removed request.
+    /// Forgets the id of a waiting or granted request. Returns the request's fingerprint, or `None`
+    /// if there was no such request.
     pub(crate) fn forget_live(&mut self, owner: &Arc<Owner>, id: &RequestId) -> Option<u64> {
         let key = RequestKey::new(owner.clone(), id.clone());
         let Some(Request::Live { fingerprint, .. }) = self.state.requests.get(&key).copied() else {
@@ -114,10 +126,10 @@ impl Step<'_> {
         Some(fingerprint)
     }
 
-    /// Remembers an ended request or lease and evicts the oldest beyond the bounds.
+    /// Remembers an ended request or lease, and forgets the oldest ones if a limit is exceeded.
     ///
-    /// Each insertion runs two rounds of eviction. After a bound is lowered, memory thus shrinks
-    /// gradually and no entry pays for a million removals.
+    /// Each insertion evicts up to twice per limit. So after a limit was lowered, the excess
+    /// shrinks gradually, and no single log entry has to remove a million records.
     pub(crate) fn remember_ended(&mut self, how: EndedHow, what: EndedWhat) {
         self.state.head.last_ended += 1;
         let seq = self.state.head.last_ended;
@@ -173,8 +185,11 @@ impl Step<'_> {
     }
 }
 
-/// Distinguishes requests with different content. It need not resist collisions: they affect only
-/// the owner that causes them.
+/// A hash of what an acquire asks for. It tells a true repeat from a different request that reuses
+/// the request id.
+///
+/// The hash need not be cryptographic. Request ids are kept per owner, so a collision affects only
+/// the owner that causes it.
 pub(crate) fn fingerprint(request: &Acquire) -> u64 {
     let mut hash = Fnv::new();
     hash.text(request.resource.as_str());
@@ -192,7 +207,8 @@ pub(crate) fn fingerprint(request: &Acquire) -> u64 {
         hash.text(key);
         hash.text(value);
     }
-    // Only when set, so that requests from before an upgrade keep their fingerprints.
+    // Hash `permits` only if it is set. A request that was stored by a release without semaphores
+    // must keep its fingerprint, or its repeat would be refused after an upgrade.
     if let Some(permits) = request.permits {
         hash.number(permits.into());
     }

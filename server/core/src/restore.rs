@@ -1,17 +1,19 @@
-//! Restarts a state from a backup or from a cluster's last node.
+//! Prepares a state from a backup, or from a cluster's last node, to serve as a new cluster.
 //!
-//! Grants made after that state are unknown, so:
+//! The old cluster may have made grants after that state was saved. We do not know them, so:
 //!
-//! - **Tokens** continue above a floor that the operator vouches for.
+//! - **Tokens** continue above a floor, which must be above every token that the old cluster
+//!   issued. Otherwise fences could not tell an old holder from a new one.
 //! - **Leases** end, with their grants and tickets.
-//! - **Revisions** jump first: watchers may have seen other changes under the next numbers.
+//! - **Revisions** jump ahead, because clients that watch events may have seen other changes under
+//!   the next numbers.
 //! - **The cluster** gets a new id, which keeps it apart from the old one.
 //! - **A grant pause** blocks new grants while old ones may still be in use.
 //!
 //! This is a pure function of the state and [`Restore`], so every tool restores alike.
 //!
-//! A log that may have lost its last entries takes the same precautions by a command, but keeps its
-//! cluster and the leases of single grants.
+//! After a possible loss of the log's last entries, the action `PauseGrants` takes the same
+//! precautions in a running cluster. It keeps the cluster's id, and the grants on single leases.
 
 use crate::command::{EndedHow, LeftHow};
 use crate::ids::{ClusterId, LeaseId, Token};
@@ -20,23 +22,30 @@ use crate::outcome::{Event, Outcome, Refusal};
 use crate::state::Lease;
 use std::fmt;
 
-/// The base jump of tokens and revisions. It covers twelve days at a million per second.
+/// The least by which an automatic floor raises the tokens, and a restore raises the revisions. It
+/// covers twelve days of a million grants per second.
 pub const JUMP: u64 = 1 << 40;
-/// The highest token floor: it leaves room for [`JUMP`] more grants.
+/// The highest allowed token floor. It leaves room for [`JUMP`] more grants below the token limit.
 pub const FLOOR_MAX: u64 = Token::LIMIT - 1 - JUMP;
-/// The extra jump per millisecond of age, above any real rate. Two restores of one state thus never
-/// repeat a number, provided that the clock advances.
+/// How many more tokens an automatic floor skips for each millisecond of the state's age.
+///
+/// No real cluster grants this fast. So if one backup is restored twice, the second floor is above
+/// all tokens that the first restored cluster has issued, provided that the clock has advanced.
 pub const JUMP_A_MS: u64 = 1_000;
-/// Caps the extra jump at nine years, so that a wrong clock cannot exhaust the tokens.
+/// The most tokens that are skipped for a state's age, which corresponds to about nine years.
+/// Without this cap, a clock that is far ahead could use up all tokens.
 const JUMP_BY_AGE_MAX: u64 = 1 << 48;
-/// The least by which an automatic floor exceeds an earlier one. It is smaller than [`JUMP`] since
-/// every restore drill adds it: there is room for 130,000.
+/// The least by which an automatic floor exceeds the floor of an earlier restore.
+///
+/// It is smaller than [`JUMP`], because every practice restore adds it once more. At this size, the
+/// tokens last for 130,000 restores.
 const JUMP_AGAIN: u64 = 1 << 36;
-/// No revision reaches this.
+/// The limit up to which a restore or a grant pause may raise the revision.
 const REVISION_LIMIT: u64 = 1 << 62;
-/// The longest grant pause, one year: above any TTL, and safe to add to a clock.
+/// The longest grant pause, one year. That is longer than any TTL, and small enough to add to a
+/// clock reading without an overflow.
 const PAUSE_MS_MAX: u64 = 366 * 24 * 3_600_000;
-/// Grants, tickets and leases that one step ends.
+/// The most tickets, grants or leases that one step of a restore ends.
 const PIECE: usize = 4_096;
 
 /// The parameters of a restore.
@@ -44,39 +53,43 @@ const PIECE: usize = 4_096;
 pub struct Restore {
     /// The new cluster's id.
     pub cluster: ClusterId,
-    /// Every new token is above this.
+    /// Every token of the restored cluster is above this floor.
     pub token_floor: u64,
     /// The wall clock, in milliseconds.
     pub now_ms: u64,
-    /// How long grants are blocked, at most a year. The default is the longest TTL of an open
-    /// lease.
+    /// How long new grants are paused, at most a year. With `None`, the pause is the longest TTL
+    /// that any lease in the restored state has had.
     pub pause_ms: Option<u64>,
 }
 
-/// The token floor of an earlier restore.
+/// The token floor that an earlier restore has used, and when.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UsedFloor {
-    /// The floor.
+    /// The token floor of that restore.
     pub floor: u64,
     /// The wall clock at that restore, in milliseconds.
     pub at_ms: u64,
 }
 
 impl UsedFloor {
-    /// A floor above all tokens issued since that restore. The clock can only raise it.
+    /// A floor above all tokens that can have been issued since the earlier restore.
+    ///
+    /// The result grows with the time since then. Even if the clock is behind, it is above the
+    /// earlier floor by `JUMP_AGAIN`.
     #[must_use]
     pub fn next(self, now_ms: u64) -> u64 {
         self.floor.saturating_add(JUMP_AGAIN + jump_by_age(self.at_ms, now_ms))
     }
 }
 
-/// A token floor that is high enough until a time, from which on the automatic one is.
+/// A token floor to use for restores up to a certain time. From that time on, the automatic floor
+/// is high enough again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InterimFloor {
-    /// The floor.
+    /// The token floor to use until `until_ms`.
     pub floor: u64,
-    /// That time on the wall clock, in milliseconds.
+    /// The time on the wall clock, in milliseconds, from which the automatic floor is high enough.
     pub until_ms: u64,
 }
 
@@ -87,7 +100,7 @@ fn jump_by_age(then_ms: u64, now_ms: u64) -> u64 {
 /// Why a restore is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreError {
-    /// The floor is below an issued token.
+    /// The floor is below a token that was already issued, so tokens would be issued twice.
     FloorTooLow {
         /// The requested floor.
         floor: u64,
@@ -99,14 +112,16 @@ pub enum RestoreError {
         /// The requested floor.
         floor: u64,
     },
-    /// The clock is behind the state, so an automatic floor cannot use the state's age.
+    /// The wall clock shows a time before the state's last write, so the state's age is unknown,
+    /// and no automatic floor can be computed from it.
     ClockBehind {
         /// By how much the wall clock is behind the state, in milliseconds.
         by_ms: u64,
     },
-    /// No grant pause was given, and there is no open lease to derive one from.
+    /// No length was given for the grant pause, and the state has no lease from whose TTL it could
+    /// be derived.
     NothingOpen,
-    /// The revisions are used up.
+    /// Raising the revision would take it to its limit.
     NoRevision,
 }
 
@@ -146,8 +161,10 @@ impl fmt::Display for RestoreError {
 impl std::error::Error for RestoreError {}
 
 impl LockTable {
-    /// A floor above every token issued since this state, at any realistic rate. Fails if the wall
-    /// clock is behind the state.
+    /// The automatic token floor for a restore of this state. It is above every token that can have
+    /// been issued since the state was saved, at any realistic rate of grants.
+    ///
+    /// Fails if the wall clock is behind the state, because the state's age is then unknown.
     pub fn auto_token_floor(&self, now_ms: u64) -> Result<u64, RestoreError> {
         let date_ms = self.state.head.date_ms();
         if now_ms < date_ms {
@@ -156,9 +173,14 @@ impl LockTable {
         Ok(self.state.head.last_token.saturating_add(self.jump(now_ms)))
     }
 
-    /// A floor above every token that a later state can have reached by now, also by such a floor.
-    /// It is the last token if the wall clock is behind the state. The age is that of the stamps, which
-    /// count no time twice, so a clock that flaps does not use up the tokens.
+    /// The token floor for the jump after a cold start, when this state may be an old copy.
+    ///
+    /// The floor grows with the time since the state's last write, faster than any cluster grants.
+    /// So it is above every token that a later state can have reached by now, even if that state
+    /// made such jumps itself. If no time has passed by the stamps, the floor is the last token.
+    ///
+    /// The age is measured in stamps, which count no period twice. So a clock that flaps between
+    /// two times does not raise the tokens again at each start, and cannot use them up.
     #[must_use]
     pub fn token_floor_by_age(&self, now_ms: u64) -> u64 {
         let head = &self.state.head;
@@ -167,8 +189,13 @@ impl LockTable {
         head.last_token.saturating_add(jump_by_age(head.at_ms, later.at_ms)).min(FLOOR_MAX)
     }
 
-    /// The floor for a backup from before the stamps got ahead of the clock, if a token jump by their lead
-    /// can have passed its automatic floor.
+    /// The token floor that older backups need after the clock was far ahead, or `None` if their
+    /// automatic floor is high enough.
+    ///
+    /// A cold start with a clock that is ahead makes the tokens jump in proportion to the error. An
+    /// earlier backup knows nothing of that jump, and its automatic floor allows only [`JUMP`] for
+    /// it. If the jump can have been larger, a restore with that floor could issue tokens twice. We
+    /// estimate the error by how far the stamps are ahead of the clock.
     #[must_use]
     pub fn floor_for_outrun_backups(&self, now_ms: u64) -> Option<InterimFloor> {
         let mut head = self.state.head;
@@ -176,10 +203,12 @@ impl LockTable {
         if jump_by_age(now_ms, head.at_ms).min(head.last_token) <= JUMP {
             return None;
         }
-        // At half speed, the stamps advance by their lead once more before the clock has caught up.
+        // The stamps run at half speed until the clock catches up with them. That takes twice their
+        // current lead, so they meet at the newest stamp plus that lead.
         let until_ms = head.at_ms.saturating_add(head.at_ms - now_ms);
         let floor = head.last_token + JUMP + jump_by_age(self.state.head.at_ms, until_ms);
-        // Rounded up, so that the number stays the same while an operator copies it.
+        // Round the floor up, so that it does not change with every grant while an operator is
+        // copying it.
         Some(InterimFloor { floor: floor.next_multiple_of(JUMP).min(FLOOR_MAX), until_ms })
     }
 
@@ -193,15 +222,18 @@ impl LockTable {
         self.state.leases.iter().map(|(_, lease)| lease.longest_ttl_ms).max().unwrap_or(0)
     }
 
-    /// How long a leader blocks grants after its takeover.
+    /// The length of the pending grant pause in milliseconds, or 0 if grants are not paused. A
+    /// leader counts it from its takeover.
     #[must_use]
     pub fn pause_ms(&self) -> u64 {
         self.state.head.pause_ms
     }
 
-    /// Starts a restore. The caller must exhaust the returned iterator to complete it.
+    /// Starts a restore: sets the new cluster id, raises the tokens and revisions, and pauses
+    /// grants.
     ///
-    /// Fails without changes if tokens could repeat or run out.
+    /// The caller must then run the returned iterator to its end, which ends all tickets, grants
+    /// and leases. Fails without any change if tokens could repeat or run out.
     pub fn restore(&mut self, restore: &Restore) -> Result<Restoring<'_>, RestoreError> {
         let Restore { cluster, token_floor, now_ms, pause_ms } = *restore;
         let counter = self.state.head.last_token;
@@ -211,12 +243,14 @@ impl LockTable {
         if token_floor > FLOOR_MAX.max(counter) {
             return Err(RestoreError::FloorTooHigh { floor: token_floor });
         }
-        // The grant pause of an earlier restore may not have ended.
+        // If this state is itself in the grant pause of an earlier restore, the grants from before
+        // that restore may still be in use. So the default pause is at least as long as that one.
         let longest_ms = self.longest_ttl_ms().max(self.state.head.pause_ms);
         if pause_ms.is_none() && longest_ms == 0 {
             return Err(RestoreError::NothingOpen);
         }
-        // Revisions rise with the floor, so a clock that is behind does not repeat them either.
+        // Raise the revision at least as far as the tokens. If the clock is behind, the jump by age
+        // is too small, but a high enough token floor then keeps revisions from repeating too.
         let jump = self.jump(now_ms).max(token_floor - counter);
         let revision = self.state.head.revision.checked_add(jump);
         let revision = revision.filter(|revision| *revision < REVISION_LIMIT);
@@ -247,14 +281,15 @@ impl Iterator for Restoring<'_> {
 }
 
 impl Step<'_> {
-    /// Ends all tickets first, so that none is granted when a grant ends.
+    /// Does one step of a restore: ends some tickets, or if none are left, some leases with their
+    /// grants. Tickets go first, so that no waiter can get a lock that the restore frees.
     fn end_some(&mut self) {
         if !self.end_some_tickets(LeftHow::LeaseEnded) {
             self.end_some_leases(|_| true);
         }
     }
 
-    /// Returns whether there were any.
+    /// Ends as many tickets as one step may. Returns false if there were none left.
     fn end_some_tickets(&mut self, how: LeftHow) -> bool {
         let tickets = self.state.tickets.iter().map(|(_, ticket)| ticket.clone());
         let tickets: Vec<_> = tickets.take(PIECE).collect();
@@ -265,7 +300,8 @@ impl Step<'_> {
         !tickets.is_empty()
     }
 
-    /// Returns whether there were any of those that `ends` selects.
+    /// Ends the leases for which `ends` is true, with their grants, as far as one step may. Returns
+    /// false if there were no such leases left.
     fn end_some_leases(&mut self, ends: fn(&Lease) -> bool) -> bool {
         let leases = self.state.leases.iter().filter(|(_, lease)| ends(lease)).take(PIECE);
         let leases: Vec<(LeaseId, EndedHow)> =
@@ -281,22 +317,34 @@ impl Step<'_> {
         !leases.is_empty()
     }
 
-    /// Skipping tokens is always safe: they only have to rise.
+    /// Makes all later tokens higher than `floor`, which is capped at [`FLOOR_MAX`]. A floor below
+    /// the last token changes nothing. Skipping tokens is always safe, because fences only need
+    /// them to rise.
     pub(crate) fn raise_token_floor(&mut self, floor: u64) -> Outcome {
         self.state.head.last_token = self.state.head.last_token.max(floor.min(FLOOR_MAX));
         Outcome::Done { more: false }
     }
 
+    /// Pauses grants after the last entries of the log may have been lost.
+    ///
+    /// Clients may hold grants from those entries, which this state does not know. So no new grant
+    /// is made until they would have expired, and later tokens are above `floor`. `ttl_ms` is the
+    /// longest TTL that the lost entries may have granted.
     pub(crate) fn pause_grants(&mut self, floor: u64, ttl_ms: u64) -> Outcome {
-        // A lost grant may belong to a lease that is still open.
+        // A grant in the lost entries may be on a lease that was opened earlier and is still open.
+        // So the pause must also outlast the longest TTL of any open lease.
         let open = self.state.leases.iter().map(|(_, lease)| lease.longest_ttl_ms);
         let pause_ms = open.fold(ttl_ms.min(self.state.limits.ttl_max_ms), u64::max);
         let head = &mut self.state.head;
         head.pause_ms = head.pause_ms.max(pause_ms.min(PAUSE_MS_MAX));
         head.revision = head.revision.max((head.revision + JUMP).min(REVISION_LIMIT));
-        // A release would hand its lock to a waiter, paused or not.
+        // Empty all queues. The pause stops only new acquires, so a release would still hand its
+        // lock to a waiter, although a lost entry may have granted it to somebody else.
         while self.end_some_tickets(LeftHow::Disconnected) {}
-        // A keep-alive names no grants, so it would also renew a client's belief in a lost one.
+        // End all explicit leases. A keep-alive names only the lease, and not its grants. If it
+        // succeeded, the client would go on relying on a grant of that lease that was in the lost
+        // entries, even after the pause. A single lease has only its one known grant, so it can
+        // stay.
         while self.end_some_leases(|lease| !lease.single()) {}
         self.raise_token_floor(floor)
     }

@@ -18,18 +18,18 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// One piece of the state.
+/// One row of a snapshot of the state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Row {
-    /// The counters. Always first.
+    /// The counters of the state, such as the last token. This is always the first row.
     Head(Head),
-    /// The limits.
+    /// The limits of the service. This is always the second row.
     Limits(Box<Limits>),
     /// The limits of one domain.
     Domain {
         /// The domain.
         domain: Arc<str>,
-        /// Its limits and their version.
+        /// The domain's limits and their version.
         settings: DomainSettings,
     },
     /// A lease.
@@ -38,23 +38,25 @@ pub enum Row {
     Grant(Arc<Grant>),
     /// A waiter's place in a queue.
     Ticket(Arc<Ticket>),
-    /// The request behind a live ticket or grant.
+    /// A request id, with the ticket or grant that the request has now.
     Live(LiveRequest),
     /// A request or lease that ended and is still remembered.
     Ended(EndedRow),
-    /// Precedes the entries of a catalog that has been written.
+    /// The catalog's version, which precedes its entries. A catalog that was never written has no
+    /// such row.
     Catalog {
-        /// Its version.
+        /// The number of writes to the catalog so far.
         version: u64,
     },
     /// An entry of the catalog.
     CatalogEntry {
-        /// Its key.
+        /// The entry's key.
         key: Arc<str>,
-        /// Its value.
+        /// The entry's value.
         value: Value,
     },
-    /// What outdates approvals, if there is anything.
+    /// The recent changes of bindings and the recent grants that can make approvals outdated. The
+    /// row is left out if there are none.
     Outdating(Arc<Outdating>),
 }
 
@@ -71,7 +73,7 @@ impl Row {
     }
 }
 
-/// The counters.
+/// The values that the state has only once: the cluster's id, its counters and its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
     /// The cluster's id, or `None` before the bootstrap.
@@ -84,30 +86,35 @@ pub struct Head {
     pub last_ticket: u64,
     /// The newest [`EndedRow::seq`].
     pub last_ended: u64,
-    /// The newest stamp, in milliseconds.
+    /// The stamp of the newest log entry, in milliseconds. Stamps follow the proposers' wall
+    /// clocks, but never go back.
     pub at_ms: u64,
     /// The highest version of commands that the log may hold. See [`Command::version`].
     pub command_version: u16,
-    /// After a restore or a lost end of the log: how long a leader blocks grants after its
-    /// takeover.
+    /// The length of the pending grant pause in milliseconds, or 0 if grants are not paused.
+    ///
+    /// A restore or a possible loss of log entries sets it. A leader counts it from its takeover.
     pub pause_ms: u64,
-    /// Whether a request with permits was ever granted or queued. The history may then hold slots,
-    /// so a backup needs [`Command::FIFTH`].
+    /// Whether a request for a semaphore was ever granted or queued. If so, the history may contain
+    /// slots, and a backup can be read only by a release that knows [`Command::FIFTH`].
     #[serde(skip)]
     pub has_used_permits: bool,
-    /// The dates of the stamps. It is plain before [`Command::SEVENTH`].
+    /// Translates stamps to times on the wall clock, after that clock was set back. It stays empty
+    /// before [`Command::SEVENTH`].
     #[serde(skip)]
     pub calendar: Calendar,
 }
 
 impl Head {
-    /// The date of the newest stamp.
+    /// The time on the wall clock that corresponds to the newest stamp.
     #[must_use]
     pub fn date_ms(&self) -> u64 {
         self.calendar.date_of(self.at_ms)
     }
 
-    /// Moves the newest stamp to this reading of the wall clock.
+    /// Advances the state's time for a log entry that was written when the wall clock showed
+    /// `now_ms`. The stamp never goes back. From command version 7 on, a clock that has gone back
+    /// is recorded in the calendar.
     pub(crate) fn advance(&mut self, now_ms: u64) {
         if self.command_version >= Command::SEVENTH {
             self.calendar = self.calendar.at(self.at_ms, now_ms);
@@ -136,72 +143,82 @@ impl Default for Head {
 /// A lease. Its grants and tickets are separate rows that refer to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRow {
-    /// Its id.
+    /// The lease's id.
     pub id: LeaseId,
-    /// Its owner.
+    /// The lease's owner.
     pub owner: Arc<Owner>,
-    /// Its TTL, in milliseconds.
+    /// The lease's current TTL, in milliseconds.
     pub ttl_ms: u64,
-    /// The longest TTL that it ever had. A new leader allows it this much from its takeover.
+    /// The longest TTL that the lease has ever had. A new leader waits this long from its takeover
+    /// before it expires the lease, because the client may still rely on that TTL.
     pub longest_ttl_ms: u64,
-    /// Opened for one grant, and ends with it.
+    /// Whether this is a single lease: one that was opened for one grant, and ends with it.
     pub single: bool,
-    /// When it was opened, by the proposer's wall clock.
+    /// The stamp (time in milliseconds) at which the lease was opened.
     pub opened_at_ms: u64,
     /// The client's metadata.
     pub metadata: Option<Metadata>,
-    /// Set while the lease is partly ended.
+    /// Why the lease is ending, if it is being ended in several steps. `None` for a live lease.
     pub ending: Option<EndedHow>,
-    /// Lost grants that the client has not confirmed.
+    /// The grants that were taken from this lease, and that renewals still have to report to the
+    /// client.
     pub lost: Vec<LostGrant>,
-    /// The address that opened it. A lease for one grant has none: the grant has it.
+    /// The address of the client that opened the lease. For a single lease this is `None`, because
+    /// its grant or ticket stores the address.
     #[serde(skip)]
     pub address: Option<IpAddr>,
 }
 
-/// A grant that was forced or passed on while its lease lives on.
+/// A grant that was ended by a forced release or passed on, while its lease lives on. Renewals of
+/// the lease report it, so that the client learns of the loss.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostGrant {
     /// The resource.
     pub resource: ResourceName,
     /// The token of the grant.
     pub token: Token,
-    /// How it ended.
+    /// How the grant ended.
     pub how: EndedHow,
-    /// The time, by the proposer's wall clock.
+    /// The stamp (time in milliseconds) at which the grant ended.
     pub ended_at_ms: u64,
 }
 
 /// A waiter's place in a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ticket {
-    /// Its number, which is its order of arrival.
+    /// The ticket's id. Ids rise in order of arrival.
     pub id: TicketId,
     /// The awaited resource.
     pub resource: ResourceName,
     /// The waiter.
     pub owner: Arc<Owner>,
-    /// Its lease.
+    /// The lease that the ticket belongs to, as its grant will.
     pub lease: LeaseId,
     /// Exclusive or shared.
     pub mode: Mode,
-    /// Higher goes first.
+    /// The ticket's priority in the queue; a higher one is served first.
     pub priority: u8,
-    /// How often a later arrival went first since its priority last rose.
+    /// How often a later request got the lock before this ticket, since the ticket's priority last
+    /// rose. At `overtaken_max`, the priority rises by one.
     pub overtaken: u32,
-    /// Whether a live request waits for it; only then is it granted.
+    /// Whether a request is connected and waiting on this ticket. A detached ticket gets no grant,
+    /// because its client may be gone.
     pub attached: bool,
-    /// Counts the requests that have waited for it.
+    /// The number of the latest attempt that has waited on this ticket: 1 for the first, and one
+    /// more for each repeat. A command that names an earlier attempt has no effect.
     pub attachment: u32,
-    /// The id by which a repeat finds it.
+    /// The request id, by which a repeat of the request finds this ticket.
     pub request_id: Option<RequestId>,
-    /// When it was asked for, by the proposer's wall clock.
+    /// The stamp (time in milliseconds) at which the lock was requested.
     pub asked_at_ms: u64,
-    /// The claim window asked for, in milliseconds.
+    /// If the client has asked for it, the milliseconds within which it must renew or release once
+    /// it gets the lock. Otherwise the lock passes on to the next waiter.
     pub claim_ms: Option<u64>,
-    /// Keep the ticket when the wait ends without a grant.
+    /// Whether the ticket stays in the queue for the claim window when the wait times out, so that
+    /// a repeat of the request keeps its place.
     pub keep_place: bool,
-    /// Leases that its owner holds other grants on.
+    /// The leases of the grants that the request declared to hold. Deadlock detection treats them
+    /// as blocked while this ticket waits.
     pub behalf: Option<Arc<[LeaseId]>>,
     /// The client's metadata.
     pub metadata: Option<Metadata>,
@@ -212,19 +229,22 @@ pub struct Ticket {
     /// The address that the request came from.
     #[serde(skip)]
     pub address: Option<IpAddr>,
-    /// It is granted only while fewer than this many hold the lock.
+    /// For a semaphore: the ticket is granted only while the lock has fewer than this many holders.
     #[serde(skip)]
     pub permits: Option<u16>,
-    /// What its policies saw when it arrived. A call notes the newest token here.
+    /// What the policies saw when the request arrived. When the ticket is called, `covers` is
+    /// overwritten with the newest token, which tells whether a verdict is newer than the call.
     #[serde(skip)]
     pub approval: Approval,
-    /// Its turn has come, and the lock is reserved for it while its policies evaluate it again.
+    /// Whether the ticket is *called*: its turn has come, and the lock is reserved for it while the
+    /// leader evaluates its policies again.
     #[serde(skip)]
     pub called: bool,
 }
 
 impl Ticket {
-    /// Whether it is a standby of a leader election, for which an endless wait is normal.
+    /// Whether the waiter is a standby in a leader election. For a standby, an endless wait is
+    /// normal.
     #[must_use]
     pub fn is_standby(&self) -> bool {
         marks_election(self.metadata.as_ref())
@@ -232,13 +252,15 @@ impl Ticket {
 }
 
 impl Grant {
-    /// The length of its resource name and its request id, which its memory depends on.
+    /// The bytes of the grant's resource name and request id. The memory that a grant takes depends
+    /// on them.
     pub(crate) fn name_bytes(&self) -> u64 {
         let id_bytes = self.request_id.as_ref().map_or(0, |id| id.as_str().len());
         (self.resource.as_str().len() + id_bytes) as u64
     }
 
-    /// Whether its holder won a leader election, and so may keep it for good.
+    /// Whether the grant's holder has won a leader election, and so is expected to keep the lock
+    /// indefinitely.
     #[must_use]
     pub fn is_elected(&self) -> bool {
         marks_election(self.metadata.as_ref())
@@ -246,52 +268,55 @@ impl Grant {
 }
 
 impl crate::command::Acquire {
-    /// Whether it stands for a leader election.
+    /// Whether this acquire is that of a candidate in a leader election.
     #[must_use]
     pub fn is_candidacy(&self) -> bool {
         marks_election(self.metadata.as_ref())
     }
 }
 
-/// The metadata key whose value `true` marks an election.
+/// The metadata key with which a client marks an acquire as part of a leader election. Its value
+/// must be `true`.
 pub const ELECTION: &str = "leasehold.election";
 
-/// Clients mark an election in the metadata, because a node of any release accepts that.
+/// Whether `metadata` marks a request as part of a leader election. Clients use metadata for this,
+/// and not a field of its own, because nodes of every release accept metadata.
 fn marks_election(metadata: Option<&Metadata>) -> bool {
     let mut pairs = metadata.into_iter().flat_map(|pairs| pairs.iter());
     pairs.any(|(key, value)| &**key == ELECTION && &**value == "true")
 }
 
-/// The request behind a live ticket or grant.
+/// A request id, with the ticket or grant that the request has now. A repeat finds them through it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveRequest {
     /// The request's owner.
     pub owner: Arc<Owner>,
-    /// The id that the client gave it.
+    /// The id that the client gave the request.
     pub id: RequestId,
-    /// Detects different content under the same id.
+    /// A hash of what the request asked for, to detect a different request that reuses the id.
     pub fingerprint: u64,
-    /// Its ticket or grant.
+    /// The ticket or grant that the request has now.
     pub got: Got,
 }
 
 /// The ticket or grant of a live request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Got {
-    /// It is queued.
+    /// The request waits in a queue with this ticket.
     Ticket(TicketId),
-    /// It holds the lock.
+    /// The request holds the lock with this token.
     Grant(Token),
 }
 
 /// A request or lease that ended and is still remembered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedRow {
-    /// Its position in the eviction order.
+    /// The sequence number of this end. When too many ends are remembered, the lowest number is
+    /// forgotten first.
     pub seq: u64,
-    /// How it ended.
+    /// How the request or lease ended.
     pub how: EndedHow,
-    /// The time, by the proposer's wall clock.
+    /// The stamp (time in milliseconds) at which the request or lease ended.
     pub ended_at_ms: u64,
     /// The request or lease.
     pub what: EndedWhat,
@@ -304,16 +329,16 @@ pub enum EndedWhat {
     Request {
         /// The request's owner.
         owner: Arc<Owner>,
-        /// The id that the client gave it.
+        /// The id that the client gave the request.
         id: RequestId,
-        /// Detects different content under the same id.
+        /// A hash of what the request asked for, to detect a different request that reuses the id.
         fingerprint: u64,
-        /// The token it had, if it had one.
+        /// The token of the request's grant, or `None` if it was never granted.
         token: Option<Token>,
     },
     /// An explicit lease.
     Lease {
-        /// Its id.
+        /// The lease's id.
         id: LeaseId,
     },
 }

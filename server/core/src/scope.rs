@@ -4,13 +4,15 @@ use crate::name::DEFAULT_DOMAIN;
 use std::fmt;
 use std::sync::Arc;
 
-/// All resources, or those of some parts. A part that ends with a slash has all names that start
-/// with it. Any other is the name of one resource.
+/// The set of resources that a caller may use: either all resources, or a list of *parts*.
+///
+/// A part that ends with a slash, such as `pay/`, covers all names that start with it. Any other
+/// part is the name of one resource.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Scope(Option<Arc<[String]>>);
 
 impl Scope {
-    /// Exactly these parts.
+    /// The scope that consists of exactly these parts. Without any part, it covers nothing.
     pub fn of(parts: impl IntoIterator<Item = String>) -> Self {
         let mut parts: Vec<_> = parts.into_iter().collect();
         parts.sort();
@@ -18,48 +20,52 @@ impl Scope {
         Self(Some(parts.into()))
     }
 
-    /// Whether it has all resources.
+    /// Whether the scope is unrestricted, and so covers all resources.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.0.is_none()
     }
 
-    /// The parts, in order; none if it is whole.
+    /// The parts of the scope, sorted. An unrestricted scope has none.
     pub fn parts(&self) -> impl Iterator<Item = &str> {
         self.0.iter().flat_map(|parts| parts.iter()).map(String::as_str)
     }
 
-    /// Whether it has this resource.
+    /// Whether the scope covers the resource with this name.
     #[must_use]
     pub fn covers(&self, name: &str) -> bool {
         self.covers_prefix(name) || self.parts().any(|part| part == name)
     }
 
-    /// Whether it has every resource that starts with `prefix`.
+    /// Whether the scope covers every resource whose name starts with `prefix`.
     #[must_use]
     pub fn covers_prefix(&self, prefix: &str) -> bool {
         self.is_whole() || self.parts().any(|part| part.ends_with('/') && prefix.starts_with(part))
     }
 
-    /// Whether it has every resource of `other`.
+    /// Whether this scope covers every resource that `other` covers.
     #[must_use]
     pub fn includes(&self, other: &Self) -> bool {
         self.is_whole() || !other.is_whole() && other.parts().all(|part| self.covers(part))
     }
 
-    /// Whether it has any resource that starts with `prefix`.
+    /// Whether the scope covers at least one name that starts with `prefix`.
     #[must_use]
     pub fn meets_prefix(&self, prefix: &str) -> bool {
         self.covers_prefix(prefix) || self.parts().any(|part| part.starts_with(prefix))
     }
 
-    /// Whether it has every resource of a domain. The default domain has names without any prefix.
+    /// Whether the scope covers every resource of a domain.
+    ///
+    /// The names in the default domain have no common prefix, so only an unrestricted scope covers
+    /// it.
     #[must_use]
     pub fn covers_domain(&self, domain: &str) -> bool {
         self.is_whole() || domain != DEFAULT_DOMAIN && self.covers_prefix(&format!("{domain}/"))
     }
 
-    /// Where its names go on after one that it does not have.
+    /// The first part of the scope that sorts after `name`. A scan that meets a name outside of the
+    /// scope continues there.
     pub(crate) fn next_after(&self, name: &str) -> Option<&str> {
         self.parts().find(|part| *part > name)
     }

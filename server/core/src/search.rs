@@ -1,7 +1,8 @@
-//! Searches and sorts locks with the indexes that exist, so an acquire pays nothing for it.
+//! Searches and sorts locks. It uses only the indexes that exist anyway, so it adds no cost to an
+//! acquire.
 //!
-//! A search runs in bounded steps, between which the table may change. A lock whose place does not
-//! change meanwhile is never missed.
+//! A search runs in bounded steps, between which the table may change. It never misses a lock whose
+//! position in the sort order stays the same meanwhile.
 
 use crate::ids::Token;
 use crate::list::{HOLDERS_SHOWN, LockFilter, LocksAfter, Page, Slice};
@@ -12,10 +13,11 @@ use crate::view::LockView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// The rank of a lock without waiters, or without holders. Such locks come last, by name.
+/// The rank of a lock that lacks what the list is sorted by: waiters or holders. Such locks come
+/// last, in the order of their names.
 const UNRANKED: u64 = u64::MAX;
 
-/// The order of a list of locks. The name breaks ties.
+/// The order of a list of locks. Locks that rank equally are sorted by name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum LockOrder {
     /// By name alone.
@@ -32,7 +34,8 @@ pub enum LockOrder {
 }
 
 impl LockOrder {
-    /// Tokens rise with time, so they sort grants by age.
+    /// The number by which a lock is sorted in this order, lowest first. Tokens and ticket ids rise
+    /// with time, so they stand in for the age of grants and waiters.
     fn rank(self, lock: &Lock) -> u64 {
         match self {
             Self::Name => UNRANKED,
@@ -47,38 +50,45 @@ impl LockOrder {
 /// A lock's rank and name: its place in a sorted list, and the cursor of that list.
 pub type SortKey = (u64, ResourceName);
 
-/// An index to read.
+/// An index that a search reads to find locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Source {
-    /// Held locks, in the list's order.
+    /// The grants by token. They yield the held locks in the order of the list, so the search can
+    /// stop when the page is full.
     Grants,
-    /// Unranked locks, in the list's order.
+    /// The locks by name, of which only the unranked ones are taken. They come in the order of the
+    /// list, so the search can stop when the page is full.
     Names,
-    /// One client's locks, or else the contended ones. All of them have to be read.
+    /// The locks of the filter's client, or without a client the locks that have waiters. They are
+    /// not in the order of the list, so the search must read all of them.
     Unsorted,
 }
 
-/// One page of a sorted list, while it is filled.
+/// A search in progress, which fills one page of a sorted list of locks.
 #[derive(Debug)]
 pub struct LockSearch {
     filter: LockFilter,
-    /// In lower case.
+    /// The text that the names must contain, in lower case.
     text: String,
     order: LockOrder,
     after: Option<SortKey>,
     limit: usize,
-    /// What a source adds sorts after the locks of those before it.
+    /// The indexes that remain to be read, the current one first. The locks that each adds sort
+    /// after those of the earlier ones, so the rest can be skipped once the page is full.
     sources: &'static [Source],
-    /// How far the grants are read.
+    /// The rank of the last grant that was read from `Source::Grants`. The next step continues
+    /// after it.
     rank: u64,
-    /// How far the current source is read, if it is another one.
+    /// The cursor in the current source, unless that is `Source::Grants`.
     position: Option<LocksAfter>,
-    /// One more than the limit, which shows that the list goes on.
+    /// The locks found so far that sort first. It keeps one more than `limit`, which shows that
+    /// there is a next page.
     best: BTreeMap<SortKey, LockView>,
 }
 
 impl LockSearch {
-    /// Searches the locks of `filter` whose name contains `text`, in any case.
+    /// Starts a search for the locks that match `filter` and whose names contain `text`, ignoring
+    /// case. The page has up to `limit` locks, and starts behind the cursor `after`.
     #[must_use]
     pub fn new(
         filter: LockFilter,
@@ -92,7 +102,8 @@ impl LockSearch {
             LockOrder::Name => &[Source::Names],
             _ if filter.contended => &[Source::Unsorted],
             LockOrder::Waiters | LockOrder::Waiting => &[Source::Unsorted, Source::Names],
-            // A lock without a holder has waiters.
+            // The grants yield all held locks. Any other lock has waiters, or it would have no
+            // entry, so it is among the contended locks that `Unsorted` reads.
             LockOrder::Oldest | LockOrder::Newest => &[Source::Grants, Source::Unsorted],
         };
         let (text, rank) = (lower_case(text), after.as_ref().map_or(0, |(rank, _)| *rank));
@@ -100,7 +111,8 @@ impl LockSearch {
         Self { filter, text, order, after, limit, sources, rank, position: None, best }
     }
 
-    /// Reads at most `entries` index entries, at least one. Returns the page once it is complete.
+    /// Continues the search by reading up to `entries` index entries; 0 counts as 1. Returns the
+    /// page once it is complete, and `None` if another step is needed.
     pub fn step(&mut self, table: &LockTable, entries: usize) -> Option<Slice<LockView, SortKey>> {
         if let Some((&source, rest)) = self.sources.split_first() {
             let ended = match source {
@@ -116,7 +128,8 @@ impl LockSearch {
         self.sources.is_empty().then(|| self.take_page())
     }
 
-    /// Returns whether the source has ended.
+    /// Reads up to `entries` grants in the order of the list, and adds their locks to the page if
+    /// they match. Returns true if no grants are left or the page is full.
     fn read_grants(&mut self, table: &LockTable, entries: usize) -> bool {
         let (all, newest) = (&table.state.grants, self.order == LockOrder::Newest);
         let mut grants: Box<dyn Iterator<Item = _>> = match newest {
@@ -129,7 +142,7 @@ impl LockSearch {
             };
             self.rank = if newest { UNRANKED - token.0 } else { token.0 };
             let name = &grant.resource;
-            // The name comes first: looking up the lock costs more.
+            // Check the name first, because looking up the lock costs more.
             if self.filter.matches_name(name)
                 && self.finds(name)
                 && let Some(lock) = table.state.locks.get(name)
@@ -141,7 +154,8 @@ impl LockSearch {
         false
     }
 
-    /// Returns whether the source has ended.
+    /// Reads up to `entries` locks from `source`, and adds those that match to the page. Returns
+    /// true if the source has no more locks.
     fn read_locks(&mut self, table: &LockTable, source: Source, entries: usize) -> bool {
         let mut filter = LockFilter { after: self.position.take(), ..self.filter.clone() };
         let mut wanted = usize::MAX;
@@ -182,14 +196,16 @@ impl LockSearch {
     fn take_page(&mut self) -> Slice<LockView, SortKey> {
         let next = self.best.keys().nth_back(1).filter(|_| self.is_full()).cloned();
         let views = std::mem::take(&mut self.best).into_values().take(self.limit);
-        // A lock whose rank changed between two steps may have been found twice.
+        // Remove duplicates: a lock whose rank changed between two steps may have been found twice.
         let mut seen = BTreeSet::new();
         Slice { items: views.filter(|view| seen.insert(view.resource.clone())).collect(), next }
     }
 }
 
-/// The form in which a search compares names. `to_lowercase` alone picks the Greek sigma by its
-/// place in a word, and a search ends anywhere.
+/// Converts a text to the lower-case form in which a search compares names.
+///
+/// `to_lowercase` turns the Greek `Σ` into `ς` at the end of a word, and into `σ` elsewhere. A
+/// search text can end in the middle of a word and would then not match, so both become `σ`.
 #[must_use]
 pub fn lower_case(text: &str) -> String {
     if text.is_ascii() {

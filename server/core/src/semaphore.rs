@@ -1,9 +1,9 @@
 //! Semaphores: a shared request with `permits` is granted only while fewer than that many hold the
 //! lock, and gets the lowest free slot.
 //!
-//! Each request brings its own number, so a semaphore is never created or removed, and a rolling
-//! deployment can change it. Fewer than N holders cannot fill N slots, so a slot is always below the
-//! `permits` of its request.
+//! Each request brings its own `permits`. So a semaphore is never created or removed, and a rolling
+//! deployment can change its size. A request with N permits is granted only beside fewer than N
+//! holders. They cannot fill all N slots, so its slot is always below N.
 
 use crate::command::{Acquire, Mode};
 use crate::cow_map::CowMap;
@@ -12,13 +12,17 @@ use crate::outcome::{Grant, Permit};
 use crate::state::{Lock, State};
 use std::collections::BTreeSet;
 
-/// The slots that are taken, each with the `permits` of its holder. They are derived from the
-/// grants, and kept apart so that other locks pay nothing for them.
+/// The taken slots of all semaphores, by resource and slot number, each with the `permits` of its
+/// holder.
+///
+/// They are derived from the grants. They are kept outside of `Lock`, so that ordinary locks need
+/// no memory for them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Slots(CowMap<(ResourceName, u16), u16>);
 
 impl Slots {
-    /// The permit for a request that the holders admit.
+    /// The permit with the lowest free slot of `resource`, or `None` for a request without
+    /// `permits`. The caller must have checked that the holders admit the request.
     pub(crate) fn next(&self, resource: &ResourceName, permits: Option<u16>) -> Option<Permit> {
         let permits = permits?;
         let mut slot = 0;
@@ -50,12 +54,13 @@ impl Slots {
         }
     }
 
-    /// The highest `permits` among the holders. It bounds how many have a permit.
+    /// The highest `permits` among the holders of `resource`, or `None` if no holder has a permit.
+    /// At most this many holders have one.
     pub(crate) fn permits(&self, resource: &ResourceName) -> Option<u16> {
         self.of(resource).map(|taken| taken.permits).max()
     }
 
-    /// The lowest slot comes first.
+    /// The permits of the holders of `resource`, lowest slot first.
     fn of(&self, resource: &ResourceName) -> impl Iterator<Item = Permit> {
         let all = (resource.clone(), 0)..=(resource.clone(), u16::MAX);
         self.0.range(all).map(|((_, slot), permits)| Permit { slot: *slot, permits: *permits })
@@ -68,12 +73,13 @@ impl PartialEq for Slots {
     }
 }
 
-/// Whether a request may join so many shared holders.
+/// Whether a shared request with these `permits` may join this many holders. A request without
+/// permits always may.
 pub(crate) fn has_room(holders: usize, permits: Option<u16>) -> bool {
     permits.is_none_or(|permits| holders < usize::from(permits))
 }
 
-/// The most holders that such a request can be one of.
+/// The most holders, itself included, that a request with this mode and these permits tolerates.
 pub(crate) fn holders_max(mode: Mode, permits: Option<u16>) -> usize {
     match mode {
         Mode::Exclusive => 1,
@@ -82,8 +88,11 @@ pub(crate) fn holders_max(mode: Mode, permits: Option<u16>) -> usize {
 }
 
 impl Lock {
-    /// Whether the holders let such a request in. A called ticket counts as a holder, and must
-    /// still fit afterwards.
+    /// Whether the current holders leave room for a request with this mode and these permits.
+    ///
+    /// The lock is reserved for its called tickets, so they count as holders. The request is also
+    /// refused if a called ticket would no longer fit within its own limit on holders afterwards.
+    /// So a called ticket can always be granted once its policies have allowed it.
     pub(crate) fn admits(&self, mode: Mode, permits: Option<u16>) -> bool {
         let mut taken = self.holders.len();
         let mut room = holders_max(mode, permits);
@@ -98,7 +107,8 @@ impl Lock {
 }
 
 impl State {
-    /// Whether the grants that a request declares use up its permits by themselves.
+    /// Whether the request's owner has declared so many grants on this semaphore that they alone
+    /// use up the request's permits. Its wait would then be a deadlock with itself.
     pub(crate) fn holds_all_permits(&self, request: &Acquire) -> bool {
         let Some(permits) = request.permits else { return false };
         let own = self.declared_grants(request).filter(|grant| grant.resource == request.resource);

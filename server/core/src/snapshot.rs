@@ -16,7 +16,8 @@ pub const DIGEST_VERSION: u16 = 1;
 pub struct Frozen(State);
 
 impl LockTable {
-    /// Takes a snapshot. This copies only the directories of the maps.
+    /// Takes a snapshot of the state, which later changes do not affect. This is cheap: the large
+    /// maps are copy-on-write, so only their lists of chunks are copied.
     #[must_use]
     pub fn freeze(&self) -> Frozen {
         Frozen(self.state.clone())
@@ -24,7 +25,7 @@ impl LockTable {
 }
 
 impl Frozen {
-    /// The state in its canonical order.
+    /// The state as rows, in the canonical order. Equal states give equal rows.
     pub fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         let state = &self.0;
         let head = [Row::Head(state.head), Row::Limits(Box::new((*state.limits).clone()))];
@@ -58,37 +59,38 @@ impl Frozen {
             .chain(outdating)
     }
 
-    /// A 128-bit digest of the rows. It detects faults and is not cryptographic.
+    /// A 128-bit digest of the rows, by which nodes compare their states. It detects faults, but is
+    /// not cryptographic.
     #[must_use]
     pub fn digest(&self) -> u128 {
         digest_of(self.rows())
     }
 
-    /// The highest version of commands that its log may hold.
+    /// The cluster's command version in this snapshot. The log up to here has no newer command.
     #[must_use]
     pub fn command_version(&self) -> u16 {
         self.0.head.command_version
     }
 
-    /// Whether a domain has a share.
+    /// Whether any domain has set its `Share`, which only releases with command version 4 can read.
     #[must_use]
     pub fn has_shares(&self) -> bool {
         self.0.domains.values().any(|settings| settings.limits.share.is_set())
     }
 
-    /// The catalog in it.
+    /// The catalog in this snapshot.
     #[must_use]
     pub fn catalog(&self) -> &Catalog {
         &self.0.catalog
     }
 
-    /// The counters in it.
+    /// The counters of this snapshot, such as its last token.
     #[must_use]
     pub fn head(&self) -> Head {
         self.0.head
     }
 
-    /// The number of the newest change in it.
+    /// The sequence number of the newest change in this snapshot.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.0.head.revision

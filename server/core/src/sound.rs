@@ -1,4 +1,5 @@
-//! The invariants as a function. Property tests, fault tests and debug builds all call it.
+//! Checks the invariants of the state by a full scan. Property tests, fault tests and debug builds
+//! all run this check.
 
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};
@@ -27,21 +28,25 @@ struct ClientCounts {
 /// An invariant that does not hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Breach {
-    /// An exclusive holder beside another one.
+    /// The resource has an exclusive holder together with another holder, or is marked as shared
+    /// despite an exclusive holder.
     TwoHolders(ResourceName),
-    /// A slot is out of range, or taken twice.
+    /// The semaphore slot of this grant is not below its `permits`, or another holder has it too.
     WrongSlot(Token),
-    /// A lock without holders and waiters was kept.
+    /// The state has an entry for a lock without holders and waiters, or the lock's queue is empty
+    /// or inconsistent.
     IdleLock(ResourceName),
     /// A grant and its lock, lease or request do not refer to each other.
     LooseGrant(Token),
     /// A ticket and its lock, lease or request do not refer to each other.
     LooseTicket(TicketId),
-    /// The ticket whose turn it is could have been granted.
+    /// This ticket still waits, although it is attached, it is its turn, and the holders admit it.
     Sleeper(TicketId),
-    /// A called ticket could not be granted.
+    /// The lock is reserved for this called ticket, but the ticket could not be granted: it
+    /// conflicts with the holders, or there is no room for it.
     WrongCall(TicketId),
-    /// A lease's counts or its ending mark are wrong.
+    /// A lease's counts of grants and tickets are wrong, or the lease and the set of ending leases
+    /// disagree on whether it is ending.
     WrongLease(LeaseId),
     /// A client's counts are wrong.
     WrongClient(String),
@@ -49,7 +54,7 @@ pub enum Breach {
     Counter(&'static str),
     /// An index has a missing or a surplus entry.
     Index(&'static str),
-    /// Bytes of metadata are miscounted.
+    /// The stored total of metadata bytes differs from the sum over all grants, tickets and leases.
     Metadata,
 }
 
@@ -194,7 +199,8 @@ impl LockTable {
         })
     }
 
-    /// Whether a repeat finds this ticket or grant.
+    /// Whether the request id `id` refers to the ticket or grant `is`, so that a repeat would find
+    /// it. True if the request has no id.
     fn is_live(&self, owner: &Arc<Owner>, id: Option<&RequestId>, is: Got) -> bool {
         let Some(id) = id else { return true };
         let key = RequestKey::new(owner.clone(), id.clone());
@@ -273,7 +279,8 @@ impl LockTable {
         clients
     }
 
-    /// Checks that every item is indexed. Equal lengths then rule out surplus entries.
+    /// Checks that the secondary indexes match the state. It looks up every entry that they should
+    /// have, and then compares their sizes, which rules out surplus entries.
     fn check_index(&self, found: &mut Vec<Breach>) {
         let (state, index) = (&self.state, &self.state.index);
         let single = |lease| state.leases.get(&lease).is_some_and(Lease::single);

@@ -17,10 +17,11 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The large maps are copy-on-write, so a snapshot never blocks a writer.
+/// All data of the lock table.
 ///
-/// Grants and tickets are stored once, by number; `locks`, `leases` and `requests` refer to them.
-/// Idle resources and idle clients have no entry.
+/// The large maps are copy-on-write, so a snapshot never blocks a writer. Grants and tickets are
+/// stored once, by number, and `locks`, `leases` and `requests` refer to them. Idle resources and
+/// idle clients have no entry.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct State {
     pub(crate) head: Head,
@@ -31,21 +32,23 @@ pub(crate) struct State {
     pub(crate) grants: CowMap<Token, Arc<Grant>>,
     pub(crate) tickets: CowMap<TicketId, Arc<Ticket>>,
     pub(crate) leases: CowMap<LeaseId, Lease>,
-    /// The items of explicit leases. They are kept apart, so that changing a lease does not copy
-    /// 10,000 grants.
+    /// The grants and tickets of each explicit lease. They are kept outside of `Lease`, so that
+    /// changing a lease that a snapshot shares does not copy up to 10,000 of them.
     pub(crate) on_lease: CowMap<(LeaseId, Item), ()>,
-    /// Tickets whose owner declared a grant on this lease.
+    /// For each lease, the tickets whose requests declared a grant of that lease in `holding`.
+    /// Deadlock detection treats the lease as blocked by these tickets.
     pub(crate) on_behalf: CowMap<(LeaseId, TicketId), ()>,
     pub(crate) clients: Clients,
     pub(crate) principals: Principals,
     pub(crate) requests: CowMap<RequestKey, Request>,
-    /// Ended requests and leases in eviction order.
+    /// The ended requests and leases that are still remembered, by sequence number. The lowest
+    /// number is the oldest, and is forgotten first.
     pub(crate) ended: CowMap<u64, Arc<EndedRow>>,
     pub(crate) ended_leases: CowMap<LeaseId, u64>,
     pub(crate) metadata_bytes: u64,
     /// The sum of [`Grant::name_bytes`](crate::outcome::Grant::name_bytes) over the grants.
     pub(crate) name_bytes: u64,
-    /// Partly ended leases.
+    /// The leases that are being ended in several steps, and still have grants or tickets.
     pub(crate) ending: BTreeSet<LeaseId>,
     pub(crate) index: Index,
     pub(crate) catalog: Catalog,
@@ -60,7 +63,8 @@ pub(crate) struct Lock {
     pub(crate) queue: Option<Box<Queue>>,
 }
 
-/// Nearly every lock has one holder: it should not cost an allocation.
+/// The tokens of a lock's holders. Nearly every lock has one holder, so that case has its own
+/// variant, which needs no allocation.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Holders {
     #[default]
@@ -69,7 +73,8 @@ pub(crate) enum Holders {
     Many(BTreeSet<Token>),
 }
 
-/// Sorts waiters: the called ones first, then the highest priority, then the earliest arrival.
+/// The key that sorts a queue: called tickets first, then by highest priority, then by earliest
+/// arrival.
 pub(crate) type QueueKey = (Reverse<u8>, TicketId);
 
 /// Tickets of one resource, in the order of its queue.
@@ -79,13 +84,19 @@ pub(crate) type Tickets = BTreeMap<QueueKey, Mode>;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Queue {
     pub(crate) all: Tickets,
-    /// The called tickets, each after the most holders that it can be one of.
+    /// The called tickets, for which the lock is reserved while their policies are evaluated again.
+    ///
+    /// Each is keyed by the most holders that its request tolerates, so the first entry has the
+    /// strictest limit.
     pub(crate) called: BTreeSet<(usize, TicketId)>,
-    /// The other attached tickets. They are kept apart, so that granting never scans detached ones.
+    /// The attached tickets that are not called. They have their own map, so that finding the next
+    /// waiter never scans detached tickets.
     pub(crate) attached: Tickets,
-    /// The others, by mode and permits. The holders admit either all of a group or none.
+    /// The detached tickets, grouped by mode and permits. The holders admit either all tickets of a
+    /// group or none, so finding the next waiter looks only at the first of each group.
     pub(crate) detached: BTreeMap<(Mode, Option<u16>), BTreeSet<QueueKey>>,
-    /// Whether any ticket here ever had a priority. Without one, no waiter overtakes another.
+    /// Whether any ticket in this queue has ever had a priority above 0. If not, the tickets are
+    /// served in order of arrival, and we can skip the search for overtaken waiters.
     pub(crate) mixed: bool,
 }
 
@@ -93,14 +104,15 @@ pub(crate) struct Queue {
 pub(crate) struct Lease {
     pub(crate) owner: Arc<Owner>,
     pub(crate) ttl_ms: u64,
-    /// The longest TTL so far. A validity promised under it may still be running.
+    /// The longest TTL that the lease has ever had. A client may still rely on a validity that it
+    /// got under that TTL, so a new leader must wait this long before it expires the lease.
     pub(crate) longest_ttl_ms: u64,
     pub(crate) opened_at_ms: u64,
     pub(crate) content: Content,
     pub(crate) extra: Option<Arc<LeaseExtra>>,
 }
 
-/// Fields that few leases use.
+/// The fields of a lease that few leases use. They are allocated separately, to keep `Lease` small.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LeaseExtra {
     pub(crate) metadata: Option<crate::command::Metadata>,
@@ -109,28 +121,33 @@ pub(crate) struct LeaseExtra {
     pub(crate) address: Option<std::net::IpAddr>,
 }
 
-/// The items of a lease.
+/// The grants and tickets that a lease has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// The one item of a single lease.
+    /// A single lease, with its only grant or ticket.
     Single(Item),
-    /// The counts of an explicit lease's items in `on_lease`.
+    /// An explicit lease, with the numbers of its grants and tickets. The items themselves are in
+    /// `State::on_lease`.
     Many { grants: u32, tickets: u32 },
 }
 
-/// Tickets sort before grants, so an ending lease leaves its queues first and never receives a
-/// grant.
+/// A ticket or grant on a lease.
+///
+/// The order of the variants matters. Tickets sort before grants, so a lease that ends leaves all
+/// its queues before it frees any lock, and never receives a grant on the way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
     Ticket(TicketId),
     Grant(Token),
 }
 
-/// Sorts by owner and then by id, which is the order of snapshots and digests.
+/// The key of a remembered request. It sorts by owner and then by request id, which is the order in
+/// snapshots and digests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RequestKey {
     pub(crate) owner: Arc<Owner>,
-    /// The first bytes of the id. They decide most comparisons without following a pointer.
+    /// The first eight bytes of `id`, as a number that sorts like the text. It decides most
+    /// comparisons without reading the text itself.
     start: u64,
     pub(crate) id: RequestId,
 }
@@ -146,7 +163,8 @@ impl RequestKey {
 
 impl Ord for RequestKey {
     fn cmp(&self, other: &Self) -> Ordering {
-        // The state has one copy of each owner, so equal owners seldom need their texts compared.
+        // The state stores each owner once, so equal owners are usually the same allocation, and we
+        // can skip comparing their texts.
         let is_same_owner = Arc::ptr_eq(&self.owner, &other.owner);
         let by_owner = if is_same_owner { Ordering::Equal } else { self.owner.cmp(&other.owner) };
         by_owner.then(self.start.cmp(&other.start)).then_with(|| self.id.cmp(&other.id))
@@ -165,17 +183,19 @@ pub(crate) enum Request {
         fingerprint: u64,
         got: Got,
     },
-    /// Points into `ended`.
+    /// The request has ended. The number is the key of its record in `State::ended`.
     Ended(u64),
 }
 
 impl State {
-    /// Returns the state's copy of the owner, so that its text is stored once.
+    /// Returns the state's shared copy of `owner`, or a new one if the owner is unknown. So an
+    /// owner's text is stored once, however many grants it has.
     pub(crate) fn intern(&self, owner: &Owner) -> Arc<Owner> {
         self.clients.get_key(owner).cloned().unwrap_or_else(|| Arc::new(owner.clone()))
     }
 
-    /// Changes an owner's counts and drops the owner if it is idle.
+    /// Applies `change` to an owner's counts. Creates the owner's entry if needed, and removes it
+    /// if the owner has nothing left afterwards.
     pub(crate) fn change_client<R>(
         &mut self,
         owner: &Arc<Owner>,
@@ -216,7 +236,8 @@ impl State {
         self.locks.get(resource).map_or(0, Lock::queue_len)
     }
 
-    /// Counts tickets too: each may become a grant.
+    /// How much of the limit `grants_max` is used. Tickets count too, since each may become a
+    /// grant.
     pub(crate) fn grants_used(&self) -> u64 {
         (self.grants.len() + self.tickets.len()) as u64
     }
@@ -255,7 +276,7 @@ impl Holders {
         self.downwards_from(None).next()
     }
 
-    /// Those below `before`, the highest first.
+    /// The holders' tokens below `before`, highest first. With `None`, all of them.
     pub(crate) fn downwards_from(
         &self,
         before: Option<Token>,
@@ -294,7 +315,8 @@ impl Holders {
 }
 
 impl Lock {
-    /// Whether this mode is compatible with the holders.
+    /// Whether a request in this mode can hold the lock together with the current holders: the lock
+    /// is free, or both are shared. Unlike `admits`, this ignores permits and called tickets.
     pub(crate) fn is_compatible_with(&self, mode: Mode) -> bool {
         self.holders.is_empty() || (self.shared && mode == Mode::Shared)
     }

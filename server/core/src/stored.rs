@@ -55,8 +55,11 @@ impl<'de> Deserialize<'de> for ForceWhen {
     }
 }
 
-/// Stores `granted_at_ms` relative to `asked_at_ms`, which shortens the most numerous rows. The
-/// inner calls go to the inherent functions that `#[serde(remote = "Self")]` derives.
+/// Stores a grant with `granted_at_ms` as the difference from `asked_at_ms`. A small number takes
+/// fewer bytes, and grants are the most numerous rows.
+///
+/// `Self::serialize` does not recurse: it calls the inherent function that
+/// `#[serde(remote = "Self")]` derives for `Grant`.
 impl Serialize for Grant {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let granted_at_ms = self.granted_at_ms.wrapping_sub(self.asked_at_ms);

@@ -1,5 +1,5 @@
-//! Retention, bootstrap, limits and the command version. Each goes through the log, so that all nodes
-//! change at the same entry.
+//! The commands that maintain the cluster: retention, bootstrap, limits and the command version.
+//! Each goes through the log, so that all nodes change at the same entry.
 
 use crate::command::Command;
 use crate::ids::ClusterId;
@@ -8,12 +8,14 @@ use crate::machine::Step;
 use crate::outcome::{EventKind, Outcome, Refusal};
 use std::sync::Arc;
 
-/// Entries that one step forgets. This exceeds `piece_max` because forgetting is cheap.
+/// The most ended requests and leases that one `Trim` command forgets. This is more than the
+/// default `piece_max`, because forgetting a record is cheaper than ending a grant.
 const FORGET_MAX: usize = 4_096;
 
 impl Step<'_> {
     pub(crate) fn trim(&mut self, ended_before_ms: u64, history_before_ms: u64) -> Outcome {
-        // Also drop the excess over a lowered bound.
+        // Besides the records that are too old, forget those in excess of `ended_max`. There can be
+        // an excess after that limit was lowered.
         let above = (self.state.ended.len() as u64).saturating_sub(self.state.limits.ended_max);
         let old = self.state.ended.iter().take(FORGET_MAX).zip(0..);
         let old =
@@ -28,7 +30,8 @@ impl Step<'_> {
         Outcome::Done { more: old.len() == FORGET_MAX }
     }
 
-    /// Neither a repeat nor a second initial member changes anything.
+    /// Gives a new cluster its id and limits. Only the first bootstrap has an effect: a repeat with
+    /// the same id succeeds without a change, and one with another id is refused.
     pub(crate) fn bootstrap(&mut self, cluster: ClusterId, limits: &Limits) -> Outcome {
         match self.state.head.cluster {
             Some(bootstrapped) if bootstrapped == cluster => Outcome::Done { more: false },
@@ -50,16 +53,21 @@ impl Step<'_> {
         Outcome::Done { more: false }
     }
 
-    /// The command version only rises, because earlier entries stay in the log.
+    /// Raises the cluster's command version to `to`. It never falls, because entries of the higher
+    /// version stay in the log, and every member must be able to apply them.
     ///
     /// Source: etcd's cluster version, Kafka's metadata.version.
     pub(crate) fn raise_command_version(&mut self, to: u16) -> Outcome {
         let from = self.state.head.command_version;
         self.state.head.command_version = from.max(to);
         if from < Command::SEVENTH {
-            // No earlier ticket says what its policies have seen.
+            // Tickets from before version 7 do not record what their policies saw. So when that
+            // version is reached, count it as a change of all bindings, and each such waiter is
+            // evaluated again at its turn.
             self.note_rebinding("");
         }
+        // Version 7 skips some detached tickets that version 6 did not. The waiters behind those
+        // tickets can have their locks now.
         let begins_to_skip_in_held_locks = from == Command::SIXTH && to > from;
         if begins_to_skip_in_held_locks {
             self.grant_all_waiters();

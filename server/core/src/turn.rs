@@ -1,7 +1,9 @@
-//! The turn of a waiter whose approval does not cover a hand-over.
+//! What happens when it is a waiter's turn, but the verdict with which it joined the queue no
+//! longer permits a grant.
 //!
-//! Instead of the lock it gets a *call*: it stays a ticket, but takes up the room of a holder. The
-//! leader then evaluates it, and approves it, removes it or detaches it. Each of these ends the call.
+//! Instead of getting the lock, the waiter is *called*: it stays a ticket, but counts as a holder,
+//! so that nobody else takes its turn. The leader then evaluates its policies again, and approves,
+//! removes or detaches the ticket. Each of these ends the call.
 
 use crate::approval::{Approval, Covers, Rebinding};
 use crate::command::{Approve, Command, LeftHow};
@@ -13,7 +15,10 @@ use crate::row::Ticket;
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Grants or calls the first waiter, which the holders admit.
+    /// Gives the first waiter its turn. The caller has checked that the holders admit it.
+    ///
+    /// The waiter gets the lock if its approval still holds. Otherwise it is called, which reserves
+    /// the lock while its policies evaluate it again.
     pub(crate) fn take_turn(&mut self, ticket: &Ticket) {
         self.overtake(&ticket.resource, ticket.priority, ticket.id);
         if self.needs_call(ticket) {
@@ -29,11 +34,15 @@ impl Step<'_> {
         }
     }
 
+    /// Whether the policies must evaluate this waiter again before it may get the lock.
     pub(crate) fn needs_call(&self, ticket: &Ticket) -> bool {
         !self.state.outdating.allows_hand_over(ticket.approval, &ticket.resource)
     }
 
-    /// Grants to a called ticket. The verdict is on the request, so any of its attempts may bring it.
+    /// Grants the lock to a called ticket, whose policies have evaluated it again and allowed it.
+    ///
+    /// Unlike `Leave` and `Detach`, this does not check which attempt is attached to the ticket.
+    /// The verdict is on the request, so it holds for all its attempts.
     pub(crate) fn approve(&mut self, order: &Approve) -> Outcome {
         let Some(ticket) = self.state.tickets.get(&order.ticket).cloned() else {
             return Outcome::Refused(Refusal::NotWaiting);
@@ -51,7 +60,9 @@ impl Step<'_> {
             && let Covers::GrantAfter(at_call) = ticket.approval.covers
             && at_call <= seen
         {
-            // The lock has been reserved since before the verdict, however many others were granted.
+            // The policies ran after the call, and the lock has been reserved since the call. So
+            // the previous grant that they saw is still the last one. Skip the check for later
+            // grants, which would fail if very many other locks were granted meanwhile.
             approval.covers = Covers::GrantNow;
         }
         if !self.state.outdating.allows_grant(approval, &ticket.resource, ticket.mode) {
@@ -62,7 +73,8 @@ impl Step<'_> {
             && let Some(lease) = self.state.leases.get_mut(&ticket.lease)
             && lease.single()
         {
-            // Nothing has been promised under the TTL that it had as a waiter.
+            // A waiter has been promised no validity yet. So the TTL from its arrival can be
+            // replaced, and need not count as the longest TTL either.
             lease.ttl_ms = ttl_ms;
             lease.longest_ttl_ms = ttl_ms;
         }
@@ -78,8 +90,11 @@ impl Step<'_> {
         Outcome::Done { more: false }
     }
 
-    /// All grants of a lock have the same bindings until those change. So it is enough to note the
-    /// grants whose own policies read the previous one.
+    /// Remembers the grant that was just made on `resource`, if its policies read the lock's
+    /// previous grant. It outdates other requests whose policies saw the same previous grant.
+    ///
+    /// We need not remember other grants. All requests for a lock have the same bindings, so if one
+    /// reads the previous grant, all do. And a change of the bindings outdates approvals anyway.
     pub(crate) fn note_newest_grant(&mut self, resource: &ResourceName, approval: Approval) {
         if matches!(approval.covers, Covers::GrantAfter(_)) {
             let token = Token(self.state.head.last_token);
@@ -87,7 +102,11 @@ impl Step<'_> {
         }
     }
 
-    /// Outdates the approvals for all locks with this prefix.
+    /// Records that the enforced bindings have changed for the locks whose names start with
+    /// `prefix`, which outdates earlier approvals for them.
+    ///
+    /// Nothing is recorded before command version 7, which has no approvals, or while the catalog
+    /// was never written, so that no policy exists.
     pub(crate) fn note_rebinding(&mut self, prefix: &str) {
         let catalog_version = self.state.catalog.version;
         if self.state.head.command_version < Command::SEVENTH || catalog_version == 0 {

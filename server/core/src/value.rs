@@ -4,7 +4,8 @@ use crate::fnv::Digest;
 use std::fmt;
 use std::sync::Arc;
 
-/// Shared bytes with their digest, so that a digest of the state does not read them again.
+/// A value of the catalog: shared bytes, and their digest. The digest is computed once, so that
+/// each digest of the state need not read the bytes again.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Value {
     pub(crate) digest: u128,
@@ -12,7 +13,7 @@ pub struct Value {
 }
 
 impl Value {
-    /// Digests the bytes.
+    /// Wraps the bytes, and computes their digest.
     #[must_use]
     pub fn new(bytes: Arc<[u8]>) -> Self {
         Self { digest: Digest::new().bytes(&bytes).finish(), bytes }

@@ -32,39 +32,40 @@ pub struct LockView {
     pub queue: Vec<Arc<Ticket>>,
     /// The number of waiters.
     pub queue_length: usize,
-    /// When the oldest of them asked, by the proposer's wall clock.
+    /// The stamp (time in milliseconds) at which the longest-waiting request joined the queue.
     pub waiting_since_ms: Option<u64>,
 }
 
 /// A lease with its grants and tickets.
 #[derive(Debug, Clone)]
 pub struct LeaseView {
-    /// Its id.
+    /// The lease's id.
     pub id: LeaseId,
-    /// Its owner.
+    /// The lease's owner.
     pub owner: Arc<Owner>,
-    /// Its TTL, in milliseconds.
+    /// The lease's current TTL, in milliseconds.
     pub ttl_ms: u64,
-    /// The longest TTL so far. A new leader allows this much, since an earlier one may have
-    /// promised it.
+    /// The longest TTL that the lease has ever had. A new leader waits this long before it expires
+    /// the lease, because an earlier leader may have promised that much to the client.
     pub longest_ttl_ms: u64,
-    /// Opened for one grant, and ends with it.
+    /// Whether this is a single lease: one that was opened for one grant, and ends with it.
     pub single: bool,
-    /// When it was opened, by the proposer's wall clock.
+    /// The stamp (time in milliseconds) at which the lease was opened.
     pub opened_at_ms: u64,
-    /// Its grants, up to the requested count.
+    /// The lease's grants, up to the requested count.
     pub grants: Vec<Arc<Grant>>,
     /// The number of grants.
     pub grants_total: usize,
-    /// Its tickets, up to the requested count.
+    /// The lease's tickets, up to the requested count.
     pub tickets: Vec<Arc<Ticket>>,
     /// The number of tickets.
     pub tickets_total: usize,
-    /// Lost grants that the client has not confirmed.
+    /// The grants that were taken from this lease, and that renewals still have to report to the
+    /// client.
     pub lost: Vec<LostGrant>,
-    /// The address that opened it.
+    /// The address of the client that opened the lease.
     pub address: Option<IpAddr>,
-    /// The metadata of the request that opened it.
+    /// The metadata of the request that opened the lease.
     pub metadata: Option<Metadata>,
 }
 
@@ -114,19 +115,24 @@ impl LockTable {
         Token(self.state.head.last_token)
     }
 
-    /// The largest wall clock seen, in milliseconds.
+    /// The stamp of the newest log entry, in milliseconds. Stamps follow the proposers' wall
+    /// clocks, but never go back.
     #[must_use]
     pub fn at_ms(&self) -> u64 {
         self.state.head.at_ms
     }
 
-    /// The dates of the stamps.
+    /// The calendar, which translates stamps to times on the wall clock.
     #[must_use]
     pub fn calendar(&self) -> Calendar {
         self.state.head.calendar
     }
 
-    /// Whether the calendar needs a log entry at this time, also one that changes nothing else.
+    /// Whether the leader must write a log entry now, even an empty one, to keep the calendar
+    /// right.
+    ///
+    /// The calendar learns the time only from log entries. So an idle cluster needs one when the
+    /// clock has stepped, and from time to time after a set-back.
     #[must_use]
     pub fn needs_stamp(&self, now_ms: u64) -> bool {
         let head = &self.state.head;
@@ -155,7 +161,8 @@ impl LockTable {
         }
     }
 
-    /// An owner's usage: (grants + tickets, leases).
+    /// How much of the service's limits an owner uses. Returns the number of its grants and tickets
+    /// together, and the number of its leases.
     #[must_use]
     pub fn used_by(&self, owner: &Owner) -> (u64, u64) {
         self.state.clients.get(owner).map_or((0, 0), |client| {
@@ -163,13 +170,14 @@ impl LockTable {
         })
     }
 
-    /// What all clients of a principal use. Anonymous clients are not counted.
+    /// The grants, tickets, leases and metadata of all clients of a principal. The anonymous
+    /// principal is not counted, so its usage is always zero.
     #[must_use]
     pub fn used_by_principal(&self, principal: &Principal) -> Used {
         self.state.principals.of(principal)
     }
 
-    /// What all clients use.
+    /// The grants, tickets, leases and metadata of all clients together.
     #[must_use]
     pub fn used_in_all(&self) -> Used {
         Used {
@@ -180,7 +188,7 @@ impl LockTable {
         }
     }
 
-    /// An owner's grants and tickets.
+    /// The number of an owner's grants, and the number of its tickets.
     #[must_use]
     pub fn held_and_queued(&self, owner: &Owner) -> (u32, u32) {
         self.state.clients.get(owner).map_or((0, 0), |client| (client.grants, client.tickets))
@@ -192,7 +200,8 @@ impl LockTable {
         self.state.queue_len(resource)
     }
 
-    /// The most waiters for a resource.
+    /// The most waiters that a resource's queue may have: the limit of its domain, or else that of
+    /// the service.
     #[must_use]
     pub fn queue_max(&self, resource: &ResourceName) -> u32 {
         self.state.queue_max(resource)
@@ -204,7 +213,7 @@ impl LockTable {
         &self.state.catalog
     }
 
-    /// When the oldest remembered request or lease ended.
+    /// The time at which the oldest request or lease that is still remembered has ended.
     #[must_use]
     pub fn oldest_ended_at_ms(&self) -> Option<u64> {
         self.state.ended.first().map(|(_, row)| row.ended_at_ms)
@@ -216,7 +225,8 @@ impl LockTable {
         self.state.domains.get(name).copied()
     }
 
-    /// Domains with settings of their own, by name, after `after`.
+    /// A page of the domains that have settings of their own, by name, starting behind the cursor
+    /// `after`.
     #[must_use]
     pub fn domains(
         &self,
@@ -239,13 +249,17 @@ impl LockTable {
         self.state.domains.len()
     }
 
-    /// Predicts a refusal from the counters and holders. Valid only for requests that are not
-    /// repeats. `None` does not promise success.
+    /// The refusal that this acquire is sure to get in the current state, so that the leader can
+    /// refuse it without writing to the log.
+    ///
+    /// Use this only for new requests, because a repeat may already own the lock. It checks only
+    /// some of the rules, so `None` does not promise that the acquire succeeds.
     #[must_use]
     pub fn sure_refusal(&self, request: &Acquire) -> Option<Refusal> {
         let (state, limits) = (&self.state, &self.state.limits);
         if state.head.pause_ms > 0 {
-            // A repeat must learn that the restore ended its grant.
+            // Let a repeat through to the log despite the pause. It must learn what became of its
+            // first attempt, for example that a restore has ended its grant.
             let pause_ms = state.head.pause_ms;
             return (!self.remembers(request)).then_some(Refusal::GrantsPaused { pause_ms });
         }
@@ -278,19 +292,21 @@ impl LockTable {
         !self.admits(resource, Mode::Exclusive, None)
     }
 
-    /// Whether the holders and the called tickets of a resource let such a request in.
+    /// Whether the holders of a resource leave room for a request with this mode and these permits.
+    /// Called tickets count as holders, and other waiters are ignored.
     #[must_use]
     pub fn admits(&self, resource: &ResourceName, mode: Mode, permits: Option<u16>) -> bool {
         self.state.locks.get(resource).is_none_or(|lock| lock.admits(mode, permits))
     }
 
-    /// Whether the bindings that are enforced on a grant's lock may have changed since it was made.
+    /// Whether the enforced bindings of a grant's lock may have changed since the grant was made.
     #[must_use]
     pub fn is_rebound_since(&self, grant: &Grant) -> bool {
         self.state.outdating.is_rebound_after_grant(&grant.resource, grant.token)
     }
 
-    /// The same for a waiter, since the verdict with which it joined the queue.
+    /// Whether the enforced bindings of a waiter's lock may have changed since the verdict with
+    /// which the waiter joined the queue.
     #[must_use]
     pub fn is_rebound_since_arrival(&self, ticket: &Ticket) -> bool {
         let version = ticket.approval.catalog_version;
@@ -323,7 +339,8 @@ impl LockTable {
         Some(queue.all.range(..=crate::queue::queue_key(ticket)).count())
     }
 
-    /// Whether the request id is remembered.
+    /// Whether the acquire's request id is known, as waiting, granted or ended. If so, the acquire
+    /// is treated as a repeat.
     #[must_use]
     pub fn remembers(&self, request: &Acquire) -> bool {
         let Some(id) = &request.request_id else { return false };
@@ -342,7 +359,8 @@ impl LockTable {
         }
     }
 
-    /// A lock with at most `shown` holders and waiters each; `None` if it is free.
+    /// A view of a lock, with at most `shown` holders and `shown` waiters. `None` if the lock has
+    /// neither holders nor waiters.
     #[must_use]
     pub fn lock_view(&self, resource: &ResourceName, shown: usize) -> Option<LockView> {
         let lock = self.state.locks.get(resource)?;
@@ -383,7 +401,8 @@ impl LockTable {
         self.state.leases.get(&id)?.metadata()
     }
 
-    /// The lost grants of a live lease.
+    /// The grants that were taken from this lease while it lived on, and that renewals still have
+    /// to report to the client.
     #[must_use]
     pub fn lost_on(&self, id: LeaseId) -> &[LostGrant] {
         self.state.lost_on(id)
@@ -395,8 +414,11 @@ impl LockTable {
         Some(self.lease_view_of(id, self.state.leases.get(&id)?, shown))
     }
 
-    /// The leases that a new leader must time, each with the longest TTL that an earlier leader may
-    /// have promised. Omits ending leases and single leases that only wait.
+    /// The leases for which a new leader must start a deadline, each with the longest TTL that an
+    /// earlier leader may have promised.
+    ///
+    /// Leaves out the leases that are already ending, and single leases that only wait, because
+    /// their TTL starts at the grant.
     pub fn watched_leases(&self) -> impl Iterator<Item = (LeaseId, u64)> {
         let watched = self.state.leases.iter().filter(|(_, lease)| {
             !matches!(lease.content, Content::Single(Item::Ticket(_))) && lease.ending().is_none()
@@ -404,7 +426,7 @@ impl LockTable {
         watched.map(|(id, lease)| (*id, lease.longest_ttl_ms))
     }
 
-    /// Partly ended leases.
+    /// The leases that are being ended in several steps, and still need `Continue` commands.
     pub fn ending_leases(&self) -> impl Iterator<Item = LeaseId> {
         self.state.ending.iter().copied()
     }

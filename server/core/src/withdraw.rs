@@ -1,4 +1,5 @@
-//! Withdraw: ends whatever a request has got, and keeps it from getting anything later.
+//! Withdraw: ends the ticket or grant of a request that its client has given up, and refuses any
+//! copy of the request that arrives later.
 
 use crate::command::{EndedHow, LeftHow, Withdraw};
 use crate::machine::Step;
@@ -18,6 +19,8 @@ impl Step<'_> {
             },
             Some(Request::Ended(_)) => Outcome::Withdrawn(RequestState::Ended),
             None => {
+                // The acquire may still be on its way. Remember its id as cancelled, so that it is
+                // refused when it arrives, instead of getting a lock that nobody will release.
                 let RequestKey { owner, id, .. } = key;
                 let what = EndedWhat::Request { owner, id, fingerprint: UNSEEN, token: None };
                 self.remember_ended(EndedHow::Cancelled, what);
@@ -26,7 +29,10 @@ impl Step<'_> {
         }
     }
 
-    /// Does nothing to a request for another resource, which may lie outside the caller's scope.
+    /// Ends the ticket or grant of a withdrawn request, and returns which of the two it had.
+    ///
+    /// Returns `None` and changes nothing if the request is for another resource than the command
+    /// names. The caller's scope was checked only for the named resource.
     fn end_live(&mut self, got: Got, order: &Withdraw) -> Option<RequestState> {
         let resource = &order.resource;
         let was = match got {

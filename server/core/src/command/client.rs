@@ -8,16 +8,18 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// One or many holders.
+/// Whether a request wants the lock for itself, or shares it with other holders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Mode {
-    /// One holder, whose token fences.
+    /// The only holder. Its token can be used for fencing.
     Exclusive,
-    /// Many holders and no exclusive one. Its tokens do not fence: it is for reading.
+    /// One of many holders, none of which is exclusive. This mode is meant for reading, because its
+    /// tokens cannot be used for fencing.
     Shared,
 }
 
-/// Key-value pairs from the client. The HTTP layer bounds each request, the core bounds the total.
+/// Key-value pairs that a client attaches to a grant or lease. The HTTP layer limits their size in
+/// each request, and the core limits the total.
 pub type Metadata = Arc<[(Arc<str>, Arc<str>)]>;
 
 /// The lease that a grant will belong to.
@@ -27,12 +29,12 @@ pub enum Basis {
     Single {
         /// The new lease's id.
         lease: LeaseId,
-        /// Its time to live, in milliseconds.
+        /// The new lease's TTL, in milliseconds.
         ttl_ms: u64,
     },
     /// An existing lease, which can hold many grants.
     Explicit {
-        /// Its id.
+        /// The existing lease's id.
         lease: LeaseId,
     },
 }
@@ -57,44 +59,57 @@ pub struct Acquire {
     pub basis: Basis,
     /// Exclusive or shared.
     pub mode: Mode,
-    /// Queue if the lock is not free.
+    /// Whether to join the queue if the lock is not free, instead of being refused.
     pub wait: bool,
-    /// Makes a repeat find the ticket or grant of the first request.
+    /// The client's id for this request. A repeat with the same id finds the ticket or grant of the
+    /// first attempt, instead of making a second one.
     pub request_id: Option<RequestId>,
-    /// The grant passes on unless a renewal or release arrives within this many milliseconds.
+    /// If set, the holder must renew or release within this many milliseconds of the grant.
+    /// Otherwise the lock passes on to the next waiter.
     pub claim_ms: Option<u64>,
-    /// Keep the ticket for the claim window when the wait ends without a grant.
+    /// Whether the ticket stays in the queue for the claim window when the wait times out, so that
+    /// a repeat of the request keeps its place.
     pub keep_place: bool,
-    /// Grants that the client already holds.
+    /// The grants that the client says it already holds, for deadlock detection.
     pub holding: Vec<Holding>,
     /// The client's metadata.
     pub metadata: Option<Metadata>,
-    /// Higher goes first; 0 unless a policy set it.
+    /// The priority in the queue; a higher one is served first. It is 0 unless a policy has set it.
     pub priority: u8,
     /// The longest TTL that the policies allow on this grant, in milliseconds.
     ///
-    /// From command version 3 on, a single lease is shortened to it unless it is below the shortest
-    /// TTL. Any other lease above it is refused. With [`Self::REPEAT_ONLY`], only a repeat
-    /// succeeds.
+    /// From command version 3 on, a single lease with a longer TTL is shortened to the cap, unless
+    /// the cap is below the shortest allowed TTL. In all other cases, a request whose lease has a
+    /// longer TTL is refused. With the cap [`Self::REPEAT_ONLY`], only a repeat succeeds.
     pub ttl_cap_ms: Option<u64>,
     /// The verdicts of the policies.
     pub policies: Option<Arc<[PolicyVerdict]>>,
     /// The address that the request came from.
     #[serde(skip)]
     pub address: Option<IpAddr>,
-    /// Makes a shared lock a semaphore: the request is granted only while fewer than this many hold it.
+    /// Makes a shared lock a semaphore: the request is granted only while the lock has fewer than
+    /// this many holders.
     #[serde(skip)]
     pub permits: Option<u16>,
-    /// What its policies have seen. That of a repeat is ignored.
+    /// What the request's policies saw, so that nothing is granted on an outdated verdict. The
+    /// approval of a repeat is ignored.
     #[serde(skip)]
     pub approval: Approval,
 }
 
 impl Acquire {
-    /// The TTL cap of a repeat that no policy has evaluated. A new request is refused under it.
+    /// A special TTL cap that lets only a repeat of a known request succeed.
+    ///
+    /// The leader sets it when it skips the policies because it knows the request id. If the id is
+    /// forgotten before the command is applied, the acquire counts as new. This cap then refuses
+    /// it, so it gets no grant that the policies have not evaluated.
     pub const REPEAT_ONLY: u64 = 0;
-    /// The TTL cap of an acquire on a lease that is not live, which no policy has evaluated. Every
-    /// lease exceeds it. Unlike [`Self::REPEAT_ONLY`] it lets the rule name the lease as the cause.
+    /// A special TTL cap for an acquire whose lease is not live, and which the leader therefore
+    /// proposes without evaluating the policies.
+    ///
+    /// Every lease's TTL exceeds this cap, so nothing can be granted. [`Self::REPEAT_ONLY`] would
+    /// be refused early for the cap itself, whereas this cap lets the refusal name the lease as the
+    /// cause.
     pub const DEAD_LEASE: u64 = 1;
 }
 
@@ -105,7 +120,7 @@ pub struct OpenLease {
     pub lease: LeaseId,
     /// The lease's owner.
     pub owner: Owner,
-    /// Its time to live, in milliseconds.
+    /// The lease's TTL, in milliseconds.
     pub ttl_ms: u64,
     /// The client's metadata.
     pub metadata: Option<Metadata>,
@@ -130,13 +145,17 @@ pub struct GrantRef {
 pub struct Caller {
     /// The authenticated identity.
     pub principal: Principal,
-    /// The client id. It is checked only if given.
+    /// The caller's client id. If it is given, it must match the owner's.
     pub client: Option<ClientId>,
 }
 
 impl Caller {
-    /// Whether this caller may act for `owner`. Anybody may for an anonymous one, so that no lock is
-    /// lost when its holder gets a credential. Below command version 4 every caller is anonymous.
+    /// Whether this caller may act for `owner`: the principals match, and so do the client ids if
+    /// the caller has given one.
+    ///
+    /// Any principal may act for an anonymous owner. Otherwise a holder that starts to use a
+    /// credential could no longer renew or release its locks. Below command version 4, every caller
+    /// is anonymous.
     #[must_use]
     pub fn is(&self, owner: &Owner) -> bool {
         (self.principal == owner.principal || owner.principal.is_anonymous())
@@ -144,20 +163,20 @@ impl Caller {
     }
 }
 
-/// A request that its client has given up.
+/// Withdraws an acquire that its client has given up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Withdraw {
     /// The client that sent the request.
     pub owner: Owner,
-    /// The id that it gave the request.
+    /// The request id of the acquire.
     pub request_id: RequestId,
-    /// The resource that it asked for.
+    /// The resource that the acquire asked for.
     pub resource: ResourceName,
 }
 
 impl Withdraw {
-    /// Names the request.
+    /// Creates the command that withdraws this request of `owner`.
     #[must_use]
     pub fn new(owner: Owner, request_id: RequestId, resource: ResourceName) -> Self {
         Self { owner, request_id, resource }

@@ -7,32 +7,32 @@ use serde::{Deserialize, Serialize};
 pub enum LeftHow {
     /// The wait timed out.
     TimedOut,
-    /// Its connection is gone.
+    /// The waiter's connection is gone.
     Disconnected,
     /// The client cancelled the wait.
     Cancelled,
-    /// Its lease ended.
+    /// The ticket's lease ended.
     LeaseEnded,
     /// The wait would deadlock.
     Deadlock,
-    /// A policy no longer lets it wait.
+    /// A policy evaluated the waiting request again, and denied it.
     Denied,
 }
 
 /// How a grant or lease ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum EndedHow {
-    /// The holder released it.
+    /// The holder released the grant, or ended the lease.
     Released,
-    /// Its deadline passed.
+    /// The lease was not renewed before its deadline.
     Expired,
-    /// An operator ended it.
+    /// An operator ended the grant by a forced release.
     Forced,
     /// An operator revoked the lease.
     Revoked,
-    /// The client did not claim it in time, or withdrew its request.
+    /// The client did not claim the grant in time, or withdrew its request, so the lock passed on.
     PassedOn,
-    /// A restore or recovery ended it.
+    /// The grant or lease was ended by a restore, or by the recovery from a possible loss of data.
     Restored,
     /// The wait was cancelled before there was a grant.
     Cancelled,

@@ -1,8 +1,11 @@
 //! Commands of the lock table.
 //!
-//! A command carries every input of its effect: the proposer supplies random ids and the wall
-//! clock. Limits come from the replicated state. A command that a leader decides from its memory
-//! carries that term and is void in an entry of any other term.
+//! A command carries every input of its effect, so that all nodes apply it alike: the proposer
+//! supplies random ids and the wall clock, and limits come from the replicated state.
+//!
+//! A leader decides some commands from its own memory, such as the expiry of a lease. Such a
+//! command carries that leader's term, and has no effect in an entry of any other term. In the
+//! meantime another leader may have renewed the lease, which the first cannot know.
 //!
 //! The order of fields and variants is the stored format: see [`crate::stored`].
 
@@ -29,14 +32,15 @@ use serde::{Deserialize, Serialize};
 pub struct Header {
     /// The Raft term in which the entry was proposed.
     pub term: u64,
-    /// The wall clock of the proposer, for display and retention by age only.
+    /// The proposer's wall clock, in milliseconds. It dates records for display and for retention
+    /// by age. No lock rule depends on it.
     pub at_ms: u64,
 }
 
 /// A command in the log.
 ///
-/// A variant of version 1 is stored under its position. Later variants are `#[serde(skip)]`, and
-/// the node's codec gives them their tags.
+/// The variants of command version 1 are stored under their position in this enum, so never reorder
+/// them. Later variants are `#[serde(skip)]`, and the node's codec gives them their tags.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Asks for a lock.
@@ -51,7 +55,8 @@ pub enum Command {
         grant: GrantRef,
         /// The new TTL, in milliseconds.
         ttl_ms: u64,
-        /// The version of the catalog whose bindings allow this TTL. It replaces the grant's own cap.
+        /// If the policies have evaluated this TTL, the version of the catalog whose bindings
+        /// allowed it. The cap that the grant got at its acquire then no longer applies.
         #[serde(skip)]
         approved_in: Option<u64>,
     },
@@ -66,7 +71,7 @@ pub enum Command {
     CancelWait {
         /// The waiter.
         owner: Owner,
-        /// The request that waits.
+        /// The request id of the waiting acquire.
         request_id: RequestId,
     },
     /// Runs an operator's action and records it, even if it is refused.
@@ -75,101 +80,120 @@ pub enum Command {
     Expire {
         /// The leases.
         leases: Vec<LeaseId>,
-        /// The term of the decision.
+        /// The Raft term in which the leader decided this. In any other term, the command has no
+        /// effect.
         term: u64,
     },
-    /// Ends a draining grant whose deadline passed on the leader's clock.
+    /// Ends a grant that an operator has drained, once its deadline has passed on the leader's
+    /// clock.
     EndDrained {
         /// The grant's token.
         token: Token,
-        /// The term of the decision.
+        /// The Raft term in which the leader decided this. In any other term, the command has no
+        /// effect.
         term: u64,
     },
-    /// Ends a grant that was never delivered or not claimed in time.
+    /// Ends a grant that never reached its client or was not claimed in time, so that the lock
+    /// passes on to the next waiter.
     PassOn {
         /// The grant's token.
         token: Token,
-        /// The attachment that missed the grant. A newer attachment voids the command.
+        /// The number of the request's attempt that missed the grant. If a repeat has received the
+        /// grant since, the command has no effect.
         attachment: u32,
-        /// The term of the decision.
+        /// The Raft term in which the leader decided this. In any other term, the command has no
+        /// effect.
         term: u64,
     },
-    /// Marks a ticket as disconnected. It stays queued for the claim window.
+    /// Marks a ticket as detached, because no request waits on it any more. The ticket gets no
+    /// grant, but keeps its place for the claim window.
     Detach {
         /// The ticket.
         ticket: TicketId,
-        /// The lost attachment. A newer one voids the command.
+        /// The number of the request's attempt that has stopped waiting. If a repeat has attached
+        /// to the ticket since, the command has no effect.
         attachment: u32,
-        /// The term of the decision.
+        /// The Raft term in which the leader decided this. In any other term, the command has no
+        /// effect.
         term: u64,
     },
     /// Removes a ticket from its queue.
     Leave {
         /// The ticket.
         ticket: TicketId,
-        /// The attachment that ends. A newer one voids the command. From command version 7 on,
-        /// a denial ends any attachment.
+        /// The number of the request's attempt that has stopped waiting. If a repeat has attached
+        /// to the ticket since, the command has no effect. From command version 7 on, a denial by a
+        /// policy is the exception: it removes the ticket whichever attempt is attached.
         attachment: u32,
-        /// The reason.
+        /// Why the ticket leaves.
         how: LeftHow,
-        /// The term of the decision.
+        /// The Raft term in which the leader decided this. In any other term, the command has no
+        /// effect.
         term: u64,
     },
-    /// Continues ending a lease that is too large for one step.
+    /// Removes the next grants and tickets of a lease that has too many to end in one step.
     Continue {
         /// The lease.
         lease: LeaseId,
     },
-    /// Forgets ended requests and leases older than the cut-off.
+    /// Forgets old ended requests and leases, and drops old records from the history.
     Trim {
-        /// The cut-off for requests and leases, by the wall clock.
+        /// Requests and leases that ended before this time are forgotten.
         ended_before_ms: u64,
         /// History records that ended before this instant are dropped.
         history_before_ms: u64,
     },
     /// Replaces the limits.
     SetLimits(Box<Limits>),
-    /// Bootstraps the cluster, once.
+    /// Gives a new cluster its id and its limits. Only the first such command has an effect.
     Bootstrap {
         /// The cluster's id.
         cluster: ClusterId,
-        /// The limits that it starts with.
+        /// The limits that the cluster starts with.
         limits: Box<Limits>,
     },
-    /// Acknowledges lost grants, which removes them from their lease.
+    /// Removes lost grants from their lease's list, after renewals have reported them to the
+    /// client.
     ConfirmEnded {
         /// The lease.
         lease: LeaseId,
         /// The tokens that were reported to the client.
         tokens: Vec<Token>,
     },
-    /// Allows commands up to a version that every member supports.
+    /// Raises the cluster's command version, once every member supports the new one.
     RaiseCommandVersion {
-        /// The new command version, which never falls.
+        /// The new command version. A value below the current version does not lower it.
         to: u16,
     },
-    /// Ends a grant pause: by the leader's clock, every earlier grant has expired.
+    /// Ends a grant pause, once every grant from before the pause has expired by the leader's
+    /// clock.
     EndGrantPause {
-        /// The term of the decision.
+        /// The Raft term in which the leader decided this. In any other term, the command has no
+        /// effect.
         term: u64,
     },
-    /// Makes every later token higher than `floor`, for storage that has seen another service.
+    /// Makes every later token higher than `floor`. Without that, fenced storage that has already
+    /// seen higher tokens, for example of another lock service, would refuse ours.
     #[serde(skip)]
     RaiseTokenFloor {
         /// A floor at or below the newest token changes nothing.
         floor: u64,
     },
-    /// The last renewal times of leases, by the leader's wall clock. Renewals bypass the log, so
-    /// this carries them into the history. It applies to the rest of its entry.
+    /// Tells when each of these leases was last renewed, by the leader's wall clock.
+    ///
+    /// Renewals bypass the log, so the state machine does not know these times. It puts them into
+    /// the history records of the grants that later commands of the same log entry end.
     #[serde(skip)]
     NoteRenewals(Vec<(LeaseId, u64)>),
     /// Changes the catalog.
     #[serde(skip)]
     WriteCatalog(Box<WriteCatalog>),
-    /// Grants to a called ticket.
+    /// Grants the lock to a called ticket, after its policies have evaluated it again and allowed
+    /// it.
     #[serde(skip)]
     Approve(Box<Approve>),
-    /// Ends the ticket or grant of a request, and refuses its later copies.
+    /// Ends the ticket or grant of a request that its client has given up. Copies of the request
+    /// that arrive later are refused.
     #[serde(skip)]
     Withdraw(Box<Withdraw>),
 }

@@ -1,4 +1,4 @@
-//! The commands of operators, which the audit records.
+//! The commands of operators. They are recorded in the audit log.
 
 use crate::ids::{LeaseId, Revision, Token};
 use crate::limits::DomainLimits;
@@ -11,9 +11,11 @@ use std::sync::Arc;
 /// When a forced release lets the next client in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForceWhen {
-    /// At the lease's deadline. Renewals are refused, and holders never overlap.
+    /// At the lease's deadline. Until then renewals are refused, so the holder stops in time and
+    /// never overlaps with the next one.
     Drain,
-    /// At once. The holder may still act on its grant: this is the only allowed overlap.
+    /// At once. The old holder may still be using the lock when the next one gets it. This is the
+    /// only case in which the service allows two holders to overlap.
     Now,
 }
 
@@ -37,7 +39,8 @@ pub enum Action {
     ForceRelease {
         /// The resource.
         resource: ResourceName,
-        /// The token that the operator saw. Nothing changes if it is no longer live.
+        /// The token that the operator saw. If that grant has ended since, nothing changes, so a
+        /// newer holder keeps the lock.
         token: Token,
         /// When the next client is let in.
         when: ForceWhen,
@@ -51,28 +54,30 @@ pub enum Action {
     SetDomain {
         /// The domain.
         domain: Arc<str>,
-        /// Its limits.
+        /// The domain's new limits, or `None` to remove them.
         limits: Option<DomainLimits>,
-        /// The precondition.
+        /// The version that the domain's settings must have for the change to be made.
         expected: Expected,
     },
     /// Records a membership or leadership change. Raft makes the change itself.
     ChangeCluster {
         /// The change.
         change: ClusterChange,
-        /// Its progress.
+        /// Whether the change is about to be made, was refused or was made.
         stage: Stage,
     },
-    /// The record of an audited [`WriteCatalog`], which makes the change itself.
+    /// Appears in the audit record of a [`WriteCatalog`]. This action changes nothing, because the
+    /// write makes the change itself.
     ChangeCatalog {
         /// The name of the action in the API.
         action: Arc<str>,
-        /// What it changed.
+        /// What the write changed.
         target: Arc<str>,
     },
-    /// Makes going on safe after the end of the log may have been lost; see [`crate::restore`].
+    /// Pauses grants and raises the tokens, after the last entries of the log may have been lost.
+    /// Grants in those entries may still be in use; see [`crate::restore`].
     PauseGrants {
-        /// Every new token is above this.
+        /// Every new token is above this floor.
         floor: u64,
         /// The longest TTL that the lost entries may have granted, in milliseconds.
         ttl_ms: u64,
@@ -83,7 +88,7 @@ pub enum Action {
     RefuseCatalog {
         /// The name of the action in the API.
         action: Arc<str>,
-        /// What it would have changed, and why it was refused.
+        /// What the write would have changed, and why it was refused.
         target: Arc<str>,
     },
 }
@@ -91,18 +96,21 @@ pub enum Action {
 /// Changes the [catalog](crate::catalog).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteCatalog {
-    /// The version that the writes were decided on.
+    /// The version of the catalog that the writes are based on. If the catalog has another version
+    /// by now, the command is refused.
     pub expected: u64,
     /// The new values. `None` removes a key.
     pub writes: BTreeMap<Arc<str>, Option<Value>>,
-    /// Without it, the write has no event and no revision.
+    /// The details for the audit record. Without them, the write emits no event and does not raise
+    /// the revision.
     pub audit: Option<CatalogAudit>,
-    /// The prefixes of the locks whose enforced bindings it changes. `None` may change those of any lock.
+    /// The name prefixes of the locks whose enforced bindings this write changes. Earlier approvals
+    /// for those locks become outdated. `None` means that any lock may be affected.
     #[serde(skip)]
     pub rebinds: Option<Vec<Arc<str>>>,
 }
 
-/// What the audit and the watchers learn of a [`WriteCatalog`].
+/// Describes a [`WriteCatalog`] for the audit log and for clients that watch events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CatalogAudit {
     /// The operator.
@@ -113,7 +121,7 @@ pub struct CatalogAudit {
     pub reason: Arc<str>,
     /// The name of the action in the API.
     pub action: Arc<str>,
-    /// What it changes.
+    /// What the write changes.
     pub target: Arc<str>,
 }
 
@@ -145,11 +153,11 @@ pub enum ClusterChange {
 /// The progress of a [`ClusterChange`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// It is about to be made.
+    /// The change is about to be made.
     Begun,
-    /// It was not made.
+    /// The change was not made.
     Refused,
-    /// It was made.
+    /// The change was made.
     Done,
 }
 

@@ -1,4 +1,4 @@
-//! What the policies have said about a request, as its grant keeps it.
+//! The verdicts of the policies on a request, in the form in which its grant stores them.
 
 use super::client::{Acquire, Basis};
 use crate::approval::Approval;
@@ -6,26 +6,29 @@ use crate::ids::TicketId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Grants to a called ticket, on the terms that its policies have set at its turn.
+/// Grants the lock to a called ticket, whose policies have evaluated it again at its turn. The TTL,
+/// the cap and the verdicts of that evaluation replace those from the request's arrival.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Approve {
     /// The ticket.
     pub ticket: TicketId,
-    /// The term of the decision.
+    /// The Raft term in which the leader decided this. In any other term, the command has no
+    /// effect.
     pub term: u64,
-    /// What the policies have seen.
+    /// What the policies saw in the new evaluation. If that is outdated too, nothing is granted.
     pub approval: Approval,
-    /// The TTL of its lease, if that is a single one.
+    /// The new TTL of the ticket's lease, if that is a single lease.
     pub ttl_ms: Option<u64>,
     /// The longest TTL that the policies allow.
     pub ttl_cap_ms: Option<u64>,
-    /// Their verdicts.
+    /// The verdicts of the new evaluation.
     pub policies: Option<Arc<[PolicyVerdict]>>,
 }
 
 impl Approve {
-    /// Takes the terms from the ticket's request, which has been evaluated again.
+    /// Builds the command from the ticket's request, after the policies have evaluated it again.
+    /// The TTL of a single lease is shortened to the new cap.
     #[must_use]
     pub fn new(ticket: TicketId, term: u64, request: &Acquire) -> Self {
         let Acquire { basis, approval, ttl_cap_ms, .. } = *request;
@@ -44,17 +47,21 @@ pub struct PolicyVerdict {
     pub name: Arc<str>,
     /// The policy's version.
     pub version: Arc<str>,
-    /// `allow`, `adjust`, ... From command version 4 on, lines may follow: see [`Self::annotated`].
+    /// The verdict's word, such as `allow` or `adjust`. From command version 4 on, further lines
+    /// may follow with the policy's notes: see [`Self::annotated`].
     pub verdict: Arc<str>,
 }
 
 impl PolicyVerdict {
-    /// No note has a control character.
+    /// The line in `verdict` that marks the policy which set the TTL cap. It cannot be taken for a
+    /// note, because notes contain no control characters.
     const SET_CAP: &str = "\t";
     const NOTES_BYTES_MAX: usize = 512;
 
-    /// Adds the notes that fit, and whether this policy set the TTL cap. They share the stored field
-    /// of the verdict, so grants and their history keep their format.
+    /// Adds the policy's notes, as many as fit, and a mark if this policy set the TTL cap.
+    ///
+    /// Both are appended to `verdict` as further lines. A new field would have changed the stored
+    /// format of grants and of their history.
     #[must_use]
     pub fn annotated(self, notes: &[String], set_cap: bool) -> Self {
         if notes.is_empty() && !set_cap {
@@ -69,18 +76,22 @@ impl PolicyVerdict {
         Self { verdict: lines.collect::<Vec<_>>().join("\n").into(), ..self }
     }
 
-    /// `allow`, `adjust`, ...
+    /// The verdict's word, such as `allow` or `adjust`, without the notes.
     #[must_use]
     pub fn word(&self) -> &str {
         self.verdict.lines().next().unwrap_or_default()
     }
 
-    /// What the policy noted for operators.
+    /// The notes that the policy has left for operators.
     pub fn notes(&self) -> impl Iterator<Item = &str> {
         self.verdict.lines().skip(1).filter(|line| *line != Self::SET_CAP)
     }
 
-    /// The policy that set a grant's TTL cap. If none named one, all have evaluated that TTL.
+    /// The verdict of the policy that is responsible for a grant's TTL cap.
+    ///
+    /// That is the verdict that is marked as having set the cap, or else the first `adjust`. If no
+    /// policy has set a cap, the cap is the requested TTL. All policies have evaluated that TTL, so
+    /// the first verdict is returned.
     #[must_use]
     pub fn of_cap(verdicts: &[Self]) -> Option<&Self> {
         let marked = verdicts.iter().find(|one| one.verdict.lines().any(|it| it == Self::SET_CAP));

@@ -8,27 +8,33 @@ use crate::approval::Approval;
 impl Command {
     /// The version that every cluster begins with.
     pub const FIRST: u16 = 1;
-    /// Adds client addresses, last renewals, the token floor and [`Stage::Done`].
+    /// Version 2 adds client addresses, the times of last renewals, the token floor and
+    /// [`Stage::Done`].
     pub const SECOND: u16 = 2;
-    /// Adds the catalog, and shortens a single lease to its cap.
+    /// Version 3 adds the catalog. It also shortens the TTL of a single lease to the policies' cap,
+    /// instead of refusing the acquire.
     pub const THIRD: u16 = 3;
-    /// Adds [`Action::PauseGrants`], [`Action::ResumeGrants`], [`Action::RefuseCatalog`],
+    /// Version 4 adds [`Action::PauseGrants`], [`Action::ResumeGrants`], [`Action::RefuseCatalog`],
     /// [`LeftHow::Denied`] and the shares of domains.
     pub const FOURTH: u16 = 4;
-    /// Adds [`Acquire::permits`](super::Acquire::permits).
+    /// Version 5 adds semaphores: [`Acquire::permits`](super::Acquire::permits).
     pub const FIFTH: u16 = 5;
-    /// Adds no command. A detached ticket keeps later requests out of a lock that is held, and counts
-    /// in deadlock detection.
+    /// Version 6 adds no command, but changes two rules for detached tickets. While the lock is
+    /// held, later requests cannot pass such a ticket. It also counts in deadlock detection.
     pub const SIXTH: u16 = 6;
-    /// Adds [approvals](crate::approval) and [`Command::Withdraw`].
-    /// A detached ticket keeps later requests out only while the
-    /// holders would not admit it. Stamps go on advancing after the wall clock was set back.
+    /// Version 7 adds [approvals](crate::approval) and [`Command::Withdraw`].
+    ///
+    /// It also changes two rules. Later requests can pass a detached ticket whenever the holders
+    /// would admit that ticket. And stamps go on advancing after the wall clock was set back.
     pub const SEVENTH: u16 = 7;
     /// The highest version that this build applies.
     pub const NEWEST: u16 = Self::SEVENTH;
 
-    /// Drops approvals and display-only fields that are too new for `command_version`, so that a cluster
-    /// keeps granting during an upgrade.
+    /// Removes the parts of this command that `command_version` does not have yet and that the
+    /// command can do without: approvals, and fields that are only displayed.
+    ///
+    /// During an upgrade, a new leader runs with the old command version. Without this, it could
+    /// not propose ordinary acquires, and the cluster would stop granting.
     pub fn fit_to_version(&mut self, command_version: u16) {
         match self {
             _ if command_version >= Self::SEVENTH => {}
@@ -49,8 +55,9 @@ impl Command {
 
     /// The lowest version that a node must support to apply this command.
     ///
-    /// Changed fields or a changed effect make a new command. The old one keeps its effect, or two
-    /// releases would disagree about one log.
+    /// A command with new fields or a new effect counts as a new command, and needs a new version.
+    /// The old command must keep its effect, or two releases would derive different states from one
+    /// log.
     #[must_use]
     pub fn version(&self) -> u16 {
         match self {
