@@ -99,11 +99,11 @@ impl<'a> Wait<'a> {
 
     /// Whether this wait is queued behind `other` and conflicts with it.
     fn is_behind(&self, other: &Wait<'_>) -> bool {
-        self.resource == other.resource && self.key > other.key && clash(self.mode, other.mode)
+        self.resource == other.resource && self.key > other.key && conflicts(self.mode, other.mode)
     }
 }
 
-fn clash(one: Mode, other: Mode) -> bool {
+fn conflicts(one: Mode, other: Mode) -> bool {
     one == Mode::Exclusive || other == Mode::Exclusive
 }
 
@@ -246,7 +246,7 @@ impl State {
         let places = (visited.map_or(Bound::Unbounded, Bound::Included), Bound::Excluded(wait.key));
         let earlier = waiters.into_iter().flat_map(move |waiters| waiters.range(places));
         let tickets = earlier.map(move |((_, id), other)| {
-            let ticket = self.tickets.get(id).filter(|_| clash(wait.mode, *other));
+            let ticket = self.tickets.get(id).filter(|_| conflicts(wait.mode, *other));
             ticket.map(|ticket| ticket.lease)
         });
         holders.map(|token| self.grants.get(&token).map(|grant| grant.lease)).chain(tickets)

@@ -5,7 +5,7 @@
 
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};
-use crate::index::{ByLabel, Piece};
+use crate::index::{ByClientId, Piece};
 use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::Grant;
@@ -101,7 +101,7 @@ impl LockTable {
         let mut import = Import {
             state: State { head, limits: Arc::new(*limits), ..State::default() },
             before: None,
-            unclaimed: 0,
+            missing_requests: 0,
             items: Vec::new(),
         };
         for row in rows {
@@ -118,7 +118,7 @@ struct Import {
     before: Option<Key>,
     /// How many of the tickets and grants so far have a request id whose `Row::Live` has not been
     /// read yet. It must be 0 at the end.
-    unclaimed: usize,
+    missing_requests: usize,
     /// The grants and tickets that have been read, but not yet added to their leases.
     /// `put_on_leases` adds them all at the end.
     items: Vec<Unplaced>,
@@ -180,7 +180,7 @@ impl Import {
         let owner = owner.clone();
         client.leases += 1;
         if client.leases == 1 {
-            self.state.index.owners.insert(ByLabel(owner.clone()), ());
+            self.state.index.owners.insert(ByClientId(owner.clone()), ());
         }
         if !row.single {
             self.state.index.put_lease(&owner, row.id);
@@ -230,7 +230,7 @@ impl Import {
         self.items.push(Unplaced { lease, single, owner: owner.clone(), item });
         self.state.metadata_bytes += metadata_bytes(grant.metadata.as_ref());
         self.state.principals.count(&grant.owner, Used::grant(grant.metadata.as_ref()));
-        self.unclaimed += usize::from(grant.request_id.is_some());
+        self.missing_requests += usize::from(grant.request_id.is_some());
         let (_, lock) = self.state.locks.get_or_default(&grant.resource);
         if !lock.is_compatible_with(grant.mode) || !self.state.slots.fits(&grant) {
             return Err(ImportError::TwoHolders(grant.resource.clone()));
@@ -254,7 +254,7 @@ impl Import {
         self.state.change_client(&owner, |client| client.tickets += 1);
         self.state.metadata_bytes += metadata_bytes(ticket.metadata.as_ref());
         self.state.principals.count(&ticket.owner, Used::ticket(ticket.metadata.as_ref()));
-        self.unclaimed += usize::from(ticket.request_id.is_some());
+        self.missing_requests += usize::from(ticket.request_id.is_some());
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {
             self.state.on_behalf.insert((*lease, ticket.id), ());
         }
@@ -312,7 +312,7 @@ impl Import {
         }
         // This cannot underflow: the grant or ticket was counted when it was read, and no request
         // occurs twice, because `put` has checked that the rows strictly ascend.
-        self.unclaimed -= 1;
+        self.missing_requests -= 1;
         let owner = self.intern(&request.owner);
         self.state.change_client(&owner, |client| client.requests += 1);
         let live = Request::Live { fingerprint: request.fingerprint, got: request.got };
@@ -352,7 +352,7 @@ impl Import {
             .find(|(_, lease)| lease.content == Content::Single(NOTHING_YET));
         match empty {
             Some((id, _)) => Err(ImportError::EmptyLease(*id)),
-            None if self.unclaimed > 0 => Err(ImportError::DanglingRequest),
+            None if self.missing_requests > 0 => Err(ImportError::DanglingRequest),
             None if !self.state.catalog.is_sound() => Err(ImportError::Catalog),
             None => Ok(LockTable { state: self.state }),
         }

@@ -20,13 +20,13 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Index {
     /// Every ticket and grant, by client id.
-    items: CowMap<Labelled<Piece>, ()>,
+    items: CowMap<ClientKey<Piece>, ()>,
     /// The explicit leases, by client id. Single leases are not listed here, because each is found
     /// through its one grant or ticket in `items`.
-    leases: CowMap<Labelled<LeaseId>, ()>,
+    leases: CowMap<ClientKey<LeaseId>, ()>,
     /// The owners that have a lease. Owners that have only ended requests are left out, because
     /// there may be a million of them.
-    pub(crate) owners: CowMap<ByLabel, ()>,
+    pub(crate) owners: CowMap<ByClientId, ()>,
     /// Resources with a queue.
     pub(crate) contended: CowMap<ResourceName, ()>,
 }
@@ -108,19 +108,19 @@ impl fmt::Debug for Piece {
 /// The principal is not compared. `what` is unique without it, so a cursor need not name the
 /// principal. The groups are in the order of their checksums, which no reader sees.
 #[derive(Debug, Clone)]
-struct Labelled<T> {
+struct ClientKey<T> {
     checksum: u64,
     owner: Arc<Owner>,
     what: T,
 }
 
-impl<T> Labelled<T> {
+impl<T> ClientKey<T> {
     fn new(owner: Arc<Owner>, what: T) -> Self {
         Self { checksum: owner.client.checksum(), owner, what }
     }
 }
 
-impl<T: Ord> Ord for Labelled<T> {
+impl<T: Ord> Ord for ClientKey<T> {
     fn cmp(&self, other: &Self) -> Ordering {
         // Compare the texts of the client ids only if the checksums are equal and the owners are
         // different allocations. The state stores each owner once, so that is rare.
@@ -133,25 +133,25 @@ impl<T: Ord> Ord for Labelled<T> {
     }
 }
 
-impl<T: Ord> PartialOrd for Labelled<T> {
+impl<T: Ord> PartialOrd for ClientKey<T> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<T: Ord> PartialEq for Labelled<T> {
+impl<T: Ord> PartialEq for ClientKey<T> {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl<T: Ord> Eq for Labelled<T> {}
+impl<T: Ord> Eq for ClientKey<T> {}
 
 /// An owner, sorted by client id and then by principal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ByLabel(pub(crate) Arc<Owner>);
+pub(crate) struct ByClientId(pub(crate) Arc<Owner>);
 
-impl Ord for ByLabel {
+impl Ord for ByClientId {
     fn cmp(&self, other: &Self) -> Ordering {
         if Arc::ptr_eq(&self.0, &other.0) {
             return Ordering::Equal;
@@ -161,7 +161,7 @@ impl Ord for ByLabel {
     }
 }
 
-impl PartialOrd for ByLabel {
+impl PartialOrd for ByClientId {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
@@ -170,13 +170,13 @@ impl PartialOrd for ByLabel {
 impl Index {
     pub(crate) fn put(&mut self, owner: &Arc<Owner>, item: Item, single: bool) {
         let what = Piece::new(item, single);
-        self.items.insert(Labelled::new(owner.clone(), what), ());
+        self.items.insert(ClientKey::new(owner.clone(), what), ());
     }
 
     /// Adds many tickets and grants to the index. It sorts them first, because inserting in key
     /// order is several times faster.
     pub(crate) fn put_all(&mut self, items: Vec<(Arc<Owner>, Piece)>) {
-        let keys = items.into_iter().map(|(owner, what)| Labelled::new(owner, what));
+        let keys = items.into_iter().map(|(owner, what)| ClientKey::new(owner, what));
         let mut keys: Vec<_> = keys.collect();
         keys.sort_unstable();
         for key in keys {
@@ -186,15 +186,15 @@ impl Index {
 
     pub(crate) fn take(&mut self, owner: &Arc<Owner>, item: Item, single: bool) {
         let what = Piece::new(item, single);
-        self.items.remove(&Labelled::new(owner.clone(), what));
+        self.items.remove(&ClientKey::new(owner.clone(), what));
     }
 
     pub(crate) fn put_lease(&mut self, owner: &Arc<Owner>, lease: LeaseId) {
-        self.leases.insert(Labelled::new(owner.clone(), lease), ());
+        self.leases.insert(ClientKey::new(owner.clone(), lease), ());
     }
 
     pub(crate) fn take_lease(&mut self, owner: &Arc<Owner>, lease: LeaseId) {
-        self.leases.remove(&Labelled::new(owner.clone(), lease));
+        self.leases.remove(&ClientKey::new(owner.clone(), lease));
     }
 
     /// The tickets and grants of a client, in ascending order, starting behind the cursor `after`.
@@ -203,7 +203,7 @@ impl Index {
         client: &ClientId,
         after: Option<Piece>,
     ) -> impl Iterator<Item = Piece> + use<'_> {
-        of_label(&self.items, client, after, Piece(0))
+        of_client(&self.items, client, after, Piece(0))
     }
 
     /// The tickets and grants of a client below `before`, descending.
@@ -213,7 +213,7 @@ impl Index {
         before: Option<Piece>,
     ) -> impl Iterator<Item = Piece> {
         let what = before.unwrap_or(Piece(u64::MAX));
-        let end = Labelled::new(Arc::new(Owner::first_of(client)), what);
+        let end = ClientKey::new(Arc::new(Owner::first_of(client)), what);
         let below = self.items.downwards_from(Some(end)).map(|(item, ())| item);
         let client = client.clone();
         below.take_while(move |item| item.owner.client == client).map(|item| item.what)
@@ -225,7 +225,7 @@ impl Index {
         client: &ClientId,
         after: Option<LeaseId>,
     ) -> impl Iterator<Item = LeaseId> + use<'_> {
-        of_label(&self.leases, client, after, LeaseId(0))
+        of_client(&self.leases, client, after, LeaseId(0))
     }
 
     /// The owners that have a lease, starting behind the cursor `after`. If `client` is given, only
@@ -235,8 +235,8 @@ impl Index {
         client: Option<&ClientId>,
         after: Option<&Owner>,
     ) -> impl Iterator<Item = &Arc<Owner>> {
-        let first = client.map(|client| ByLabel(Arc::new(Owner::first_of(client))));
-        let after = after.map(|after| ByLabel(Arc::new(after.clone())));
+        let first = client.map(|client| ByClientId(Arc::new(Owner::first_of(client))));
+        let after = after.map(|after| ByClientId(Arc::new(after.clone())));
         let from = match (&first, &after) {
             (Some(first), Some(after)) if after < first => Bound::Included(first),
             (_, Some(after)) => Bound::Excluded(after),
@@ -255,24 +255,24 @@ impl Index {
 
     pub(crate) fn has(&self, owner: &Arc<Owner>, item: Item, single: bool) -> bool {
         let what = Piece::new(item, single);
-        let key = Labelled::new(owner.clone(), what);
+        let key = ClientKey::new(owner.clone(), what);
         // Keys compare equal whatever their principal, so check the stored owner as well.
         self.items.get_key(&key).is_some_and(|found| found.owner == *owner)
     }
 
     pub(crate) fn has_lease(&self, owner: &Arc<Owner>, lease: LeaseId) -> bool {
-        let key = Labelled::new(owner.clone(), lease);
+        let key = ClientKey::new(owner.clone(), lease);
         self.leases.get_key(&key).is_some_and(|found| found.owner == *owner)
     }
 }
 
-fn of_label<'a, T: Ord + Copy>(
-    map: &'a CowMap<Labelled<T>, ()>,
+fn of_client<'a, T: Ord + Copy>(
+    map: &'a CowMap<ClientKey<T>, ()>,
     client: &ClientId,
     after: Option<T>,
     first: T,
 ) -> impl Iterator<Item = T> + use<'a, T> {
-    let probe = Labelled::new(Arc::new(Owner::first_of(client)), after.unwrap_or(first));
+    let probe = ClientKey::new(Arc::new(Owner::first_of(client)), after.unwrap_or(first));
     let from = if after.is_some() { Bound::Excluded(&probe) } else { Bound::Included(&probe) };
     let label = client.clone();
     map.range_from(from)

@@ -2,7 +2,7 @@
 
 use crate::command::{Caller, EndedHow, LeftHow, OpenLease};
 use crate::ids::LeaseId;
-use crate::index::ByLabel;
+use crate::index::ByClientId;
 use crate::machine::Step;
 use crate::name::{Owner, ResourceName};
 use crate::outcome::{Bound, EventKind, Outcome, Refusal};
@@ -191,7 +191,7 @@ impl Step<'_> {
             client.leases == 1
         });
         if first {
-            self.state.index.owners.insert(ByLabel(owner.clone()), ());
+            self.state.index.owners.insert(ByClientId(owner.clone()), ());
         }
     }
 
@@ -203,7 +203,7 @@ impl Step<'_> {
             client.leases == 0
         });
         if last {
-            self.state.index.owners.remove(&ByLabel(owner.clone()));
+            self.state.index.owners.remove(&ByClientId(owner.clone()));
         }
     }
 

@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub(crate) const SCAN_MAX: usize = 10_000;
 /// Skipping all locks of a domain takes a new search in the map. Towards a page's scan limit, that
 /// counts as this many scanned entries.
-const JUMP_COST: usize = 10;
+const DOMAIN_SKIP_COST: usize = 10;
 /// The most grants and tickets of a client id that are checked to decide whether an owner is within
 /// a scope.
 const OWNER_ITEMS_MAX: usize = 256;
@@ -324,7 +324,7 @@ impl LockTable {
                 // A page that starts at the cursor `domain/` has to skip that domain again. We do
                 // not count that skip towards the scan limit, so every page makes progress.
                 if after != Some(all.as_str()) {
-                    page.scanned += JUMP_COST;
+                    page.scanned += DOMAIN_SKIP_COST;
                 }
                 page.last = ResourceName::parse(&all).ok().map(LocksAfter::Name).or(page.last);
                 continue;

@@ -130,7 +130,7 @@ impl Step<'_> {
         else {
             return;
         };
-        if !queue.mixed && priority == 0 {
+        if !queue.has_had_priority && priority == 0 {
             return;
         }
         // The request that gets the lock was first in the queue. So every attached waiter that
@@ -370,7 +370,7 @@ impl Lock {
 impl Queue {
     pub(crate) fn put(&mut self, ticket: &Ticket) {
         let key = queue_key(ticket);
-        self.mixed |= ticket.priority != 0;
+        self.has_had_priority |= ticket.priority != 0;
         self.all.insert(key, ticket.mode);
         if ticket.called {
             self.called.insert(call_key(ticket));

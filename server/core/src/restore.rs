@@ -46,7 +46,7 @@ const REVISION_LIMIT: u64 = 1 << 62;
 /// clock reading without an overflow.
 const PAUSE_MS_MAX: u64 = 366 * 24 * 3_600_000;
 /// The most tickets, grants or leases that one step of a restore ends.
-const PIECE: usize = 4_096;
+const STEP_MAX: usize = 4_096;
 
 /// The parameters of a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -292,7 +292,7 @@ impl Step<'_> {
     /// Ends as many tickets as one step may. Returns false if there were none left.
     fn end_some_tickets(&mut self, how: LeftHow) -> bool {
         let tickets = self.state.tickets.iter().map(|(_, ticket)| ticket.clone());
-        let tickets: Vec<_> = tickets.take(PIECE).collect();
+        let tickets: Vec<_> = tickets.take(STEP_MAX).collect();
         for ticket in &tickets {
             self.end_ticket(ticket, how);
             self.drop_idle(&ticket.resource);
@@ -303,10 +303,10 @@ impl Step<'_> {
     /// Ends the leases for which `ends` is true, with their grants, as far as one step may. Returns
     /// false if there were no such leases left.
     fn end_some_leases(&mut self, ends: fn(&Lease) -> bool) -> bool {
-        let leases = self.state.leases.iter().filter(|(_, lease)| ends(lease)).take(PIECE);
+        let leases = self.state.leases.iter().filter(|(_, lease)| ends(lease)).take(STEP_MAX);
         let leases: Vec<(LeaseId, EndedHow)> =
             leases.map(|(id, lease)| (*id, lease.ending().unwrap_or(EndedHow::Restored))).collect();
-        let (mut budget, mut touched) = (PIECE, Vec::new());
+        let (mut budget, mut touched) = (STEP_MAX, Vec::new());
         for &(id, how) in &leases {
             if budget == 0 {
                 break;

@@ -3,7 +3,7 @@
 
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};
-use crate::index::ByLabel;
+use crate::index::ByClientId;
 use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::principals::{Principals, Used, metadata_bytes};
@@ -293,8 +293,8 @@ impl LockTable {
             .all(|(id, ticket)| index.has(&ticket.owner, Item::Ticket(*id), single(ticket.lease)));
         let many = || state.leases.iter().filter(|(_, lease)| !lease.single());
         let leases = many().all(|(id, lease)| index.has_lease(&lease.owner, *id));
-        let owners: BTreeSet<ByLabel> =
-            state.leases.iter().map(|(_, lease)| ByLabel(lease.owner.clone())).collect();
+        let owners: BTreeSet<ByClientId> =
+            state.leases.iter().map(|(_, lease)| ByClientId(lease.owner.clone())).collect();
         let queues = || state.locks.iter().filter(|(_, lock)| lock.queue.is_some());
         let contended = queues().all(|(name, _)| index.contended.contains(name));
         let lens = [

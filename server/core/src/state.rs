@@ -97,7 +97,7 @@ pub(crate) struct Queue {
     pub(crate) detached: BTreeMap<(Mode, Option<u16>), BTreeSet<QueueKey>>,
     /// Whether any ticket in this queue has ever had a priority above 0. If not, the tickets are
     /// served in order of arrival, and we can skip the search for overtaken waiters.
-    pub(crate) mixed: bool,
+    pub(crate) has_had_priority: bool,
 }
 
 #[derive(Debug, Clone)]
