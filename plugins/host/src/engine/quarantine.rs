@@ -1,30 +1,42 @@
-//! Protects the node from calls that use up their CPU time or fuel. Only those are failures here: any
-//! other fault of a policy costs only its own request.
+//! Protects the node from policy calls that use up their CPU time or fuel.
 //!
-//! A caller whose requests keep failing is blocked. The binding is quarantined only if it fails for
-//! many callers and answers none, or very often. Each revision of a binding has its own record, so a
-//! rollback takes effect at once.
+//! In this module, a *failure* is only such a call. Any other fault of a policy, such as a trap,
+//! affects just its own request, and is not counted.
+//!
+//! A caller whose requests keep failing is *blocked*: the binding does not run for that caller for
+//! a while. The whole binding is *quarantined* only if it fails for many callers with no success in
+//! between, or if it fails very often. So one caller's bad requests do not stop the binding for
+//! everybody. Each revision of a binding has its own record, so a rollback ends a quarantine at
+//! once.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Failures count for so long.
+/// How long a failure counts towards blocking its caller or quarantining the binding.
 const WINDOW: Duration = Duration::from_secs(10);
-/// So many failures hold their caller back.
+/// If this many calls for one caller use up their CPU time or fuel within `WINDOW`, that caller is
+/// blocked.
 const FAILURES: usize = 5;
-/// So many failing callers without an answer between them start a quarantine.
-const CALLERS: usize = 5;
-/// So do so many failures in all. No single caller gets that far.
-const CUTS: usize = 100;
-/// How many failing callers are on record.
+/// If calls for this many different callers use up their CPU time or fuel within `WINDOW`, and no
+/// call succeeds in between, this node quarantines the binding.
+const FAILING_CALLERS_MAX: usize = 5;
+/// If this many calls use up their CPU time or fuel within `WINDOW`, this node quarantines the
+/// binding, even if other calls succeed. A single caller is normally blocked long before, after
+/// `FAILURES` such calls.
+const EXHAUSTED_CALLS_MAX: usize = 100;
+/// The most callers whose failures are tracked, which bounds the memory. Further callers cannot be
+/// blocked, but their failures still count towards a quarantine.
 const RECORDS_MAX: usize = 1024;
 /// How long a caller is blocked, and how long a quarantine lasts.
 pub(super) const PAUSE: Duration = Duration::from_secs(30);
 
-/// Who pays. Renewals are apart: they pass when they are blocked, so failing acquires must not
-/// switch their evaluation off.
+/// The caller against which a failure is counted.
+///
+/// A caller's renewals are counted separately from its acquires, because a blocked renewal is
+/// allowed without being evaluated. Otherwise a caller could send acquires that fail on purpose,
+/// get blocked, and so switch off the policy for its own renewals.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Caller {
     pub name: String,
@@ -46,23 +58,26 @@ pub(super) struct Stopped {
 #[derive(Debug, Default)]
 struct Record {
     failures: Vec<Instant>,
-    held: Option<Stopped>,
+    blocked: Option<Stopped>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     records: HashMap<Caller, Record>,
-    /// The callers that failed since the last answer.
-    unanswered: Vec<(String, Instant)>,
-    cuts: Vec<Instant>,
+    /// The names of the callers whose calls have failed since the last successful call, each with
+    /// the time of its latest failure.
+    failing_callers: Vec<(String, Instant)>,
+    /// The times of the recent failures of all callers.
+    exhausted_calls: Vec<Instant>,
     quarantine: Option<Stopped>,
     last_failure: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Quarantine {
-    /// False while nothing has failed for a pause, so that a healthy policy takes no lock.
-    troubled: AtomicBool,
+    /// Whether `state` may have failures on record. While this is false, calls skip the mutex, so a
+    /// healthy policy takes no lock. The first success after `PAUSE` without a failure clears it.
+    has_failures: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -71,48 +86,55 @@ fn lasting(stopped: Option<&Stopped>, now: Instant) -> Option<Stopped> {
 }
 
 impl Quarantine {
+    /// Checks whether the policy may run for `caller` now. Fails if the binding is quarantined or
+    /// the caller is blocked, and tells until when.
     pub(super) fn enter(
         &self,
         caller: impl FnOnce() -> Caller,
         now: Instant,
     ) -> Result<(), (Stop, Stopped)> {
-        if !self.troubled.load(Ordering::Relaxed) {
+        if !self.has_failures.load(Ordering::Relaxed) {
             return Ok(());
         }
         let state = self.state.lock();
         if let Some(stopped) = lasting(state.quarantine.as_ref(), now) {
             return Err((Stop::Quarantine, stopped));
         }
-        let held =
-            state.records.get(&caller()).and_then(|record| lasting(record.held.as_ref(), now));
-        held.map_or(Ok(()), |stopped| Err((Stop::Blocked, stopped)))
+        let blocked =
+            state.records.get(&caller()).and_then(|record| lasting(record.blocked.as_ref(), now));
+        blocked.map_or(Ok(()), |stopped| Err((Stop::Blocked, stopped)))
     }
 
+    /// Records a successful call, which resets the count of failing callers. If nothing has failed
+    /// for `PAUSE`, every block and quarantine is over, so all records are dropped.
     pub(super) fn answered(&self, now: Instant) {
-        if !self.troubled.load(Ordering::Relaxed) {
+        if !self.has_failures.load(Ordering::Relaxed) {
             return;
         }
         let mut state = self.state.lock();
-        state.unanswered.clear();
+        state.failing_callers.clear();
         if state.last_failure.is_none_or(|at| now >= at + PAUSE) {
             *state = State::default();
-            self.troubled.store(false, Ordering::Relaxed);
+            self.has_failures.store(false, Ordering::Relaxed);
         }
     }
 
-    /// Notes a failure. Returns what it starts.
+    /// Records a call that has used up its CPU time or fuel. Returns the block or the quarantine
+    /// that this failure starts, if any.
     pub(super) fn failed(&self, caller: &Caller, message: &str, now: Instant) -> Option<Stop> {
         let state = &mut *self.state.lock();
-        self.troubled.store(true, Ordering::Relaxed);
+        self.has_failures.store(true, Ordering::Relaxed);
         state.last_failure = state.last_failure.max(Some(now));
         let recent = |at: &Instant| now.saturating_duration_since(*at) < WINDOW;
         let stopped = Some(Stopped { until: now + PAUSE, last_failure: message.into() });
 
-        state.unanswered.retain(|(name, at)| recent(at) && *name != caller.name);
-        state.unanswered.push((caller.name.clone(), now));
-        state.cuts.retain(recent);
-        state.cuts.push(now);
-        if state.unanswered.len() >= CALLERS || state.cuts.len() >= CUTS {
+        state.failing_callers.retain(|(name, at)| recent(at) && *name != caller.name);
+        state.failing_callers.push((caller.name.clone(), now));
+        state.exhausted_calls.retain(recent);
+        state.exhausted_calls.push(now);
+        if state.failing_callers.len() >= FAILING_CALLERS_MAX
+            || state.exhausted_calls.len() >= EXHAUSTED_CALLS_MAX
+        {
             *state =
                 State { quarantine: stopped, last_failure: state.last_failure, ..State::default() };
             return Some(Stop::Quarantine);
@@ -129,10 +151,10 @@ impl Quarantine {
         let record = state.records.entry(caller.clone()).or_default();
         record.failures.retain(recent);
         record.failures.push(now);
-        let holds =
-            record.failures.len() >= FAILURES && lasting(record.held.as_ref(), now).is_none();
-        holds.then(|| {
-            record.held = stopped;
+        let starts_block =
+            record.failures.len() >= FAILURES && lasting(record.blocked.as_ref(), now).is_none();
+        starts_block.then(|| {
+            record.blocked = stopped;
             Stop::Blocked
         })
     }
@@ -141,17 +163,17 @@ impl Quarantine {
         lasting(self.state.lock().quarantine.as_ref(), now)
     }
 
-    /// The callers that are blocked, by name.
+    /// The callers that are blocked now, sorted by name.
     pub(super) fn blocked(&self, now: Instant) -> Vec<(String, Stopped)> {
         let state = self.state.lock();
         let records = state.records.iter();
-        let mut held: Vec<_> = records
+        let mut blocked: Vec<_> = records
             .filter_map(|(caller, record)| {
-                Some((caller.name.clone(), lasting(record.held.as_ref(), now)?))
+                Some((caller.name.clone(), lasting(record.blocked.as_ref(), now)?))
             })
             .collect();
-        held.sort_by(|a, b| a.0.cmp(&b.0));
-        held
+        blocked.sort_by(|a, b| a.0.cmp(&b.0));
+        blocked
     }
 }
 
@@ -169,22 +191,24 @@ mod tests {
 
     #[test]
     fn one_caller_is_blocked_at_any_pace_and_starts_no_quarantine() {
-        for (every_ms, is_held) in [(0, true), (100, true), (2400, true), (2500, false)] {
-            let (quarantine, start, mut held) = (Quarantine::default(), Instant::now(), false);
+        for (every_ms, is_blocked) in [(0, true), (100, true), (2400, true), (2500, false)] {
+            let (quarantine, start, mut blocked) = (Quarantine::default(), Instant::now(), false);
             for now in (0..2_000).map(|n| start + Duration::from_millis(n * every_ms)) {
                 match stop(&quarantine, 1, now) {
                     None => drop(quarantine.failed(&caller(1), "cut", now)),
-                    Some(_) => held = true,
+                    Some(_) => blocked = true,
                 }
                 assert_eq!(stop(&quarantine, 2, now), None);
             }
-            assert_eq!(held, is_held, "{every_ms}");
+            assert_eq!(blocked, is_blocked, "{every_ms}");
         }
     }
 
     #[test]
     fn many_callers_start_a_quarantine_only_without_answers_or_for_the_cpu() {
-        for (answers, stops_at) in [(false, Some(CALLERS)), (true, Some(CUTS))] {
+        for (answers, stops_at) in
+            [(false, Some(FAILING_CALLERS_MAX)), (true, Some(EXHAUSTED_CALLS_MAX))]
+        {
             let (quarantine, now) = (Quarantine::default(), Instant::now());
             let stops = |&n: &usize| {
                 if answers {
