@@ -1,28 +1,35 @@
-//! An upper bound on the age of an append, without assumptions about network delay.
+//! Gives a follower an upper bound on the age of an append, without assumptions about network
+//! delay.
 //!
-//! Each append carries the number of responses that the leader had received. It was therefore made
-//! after the follower sent the last of them, an instant on the follower's own clock. openraft may
-//! build an append some time before it is sent, so the leader uses its count from when it sent the
-//! previous append.
+//! The arrival of an append says nothing about its age, and the nodes' clocks cannot be compared.
+//! So each append carries the number of responses that the leader had received on this connection.
+//! If that number is 7, the append was made after the follower sent its seventh response, and the
+//! follower knows that instant on its own clock. openraft may build an append some time before it
+//! is sent, so the leader uses the count from when it sent the previous append.
 //!
-//! The leader may be deposed without knowing it. So each append also says how long ago a quorum
-//! acknowledged the leader: it knows every commit up to then.
+//! The leader may also have been deposed without knowing it, and then lacks its successor's
+//! commits. So each append says how long ago a quorum last acknowledged the leader. The leader
+//! knows of every commit up to then, and the follower subtracts that time too.
 
 use crate::codec::AppendTiming;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// Response times to keep: more than a leader has in flight. An overflow overestimates staleness.
+/// How many times of responses a follower remembers. This is more than a leader has appends in
+/// flight. If a needed time is forgotten all the same, the staleness is overestimated, which is
+/// safe.
 const ANSWERS_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct LeaderSide {
     answered: u64,
+    /// The value of `answered` when the previous append was sent.
     before: u64,
 }
 
 impl LeaderSide {
-    /// Dates an append that is sent now. `quorum_age` is the time since the last quorum.
+    /// Returns the timing for an append that is about to be sent. `quorum_age` is how long ago a
+    /// quorum last acknowledged this leader, or `None` if none has yet.
     pub(super) fn date_append(&mut self, quorum_age: Option<Duration>) -> AppendTiming {
         let answered = std::mem::replace(&mut self.before, self.answered);
         let quorum_ms = quorum_age.map(|age| age.as_micros().div_ceil(1_000));
@@ -38,6 +45,7 @@ impl LeaderSide {
 #[derive(Debug, Default)]
 pub(super) struct FollowerSide {
     answered: u64,
+    /// The serial number of each recent response, and when it was sent.
     at: VecDeque<(u64, Instant)>,
 }
 
@@ -50,7 +58,8 @@ impl FollowerSide {
         self.at.push_back((self.answered, now));
     }
 
-    /// An instant up to which the sender of this append knows every commit.
+    /// An instant on this node's clock up to which the sender of an append with this `timing` knew
+    /// of every commit. `None` if no such instant is known.
     pub(super) fn current_as_of(&mut self, timing: AppendTiming) -> Option<Instant> {
         while self.at.front().is_some_and(|(nth, _)| *nth < timing.answered) {
             self.at.pop_front();

@@ -1,4 +1,5 @@
-//! Reassembles the bodies of a session within a memory budget.
+//! Reassembles the bodies of forwarded requests and their answers, which arrive in parts, within a
+//! memory budget.
 
 use super::session::{BODY_BYTES_MAX, FORWARDED_MAX};
 use crate::codec::SessionMessage;
@@ -11,10 +12,12 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// The budget of one end of a session, heads included. A message counts from its first part until
-/// its handler is done. It fits two of the largest messages or thousands of typical ones.
+/// The most bytes of messages, heads included, that one end of a session holds in memory. A message
+/// counts from the arrival of its first part until its handler is done. The budget is twice the
+/// largest body, and fits thousands of typical messages.
 pub(super) const SESSION_BYTES_MAX: u64 = 64 << 20;
-/// The largest buffer allocated before a body arrives.
+/// The most memory that is allocated for a body on the strength of its announced size. The buffer
+/// of a larger body grows as its parts arrive.
 const AT_FIRST_MAX: u64 = 1 << 20;
 
 /// A message with its complete body.
@@ -66,7 +69,7 @@ pub(super) fn protocol_violation() -> io::Error {
 }
 
 impl Bodies {
-    /// `gauge` tracks the reserved bytes.
+    /// Starts with an empty budget. `gauge`, if given, is kept up to date with the reserved bytes.
     pub(super) fn new(gauge: Option<IntGauge>) -> Self {
         Self { arriving: HashMap::new(), room: Room { taken: Arc::default(), gauge } }
     }
@@ -148,7 +151,8 @@ impl Head {
 }
 
 impl Room {
-    /// Returns `None` if the budget is exhausted.
+    /// Reserves `bytes` of the budget until the result is dropped. Returns `None` if they do not
+    /// fit.
     pub(super) fn take(&self, bytes: u64) -> Option<Reservation> {
         let taken = self.taken.fetch_add(bytes, Relaxed);
         if let Some(gauge) = &self.gauge {

@@ -1,4 +1,5 @@
-//! Calls a peer. It takes an idle connection or dials, on first use and again after a failure.
+//! The client that calls a peer. On first use, and again after a failure, it takes an idle
+//! connection from the pool or dials a new one.
 
 use super::connection::{Connection, PeerError};
 use super::pool::{Pool, Reach};
@@ -16,17 +17,22 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// An address that accepts no connection for this long has no node behind it.
+/// If an address accepts no connection within this time, it is assumed that no node runs there.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
-/// The probe of a lost member counts the time for which it has been dialled in vain, because that
-/// member, back under a new address, waits for it. TCP sends a lost SYN again after 1 s.
+/// How long a probe tries to connect to a member that has already stopped answering, counted from
+/// when it stopped.
+///
+/// If that member has restarted at a new address, it is not admitted until the probe of its old
+/// address has failed, so the wait should be short. It is still above 1 s, after which TCP resends
+/// a lost SYN.
 const PROBE_LOST_WITHIN: Duration = Duration::from_millis(1_200);
-/// The longest round trip that any profile allows.
+/// The least time that a probe gets to connect: the longest round trip that any Raft profile
+/// allows.
 const PROBE_MIN: Duration = Duration::from_millis(500);
 
 type Greeted = (Connection, NodeInfo, MembershipView);
 
-/// A node that answers at an address. It is empty, or of this cluster.
+/// A node that has answered at an address. It is either empty or belongs to this node's cluster.
 #[derive(Debug)]
 pub(crate) struct Occupant {
     pub(crate) id: u64,
@@ -35,17 +41,18 @@ pub(crate) struct Occupant {
 }
 
 impl Occupant {
-    /// Whether both are one process.
+    /// Whether `self` and `other` are the same process, reached at two addresses or at two times.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.info.process() == other.info.process()
     }
 }
 
-/// Whether a caller tells its own address.
+/// Whether a caller includes its own peer address in its greeting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Introduction {
     WithAddress,
-    /// A node of another cluster cannot call back, and so does not take the caller for a rival.
+    /// The greeting has no address. A node of another cluster then cannot call back, and so does
+    /// not treat the caller as a rival to which it might give way.
     WithoutAddress,
 }
 
@@ -54,13 +61,14 @@ pub(crate) enum Introduction {
 pub(crate) struct PeerClient {
     us: Arc<Identity>,
     peer: u64,
-    /// The address that the caller gave.
+    /// The address with which this client was created.
     entered: String,
     /// The address that worked last.
     address: String,
     /// The expected incarnation, if the peer is a member.
     incarnation: Option<u128>,
     connection: Option<Connection>,
+    /// Whether the greeting only asks who answers. The peer closes the connection after its reply.
     probe: bool,
     introduction: Introduction,
 }
@@ -87,12 +95,13 @@ impl PeerClient {
         }
     }
 
-    /// Asks which process answers as the peer. That one does not probe back.
+    /// Asks which process answers as the peer. The greeting is marked as a probe, so the peer does
+    /// not probe this node in return, which could go on for ever.
     pub(super) async fn probe(self) -> Result<NodeInfo, PeerError> {
         Ok(Self { probe: true, ..self }.connect().await?.1)
     }
 
-    /// Asks who is at each IP address of a name.
+    /// Resolves `address`, and asks which node answers at each of its IP addresses.
     pub(crate) async fn occupants(
         us: &Arc<Identity>,
         address: &str,
@@ -112,13 +121,16 @@ impl PeerClient {
             Some(Err(cause)) => return vec![Err(unreached(address, cause))],
             None => return vec![silent()],
         };
-        // One silent IP address must not hide the answers of the others.
+        // Each IP address is asked in parallel with its own time-out, so that a silent one does not
+        // hide the answers of the others.
         let ask = |socket| runtime::timeout_at(until, client.occupant(address, socket)).boxed();
         let asked: Vec<_> = sockets.into_iter().map(ask).collect();
         join_all(asked).await.into_iter().map(|answer| answer.unwrap_or_else(silent)).collect()
     }
 
-    /// A node tells its id by refusing a greeting for another.
+    /// Asks which node answers at `socket`, without knowing its id. A node refuses a greeting that
+    /// is meant for another id, but names its own id in the refusal. A second greeting then uses
+    /// that id.
     async fn occupant(&self, address: &str, socket: SocketAddr) -> Result<Occupant, PeerError> {
         match self.probe_as(self.peer, address, socket).await {
             Err(PeerError::Unwelcome { why: Unwelcome::OtherNode(id), .. }) => {
@@ -135,8 +147,11 @@ impl PeerClient {
         Ok((info, membership_view))
     }
 
-    /// Takes the connection, and connects if needed. Call [`Self::put_back`] only when every
-    /// request has its response; otherwise drop the connection.
+    /// Takes this client's connection. If it has none, this waits for an idle one from the pool or
+    /// a newly dialled one, whichever comes first.
+    ///
+    /// Call [`Self::put_back`] only when every request has got its response. Otherwise drop the
+    /// connection, or the next request would read an old response.
     pub(super) async fn take(&mut self, within: Duration) -> Result<Connection, PeerError> {
         if let Some(connection) = self.connection.take().and_then(Connection::if_usable) {
             return Ok(connection);
@@ -203,7 +218,8 @@ impl PeerClient {
         PeerError::Silent { address: self.address.clone(), within }
     }
 
-    /// Races the peer's addresses. If all fail, returns the error of the likeliest.
+    /// Dials all known addresses of the peer in a race, and returns the first connection that
+    /// completes its handshake. If all fail, this returns the error of the likeliest address.
     pub(super) async fn connect(&mut self) -> Result<Greeted, PeerError> {
         let addresses = self.addresses();
         let attempts = addresses.iter().map(|address| self.connect_to(address).boxed()).collect();
@@ -228,7 +244,11 @@ impl PeerClient {
         PeerError::Connect { address: format!("node {}", self.peer), cause }
     }
 
-    /// Asks DNS only if the member is not where it was, nor where it last called from.
+    /// Connects to the peer at one address, which may be a host name.
+    ///
+    /// For a name, this first tries the IP address that worked last and the one from which the
+    /// member last called. It asks DNS only if those do not answer quickly, so a DNS outage does
+    /// not separate members that have not moved.
     async fn connect_to(&self, address: &str) -> Result<Greeted, PeerError> {
         let Some((host, port)) = host_and_port(address) else {
             let socket =
@@ -260,8 +280,12 @@ impl PeerClient {
         })
     }
 
-    /// Behind NAT, the source address of a member may lead to the original that it is a copy of,
-    /// which a handshake would accept. So a probe must first find the process that has called.
+    /// Connects to `socket`, the IP address from which the member last called, but only if the
+    /// `process` that called is the one which answers there.
+    ///
+    /// Behind NAT, a copy of a member and its original can share a source address. Dialling it
+    /// could reach the original when the copy has called, and the handshake would accept that,
+    /// because both have the same identity.
     async fn connect_if_same(
         &self,
         address: &str,
@@ -295,8 +319,11 @@ impl PeerClient {
         Ok(Occupant { id, info, is_empty: view.empty })
     }
 
-    /// A name may lead to a copy of the member. So a new process at a new IP address counts only
-    /// if no other one is at the `last`.
+    /// Fails if the process that a host name now leads to may be a copy of the member.
+    ///
+    /// A new process at a new IP address is either the member after a move, or a copy. So this
+    /// probes `last`, the IP address that worked before. It fails if another process of the same
+    /// member answers there, or may be running there without answering.
     async fn check_moved(
         &self,
         address: &str,
@@ -334,7 +361,9 @@ impl PeerClient {
         }
     }
 
-    /// Tells the pool what came of it.
+    /// Connects to the peer at `socket`, and records in the member's pool that it was reached or
+    /// that it refuses connections. A refusal at the address that worked last also wakes
+    /// `failover`.
     async fn connect_at(&self, address: &str, socket: SocketAddr) -> Result<Greeted, PeerError> {
         let greeted = async { self.shake_hands(self.open(address, socket).await?).await }.await;
         let Some(pool) = self.pool() else { return greeted };

@@ -54,7 +54,9 @@ pub(crate) enum PeerError {
 }
 
 impl PeerError {
-    /// Whether the address answered without a node behind it. A proxy accepts first and then closes.
+    /// Whether the error shows that no node listens at the address: the connection was refused,
+    /// reset or closed. A closed connection counts because a proxy in front of a stopped node
+    /// accepts first, and then closes.
     pub(super) fn is_refusal(&self) -> bool {
         use io::ErrorKind::{ConnectionRefused, ConnectionReset, UnexpectedEof};
         match self {
@@ -65,7 +67,11 @@ impl PeerError {
         }
     }
 
-    /// A frozen or crowded process is still there, and a node without descriptors cannot look.
+    /// Whether the peer's process may still be running despite this error.
+    ///
+    /// That is so if the peer is silent, as a frozen process is, if it has no free connection slot,
+    /// or if its original was found beside a copy. It is also so if this node has run out of file
+    /// descriptors, and so could not even try.
     pub(crate) fn peer_may_run(&self) -> bool {
         match self {
             Self::Silent { .. }
@@ -78,7 +84,8 @@ impl PeerError {
         }
     }
 
-    /// Callers take any failure for a node that is down, so a wrong key is logged here.
+    /// Logs this error if the cluster key has caused it, and returns it unchanged. Callers treat
+    /// every failure as a node that is down, so a wrong key would otherwise go unnoticed.
     pub(super) fn noted(self) -> Self {
         let is_of_key = match &self {
             Self::Connect { cause, .. } | Self::Broken { cause, .. } => {
@@ -101,7 +108,8 @@ pub(super) struct Connection {
     pub(super) process: u64,
     pub(super) opened: Instant,
     appends: LeaderSide,
-    /// Set when the connections of its age were found to be dead.
+    /// Is set when all current connections to this member are given up, because one of them was
+    /// found dead or the member has restarted.
     pub(super) abandoned: Latch,
 }
 
@@ -117,7 +125,8 @@ impl Connection {
         }
     }
 
-    /// For an idle connection, on which nothing can arrive but its end.
+    /// Returns this idle connection, unless it was given up or the peer has closed it. No response
+    /// is due on an idle connection, so anything that can be read means that it is unusable.
     pub(super) fn if_usable(mut self) -> Option<Self> {
         let is_dead = self.abandoned.is_set() || self.frames.next().now_or_never().is_some();
         (!is_dead).then_some(self)
@@ -131,7 +140,8 @@ impl Connection {
         }
     }
 
-    /// Dates the next append; see `append_age`.
+    /// Returns the timing for the next append, from which the follower bounds the append's age. See
+    /// `append_age`.
     pub(super) fn date(&mut self, quorum_age: Option<Duration>) -> AppendTiming {
         self.appends.date_append(quorum_age)
     }
@@ -160,7 +170,8 @@ impl Connection {
         }
     }
 
-    /// A peer accepts a session with a heartbeat, and refuses it with a response.
+    /// Waits for the peer's answer to a request for a forwarding session. The peer accepts by
+    /// sending the session's first heartbeat, and refuses with `Reply::Unable`.
     pub(super) async fn receive_heartbeat(&mut self) -> Result<(), PeerError> {
         let bytes = self.next().await?.freeze();
         match (codec::decode_session_message(&bytes), codec::decode_reply(&bytes)) {

@@ -1,14 +1,18 @@
-//! Keeps a copy of a data directory apart from the node that it was copied from.
+//! Keeps a process that runs on a copy of a member's data directory out of the cluster.
 //!
-//! A copy and a moved node have the same files. Only the original can tell them apart, by
-//! answering.
+//! Two processes under one id could vote twice in a term, or each acknowledge entries that the
+//! other lacks. A copy has the same files as a member that has moved to a new address. The only
+//! difference is that, with a copy, the original still answers at the old address.
 //!
-//! - **C1** A process that calls for the first time as a member is admitted only if no other one
-//!   answers at the member's known address. Otherwise it is told, bars its directory and exits.
-//! - **C2** Only the process that was last admitted or reached speaks for a member.
+//! - **C1** A process that calls as a member for the first time is admitted only if no other
+//!   process answers at that member's known address. Otherwise the caller is told that it is a
+//!   copy, bars its directory and exits.
+//! - **C2** A node accepts only one process as each member: the one that it last admitted, or last
+//!   reached by dialling.
 //! - **C3** A node that was started with new addresses for the whole cluster never dials the old
-//!   ones, so copies of all members form a cluster of their own. A directory from there that
-//!   comes back looks like such a move, from addresses that the original never had: it is barred too.
+//!   addresses. So copies of all members form a cluster of their own, and do not disturb the
+//!   original. If a directory from that cluster is later started in the original cluster, it claims
+//!   to have moved from addresses that the original never had, and is barred too.
 
 use super::Identity;
 use super::client::PeerClient;
@@ -16,7 +20,11 @@ use crate::codec::{Hello, Unwelcome};
 use std::io;
 use std::sync::Arc;
 
-/// Refuses a second process under a member's identity (C1). Fails if that cannot be told yet.
+/// Checks whether another process already runs as the member that the caller claims to be (C1), and
+/// returns the refusal to send if so.
+///
+/// Fails if that cannot be decided yet, for example because a process at the member's address
+/// accepts the connection but does not answer.
 pub(super) async fn find_twin(us: &Arc<Identity>, hello: &Hello) -> io::Result<Option<Unwelcome>> {
     let Some(member) = us.unverified(hello) else { return Ok(None) };
     match PeerClient::new(Arc::clone(us), hello.from, &member).probe().await {

@@ -1,7 +1,7 @@
 //! This node's identity, and which callers it trusts.
 //!
-//! As in Raft, the members are those of the newest membership in the log, committed or not. It is
-//! known from the start, before any entry is applied.
+//! As in Raft, the members are those of the newest membership in the log, committed or not. So a
+//! starting node knows its members before it has applied any entry.
 
 mod addresses;
 
@@ -39,33 +39,39 @@ pub(crate) struct Identity {
     pub(crate) pools: Pools,
     info: RwLock<NodeInfo>,
     command_version_max: Option<u16>,
+    /// A checksum of the configured initial members. Two empty nodes talk only if their checksums
+    /// agree.
     initial_members: Option<u32>,
     /// The addresses from `--peers`, by id.
     addresses: BTreeMap<u64, String>,
-    /// The addresses of a confirmed move. With automatic ids they take the place of `--peers`.
+    /// The members' new addresses, after an admin has confirmed that the whole cluster has moved.
+    /// Nodes with automatic ids use these in place of `--peers`.
     moved_to: OnceLock<BTreeMap<u64, String>>,
     shared: Arc<Shared>,
     pub(crate) log: LogStore,
     /// The addresses that members have announced, by id.
     announced: Mutex<BTreeMap<u64, Member>>,
-    /// Where other members say that they reach a member, by its id.
+    /// For each member, the address at which some other member reports that it reaches that member.
     hearsay: Mutex<BTreeMap<u64, Reached>>,
-    /// The admin who has confirmed a move at this node.
+    /// The admin who has confirmed, at this node, that the cluster has moved to new addresses. It
+    /// is kept for the audit record.
     move_author: Mutex<Option<MoveAuthor>>,
-    /// The process that speaks for each member.
+    /// For each member, the one process that this node currently accepts as that member (C2 in
+    /// `copies`).
     processes: Mutex<BTreeMap<u64, Process>>,
     /// The addresses that the members had before the whole cluster was moved or copied.
     left_behind: OnceLock<BTreeMap<u64, String>>,
     /// See [`Hello::moved_from`].
     moved_from: OnceLock<(LogId, u32)>,
-    /// When a second process last called as a member, the member, and the address of that process.
+    /// The last time that a second process claimed to be a member which was already running: when,
+    /// the member's id, and the second process's address.
     twin: Mutex<Option<(Instant, u64, String)>>,
     /// When a node of another cluster last called, and its address.
     foreign_caller: Mutex<Option<(Instant, String)>>,
     dir: PathBuf,
     fatal: Fatal,
     barred: Once,
-    /// Set once Raft runs.
+    /// Raft's metrics, from which the newest membership is read. Set once Raft runs.
     raft: OnceLock<RaftMetrics>,
     /// Set once this node is found to be too old for its cluster.
     outdated: watch::Sender<Option<Outdated>>,
@@ -97,11 +103,12 @@ impl From<&Hello> for Caller {
 /// Which requests a caller may send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trust {
-    /// A member.
+    /// The caller is a member, and may send any request.
     Everything,
-    /// Perhaps a member that this node does not know of yet.
+    /// The caller may be a member that this node does not know of yet. It may send Raft messages,
+    /// but may not forward requests or read.
     Raft,
-    /// A stranger.
+    /// The caller is not accepted as a member, and may only ask for this node's status.
     Nothing,
 }
 
@@ -159,7 +166,8 @@ impl Identity {
         }
     }
 
-    /// Reads the membership from Raft, which has published it, from now on.
+    /// Makes this node read the membership from Raft's metrics from now on. Call this only after
+    /// Raft has published its membership there.
     pub(crate) fn follow(&self, raft: RaftMetrics) {
         self.notice_move(&raft.borrow_watched().membership_config.clone());
         let _ = self.raft.set(raft);
@@ -169,7 +177,7 @@ impl Identity {
         self.id
     }
 
-    /// The highest version of commands that this node knows.
+    /// The highest command version that this node can apply.
     pub(crate) fn knows(&self) -> u16 {
         self.info.read().commands
     }
@@ -179,19 +187,24 @@ impl Identity {
         self.knows().min(self.command_version_max.unwrap_or(u16::MAX))
     }
 
-    /// What this node answers to a greeting. A leader of any release raises the command version by these
-    /// answers. The node's own greetings name all that it knows, so that a cluster which is already
-    /// at a higher command version still admits it.
+    /// What this node says about itself when it answers a greeting.
+    ///
+    /// A leader of any release raises the cluster's command version to what these answers allow. So
+    /// the answer names the version as capped by `--command-version-max`. The greetings that this
+    /// node sends name the uncapped version, so that a cluster which is already above the cap still
+    /// admits the node.
     pub(super) fn welcome_info(&self) -> NodeInfo {
         NodeInfo { commands: self.command_version_max(), ..self.info() }
     }
 
-    /// Changes once, if this node is found to be too old for its cluster.
+    /// Returns a channel that changes once, if this node turns out to be too old for its cluster's
+    /// command version.
     pub(crate) fn outdated(&self) -> watch::Receiver<Option<Outdated>> {
         self.outdated.subscribe()
     }
 
-    /// Marks this node as outdated, which stops it, if it lacks the command version `needs`.
+    /// Marks this node as outdated if it cannot apply the command version `needs`. An outdated node
+    /// stops.
     pub(super) fn require_version(&self, needs: u16) {
         let knows = self.knows();
         if needs > knows {
@@ -212,7 +225,8 @@ impl Identity {
         member_of(&self.info.read())
     }
 
-    /// Stops this node, and bars its data directory.
+    /// Stops this node, and writes `why` to the file `barred`, which prevents a restart on this
+    /// data directory.
     pub(crate) fn stop_barred(&self, why: String) {
         self.barred.call_once(|| {
             self.bar(&why);
@@ -220,7 +234,8 @@ impl Identity {
         });
     }
 
-    /// Bars the data directory. The caller stops the node.
+    /// Writes `why` to the file `barred`, which prevents a restart on this data directory. The
+    /// caller must stop the node.
     pub(crate) fn bar(&self, why: &str) {
         if let Err(cause) = Barrier::put(&self.dir, why) {
             tracing::error!(
@@ -231,7 +246,8 @@ impl Identity {
         }
     }
 
-    /// Persists that this node has been a member. Only such a node can have been removed.
+    /// Records on disk that this node has been a member. If a later membership lacks the node, this
+    /// tells whether it was removed or was never added.
     pub(crate) fn note_membership(&self) {
         self.log.note_member();
     }
@@ -284,7 +300,8 @@ impl Identity {
         self.raft.get().is_some_and(votes)
     }
 
-    /// Whether a quorum can do without this node. If not, no leader is elected without its knowledge.
+    /// Whether the other voters could form a quorum without this node. If they cannot, as in a
+    /// cluster of two, no other leader can be elected without this node knowing.
     fn is_dispensable(&self) -> bool {
         self.raft.get().is_some_and(|raft| {
             let quorum = Quorum::of(raft.borrow_watched().membership_config.membership());
@@ -292,12 +309,17 @@ impl Identity {
         })
     }
 
-    /// Whether this node, as the leader, must admit each new process of a voter ([W4](crate::cluster::witness)).
+    /// Whether this node, as the leader, must wait for a quorum's confirmation before it sends to a
+    /// voter that has restarted ([W4](crate::cluster::witness)).
+    ///
+    /// The rule only serves to detect a cold start. So it is not needed if the token jump is off,
+    /// or if no other leader can have been elected without this node.
     pub(crate) fn screens_processes(&self) -> bool {
         self.is_dispensable() && TokenJump::of(&self.shared.table.read()) == TokenJump::On
     }
 
-    /// The process that speaks for a member, and when this node first saw it.
+    /// The id of the process that this node accepts as `member`, and when this node first met that
+    /// process.
     pub(crate) fn process_of(&self, member: u64) -> Option<(u64, Instant)> {
         self.processes.lock().get(&member).map(|process| (process.id, process.first_seen))
     }
@@ -314,8 +336,8 @@ impl Identity {
     ///
     /// A non-member that names this cluster may send Raft messages: a lagging node may learn of new
     /// members only from one of them, and their election may need its vote. An empty node accepts
-    /// Raft messages from anyone, so that it can bootstrap or join a cluster. Raft then checks them by
-    /// term and log. Forwarded requests and reads are for members only.
+    /// Raft messages from anyone, so that it can bootstrap or join a cluster. Raft then checks them
+    /// by term and log. Forwarded requests and reads are for members only.
     ///
     /// Source: Ongaro's dissertation (2014), section 4.1.
     pub(super) fn trusts(&self, caller: &Caller) -> Trust {
@@ -365,7 +387,8 @@ impl Identity {
         }
     }
 
-    /// A node that belongs to no cluster yet may be about to join one.
+    /// Whether this node may talk to a peer of the cluster `other`. It may unless both have a
+    /// cluster and the two differ: a node without a cluster may be about to join one.
     pub(super) fn same_cluster(&self, other: Option<[u8; 16]>) -> bool {
         match (self.cluster(), other) {
             (Some(ours), Some(theirs)) => ours == theirs,
@@ -382,7 +405,9 @@ impl Identity {
         if hello.command_version <= self.knows() {
             return Ok(());
         }
-        // Trust a non-member's command version only while this node is empty.
+        // This node is too old for the caller's log. That stops the node only if the caller is a
+        // member, or if the node is empty and so knows no members. Otherwise any stranger could
+        // stop it by claiming a high command version.
         if self.is_empty() || self.member_incarnation(hello.from).is_some() {
             self.require_version(hello.command_version);
         }
@@ -398,7 +423,8 @@ pub(crate) fn member_of(info: &NodeInfo) -> Member {
     Member { http: info.http.clone(), peer: info.peer.clone(), incarnation: info.incarnation }
 }
 
-/// Equal on nodes that are configured with the same initial members.
+/// A checksum that is equal on nodes which are configured with the same initial members. `None` if
+/// no initial members are configured.
 fn initial_members_checksum(config: &NodeConfig) -> Option<u32> {
     let initial_members = config.peers.as_ref()?.initial_members.iter();
     let mut text: Vec<String> =
@@ -406,7 +432,8 @@ fn initial_members_checksum(config: &NodeConfig) -> Option<u32> {
     if config.has_auto_id() {
         text.clone_from(&config.join);
         text.sort();
-        // Any initial member may be the first leader, and only that one's floor counts.
+        // The token floors must agree too. Any initial member may become the first leader, and only
+        // the leader's floor is applied.
         text.push(format!("{:?}", config.token_floor.promise()));
     }
     (!text.is_empty()).then(|| crc32fast::hash(text.join(",").as_bytes()))

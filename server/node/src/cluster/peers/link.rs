@@ -1,4 +1,7 @@
-//! The connection below the frames: TLS if there is a cluster key, for as long as that key is accepted.
+//! The byte stream that carries the frames between two peers.
+//!
+//! The stream uses TLS if the node has a cluster key. It fails as soon as the other end's key is
+//! removed from the key file, even on a connection that is already open.
 
 use super::{HANDSHAKE_WITHIN, framed};
 use crate::keys::{ClusterKeys, JOIN};
@@ -20,7 +23,8 @@ use tokio_rustls::TlsConnector;
 
 pub(crate) type Keys = Option<Arc<Reloaded<ClusterKeys>>>;
 
-/// TCP keepalive frees the slot of a caller that has vanished, within a minute.
+/// The idle time before TCP keepalive probes, and the interval between them. Within a minute, they
+/// free the connection slot of a caller that has vanished without closing.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
 const OTHER_KEY: &str =
@@ -30,7 +34,8 @@ const OTHER_KEY: &str =
 pub(crate) struct Link {
     stream: Stream,
     keys: Keys,
-    /// The version of the keys that accepted the other end.
+    /// The version of the cluster keys against which the other end was last checked. When the key
+    /// file is reloaded, the version changes, and the check is repeated.
     checked: Option<u64>,
 }
 
@@ -68,7 +73,8 @@ impl Link {
         Ok(Self { stream: Stream::Tls(Box::new(stream.into())), keys: keys.clone(), checked: None })
     }
 
-    /// A caller without a key gets a link too, so that it can be told: ask [`Link::is_accepted`].
+    /// Accepts a connection from a peer. A caller without a key gets a link too, so that it can be
+    /// told why it is refused. So check [`Link::is_accepted`] before trusting the link.
     pub(super) async fn accept(socket: TcpStream, keys: &Keys) -> io::Result<Self> {
         socket.set_nodelay(true)?;
         sockopt::set_socket_keepalive(&socket, true)?;
@@ -88,7 +94,8 @@ impl Link {
         self.stream.tls().is_some_and(|tls| tls.alpn_protocol() == Some(JOIN))
     }
 
-    /// The stream, unless the key of the other end has been dropped.
+    /// Returns the stream for one read or write. Fails if the other end's key has been removed from
+    /// the key file since the last check.
     fn open(self: Pin<&mut Self>) -> io::Result<Pin<&mut Stream>> {
         let this = self.get_mut();
         let version = this.keys.as_ref().map(|keys| keys.version());
@@ -100,7 +107,8 @@ impl Link {
     }
 }
 
-/// Logs a fault of keys. It repeats with every attempt, and a stranger must not fill the log.
+/// Logs a problem with cluster keys, at most once in ten seconds. The problem recurs with every
+/// connection attempt, and a stranger must not be able to flood the log.
 pub(super) fn warn(what: std::fmt::Arguments<'_>) {
     static NEXT: parking_lot::Mutex<Option<Instant>> = parking_lot::Mutex::new(None);
     let (mut next, now) = (NEXT.lock(), runtime::now());

@@ -25,10 +25,14 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
-/// The limit for all peers together. A voter has up to fourteen, and reconnects at times.
+/// The most connections that all peers together may have open to this node. One voter opens up to
+/// fourteen, and the limit leaves room for reconnects.
 const CONNECTIONS_MAX: usize = 256;
-/// Only its kernel shows that a frozen node is still there (`copies`), and only until this many
-/// connections wait. The others would fill the usual 128 within five seconds.
+/// How many connections the kernel queues until this process accepts them.
+///
+/// While a node is frozen, its kernel still completes connections, which tells its peers that the
+/// process exists and that no copy may replace it (`copies`). That works only until the queue is
+/// full, and the peers' retries would fill the usual 128 places within five seconds.
 const BACKLOG: i32 = 1_024;
 /// The pause after a failed accept, for example when descriptors run out.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
@@ -39,7 +43,8 @@ pub(crate) struct PeerListener {
     listener: TcpListener,
 }
 
-/// Grants a pre-vote that Raft would refuse for the lease of a leader that is gone.
+/// Grants a pre-vote if the leader is gone, although Raft would refuse it because that leader's
+/// lease still runs. Returns `None` to leave the answer to Raft. See `cluster::failover`.
 type EarlyPreVote = Arc<dyn Fn(&VoteRequest) -> Option<VoteResponse> + Send + Sync>;
 
 /// The parts of the node that serve peers.
@@ -57,7 +62,8 @@ pub(crate) struct Host {
     /// The term in which this node serves as the leader.
     pub(crate) leading: watch::Receiver<Option<CommittedLeader>>,
     pub(crate) early_pre_vote: EarlyPreVote,
-    /// What this node tells a node of another cluster.
+    /// Returns the facts that this node gives to a node of another cluster, so that both can decide
+    /// which cluster gives way.
     pub(crate) standing: Arc<dyn Fn() -> Option<Standing> + Send + Sync>,
     pub(crate) metrics: Metrics,
     pub(crate) answers: Answers,
@@ -107,7 +113,8 @@ async fn accept(listener: TcpListener, host: Host, stop: watch::Receiver<bool>) 
             }
         };
         let (host, room, stop) = (host.clone(), Arc::clone(&room), stop.clone());
-        // Inline, so that the log's thread answers an append as soon as it is synced.
+        // The task runs on the inline executor. When the log's thread has synced an append, it then
+        // sends the response itself, without waking another thread.
         runtime::inline::spawn(async move {
             tokio::select! {
                 ended = connection(stream, from, host, &room) => match ended {
@@ -121,7 +128,7 @@ async fn accept(listener: TcpListener, host: Host, stop: watch::Receiver<bool>) 
     }
 }
 
-/// Also returns when the node is dropped.
+/// Waits until `stop` is set, or its sender is dropped with the node.
 async fn stopped(mut stop: watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
@@ -145,7 +152,8 @@ async fn connection(
             .await?;
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the peer does not use TLS"));
     }
-    // Only now, so that strangers take none.
+    // The connection takes a slot only after the cluster key has been checked, so that callers
+    // without the key cannot use up the slots.
     let admitted = room.try_acquire();
     if frames.get_ref().asks_to_join() {
         let answers =
@@ -178,11 +186,13 @@ async fn connection(
         },
         Err(why) => {
             match why {
-                // Normal: the caller tries every known address of another node.
+                // This is no cause for a warning: a caller tries every address that it knows for a
+                // member, and an outdated one may lead here.
                 Unwelcome::OtherNode(_) => {
                     tracing::debug!(node = hello.from, "a peer asked for another node id")
                 }
-                // It asks every few seconds, and `attention` reports it.
+                // A node of another cluster probes every few seconds, so warnings would flood the
+                // log. `leasehold attention` reports that cluster instead.
                 Unwelcome::OtherCluster { .. } if hello.probe => {
                     tracing::debug!(
                         node = hello.from,

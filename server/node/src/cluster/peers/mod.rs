@@ -5,7 +5,7 @@
 //! | `identity` | this node's identity; which callers it trusts |
 //! | `link` | the TLS below the frames |
 //! | `copies` | two processes under one identity |
-//! | `client`, `dial`, `connection` | the calling end: addresses, handshake, requests |
+//! | `client`, `connection` | the calling end: addresses, handshake, requests |
 //! | `pool`, `monitor` | idle connections to each member; round trips |
 //! | `listener`, `serve` | the serving end |
 //! | `network` | openraft's network traits; pipelined appends |
@@ -15,17 +15,21 @@
 //!
 //! Frames are length-delimited; `codec::peer` defines their content. Invariants:
 //!
-//! - Responses come in request order. A caller that stops waiting closes the connection.
+//! - Responses come in request order. So a caller that stops waiting closes the connection, or the
+//!   next request would get the late response.
 //! - A peer's requests in flight are bounded in number and in bytes.
 //! - No frame exceeds [`FRAME_BYTES_MAX`], and no frame makes a node panic.
 //! - Two nodes talk only if they are in the same cluster or one is in none yet. Only members may
 //!   forward requests or read.
-//! - A node that lost its data has lost its votes, and is never taken for its old incarnation.
+//! - A node that has lost its data has also lost its votes, so it is never accepted as the member
+//!   that it was. Peers recognise this by its *incarnation*, a number that is new for each new data
+//!   directory.
 //!
-//! Forwarded requests and Raft messages use separate connections. The frames are our own, because one
-//! connection forwards more requests a second with them than with HTTP/2. Peers use the newest protocol
-//! that both speak, and the greeting grows only at its end. The port takes plain frames beside TLS while
-//! the key file lists `none`: their first byte differs.
+//! Forwarded requests and Raft messages use separate connections. The framing is our own, because
+//! one connection forwards more requests a second with it than with HTTP/2. Two peers use the
+//! newest protocol version that both speak. Every release must be able to read the greeting, so new
+//! fields go only at its end. While the cluster key file lists `none`, the port accepts both
+//! unencrypted and TLS connections, and tells them apart by their first byte.
 
 mod append_age;
 mod bodies;
@@ -57,9 +61,10 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 /// The oldest and newest protocol version of this binary.
 const PROTOCOLS: (u16, u16) = (1, WITNESS_PROTOCOL);
-/// From this version on, a witness says in its vote that it is one.
+/// The first protocol version in which a voter's answer to a vote request says whether the voter is
+/// a witness.
 const WITNESS_PROTOCOL: u16 = 2;
-/// An entry of 256 KiB plus overhead.
+/// The largest frame: room for a log entry of 256 KiB plus overhead.
 const FRAME_BYTES_MAX: usize = 320 << 10;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 

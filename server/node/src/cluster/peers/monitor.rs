@@ -1,6 +1,7 @@
 //! Keeps the pool of each member filled, measures the round trip, and notices dead connections.
 //!
-//! It pings four times a second, so it sees that a leader is gone before Raft's time-outs do.
+//! The monitor pings each member four times a second, and so notices that a leader is gone before
+//! Raft's time-outs do.
 
 use super::client::PeerClient;
 use super::connection::{Connection, PeerError};
@@ -17,18 +18,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// This and [`OVERDUE`] together find forgotten connections before an election begins.
+/// The pause between two pings to a member. Together with [`OVERDUE`], it is short enough to find a
+/// connection that the network has silently dropped before an election begins.
 const PING_EVERY: Duration = Duration::from_millis(250);
-/// Longer than TCP's first retransmission.
+/// If a ping is unanswered for this long, the member counts as silent, and a new connection is
+/// dialled. The time allows for TCP to resend one lost packet.
 const OVERDUE: Duration = Duration::from_millis(400);
 /// The pause after the first failed dial. It doubles up to [`PING_EVERY`].
 const DIAL_AGAIN: Duration = Duration::from_millis(10);
-/// A member that turns this node away logs each attempt.
+/// The pause before dialling a member again that has refused the handshake. It is long, because
+/// that member logs every refusal.
 const DIAL_AGAIN_IF_UNWELCOME: Duration = Duration::from_secs(2);
-/// Connections need no lookups, so only these show a fault of DNS before a restart depends on it.
+/// How often each member's host name is looked up, only to test DNS. Reconnecting uses the last
+/// known IP address, so a DNS fault would otherwise go unnoticed until a restart needs the lookup.
 const RESOLVE_EVERY: Duration = Duration::from_secs(5);
 
-/// Runs a monitor for each other member, until it is dropped.
+/// Runs a monitor for each other member, and publishes their measurements in `state`, until the
+/// future is dropped.
 pub(crate) async fn monitor_members(
     us: Arc<Identity>,
     raft: crate::Raft,
@@ -37,7 +43,8 @@ pub(crate) async fn monitor_members(
     let mut monitors: BTreeMap<(u64, u128), Task> = BTreeMap::new();
     loop {
         let members = raft.server_metrics().borrow_watched().membership_config.clone();
-        // The log of a node that is not a member yet may end in addresses of long ago.
+        // A node monitors nobody until it is a member. While it is joining, its log may end at an
+        // old membership with outdated addresses.
         let is_member = members.get_node(&us.id()).is_some();
         let is_wanted = |id: u64, incarnation: u128| {
             let is_listed = members.get_node(&id).is_some_and(|it| it.incarnation == incarnation);
@@ -115,7 +122,11 @@ impl Monitor {
         }
     }
 
-    /// Returns a connection that works, or `None` as soon as the member closes this one.
+    /// Pings the member on `connection`, and then waits until the next ping is due.
+    ///
+    /// Returns the same connection if it works, or a new one if the ping is overdue and a new
+    /// handshake finishes first. Returns `None` as soon as the connection fails or the member
+    /// closes it.
     async fn check(&self, mut connection: Connection) -> Option<Connection> {
         let replacement = async {
             runtime::sleep(OVERDUE).await;
@@ -126,13 +137,15 @@ impl Monitor {
             biased;
             answered = self.ping(&mut connection) => {
                 if answered.is_err() {
-                    // A member that accepts connections and fails each ping must not cause a storm.
+                    // Without this pause, a member that accepts connections but fails every ping
+                    // would be dialled in a busy loop.
                     runtime::sleep(DIAL_AGAIN).await;
                     return None;
                 }
             }
             mut fresh = replacement => {
-                // A whole handshake has overtaken the ping, so the old connections lead nowhere.
+                // A new connection has finished its handshake while the ping is still unanswered.
+                // So the member is alive, and the old connections to it are dead.
                 self.pool.abandon_connections();
                 fresh.abandoned = self.pool.abandoned();
                 return Some(fresh);
@@ -142,7 +155,8 @@ impl Monitor {
         closed.is_none().then_some(connection)
     }
 
-    /// Every release answers a status request, and needs no disk for it.
+    /// Pings the member and records the round-trip time. The ping is a status request, because
+    /// every release answers that, and does so without waiting for its disk.
     async fn ping(&self, connection: &mut Connection) -> Result<(), PeerError> {
         let sent = runtime::now();
         connection.send(codec::encode_status_request(&self.us.status_request())).await?;
@@ -170,7 +184,8 @@ impl Monitor {
             };
             tokio::select! {
                 reached = attempt => if let Some(connection) = reached { return connection },
-                // The attempt may be waiting at an address that the member has left.
+                // The member has just called from a new address or process. Start again, because
+                // the current attempt may be waiting at the old address.
                 () = self.pool.returned.notified() => {}
             }
             pause = (2 * pause).min(PING_EVERY);
@@ -185,7 +200,8 @@ impl Monitor {
 
     async fn keep_filling(&self) {
         loop {
-            // No election waits for a learner, and many learners would use up the listener's slots.
+            // Only voters keep idle connections to each other. No election depends on a learner,
+            // and the idle connections of many learners would use up a listener's slots.
             let are_voters = self.us.is_voter(self.id) && self.us.is_voter(self.us.id());
             while (are_voters && self.pool.needs_more()) || self.pool.needs_trial() {
                 let Ok(connection) = self.dial().await else { break };
@@ -201,7 +217,8 @@ impl Monitor {
             let host = addresses.first().and_then(|it| host_and_port(it)).map(|(host, _)| host);
             self.pool.note_host(host);
             if let Some(host) = host {
-                // The resolver keeps the fault.
+                // The result is not needed: the resolver remembers a failed or slow lookup, and
+                // `Pools::dns_fault` reports it.
                 let _ = self.us.pools.resolver.resolve(host).await;
             }
             runtime::sleep(RESOLVE_EVERY).await;

@@ -25,18 +25,22 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-/// Appends in flight to one follower.
+/// The most append frames that may be unanswered on one connection to a follower.
 const WINDOW: usize = 64;
-/// A follower responds to entries and votes after its sync, which a slow disk delays. The time-outs
-/// that openraft suggests would treat every stall as a broken connection.
+/// How long to wait for the response to entries or to a vote request. The peer responds only after
+/// it has synced its disk, which may be slow. With the shorter time-outs that openraft suggests,
+/// every stall of a disk would look like a broken connection.
 const SYNCED_WITHIN: Duration = Duration::from_secs(10);
-/// An election saves four votes in a row: the candidate and then the voters save the vote, and then the
-/// result. So many may be left when this node has saved one.
+/// How many more disk writes an election may need after this node has saved a vote.
+///
+/// An election has four writes in a row: the candidate saves its vote, the voters save theirs, the
+/// winner saves the result, and the voters save the result.
 const SAVES_LEFT: u32 = 3;
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 /// The pause before dialling an unreachable peer again.
 const CONNECT_AGAIN: Duration = Duration::from_millis(200);
-/// A new process is admitted with the next heartbeat that a quorum acknowledges.
+/// How often a leader checks whether it may now send to a voter's new process (W4 in
+/// `cluster::witness`). It may as soon as a quorum has acknowledged the next heartbeat.
 const ADMIT_AGAIN: Duration = Duration::from_millis(10);
 
 type RpcError = RPCError<TypeConfig>;
@@ -59,13 +63,16 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     }
 }
 
-/// Each has its own connection, so a snapshot never delays a heartbeat.
+/// The client through which one of openraft's tasks calls one member. Each `Peer` has its own
+/// connection, so a snapshot never delays a heartbeat.
 #[derive(Debug)]
 pub(crate) struct Peer {
     id: u64,
     client: PeerClient,
     peers: Peers,
-    /// The back-off after a failed connect. openraft has none for the heartbeats of its reads.
+    /// After a failed connection attempt, the earliest time for the next one. openraft does not
+    /// back off for the heartbeats that confirm reads, so these would dial a dead peer in a busy
+    /// loop.
     not_before: Option<Instant>,
 }
 
@@ -108,7 +115,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 let (mut pipeline, client) = state?;
                 match pipeline.next().await {
                     Some(Ok(response @ Ok(_))) => Some((Ok(response), Some((pipeline, client)))),
-                    // A rejection or error ends the stream and voids the appends in flight.
+                    // A rejection or an error ends the stream. The connection is dropped, so the
+                    // responses to the other appends in flight are never read.
                     Some(last) => Some((last.map_err(rpc_error), None)),
                     None => {
                         client.put_back(pipeline.connection);
@@ -139,7 +147,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        // On slow disks Raft's time-outs would end each election before it has a result.
+        // Start no new election while the last one may still be saving its votes. On slow disks,
+        // Raft's time-outs would otherwise interrupt every election before it has a result, and no
+        // leader would ever be elected.
         if let Some(saved) = self.peers.us.log.vote_saved()
             && runtime::since(saved.at) < SAVES_LEFT * saved.usually_takes.min(SYNCED_WITHIN)
         {
@@ -174,7 +184,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         req: TransferRequest,
         option: RPCOption,
     ) -> Result<TransferResponse, RpcError> {
-        // Another voter that heard of it would stand at once, while the successor still saves its vote.
+        // openraft announces a transfer to all voters, but only the successor gets the message
+        // here. Any other voter would drop the leader's lease and stand at once, competing with the
+        // successor while that is still saving its vote.
         if *req.to_node_id() != self.id {
             return Ok(Ok(()));
         }
@@ -198,8 +210,12 @@ impl Peer {
         }
     }
 
-    /// A connection to a process that may count towards this leader's quorum. See
-    /// [W4](crate::cluster::witness).
+    /// Returns a connection to the peer, once this leader may count the process at the other end
+    /// towards its quorum.
+    ///
+    /// A voter that has restarted may have forgotten a newer leader, so the other voters must first
+    /// confirm this one ([W4](crate::cluster::witness)). Fails with `NotAdmitted` if they do not
+    /// within two heartbeat intervals.
     async fn admitted_connection(&mut self) -> Result<Connection, PeerError> {
         let connection = self.client.take(CONNECTED_WITHIN).await?;
         let Peers { us, witnesses, timing, .. } = &self.peers;
@@ -222,7 +238,8 @@ impl Peer {
     }
 }
 
-/// One frame in flight. `completes` marks the last frame of an append that may have been split.
+/// An append frame whose response is outstanding. A large append is split into several frames, and
+/// `completes` is true for the last of them.
 struct SentAppend {
     prev: Option<LogId>,
     last: Option<LogId>,
@@ -234,13 +251,16 @@ struct Pipeline<S> {
     connection: Connection,
     peers: Peers,
     input: S,
-    /// The input has had nothing, and will wake this task for a new entry.
+    /// Whether the last poll of `input` returned `Pending`. If so, `input` will wake this task when
+    /// there is a new entry, even if it is not polled again.
     is_input_waiting: bool,
+    /// Whether `input` may yield more appends.
     more: bool,
     sent: VecDeque<SentAppend>,
     /// When the wait for the next response began.
     silent_since: Instant,
-    /// The unsent rest of an append, with its dating.
+    /// The part of an append that has not been sent yet, with the timing that all its frames carry
+    /// (see `append_age`).
     rest: Option<(AppendRequest, AppendTiming)>,
 }
 
@@ -272,8 +292,9 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
                 return None;
             }
             let patience = self.patience();
-            // While the newest entry is unanswered, the input can only have a commit update. That
-            // waits, because the next entry will probably carry it.
+            // While the follower has not answered the log's newest entry, `input` can only yield an
+            // append without entries that updates the commit index. `input` is not polled then,
+            // which saves a message: the next entry will probably carry that index anyway.
             let unanswered = self.sent.back().filter(|it| it.last > it.prev).and_then(|it| it.last);
             let next_append = poll_fn(|cx| {
                 let is_newest = |entry: LogId| self.peers.us.log.last_index() == Some(entry.index);
@@ -307,8 +328,12 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
         }
     }
 
-    /// How long the next response may take. A heartbeat needs no disk, and openraft sends no other
-    /// until it has ended: its connection must be given up before the follower stands for election.
+    /// How long to wait for the next response before the connection counts as dead.
+    ///
+    /// Entries get a long time, because the follower must sync them. A heartbeat needs no disk, and
+    /// gets only the shortest election time-out. openraft sends no further heartbeat while one is
+    /// outstanding, so a longer wait on a dead connection would make the follower start an
+    /// election.
     fn patience(&self) -> Duration {
         match self.sent.front() {
             Some(oldest) if oldest.last > oldest.prev => SYNCED_WITHIN,
@@ -351,7 +376,9 @@ async fn receive(
     }
 }
 
-/// `None` for a faulty peer, such as one that reports entries which were never sent.
+/// Converts a follower's response to the frame `sent` into openraft's result. Returns `None` for a
+/// response that no correct peer gives, such as one that acknowledges entries which were never
+/// sent.
 fn interpret(response: Reply, sent: &SentAppend) -> Option<AppendResult> {
     let Reply::Append(response) = response else { return None };
     match response {
@@ -364,7 +391,8 @@ fn interpret(response: Reply, sent: &SentAppend) -> Option<AppendResult> {
     }
 }
 
-/// The last entry among the first `count`.
+/// The id of the last of the first `count` entries of `ask`. With a `count` of 0, this is the id of
+/// the entry before the append.
 fn last_of(ask: &AppendRequest, count: usize) -> Option<LogId> {
     match count.checked_sub(1).and_then(|last| ask.entries.get(last)) {
         Some(entry) => Some(entry.log_id),
@@ -372,7 +400,8 @@ fn last_of(ask: &AppendRequest, count: usize) -> Option<LogId> {
     }
 }
 
-/// openraft backs off after `Unreachable`, and retries at once after `Network`.
+/// Converts a failed call into openraft's error. The variant decides how openraft retries: after a
+/// pause for `Unreachable`, and at once for `Network`.
 fn rpc_error(cause: PeerError) -> RpcError {
     match cause {
         PeerError::Connect { .. }

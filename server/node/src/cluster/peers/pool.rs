@@ -1,7 +1,7 @@
-//! Idle connections to the other members, and what is known of the way to each.
+//! Idle connections to the other members, and what is known about reaching each member.
 //!
-//! With these, no vote, heartbeat or forwarded request waits for DNS or a handshake. `monitor`
-//! fills the pools and checks them.
+//! Because connections are opened in advance, no vote, heartbeat or forwarded request has to wait
+//! for DNS or a handshake. `monitor` fills the pools and checks their connections.
 
 use super::connection::Connection;
 use crate::codec::Reached;
@@ -14,13 +14,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// A new leader needs one each for its vote, its entries, its heartbeats and a question.
+/// How many idle connections are kept to each member. A new leader needs four at once: for its vote
+/// request, its entries, its heartbeats and one other call.
 const IDLE_MAX: usize = 4;
-/// The round trip is the least of this many samples, so that a busy CPU is not taken for distance.
+/// The round-trip time to a member is the minimum of this many recent pings. With the minimum, a
+/// ping that a busy CPU has delayed does not make the member look far away.
 const SAMPLES_MAX: usize = 16;
-/// Fewer samples may all be of a node that is busy with its start.
+/// No round-trip time is reported before this many pings. The first few may all be slow, because
+/// the node is busy starting.
 const SAMPLES_MIN: usize = 4;
-/// A member pings four times a second, so a longer pause means that its calls do not arrive.
+/// A member's calls are taken to arrive if its last ping is more recent than this. Members ping
+/// four times a second.
 const PINGED_WITHIN: Duration = Duration::from_secs(2);
 
 /// A pool for each other member.
@@ -28,7 +32,8 @@ const PINGED_WITHIN: Duration = Duration::from_secs(2);
 pub(crate) struct Pools {
     pub(super) members: Mutex<BTreeMap<u64, Arc<Pool>>>,
     pub(super) resolver: Resolver,
-    /// Some member's address has refused a connection.
+    /// Is notified when a member's address refuses a connection, so that `failover` checks at once
+    /// whether the leader is gone.
     pub(crate) refused: Notify,
 }
 
@@ -37,7 +42,9 @@ impl Pools {
         self.members.lock().get(&id).cloned()
     }
 
-    /// Raft may dial a new member before its monitor runs, so the first to ask creates the pool.
+    /// Returns the pool of a member, and creates it if needed, because Raft may dial a new member
+    /// before the member's monitor has started. `None` if the existing pool belongs to another
+    /// incarnation of that id.
     pub(super) fn of_member(&self, id: u64, incarnation: u128) -> Option<Arc<Pool>> {
         let mut members = self.members.lock();
         let pool = members.entry(id).or_insert_with(|| Arc::new(Pool::new(incarnation)));
@@ -52,12 +59,17 @@ impl Pools {
         self.of(id).is_some_and(|pool| pool.reach() == Reach::Refusing)
     }
 
-    /// Since when all attempts to reach a member have failed, if it was reached before.
+    /// Since when all attempts to reach a member have failed. `None` if the member answers, or has
+    /// never been reached.
     pub(crate) fn lost_at(&self, id: u64) -> Option<Instant> {
         self.of(id)?.state.lock().lost_at
     }
 
-    /// For how long a member has answered on no connection, or has accepted none while none is idle.
+    /// For how long this node has been unable to call a member, or `None` if it can call it.
+    ///
+    /// A call is impossible if the member answers on no connection. It is also impossible if new
+    /// connections fail while no idle one is left, even though connections that are in use still
+    /// work.
     pub(crate) fn uncallable_for(&self, id: u64) -> Option<Duration> {
         let pool = self.of(id)?;
         let state = pool.state.lock();
@@ -72,7 +84,8 @@ impl Pools {
         pinged_at.is_some_and(|at| runtime::since(at) < PINGED_WITHIN)
     }
 
-    /// Whether some member has answered its last ping by saying that it cannot call this node.
+    /// Whether some member has reported, in its answer to the last ping, that it follows this node
+    /// but cannot connect to it.
     pub(crate) fn has_complaint(&self) -> bool {
         self.members.lock().values().any(|pool| {
             let state = pool.state.lock();
@@ -92,7 +105,7 @@ impl Pools {
         reached.collect()
     }
 
-    /// What is wrong with the name of some member.
+    /// Why the DNS lookup of some member's host name fails or is slow, if it does.
     pub(crate) fn dns_fault(&self) -> Option<String> {
         let members = self.members.lock();
         members.values().find_map(|pool| self.resolver.fault(pool.state.lock().host.as_ref()?))
@@ -105,9 +118,9 @@ pub(super) enum Reach {
     #[default]
     NotYet,
     Connected,
-    /// It was reached before, and does not answer now.
+    /// The member was reached before, and does not answer now.
     Silent,
-    /// It was reached before, and its address now refuses connections.
+    /// The member was reached before, and its address now refuses connections.
     Refusing,
 }
 
@@ -116,26 +129,28 @@ pub(super) struct Pool {
     pub(super) incarnation: u128,
     state: Mutex<State>,
     filled: Notify,
-    /// The member has called from a new address, or as a new process.
+    /// Is notified when the member calls from a new IP address or as a new process, so that the
+    /// monitor dials it again at once.
     pub(super) returned: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// The one that was checked longest ago comes first.
+    /// The idle connections. The one that was checked longest ago is at the front.
     idle: VecDeque<Connection>,
     reach: Reach,
     lost_at: Option<Instant>,
-    /// A firewall may refuse new connections while the old ones go on working.
+    /// Since when every attempt to open a new connection has failed. This is separate from
+    /// `lost_at`, because a firewall may block new connections while the open ones keep working.
     dials_fail_since: Option<Instant>,
-    /// The member follows this node, and cannot connect to it.
+    /// Whether the member has reported that it follows this node but cannot connect to it.
     cannot_call_back: bool,
     /// When the member last asked for this node's status.
     pinged_at: Option<Instant>,
     host: Option<String>,
     /// The address that worked last, and what it resolved to.
     reached_at: Option<(String, SocketAddr)>,
-    /// The source address and the process of its last admitted call.
+    /// The IP address and the process from which the member last made an accepted call.
     caller: Option<(IpAddr, u64)>,
     round_trips: VecDeque<Duration>,
     abandoned: Latch,
@@ -167,7 +182,9 @@ impl Pool {
         self.filled.notify_waiters();
     }
 
-    /// Trades a connection that was just checked for the one whose turn it is.
+    /// Puts a connection that was just checked into the pool, and returns the idle connection that
+    /// was checked longest ago. In this way the monitor pings all connections in turn. Returns
+    /// `checked` itself if the pool is empty.
     pub(super) fn exchange(&self, checked: Connection) -> Connection {
         let mut state = self.state.lock();
         let Some(next) = state.idle.pop_front() else { return checked };
@@ -180,7 +197,9 @@ impl Pool {
         state.reach == Reach::Connected && state.idle.len() < IDLE_MAX
     }
 
-    /// Whether only a dial can show that a member which answers also accepts connections again.
+    /// Whether the monitor should dial although the pool may be full: the member answers on open
+    /// connections, but the last new one failed. Only another dial can show that the member accepts
+    /// connections again.
     pub(super) fn needs_trial(&self) -> bool {
         let state = self.state.lock();
         state.reach == Reach::Connected && state.dials_fail_since.is_some()
@@ -198,7 +217,8 @@ impl Pool {
         self.state.lock().dials_fail_since.get_or_insert_with(runtime::now);
     }
 
-    /// Is set when the connections that exist now are given up.
+    /// Returns a latch that is set when the connections which exist now are given up. Connections
+    /// that are opened after that get a new latch.
     pub(super) fn abandoned(&self) -> Latch {
         self.state.lock().abandoned.clone()
     }

@@ -25,13 +25,15 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
-/// Appends that may be queued for Raft.
+/// The most appends from one connection that may be queued for Raft.
 const WINDOW: usize = 64;
 
-/// A disk that is silent for longer has failed, and the leader must not count on its node.
+/// Once a write of the log has taken this long, the disk counts as failed. The node then refuses
+/// all appends, heartbeats included, so that the leader stops counting it towards its quorum.
 const SYNC_MAX: Duration = Duration::from_secs(10);
 
-/// How long a read waits for a new leader to serve. That takes one commit at most.
+/// How long a request for a read index waits for this node, newly elected, to begin serving. That
+/// takes at most one commit.
 const SERVES_WITHIN: Duration = Duration::from_millis(500);
 
 type Appended = Result<AppendResult, Fatal<TypeConfig>>;
@@ -43,7 +45,8 @@ struct Serving {
     appends: Option<Appends>,
     clock: FollowerSide,
     snapshot: Option<Arriving>,
-    /// Lives as long as the connection.
+    /// Is dropped when the connection closes. `Contact` keeps a weak reference to it, and so can
+    /// tell that the leader has disconnected.
     open: Arc<()>,
 }
 
@@ -51,8 +54,8 @@ struct Serving {
 struct Appends {
     asks: mpsc::Sender<AppendRequest>,
     results: BoxStream<'static, Appended>,
-    /// An append that found the queue full. Reading pauses, but responses still go out, since only
-    /// they free the queue.
+    /// An append that did not fit into the queue. While there is one, no further requests are read.
+    /// Responses are still sent, because the queue drains only as Raft's results are taken.
     waiting: Option<AppendRequest>,
 }
 
@@ -74,7 +77,8 @@ pub(super) async fn serve(
                 Some(frame) => {
                     let us = &serving.host.us;
                     let ask = codec::decode_peer_request(&frame?, us.knows());
-                    // A stranger must not be able to mark this node as outdated.
+                    // A request with commands that this node does not know marks the node as
+                    // outdated, which stops it. A stranger must not be able to cause that.
                     if let Err(DecodeError::Commands { needs, .. }) = ask
                         && us.trusts(&serving.caller) != Trust::Nothing
                     {
@@ -99,7 +103,9 @@ pub(super) async fn serve(
     }
 }
 
-/// An idle stranger times out, because it occupies a connection slot.
+/// Reads the caller's next frame. For a caller that is not trusted, this gives up after
+/// [`HANDSHAKE_WITHIN`] and returns `None`, so that idle strangers cannot occupy all connection
+/// slots.
 async fn next_frame(
     host: &Host,
     caller: &Caller,
@@ -111,7 +117,8 @@ async fn next_frame(
     runtime::timeout_at(runtime::now() + HANDSHAKE_WITHIN, frames.next()).await.flatten()
 }
 
-/// The result of the oldest append. Never resolves if there is none.
+/// Waits for Raft's result of the oldest unanswered append. Never returns if there is no such
+/// append.
 async fn next_appended(appends: &mut Option<Appends>) -> Option<Appended> {
     match appends {
         Some(appends) => appends.next().await,
@@ -155,7 +162,8 @@ impl Serving {
         self.appends.as_ref().is_none_or(|appends| appends.waiting.is_none())
     }
 
-    /// Checked for every request, because the membership may change.
+    /// Returns why this request is refused, or `None` if it may be served. The caller's rights are
+    /// checked for every request, because the membership can change while the connection is open.
     fn refuses(&self, ask: &PeerRequest) -> Option<&'static str> {
         if !is_plausible(ask) {
             return Some("the log index or term is out of range");
@@ -163,13 +171,14 @@ impl Serving {
         if self.lacks_space_for(ask) {
             return Some("the receiving node's disk is full");
         }
-        // Raft answers heartbeats without the disk, and so would go on for ever.
+        // Raft answers heartbeats without touching the disk. Without this refusal, a node whose
+        // disk hangs would look healthy to its leader for ever.
         if matches!(ask, PeerRequest::Append(..)) && self.host.reporter.log.busy_for() >= SYNC_MAX {
             return Some("the receiving node's disk does not respond");
         }
         match (self.host.us.trusts(&self.caller), ask) {
-            // A removed node learns of its removal from the status, and may not know its cluster
-            // id.
+            // Anybody may ask for the status. That is how a removed node learns of its removal, and
+            // such a node may not even know its cluster's id.
             (Trust::Everything, _) | (_, PeerRequest::Status(_)) => None,
             (_, PeerRequest::Session | PeerRequest::ReadIndex | PeerRequest::Report(..)) => {
                 Some("only members of the cluster may send this request")
@@ -179,7 +188,9 @@ impl Serving {
         }
     }
 
-    /// Heartbeats and votes always pass. The leader retries the rest.
+    /// Whether the request carries log entries or snapshot data for which this node's disk has no
+    /// room. The leader sends those again later. Heartbeats and votes are never refused for lack of
+    /// space.
     fn lacks_space_for(&self, ask: &PeerRequest) -> bool {
         let reserve = &self.host.reporter.reserve;
         match ask {
@@ -192,7 +203,9 @@ impl Serving {
     }
 
     async fn answer(&mut self, ask: PeerRequest) -> Option<Reply> {
-        // A refusal would cost the candidate a whole time-out.
+        // A starting node must ask the other voters for their terms before it follows or votes (V1
+        // in `vote_guard`). The request waits for that instead of being refused, because a refusal
+        // would cost a candidate a whole election time-out.
         if matches!(ask, PeerRequest::Append(..) | PeerRequest::Vote(_)) {
             self.host.guard.has_asked().await;
         }
@@ -222,7 +235,10 @@ impl Serving {
             PeerRequest::PreVote(ask) => {
                 Some(respond(self.host.raft.pre_vote(ask).await, Reply::Vote))
             }
-            // Raft would stand, whatever the vote guard has told it.
+            // On a transfer, Raft stands for election even if the vote guard has switched elections
+            // off. If the request names the leader's last entry, that is safe, because Raft first
+            // checks that this node has the entry. A request without that entry needs the guard's
+            // consent.
             PeerRequest::Transfer(ask)
                 if ask.last_log_id().is_none() && !self.host.guard.lets_stand() =>
             {
@@ -258,7 +274,11 @@ impl Serving {
         }
     }
 
-    /// Opens a new stream after a rejection. The peer knows that its earlier appends are void.
+    /// Passes an append to Raft, and records the contact with its leader.
+    ///
+    /// A rejected append ends Raft's stream of appends, so the next append opens a new stream. The
+    /// appends that were still queued get no response, and the leader expects none after a
+    /// rejection.
     fn append(&mut self, ask: AppendRequest, timing: AppendTiming) {
         let current_as_of = self.clock.current_as_of(timing);
         self.host.note_leader(&ask, current_as_of, &self.open);
@@ -266,7 +286,8 @@ impl Serving {
     }
 
     fn finish_append(&mut self, response: Option<Appended>) -> Option<Reply> {
-        // Taken before the send, so that staleness is never underestimated.
+        // The time is recorded before the response is sent. The staleness of the state is counted
+        // from this instant, and a later instant could underestimate it.
         self.clock.record_response(runtime::now());
         match response {
             Some(Ok(Ok(upto))) => Some(Reply::Append(AppendResponse::PartialSuccess(upto))),
@@ -314,7 +335,8 @@ impl Serving {
     }
 }
 
-/// Far above any real term or index, and safe from overflow.
+/// The limit for terms and log indexes in a peer's request. It is far above any real value, and low
+/// enough that arithmetic on them cannot overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
 /// Whether terms and indexes are in range and entries are consecutive.
@@ -341,9 +363,12 @@ fn is_plausible(ask: &PeerRequest) -> bool {
 }
 
 impl Host {
-    /// Records contact with the leader that this node follows, or will follow after this append. It
-    /// counts at receipt, because the response may wait for the disk. The leader knows every commit
-    /// up to `current_as_of`.
+    /// Records that the sender of this append is alive, if this node follows it or will follow it
+    /// after the append.
+    ///
+    /// The contact counts when the append arrives, because the response may have to wait for the
+    /// disk. `current_as_of` is an instant up to which the sender knew of every commit (see
+    /// `append_age`).
     fn note_leader(&self, ask: &AppendRequest, current_as_of: Option<Instant>, open: &Arc<()>) {
         let leader = ask.vote.leader_id;
         let ours = self.raft.server_metrics().borrow_watched().vote;
@@ -351,7 +376,8 @@ impl Host {
         let elected = leader.term == ours.leader_id.term && !ours.committed;
         if leader == ours.leader_id || later || elected {
             let applied = self.shared.applied().map_or(0, |id| id.index);
-            // A leader's commit index is current only once it has committed in its own term.
+            // A new leader's commit index may lag behind its predecessor's until it has committed
+            // an entry of its own term. Before that, the index says nothing about staleness.
             let own = ask.leader_commit.filter(|id| id.leader_id.term == leader.term);
             let committed = own.zip(current_as_of).map(|(id, at)| (id.index, at));
             self.contact.note_heartbeat(runtime::now(), leader, committed, applied);
@@ -360,7 +386,9 @@ impl Host {
     }
 
     async fn vote(&self, ask: VoteRequest, protocol: u16) -> Reply {
-        // Both before and after, so that it holds for the log that the response names.
+        // The node claims to be a witness only if it is one both before and after the vote. Its log
+        // may change meanwhile, and the claim must hold for the log whose end the response reports
+        // (W2 in `witness`).
         let was_witness = self.witnesses.is_witness();
         let voted = self.raft.vote(ask).await;
         let is_witness = was_witness && self.witnesses.is_witness();
@@ -370,8 +398,12 @@ impl Host {
         }
     }
 
-    /// This node's vote, if it is of the term before the candidate's. Raft wants the vote of the
-    /// leader that has called an election. The message omits it, because a term has one leader.
+    /// Finds the vote of the leader that has handed over to `candidate`: this node's own vote, if
+    /// that is of the term just before the candidate's.
+    ///
+    /// Raft ignores the old leader's lease only if the vote request names that leader's vote. The
+    /// peer message does not carry it, because a term has only one leader, and so the term
+    /// identifies the vote.
     fn leader_before(&self, candidate: &Vote) -> Option<Vote> {
         let own = self.raft.server_metrics().borrow_watched().vote;
         (own.leader_id.term + 1 == candidate.leader_id.term).then_some(own)
@@ -387,8 +419,11 @@ impl Host {
         }
     }
 
-    /// An index that covers every write acknowledged before this request, and what the leader has
-    /// had to commit before it could serve.
+    /// Returns a log index that a follower must apply before it answers a linearizable read. Fails
+    /// if this node does not serve as the leader.
+    ///
+    /// The index covers every write that was acknowledged before this request. It also covers any
+    /// grant pause or token jump that this leader had to commit before it began to serve.
     async fn read_index(&self) -> Result<u64, &'static str> {
         const NOT_LEADING: &str = "this node is not the leader";
 
@@ -411,7 +446,8 @@ impl Host {
     }
 
     async fn install(&self, vote: Vote, snapshot: Snapshot) -> Reply {
-        // A later transfer may have superseded this one. Installing would then leave a history gap.
+        // The lock history is transferred before the snapshot, and a later transfer may have
+        // replaced it meanwhile. Installing this snapshot would then leave a gap in the history.
         let upto = snapshot.meta.last_log_id.map_or(0, |id| id.index);
         match self.history().await {
             Ok(history) if history.is_whole(upto) => {}
@@ -424,7 +460,8 @@ impl Host {
             }
             Err(fatal) => return Reply::Unable(fatal.to_string()),
         }
-        // openraft panics on a snapshot that no leader of this cluster could have sent.
+        // Check the snapshot first, because openraft panics on one that no leader of this cluster
+        // could have sent.
         if let Err(why) = self.check_snapshot(&vote, snapshot.meta.last_log_id) {
             return Reply::Unable(why.to_owned());
         }
@@ -444,8 +481,12 @@ impl Host {
         self.check_committed(vote, [last].into_iter())
     }
 
-    /// Stops this node if its leader has other entries than those that are applied here. openraft
-    /// would go on with both.
+    /// Stops this node and bars its directory if `ids`, which are entries of the leader's log,
+    /// conflict with the last entry that this node has applied.
+    ///
+    /// Raft rules that out, unless a majority has lost committed entries or was restored from old
+    /// copies. openraft would not stop, and this node would apply the leader's later entries to a
+    /// state that the leader never had.
     fn check_committed(
         &self,
         leader: &Vote,
@@ -457,7 +498,8 @@ impl Host {
             Ordering::Equal => id != ours,
             Ordering::Greater => false,
         };
-        // Raft turns a deposed leader away, whose last entries may well differ.
+        // A deposed leader may have uncommitted entries that differ from the committed ones. That
+        // is normal, and Raft rejects its request, so it must not stop this node.
         let is_deposed = || *leader < self.raft.server_metrics().borrow_watched().vote;
         if !ids.any(differs) || leader.leader_id.term < ours.leader_id.term || is_deposed() {
             return Ok(());

@@ -27,9 +27,9 @@ use tokio::sync::{mpsc, oneshot};
 const HEARTBEAT: Duration = Duration::from_millis(250);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONNECTED_WITHIN: Duration = Duration::from_secs(1);
-/// The length of the send queue.
+/// The most frames that may wait to be sent at one end of a session.
 const OUT_MAX: usize = 4_096;
-/// Requests in flight in one session.
+/// The most requests that may be in flight in one session.
 pub(super) const FORWARDED_MAX: usize = 16_384;
 /// The longest body of a request or an answer.
 pub(super) const BODY_BYTES_MAX: u64 = 32 << 20;
@@ -41,12 +41,14 @@ type Message = Vec<u8>;
 pub(crate) struct Forwarder {
     us: Arc<Identity>,
     session: Mutex<Option<Arc<Session>>>,
-    /// The leader being dialled, and the lock for that.
+    /// The id of the leader that was last dialled, and the lock that a request holds while it dials
+    /// that leader.
     dialing: Mutex<(u64, Arc<Dialing>)>,
 }
 
-/// Held while dialling, so that concurrent requests share one attempt. It contains the time of the
-/// last failure, so that they share a failure too.
+/// A lock that is held while the leader is dialled, so that concurrent requests share one attempt.
+/// It contains the time of the last failure, so that the requests which waited for a failed attempt
+/// fail too, instead of each dialling in turn.
 type Dialing = tokio::sync::Mutex<Option<Instant>>;
 
 #[derive(Debug)]
@@ -85,7 +87,8 @@ impl Forwarder {
         mut request: Forwarded,
     ) -> Result<ForwardedAnswer, Failure> {
         if request.body.len() as u64 > BODY_BYTES_MAX {
-            // The leader would end the session, and with it the other requests.
+            // Refuse the request here. The leader would treat it as a violation of the protocol and
+            // end the session, which would fail all other requests in flight.
             return Err(Failure::Internal(
                 "the request is too large to forward to the leader".to_owned(),
             ));
@@ -126,7 +129,8 @@ impl Forwarder {
         Ok(session)
     }
 
-    /// A new leader gets a new lock, so no request waits on a dial to the old one.
+    /// Returns the lock to hold while dialling `leader`. Each new leader gets a new lock, so that
+    /// no request waits for a hanging dial to the old leader.
     fn dialing(&self, leader: u64) -> Arc<Dialing> {
         let mut dialing = self.dialing.lock();
         if dialing.0 != leader {
@@ -142,7 +146,8 @@ impl Forwarder {
     }
 }
 
-/// A request in flight. Dropping it before the answer sends a hang-up.
+/// A forwarded request that awaits its answer. If it is dropped before the answer arrives, it sends
+/// a hang-up, which tells the leader that the client is gone.
 struct Pending {
     session: Arc<Session>,
     id: u64,
@@ -170,7 +175,8 @@ impl Pending {
         Ok((Self { session, id, needs_hang_up: false, _reservation: reservation }, answer))
     }
 
-    /// Queues all frames or none: the leader would keep a partial request for ever.
+    /// Queues all frames of the request, or none of them. If only some were sent, the leader would
+    /// keep the incomplete request in memory for as long as the session lasts.
     fn send(&mut self, request: &Forwarded) -> Result<(), Failure> {
         let messages: Vec<Message> = codec::encode_request(self.id, request).collect();
         let permits = self.session.out.try_reserve_many(messages.len());
@@ -189,7 +195,8 @@ impl Drop for Pending {
         self.session.waiting.lock().answers.remove(&self.id);
         if self.needs_hang_up && self.session.out.try_send(codec::encode_hang_up(self.id)).is_err()
         {
-            // The hang-up does not fit into the queue. Ending the session has the same effect.
+            // The hang-up does not fit into the send queue, so end the whole session. The leader
+            // then cancels all of its requests, including this one.
             self.session.waiting.lock().over = true;
         }
     }
@@ -205,10 +212,12 @@ fn start(frames: Frames, leader: u64) -> Session {
             match bodies.take(decoded, bytes)? {
                 Some(Assembled::Answer(id, answer)) => {
                     let reply = theirs.lock().answers.remove(&id);
-                    // The client may be gone.
+                    // A failed send is ignored, because it only means that the client has stopped
+                    // waiting.
                     let _ = reply.map(|reply| reply.send(answer));
                 }
-                // The client gets `outcome_unknown`.
+                // The answer did not fit into the memory budget. Dropping its sender gives the
+                // client `outcome_unknown`.
                 Some(Assembled::NoRoom(id)) => drop(theirs.lock().answers.remove(&id)),
                 Some(Assembled::Request(..) | Assembled::HangUp(_)) => {
                     return Err(protocol_violation());
@@ -222,13 +231,15 @@ fn start(frames: Frames, leader: u64) -> Session {
         }
         let mut waiting = theirs.lock();
         waiting.over = true;
-        // Dropping the senders reports `outcome_unknown`.
+        // Dropping the senders gives `outcome_unknown` to every request that still waits, because
+        // the leader may have executed it.
         waiting.answers.clear();
     });
     Session { leader, out, waiting, room: Room::default() }
 }
 
-/// The leader's end. Its first heartbeat tells the follower that the session is accepted.
+/// Runs the leader's end of a session. The first heartbeat tells the follower that the session is
+/// accepted.
 pub(super) async fn serve(
     mut frames: Frames,
     answers: Arc<dyn AnswerForwarded>,
@@ -289,7 +300,7 @@ impl Handlers {
         self.tasks.insert(id, task);
     }
 
-    /// Refuses a request that was not started.
+    /// Answers a request with `overloaded`, without having started it.
     fn refuse(&self, id: u64) -> io::Result<()> {
         self.metrics.refusals.with_label_values(&["passed_on"]).inc();
         let answer = self.answers.failed(Failure::Overloaded);
@@ -303,7 +314,8 @@ impl Handlers {
     }
 }
 
-/// Runs one end until a disconnect, a time-out, a bad frame, or until `take` returns false.
+/// Runs one end of a session: sends `messages`, and passes each received frame to `take`. Returns
+/// after a disconnect, a time-out or an invalid frame, or when `take` returns false.
 async fn run(
     frames: Frames,
     messages: mpsc::Receiver<Message>,
@@ -345,7 +357,8 @@ async fn write_loop(
             Some(None) => return Ok(()),
             Some(Some(message)) => sink.feed(message.into()).await?,
         }
-        // Let tasks that woke together queue their messages, to send them in one write.
+        // Yield, so that other tasks which were woken at the same time can queue their messages
+        // too, and all of them go out in one write.
         runtime::inline::leave().await;
         while let Ok(message) = messages.try_recv() {
             sink.feed(message.into()).await?;

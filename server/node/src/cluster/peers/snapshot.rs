@@ -1,4 +1,4 @@
-//! Transfers a snapshot and its history.
+//! Transfers a snapshot, and the lock history that belongs to it, from the leader to a follower.
 //!
 //! ```text
 //! Snapshot(vote, meta, totals)  ->
@@ -10,7 +10,8 @@
 //!                               <-  Snapshot(vote), once all of it is in place
 //! ```
 //!
-//! The receiver keeps the history of a broken transfer, and the next attempt resumes it.
+//! If a transfer breaks, the receiver keeps the history that has arrived, and the next attempt
+//! continues from there.
 
 use super::client::PeerClient;
 use super::connection::{Connection, PeerError};
@@ -24,11 +25,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Chunks or parcels in flight: enough for a fast link between two cities.
+/// The most snapshot chunks or history parcels that may be unanswered. It is enough to fill a fast
+/// link between two cities.
 const WINDOW: u32 = 16;
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 const TAKEN_WITHIN: Duration = Duration::from_secs(30);
-/// Long enough to verify and install a million locks.
+/// How long to wait for the response to the last chunk, which comes only after the receiver has
+/// verified and installed the snapshot. It is enough for a million locks.
 const INSTALLED_WITHIN: Duration = Duration::from_secs(300);
 
 #[derive(Debug, thiserror::Error)]
@@ -60,7 +63,8 @@ pub(super) async fn send(
             send_history(&mut connection, &data, reach).await?;
             send_chunks(&mut connection, &data).await?
         }
-        // The receiver may already know a newer leader.
+        // A receiver that knows a newer leader may answer with its vote at once, which ends the
+        // transfer.
         Reply::Snapshot(theirs) => theirs,
         _ => return Err(connection.other_answer().into()),
     };
@@ -92,7 +96,8 @@ async fn send_history(
     Ok(())
 }
 
-/// Returns `None` for a snapshot without a history.
+/// Prepares to read the part of the history that the receiver lacks, given that its own goes as far
+/// as `reach`. Returns `None` for a snapshot without a history.
 async fn outgoing(data: &Arc<SnapshotData>, reach: Reach) -> Result<Option<Outgoing>, SendError> {
     let Some(history) = data.history().cloned() else { return Ok(None) };
     let data = Arc::clone(data);
@@ -114,7 +119,7 @@ async fn send_chunks(
 ) -> Result<Vote, SendError> {
     let chunks = data.totals().chunks;
     let (mut sent, mut taken) = (0, 0);
-    // Each chunk gets one response. The last one carries the vote.
+    // Each chunk gets one response. The response to the last chunk carries the receiver's vote.
     while taken < chunks {
         while sent < chunks && sent < taken + WINDOW {
             let chunk = read(data, sent).await?;
@@ -169,7 +174,8 @@ pub(super) struct Arriving {
 }
 
 impl Arriving {
-    /// Also returns how far this node's history reaches.
+    /// Begins to receive a snapshot. Also returns how far this node's history already goes, so that
+    /// the sender can skip that part.
     pub(super) async fn begin(
         ask: SnapshotRequest,
         dir: &Path,
@@ -193,7 +199,8 @@ impl Arriving {
         Ok(())
     }
 
-    /// Returns the complete snapshot after the last chunk.
+    /// Stores one chunk. After the last chunk, this returns the complete snapshot and the vote of
+    /// its sender.
     pub(super) async fn add_chunk(
         &mut self,
         chunk: Vec<u8>,

@@ -1,9 +1,11 @@
-//! Where the other members are, and which process speaks for each. `copies` has the rules.
+//! Tracks the address of each other member, and which process this node accepts as that member.
+//! `copies` has the rules for processes.
 //!
-//! Polls and greetings carry the sender's address, so a moved node is found at once, and the leader
-//! records the move. A peer is dialled at its announced, recorded and configured addresses, and where
-//! other members say that they reach it. It answers with its id, incarnation and cluster, so a wrong
-//! address does no harm.
+//! Status requests and greetings carry the sender's address. So a node that has moved is found at
+//! once, and the leader then stores its new address in the membership. A peer is dialled at the
+//! address that it has announced, the one in the membership, the one in the settings, and the one
+//! at which other members reach it. A wrong address does no harm, because the node there answers
+//! with its id, incarnation and cluster.
 
 use super::{Caller, Identity, Process, Trust, member_of};
 use crate::codec::{Hello, MoveAuthor, NodeInfo, Reached};
@@ -14,9 +16,10 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long a second process under a member's identity is reported.
+/// For how long this node keeps reporting that a second process has claimed to be a member.
 const TWIN_REMEMBERED: Duration = Duration::from_secs(900);
-/// A member that is turned away calls again every two seconds.
+/// For how long this node remembers a caller from another cluster. A node that is refused calls
+/// again every two seconds, so it is remembered for as long as it runs.
 const CALLER_REMEMBERED: Duration = Duration::from_secs(30);
 const ADDRESS_CHARS_MAX: usize = 300;
 
@@ -25,7 +28,8 @@ impl Identity {
         self.moved_to.get().unwrap_or(&self.addresses)
     }
 
-    /// Goes on as if this node had been started with these addresses in `--peers`.
+    /// Adopts the addresses of a confirmed move, as if this node had been started with them in
+    /// `--peers`. Only the first call has an effect.
     pub(crate) fn take_move(&self, addresses: BTreeMap<u64, String>, members: &StoredMembership) {
         if self.moved_to.set(addresses).is_ok() {
             self.notice_move(members);
@@ -40,13 +44,17 @@ impl Identity {
         *self.move_author.lock() = Some(author);
     }
 
-    /// Who has confirmed this node's move, until the cluster has stored the new address.
+    /// The admin who has confirmed this node's move. `None` once the membership has the node's new
+    /// address.
     pub(crate) fn unrecorded_move(&self) -> Option<MoveAuthor> {
         let author = self.move_author.lock().clone()?;
         (self.known(self.id)?.peer != self.info().peer).then_some(author)
     }
 
-    /// Two members that have both moved cannot call each other, but a third may reach both.
+    /// Records the address at which another member says that it reaches a third member.
+    ///
+    /// Two members that have both moved know only each other's old addresses. They can find each
+    /// other through a member that reaches both.
     pub(crate) fn note_hearsay(&self, reached: &Reached) {
         let is_plausible = reached.peer.len() <= ADDRESS_CHARS_MAX;
         if is_plausible && self.is_other_member(reached.id, reached.incarnation) {
@@ -56,10 +64,13 @@ impl Identity {
         }
     }
 
-    /// Compares `--peers` with the membership that this node starts with.
+    /// Detects that the whole cluster has been moved or copied, by comparing `--peers` with the
+    /// addresses in `members`. If it has, this records the old addresses, which are then never
+    /// dialled (C3 in `copies`).
     pub(super) fn notice_move(&self, members: &StoredMembership) {
         let stored = members.nodes().map(|(id, member)| (*id, member.peer.clone())).collect();
-        // Otherwise `--advertise-peer` has moved this node, and `--peers` is out of date.
+        // `--peers` counts only if it lists this node at its actual address. If it does not,
+        // `--advertise-peer` has moved this node, and `--peers` is out of date.
         if self.configured().get(&self.id) == Some(&self.info().peer) {
             let old =
                 self.left_behind.get_or_init(|| left_behind(self.id, self.configured(), stored));
@@ -70,8 +81,15 @@ impl Identity {
         }
     }
 
-    /// Whether a caller that has moved `from` that membership is no member that comes late. A node
-    /// that is where its log says has followed every move, and so has had every such membership.
+    /// Whether a caller's data directory comes from a separate copy of this cluster (C3 in
+    /// `copies`).
+    ///
+    /// The caller says that its whole cluster has moved, and names the membership that it had
+    /// before: its log id `from`, and a `checksum` of its addresses. A real member that is late for
+    /// a move names a membership that this cluster once had. If this node runs at the address that
+    /// its own log gives it, it has taken part in every move, and so has had every such membership.
+    /// A membership that it never had must then come from a copy. A node that is itself moving
+    /// cannot tell, and returns false.
     pub(super) fn is_fork(&self, (from, checksum): (LogId, u32)) -> bool {
         let Some(raft) = self.raft.get() else { return false };
         let ours = raft.borrow_watched().membership_config.clone();
@@ -85,7 +103,8 @@ impl Identity {
             }
     }
 
-    /// Records both addresses that a member announces.
+    /// Records the peer address and the HTTP address that a member announces in its status request,
+    /// and that its ping has arrived. Does nothing if the caller is not a member.
     pub(in crate::cluster::peers) fn note(&self, caller: &Caller, info: &NodeInfo) {
         if self.trusts(caller) == Trust::Everything {
             self.keep(caller.id, member_of(info));
@@ -95,8 +114,12 @@ impl Identity {
         }
     }
 
-    /// Records the process, and only its peer address: a starting node connects before it knows its
-    /// HTTP address.
+    /// After a handshake, accepts the peer's process as the member `id` (C2 in `copies`), and
+    /// records its peer address. If the process is a new one, the connections to the old process
+    /// are given up.
+    ///
+    /// The HTTP address in the handshake is ignored, because a starting node connects to its peers
+    /// before it knows that address.
     pub(in crate::cluster::peers) fn note_address(&self, id: u64, info: &NodeInfo) {
         if self.is_other_member(id, info.incarnation) {
             let mut processes = self.processes.lock();
@@ -115,7 +138,8 @@ impl Identity {
         self.keep(id, Member { http, ..member_of(info) });
     }
 
-    /// Keeps one entry per current member and incarnation. Former members are dropped.
+    /// Stores the addresses that a current member has announced, and forgets those of former
+    /// members.
     fn keep(&self, id: u64, member: Member) {
         let is_member = |id: u64, it: &Member| self.is_other_member(id, it.incarnation);
         if member.peer.is_empty() || !is_member(id, &member) {
@@ -126,16 +150,25 @@ impl Identity {
         announced.insert(id, member);
     }
 
-    /// False until this node is a member itself: its log may end in addresses of long ago.
+    /// Whether the newest membership has a member with this id and incarnation.
+    ///
+    /// This is always false until this node is a member itself. A joining node receives the log
+    /// from its beginning, so its newest membership may be an old one with outdated addresses.
     fn is_other_member(&self, id: u64, incarnation: u128) -> bool {
         self.member_incarnation(id) == Some(incarnation) && self.known(self.id).is_some()
     }
 
-    /// Where the members are now. No address that was left behind stays for a restart to dial.
+    /// The current addresses of the members, for the leader to store in the membership.
+    ///
+    /// These are the addresses that the members have announced. After a move of the whole cluster,
+    /// a member that has not called yet gets its configured address, or a placeholder. Its old
+    /// address must not stay in the membership, or a restarted node would dial the cluster that it
+    /// was copied from.
     pub(crate) fn announced(&self) -> BTreeMap<u64, Member> {
         let configured = self.left_behind.get().into_iter().flatten().filter_map(|(id, old)| {
             let stored = self.known(*id).filter(|stored| stored.peer == *old)?;
-            // Without a port it leads nowhere, until that member calls.
+            // The placeholder has no port, so it cannot be dialled. It is replaced when that member
+            // calls and announces its address.
             let peer =
                 self.configured().get(id).cloned().unwrap_or_else(|| format!("unlisted-{id}"));
             Some((*id, Member { peer, ..stored }))
@@ -144,18 +177,20 @@ impl Identity {
         configured.chain(announced).collect()
     }
 
-    /// Whether this is not the process that speaks for the member.
+    /// Whether `info` describes a process that this node has not accepted as the member `id`.
     pub(in crate::cluster::peers) fn is_new_process(&self, id: u64, info: &NodeInfo) -> bool {
         self.first_seen(id, info.process()).is_none()
     }
 
-    /// When this node first met the process, if that speaks for the member.
+    /// When this node first met `process`. `None` unless that is the process which it accepts as
+    /// the member `id`.
     pub(in crate::cluster::peers) fn first_seen(&self, id: u64, process: u64) -> Option<Instant> {
         let known = *self.processes.lock().get(&id)?;
         (known.id == process).then_some(known.first_seen)
     }
 
-    /// The member as which a process calls that does not speak for it yet.
+    /// The member that the caller claims to be, if the caller's process is new and must first be
+    /// checked for being a copy (C1 in `copies`). `None` for a known process or a non-member.
     pub(in crate::cluster::peers) fn unverified(&self, hello: &Hello) -> Option<Member> {
         let is_new = self.is_new_process(hello.from, &hello.caller);
         let is_member = self.is_other_member(hello.from, hello.caller.incarnation);
@@ -167,19 +202,26 @@ impl Identity {
         *self.twin.lock() = Some((runtime::now(), id, address));
     }
 
-    /// The member as which a second process has called lately, and the address of that process.
+    /// If a second process has recently claimed to be a running member: that member's id, and the
+    /// second process's address.
     pub(crate) fn twin(&self) -> Option<(u64, String)> {
         let (at, id, address) = self.twin.lock().clone()?;
         (runtime::since(at) < TWIN_REMEMBERED).then_some((id, address))
     }
 
+    /// Remembers the caller's address if the caller belongs to another cluster. This node later
+    /// calls back to find out whether that cluster is a rival, or one that this node belonged to
+    /// before it lost its data.
     pub(in crate::cluster::peers) fn note_if_foreign(&self, hello: &Hello) {
         let address = &hello.caller.peer;
-        // A URL would be called with this node's credentials.
+        // An address with a slash could be a URL. This node would call a URL with its own
+        // credentials, so a stranger must not be able to supply one.
         let is_plausible =
             (1..=ADDRESS_CHARS_MAX).contains(&address.len()) && !address.contains('/');
         let will_bootstrap_alone = self.addresses.len() == 1 && self.is_empty();
-        // A cluster that only lists this address may have its own node with this id elsewhere.
+        // An empty node that is about to bootstrap alone takes note only of callers that address it
+        // as their member. A probe proves nothing: its cluster may merely list this address, and
+        // have its own node with this id elsewhere.
         let is_taken_for_member = hello.to == self.id && !hello.probe;
         let is_foreign =
             (will_bootstrap_alone && is_taken_for_member) || !self.same_cluster(hello.cluster);
@@ -194,7 +236,8 @@ impl Identity {
         (runtime::since(at) < CALLER_REMEMBERED).then_some(address)
     }
 
-    /// Member `by` has found another process under this node's identity at `address`.
+    /// Stops this node and bars its directory, because it is a copy: the member `by` has found
+    /// another process with this node's identity at `address`.
     pub(in crate::cluster::peers) fn stop_as_copy(&self, by: u64, address: &str) {
         self.stop_barred(format!(
             "node {} already runs at {address}, as node {by} reports, so this data directory is a \
@@ -205,13 +248,16 @@ impl Identity {
         ));
     }
 
-    /// The addresses to try for a peer, the likeliest first. A wrong one is harmless, because the
-    /// handshake identifies the node.
+    /// The addresses to try for a peer, the likeliest first. A wrong address is harmless, because
+    /// the handshake identifies the node.
     ///
-    /// 1. The announced one. Committing it may need the vote of the node that moved.
-    /// 2. The one in the newest membership, else `entered`, unless it was left behind.
-    /// 3. The configured one, for when most members moved at once.
-    /// 4. The one at which another member reaches it, unless it was left behind.
+    /// 1. The address that the peer has announced. It must be used before it is committed, because
+    ///    that commit may need the peer's own vote.
+    /// 2. The address in the newest membership, or `entered` if the peer is not in that membership.
+    /// 3. The address in the settings, which helps when most members have moved at once.
+    /// 4. The address at which another member reaches the peer.
+    ///
+    /// After a move of the whole cluster, 2 and 4 are skipped if they are the peer's old address.
     pub(in crate::cluster::peers) fn addresses(
         &self,
         peer: u64,
@@ -221,7 +267,7 @@ impl Identity {
         let announced = self.announced.lock().get(&peer).cloned();
         let announced = announced.filter(|member| member.incarnation == incarnation);
         let mut addresses: Vec<String> = Vec::new();
-        // The caller may have its address from an older membership.
+        // The newest membership takes precedence, because `entered` may come from an older one.
         let stored = self.known(peer).filter(|member| member.incarnation == incarnation);
         let entered = stored.map_or_else(|| entered.to_owned(), |member| member.peer);
         let old = self.left_behind.get().and_then(|old| old.get(&peer));
@@ -239,8 +285,12 @@ impl Identity {
     }
 }
 
-/// The `stored` addresses, if `configured` moves this node and every other member that it lists.
-/// Otherwise `--peers` may just be out of date, or some members stay where they are.
+/// Returns the `stored` addresses if the whole cluster has moved away from them, and otherwise an
+/// empty map.
+///
+/// The whole cluster has moved if `configured` lists this node and at least one other member, and
+/// gives each listed member a new address. If only some addresses differ, `--peers` may just be out
+/// of date, or some members stay where they are.
 fn left_behind(
     id: u64,
     configured: &BTreeMap<u64, String>,
