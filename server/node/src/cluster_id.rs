@@ -1,7 +1,9 @@
 //! What the id of a cluster tells about its origin.
 //!
-//! Like a UUID, an id has fields. The catalog could not hold them: a cluster may grant before it can
-//! write to that. And a node of any release tells its id to anybody, at its URL as at its peer address.
+//! Like a UUID, a cluster id has fields. These facts are in the id, and not in the catalog, for two
+//! reasons. A cluster may grant locks before it can write to the catalog. And nodes of every
+//! release already tell their cluster id to anybody who asks, both at their URL and at their peer
+//! address.
 //!
 //! | bytes | hold |
 //! | --- | --- |
@@ -11,12 +13,14 @@
 //! | 9–11 | the mark of the [`Founder`] |
 //! | 12–15 | the mark of a cluster that begins with the token jump on, or else random bits |
 //!
-//! An id of an earlier release has random bits in place of the first mark, and founds a family of its own.
+//! An id that an earlier release drew has random bits in bytes 9–11. Such a cluster counts as the
+//! first of its own family, with an unknown founder.
 
 use crate::runtime;
 use leasehold_core::ClusterId;
 
-/// Any values would do, as long as they never change.
+/// The marks in a cluster id are arbitrary values. They must never change, because existing ids
+/// contain them.
 const NEW_FOUNDER_MARK: [u8; 3] = [0x1e, 0xa5, 0xe0];
 const UNKNOWN_FOUNDER_MARK: [u8; 3] = [0x1e, 0xa5, 0xe1];
 const JUMP_MARK: u32 = 5;
@@ -24,9 +28,9 @@ const JUMP_MARK: u32 = 5;
 /// How the first cluster of a family came to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Founder {
-    /// It was bootstrapped from empty nodes.
+    /// The first cluster was bootstrapped from empty nodes.
     New,
-    /// It may have been restored from any other cluster.
+    /// The first cluster's origin is unknown, so it may have been restored from any other cluster.
     Unknown,
 }
 
@@ -44,7 +48,8 @@ impl Lineage {
         Self { family: runtime::random() as u32, generation: 0, founder: Founder::New }
     }
 
-    /// The lineage of a cluster that is restored or recovered. Damaged data may have lost its `parent`.
+    /// The lineage of a cluster that is restored or recovered from the data of `parent`. `parent`
+    /// is `None` if the data is so damaged that its cluster id is lost.
     pub(crate) fn child_of(parent: Option<ClusterId>) -> Self {
         match parent.map(Self::of) {
             Some(parent) => Self { generation: parent.generation.saturating_add(1), ..parent },
@@ -62,8 +67,11 @@ impl Lineage {
         }
     }
 
-    /// Whether this cluster may have been made to take the place of the other. That includes one of the
-    /// same generation: a cluster that is lost before its first backup is replaced from its parent's.
+    /// Whether this cluster may have been created to replace the cluster `other`.
+    ///
+    /// Within a family, that holds for a later generation, and also for the same generation: a
+    /// restored cluster that is lost before its first backup is replaced from its parent's backup
+    /// again. A cluster of another family may be a replacement only if its origin is unknown.
     pub(crate) fn may_succeed(self, other: Self) -> bool {
         if self.family == other.family {
             self.generation >= other.generation
@@ -81,7 +89,8 @@ impl Lineage {
             Founder::New => &NEW_FOUNDER_MARK,
             Founder::Unknown => &UNKNOWN_FOUNDER_MARK,
         });
-        // The mark of the jump is odd, so an even id never has it by chance.
+        // Clear the lowest bit. `JUMP_MARK` is odd, so the random bits can then never equal it by
+        // chance.
         ClusterId(u128::from_be_bytes(bytes) & !1)
     }
 }

@@ -1,18 +1,19 @@
 //! Counts majorities of the voters.
 //!
-//! A joint configuration has two sets of voters, the old and the new. Raft needs a majority of each.
+//! During a change of members, Raft uses a joint configuration with two sets of voters, the old and
+//! the new. An election or a commit then needs a majority of each set.
 //!
 //! Source: the package `quorum` of etcd's Raft.
 
 use crate::types::Membership;
 use std::collections::BTreeSet;
 
-/// The size of the smallest majority of so many voters.
+/// The smallest number of voters that is a majority of `voters`.
 pub(crate) const fn majority_of(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// The sets of voters of one membership.
+/// The voters of one membership: one set, or two during a change of members.
 #[derive(Debug, Clone)]
 pub(crate) struct Quorum(Vec<BTreeSet<u64>>);
 
@@ -31,8 +32,10 @@ impl Quorum {
         !self.0.is_empty() && self.0.iter().all(|voters| is_majority(voters, &counts))
     }
 
-    /// Whether those nodes may have committed entries by themselves. A majority of either set is enough
-    /// for that, because each set decides alone just before or just after a change of members.
+    /// Whether the nodes that `counts` selects may have committed entries without any other node.
+    ///
+    /// Unlike in [`Self::is_met_by`], a majority of either set of a joint configuration is enough.
+    /// The old set decides alone just before the change of members, and the new set just after it.
     pub(crate) fn may_have_been_met_by(&self, counts: impl Fn(u64) -> bool) -> bool {
         self.0.iter().any(|voters| is_majority(voters, &counts))
     }

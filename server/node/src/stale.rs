@@ -1,4 +1,5 @@
-//! What the leader tells the layers above about requests that came after their grant had ended.
+//! How the leader reports stale holders to the higher layers. A stale holder is a client that uses
+//! a grant after the grant has ended.
 
 use leasehold_core::LeaseId;
 use leasehold_core::command::{Caller, EndedHow};
@@ -7,33 +8,37 @@ use leasehold_core::outcome::GrantRecord;
 /// What a stale holder tried to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StaleUse {
-    /// It renewed a grant or a lease that it had lost.
+    /// The holder tried to renew a grant or a lease that it had lost.
     Renewal,
-    /// It released a grant or a lease that it had lost.
+    /// The holder tried to release a grant or a lease that it had lost.
     Release,
-    /// Its token failed a fence check.
+    /// The holder's token failed a fence check.
     FenceCheck,
 }
 
-/// A lease that ended without its owner's doing, and was used afterwards.
+/// A lease that a client used after it had expired, or had otherwise ended without its owner asking
+/// for that.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct LostLease {
-    /// Its id.
+    /// The lease's id.
     pub id: LeaseId,
-    /// How it ended.
+    /// How the lease ended.
     pub how: EndedHow,
-    /// When it ended, by the proposer's wall clock.
+    /// When the lease ended, by the wall clock of the leader that proposed its end.
     pub ended_at_ms: u64,
-    /// Who used it. The state no longer knows whether that is its owner.
+    /// Who used the lease after its end. This need not be its owner, which the state no longer
+    /// knows.
     pub caller: Caller,
 }
 
-/// Receives the uses of ended grants. It runs on a request's thread, so it must be quick.
+/// Is told of each use of a grant or lease that has ended. The methods run on the thread of the
+/// request, so they must return quickly.
 pub trait StaleObserver: Send + Sync {
-    /// A grant was used `late_ms` after its end.
+    /// Reports that a grant was used `late_ms` after it had ended.
     fn grant_used(&self, kind: StaleUse, record: &GrantRecord, late_ms: u64);
 
-    /// A lost lease was used. Only the history knows its grants.
+    /// Reports that a lease was used `late_ms` after it had ended. The state no longer knows the
+    /// lease's grants, so an observer that needs them must look in the history.
     fn lease_used(&self, kind: StaleUse, lease: LostLease, late_ms: u64);
 }

@@ -1,4 +1,7 @@
-//! The token floor, for storage that has seen higher tokens from an earlier service.
+//! The token floor: a number that all new tokens exceed.
+//!
+//! A new cluster starts at token 1. If the fenced storage has seen higher tokens from an earlier
+//! service, it would refuse every write, so the operator sets a floor above them.
 
 use crate::answer::Failure;
 use crate::runtime;
@@ -8,42 +11,57 @@ use leasehold_core::{Command, LockTable, Token};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// How long a fence check of an unissued token is remembered. It may be a typo.
+/// How long a node remembers that a fence check named a token which this cluster has not issued.
+/// The token may be a typo, so the warning that it causes must not last for ever.
 const REMEMBERED: Duration = Duration::from_secs(600);
 
-/// An automatic floor rises with the time since 2026-01-01T00:00:00Z.
+/// 2026-01-01T00:00:00Z. An automatic floor rises with the time since then, so that a service which
+/// starts later gets a higher floor.
 const EPOCH_MS: u64 = 1_767_225_600_000;
 const RISE_PER_MS: u64 = 100;
-/// Reached after 89 years: a wrong clock must not use up the tokens.
+/// Caps the rise at [`RISE_PER_MS`], so that a clock which is far ahead cannot use up the tokens. A
+/// correct clock reaches the cap after 89 years.
 const RISE_MAX: u64 = 1 << 48;
-/// The same for the rise that keeps pace with token jumps. It is reached after 142 years.
+/// Caps the part of an automatic floor that keeps it above an earlier service's token jumps, so
+/// that a clock which is far ahead cannot use up the tokens. A correct clock reaches the cap after
+/// 142 years.
 const JUMPS_MAX: u64 = 1 << 52;
 
-/// Above which token a leader grants. Once a cluster has passed its floor, the floor changes
-/// nothing, so the setting can stay.
+/// The setting that makes a leader raise the token counter before it grants.
+///
+/// Once the cluster's tokens have passed the floor, the floor has no effect, so the setting can
+/// stay across restarts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TokenFloor {
-    /// The newest token has to be at least this.
+    /// If the cluster's last token is below this, the counter needs raising.
     least: u64,
-    /// The counter is raised to this otherwise; with 0 the node only reports the gap.
+    /// The value to which a counter below `least` is raised. With 0, the counter is left alone, and
+    /// the node only reports that it is too low.
     raise_to: u64,
 }
 
 impl TokenFloor {
-    /// Every token is above `floor`.
+    /// A fixed floor: every new token is above `floor`.
     #[must_use]
     pub fn at(floor: u64) -> Self {
         let floor = floor.min(FLOOR_MAX);
         Self { least: floor, raise_to: floor }
     }
 
-    /// What it ensures, without the part that depends on the time of the start.
+    /// The lowest acceptable last token, and whether the counter is raised to reach it.
+    ///
+    /// Initial members compare these values to check that their settings agree. `raise_to` itself
+    /// is left out, because for an automatic floor it depends on when each node started.
     pub(crate) fn promise(self) -> (u64, bool) {
         (self.least, self.raise_to > 0)
     }
 
-    /// Well above what storage has `seen`: the earlier service may have issued tokens that never
-    /// reached it. If none reached it, only the time tells this service from that one.
+    /// An automatic floor, far above `seen`, the highest token that the storage has seen.
+    ///
+    /// The margin is needed because the earlier service may have issued tokens that have not
+    /// reached the storage. It grows with the wall clock: if no token has reached the storage,
+    /// `seen` is the same for both services, and only the later start gives this one the higher
+    /// floor.
     #[must_use]
     pub fn above(seen: u64) -> Self {
         let elapsed_ms = runtime::system_clock_ms().saturating_sub(EPOCH_MS);
@@ -53,19 +71,23 @@ impl TokenFloor {
         Self { least: seen.max(1), raise_to: floor.min(FLOOR_MAX) }
     }
 
-    /// The same floor; the node reports when storage has `seen` more than was issued.
+    /// Adds `seen`, the highest token that the storage has seen, so that the node reports if the
+    /// cluster's tokens are below it. The value to which the counter is raised stays the same.
     #[must_use]
     pub fn having_seen(self, seen: u64) -> Self {
         Self { least: self.least.max(seen), ..self }
     }
 
-    /// The floor that has yet to be put in force.
+    /// The value to which the leader must still raise the token counter, or `None` if the floor is
+    /// already met.
     pub(crate) fn pending(self, table: &LockTable) -> Option<u64> {
         if table.last_token().0 >= self.raise_to {
             return None;
         }
-        // After a jump, the counter does not tell whether anything was granted. One below the
-        // margin of an automatic floor has had none, and nobody relies on its being small.
+        // With the token jump on, a mere restart raises the counter, so a counter above `least`
+        // does not prove that the floor was applied. An automatic floor is at least `JUMP`, so a
+        // lower counter has never had one. Raising that counter does no harm, because with the jump
+        // on nobody can rely on small tokens.
         let least = match TokenJump::of(table) {
             TokenJump::On => self.least.max(JUMP),
             TokenJump::Off => self.least,
@@ -74,7 +96,8 @@ impl TokenFloor {
     }
 }
 
-/// The floor of a running node, and signs that it needs one.
+/// A running node's token floor, and any recent sign that the storage has seen higher tokens than
+/// this cluster has issued.
 #[derive(Debug)]
 pub(crate) struct FloorWatch {
     floor: TokenFloor,
@@ -86,18 +109,20 @@ impl FloorWatch {
         Self { floor, unissued: Mutex::new(None) }
     }
 
-    /// Storage asked about a token that this cluster has not issued.
+    /// Records that a fence check named a token which this cluster has not issued.
     pub(crate) fn note_unissued(&self, token: Token) {
         *self.unissued.lock() = Some((token, runtime::now()));
     }
 
-    /// The highest token that is known to exist outside of this cluster.
+    /// The highest token that is known to exist outside this cluster, from the floor's settings or
+    /// from a recent fence check.
     pub(crate) fn highest_outside(&self) -> u64 {
         let asked = self.unissued.lock().filter(|(_, at)| runtime::since(*at) < REMEMBERED);
         asked.map_or(0, |(token, _)| token.0).max(self.floor.least)
     }
 
-    /// Nothing is granted before the floor is in force.
+    /// Fails while the leader has yet to raise the token counter to the floor. Acquires are refused
+    /// meanwhile, because the storage would reject their tokens.
     pub(crate) fn check(&self, table: &LockTable) -> Result<(), Failure> {
         match (self.floor.pending(table), table.command_version()) {
             (None, _) => Ok(()),

@@ -1,4 +1,5 @@
-//! Whether tokens jump after a cold start. `leader::debts` makes the jump.
+//! The setting that says whether tokens jump after a cold start. `leader::prerequisites` makes the
+//! jump.
 
 use crate::cluster_id::{Lineage, has_jump_mark, with_jump_mark};
 use leasehold_core::{ClusterId, LockTable};
@@ -9,14 +10,17 @@ pub(crate) const KEY: &str = "tokens/jump";
 /// Whether the first leader after a cold start raises the tokens by the age of the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TokenJump {
-    /// Nodes that return from old copies of their data issue no token again.
+    /// Tokens jump, so that nodes which restart on old copies of their data do not issue a token
+    /// twice.
     On,
-    /// Tokens stay small.
+    /// Tokens do not jump. They stay small, but can repeat if the nodes restart on old copies of
+    /// their data.
     Off,
 }
 
 impl TokenJump {
-    /// The operator's choice, or else what the cluster began with.
+    /// The cluster's current setting: the operator's choice in the catalog, or else the initial
+    /// setting, which is encoded in the cluster id.
     pub(crate) fn of(table: &LockTable) -> Self {
         let is_on = match table.catalog().get(KEY) {
             Some(chosen) => **chosen == *Self::On.as_str().as_bytes(),
@@ -33,7 +37,7 @@ impl TokenJump {
         }
     }
 
-    /// Its name in the settings, the catalog and the audit.
+    /// The name of this value in the settings, the catalog and the audit log.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

@@ -1,7 +1,11 @@
-//! The quorum round that confirms leadership for every renewal and linearizable read.
+//! Confirms with a quorum that this node still leads, for every renewal and linearizable read.
 //!
-//! A round serves only requests that arrived before its first message. It uses ReadIndex, never the
-//! vote lease: that rests on clocks, and a leadership transfer or an early election breaks it.
+//! A deposed leader may not know that it was deposed, and would renew a lease that its successor
+//! lets expire. So a request waits for a round of heartbeats that began after the request arrived.
+//! Concurrent requests share a round.
+//!
+//! The round uses Raft's ReadIndex, and never the leader's lease. That lease depends on clocks, and
+//! a leadership transfer or an early election (`failover`) elects a successor before it ends.
 
 use crate::answer::Failure;
 use crate::coalesce::{Round, Rounds};
@@ -13,7 +17,7 @@ use std::time::Duration;
 /// The most attempts while Raft reports an expired leader lease.
 const TRIES: u32 = 500;
 
-/// The term whose leadership was confirmed.
+/// The term in which a quorum has confirmed this node as the leader.
 type Confirmed = Result<u64, Failure>;
 
 /// A handle to the task that runs the rounds.
@@ -21,13 +25,13 @@ type Confirmed = Result<u64, Failure>;
 pub(crate) struct Confirmer(Rounds<(), Confirmed>);
 
 impl Confirmer {
-    /// Starts the task; it ends with the last `Confirmer`.
+    /// Starts the task that runs the rounds. The task ends when the last `Confirmer` is dropped.
     pub(crate) fn start(raft: crate::Raft, stopped: Latch) -> Self {
         Self(Rounds::start(ByQuorum { raft, stopped }))
     }
 
-    /// Waits until a quorum acknowledged a round that began after this call, and its read index is
-    /// applied. Returns the confirmed term.
+    /// Waits until a quorum has acknowledged a round that began after this call, and this node has
+    /// applied all that was committed before that round. Returns the confirmed term.
     pub(crate) async fn confirm(&self) -> Confirmed {
         self.0.ask(()).await?
     }
@@ -42,8 +46,8 @@ impl Round<()> for ByQuorum {
     type Output = Confirmed;
 
     async fn run(&mut self, (): ()) -> Confirmed {
-        // A request that reaches Raft while it shuts down may never be answered. The lease timer
-        // would then wait for ever, and keep the node's files open.
+        // Raft may never answer a request that reaches it during its shutdown. Without the second
+        // branch, the lease timer would wait here for ever, and keep the node's files open.
         tokio::select! {
             biased;
             confirmed = self.ask_quorum() => confirmed,

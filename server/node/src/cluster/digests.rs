@@ -1,11 +1,13 @@
-//! Compares state digests between nodes.
+//! Compares digests of the state between nodes.
 //!
 //! The same log must give the same state. A node that diverges through a memory, disk or program
 //! fault would issue grants that the others have not. So each node compares its digest with the
-//! voters' digests at the same log index. If it differs from the majority, it stops and bars its
-//! data directory. Without a majority, the leader's digest decides.
+//! voters' digests at the same log index. If its digest differs from the majority's, the node stops
+//! and bars its data directory against a restart. If all voters answer and no digest has a
+//! majority, the leader's digest counts as correct.
 //!
-//! A missing digest proves nothing: the node asks again.
+//! A voter that reports no digest for that index may be down or behind. If the verdict depends on
+//! such a voter, the node asks again later.
 
 use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;
@@ -22,7 +24,7 @@ use std::time::Duration;
 
 /// The time-out for a peer's reply.
 const REPLY_WITHIN: Duration = Duration::from_secs(2);
-/// The retry interval for missing digests.
+/// The pause before the voters are asked again for a missing digest.
 const AGAIN: Duration = Duration::from_secs(2);
 /// The most attempts for one log index.
 const AGAIN_MAX: u32 = 60;
@@ -40,8 +42,11 @@ enum Verdict {
     },
 }
 
-/// Compares this node's digest. `others` are the digests of all other voters, `leader` that of the leader if
-/// that is another node.
+/// Decides whether this node's digest, `ours`, is correct.
+///
+/// `others` has the digest of each other voter, or `None` where it is missing. `leader` is the
+/// leader's digest if another node leads. `ours` counts towards a majority only if this node is a
+/// voter.
 fn compare(ours: u128, others: &[Option<u128>], is_voter: bool, leader: Option<u128>) -> Verdict {
     let voters = others.len() + usize::from(is_voter);
     let mut counts: BTreeMap<u128, usize> = BTreeMap::new();
@@ -81,7 +86,8 @@ impl DigestCheck {
             let Some((index, ours)) = digests.newest() else { continue };
             if let Some(theirs) = self.differs(index, ours).await {
                 self.stop_diverged(index, ours, theirs);
-                // The receiver of the fault ends the process.
+                // `stop_diverged` has reported a fatal fault, whose handler ends the process. This
+                // task only waits for that.
                 return self.replica.stopped.wait().await;
             }
         }
@@ -98,7 +104,8 @@ impl DigestCheck {
                 Verdict::Diverged { theirs } => return Some(theirs),
                 Verdict::Unknown => {}
             }
-            // Prefer a newer digest: peers may have dropped this one.
+            // If this node has a newer digest after the pause, it compares that one instead. Peers
+            // keep only their recent digests, and may have dropped the one at `index`.
             runtime::sleep(AGAIN).await;
             if self.replica.shared.digests.newest().is_some_and(|(newest, _)| newest > index) {
                 self.replica.shared.digests.ready.notify_one();

@@ -1,9 +1,10 @@
 //! Starts an election as soon as the leader is gone, without waiting for Raft's time-outs.
 //!
-//! A voter that sees the leader gone ([`Replica::sees_gone`]) asks for pre-votes, and voters that
-//! see the same grant them although the leader's lease still runs. Only a quorum of these starts
-//! the election, in which the vote guard and Raft decide as always. Until then nothing in Raft
-//! changes, so a voter that is mistaken loses nothing.
+//! A voter that sees that the leader is gone ([`Replica::sees_gone`]) asks the other voters for
+//! pre-votes. Raft would refuse these while the leader's lease runs, but a voter that also sees the
+//! leader gone grants them here. The election starts only with a quorum of pre-votes, and the vote
+//! guard and Raft decide it as always. A pre-vote changes nothing in Raft, so a single voter that
+//! is mistaken cannot disturb a healthy leader.
 
 use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;
@@ -19,12 +20,14 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A refused connection is an event, but silence has to be looked for.
+/// How often a voter checks whether the leader has fallen silent. A refused connection wakes the
+/// check at once, but silence causes no event, and so needs polling.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 pub(crate) struct Failover {
     replica: Arc<Replica>,
-    /// When this node last granted a pre-vote. It does not compete with that candidate.
+    /// When this node last granted a pre-vote. For one heartbeat interval after that, it does not
+    /// stand itself, so as not to split the vote.
     yielded: Mutex<Option<Instant>>,
 }
 
@@ -33,7 +36,8 @@ impl Failover {
         Self { replica, yielded: Mutex::default() }
     }
 
-    /// Runs until it is dropped.
+    /// Watches the leader, and starts an election when a quorum agrees that the leader is gone.
+    /// Runs until the future is dropped.
     pub(crate) async fn run(&self) {
         loop {
             let refused = self.replica.identity.pools.refused.notified();
@@ -47,22 +51,27 @@ impl Failover {
                     leader = vote.leader_id.voted_for,
                     "a quorum has lost contact with the leader"
                 );
-                // This is openraft's only election that overrides the lease. It does nothing if
-                // the vote has changed meanwhile.
+                // The node transfers the leadership to itself in the old leader's name, because
+                // that is openraft's only election in which voters ignore the leader's lease. Raft
+                // ignores the request if its vote has changed meanwhile.
                 let to_itself = TransferRequest::new(vote, self.replica.id, None);
                 let _ = self.replica.raft.handle_transfer_leader(to_itself).await;
             }
         }
     }
 
-    /// Grants a pre-vote, or leaves the answer to Raft. Of two voters that ask each other at the
-    /// same moment only one gets it, so that the vote is not split.
+    /// Grants a pre-vote if this node also sees that the leader is gone. `None` leaves the answer
+    /// to Raft.
+    ///
+    /// The candidate must be a better one than this node. So if two voters ask each other at the
+    /// same moment, only one of them gets the pre-vote, and the vote is not split.
     pub(crate) fn grant(&self, ask: &VoteRequest) -> Option<VoteResponse> {
         let vote = self.vote_of_gone_leader()?;
         let last = self.replica.identity.log.last_id();
         let candidate = ask.vote.leader_id;
         let own_id = if self.replica.guard.lets_stand() { self.replica.id } else { NOBODY };
-        // The longer log wins, and then the lower id.
+        // The candidate with the longer log is preferred, and with equal logs the one with the
+        // lower id. A node that may not stand compares as `NOBODY`, which loses every tie.
         let is_preferred =
             (ask.last_log_id, Reverse(candidate.voted_for)) > (last, Reverse(own_id));
         if !is_preferred || candidate.term <= vote.leader_id.term {
@@ -82,7 +91,8 @@ impl Failover {
         !yields && self.replica.is_voter(self.replica.id) && self.replica.guard.lets_stand()
     }
 
-    /// The longest round trip that the timing allows.
+    /// How long to wait for a pre-vote: one heartbeat interval, which is the longest round trip
+    /// that the timing allows.
     fn patience(&self) -> Duration {
         Duration::from_millis(self.replica.timing.heartbeat_ms)
     }
@@ -96,8 +106,9 @@ impl Failover {
         let mut answers = FuturesUnordered::new();
         for (id, member) in members.nodes() {
             let is_other_voter = *id != us && *id != leader && self.replica.is_voter(*id);
-            // A refused connection wakes `run`, which would ask again without a pause. The monitor
-            // keeps dialling such a voter, and notes when it is back.
+            // A voter that refuses connections is skipped. Dialling it would fail at once and wake
+            // `run`, which would ask again in a busy loop. The monitor keeps dialling that voter,
+            // and notices when it is back.
             let is_refusing = self.replica.identity.pools.is_refusing(*id);
             if is_other_voter && !is_refusing {
                 answers.push(self.ask(*id, member, &request));

@@ -1,5 +1,9 @@
 //! Linearizable reads on a follower.
 //!
+//! The follower asks the leader for a *read index*, a log index that covers every write
+//! acknowledged so far. Once the follower has applied its log up to that index, it can answer from
+//! its own state.
+//!
 //! Source: ReadIndex on followers, Ongaro's dissertation (2014), section 6.4.
 
 use crate::answer::Failure;
@@ -13,9 +17,10 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The leader needs one quorum round before it replies.
+/// How long to wait for the read index. The leader needs one round trip to a quorum before it
+/// replies.
 const REPLY_WITHIN: Duration = Duration::from_secs(2);
-/// How long this node may take to catch up.
+/// How long this node may take to apply its log up to the read index.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
 
 type Leader = (u64, Member);
@@ -36,7 +41,11 @@ impl FollowerReads {
         until_applied(replica, self.read_index(replica).await?).await
     }
 
-    /// The same for as long as the leader stays. A node that lags behind a load would never reach a newer index.
+    /// Like [`Self::catch_up`], but waits without a time limit for as long as the leader stays the
+    /// same.
+    ///
+    /// It keeps waiting for the first read index. If it asked again after each time-out, a node
+    /// that lags behind under load would get a higher index each time, and might never reach it.
     async fn catch_up_patiently(&self, replica: &Replica) -> Result<(), Failure> {
         let vote = || replica.raft.server_metrics().borrow_watched().vote;
         let asked_under = vote();
@@ -64,15 +73,19 @@ async fn until_applied(replica: &Replica, index: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes a follower a [witness](crate::cluster::witness) whenever it is none. It never returns.
+/// Makes this follower a [witness](crate::cluster::witness) by catching up with the leader, and
+/// does so again whenever it stops being a witness. Never returns.
 pub(crate) async fn stay_witness(replica: &Replica) {
-    /// A starting node is not ready meanwhile.
+    /// The pause after a failed attempt. It is short, because a starting node is not ready until it
+    /// is a witness.
     const ASK_AGAIN: Duration = Duration::from_millis(20);
-    /// A log is seldom cut off, and a failover rarely follows another at once.
+    /// How often to check that the node is still a witness. A short delay does little harm: a log
+    /// is seldom truncated, and one failover rarely follows another at once.
     const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
     loop {
-        // Its connection is not kept, since it is so seldom needed.
+        // The connection to the leader is opened on demand and dropped after use, because it is so
+        // seldom needed.
         let mut reads = None;
         while !replica.witnesses.is_witness() {
             let reads = reads.get_or_insert_with(|| FollowerReads::start(replica.identity.clone()));

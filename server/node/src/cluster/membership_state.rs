@@ -18,9 +18,9 @@ enum Stage {
 /// A node that was removed from its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Removed {
-    /// Its id.
+    /// The id of the removed node.
     pub id: u64,
-    /// The member that reported it; `None` for the node's own log.
+    /// The member that reported the removal. `None` if the node found the removal in its own log.
     pub by: Option<u64>,
 }
 
@@ -53,7 +53,7 @@ impl MembershipState {
         }
     }
 
-    /// Logs an unchanged wait again.
+    /// Logs again what the node is waiting for, if it is still waiting.
     pub(crate) fn remind(&self) {
         if let Stage::Waiting(what) = &*self.state.borrow() {
             tracing::info!("still waiting for {what}");
@@ -70,7 +70,8 @@ impl MembershipState {
         });
     }
 
-    /// Removal is final for this data directory.
+    /// Marks this node as removed. No later call of `admit` or `wait_for` undoes that, and the
+    /// first report of the removal is the one that is kept.
     pub(crate) fn remove(&self, removed: Removed) {
         self.state.send_if_modified(|state| {
             let news = !matches!(state, Stage::Removed(_));

@@ -2,17 +2,24 @@
 //!
 //! These rules hold between nodes:
 //!
-//! 1. A term has at most one leader, which never resumes it (`leader::leadership`). So the term tells
-//!    whether a decision from memory still counts.
-//! 2. A leader steps down after two upper election timeouts without a quorum. Time in which it did not
-//!    run does not count. openraft has no call for this, so it votes for another member in the next term.
-//! 3. A node stops naming a leader once an election may have started (`replica`), and ends its watches
-//!    after two elections. Its staleness assumes nothing about network delay (`peers::append_age`).
-//! 4. Only a quorum's answer to a later message confirms a leader (`confirm`).
-//! 5. Only members of the newest membership may forward and read (`peers::identity`). Any node of the
-//!    same cluster may send Raft messages, because a node that was away may not know a new member yet.
-//! 6. Leadership is transferred with nothing in flight (`leader::succession`). If the target does not take
-//!    over within an election, the leader steps down, because openraft would keep refusing entries.
+//! 1. A term has at most one leader, and a node that has stopped leading never leads that term
+//!    again (`leader::leadership`). So the term alone tells whether a decision that a leader took
+//!    from its memory, such as an expiry, is still valid.
+//! 2. A leader steps down if no quorum has answered it for twice the longest election time-out. A
+//!    process that was frozen first gets time to receive its pending messages. openraft has no call
+//!    to step down, so the leader votes for another member in the next term.
+//! 3. A follower reports that it knows no leader once the leader has been silent for so long that
+//!    an election may have started (`replica`). After the time of two elections without contact,
+//!    the node ends its clients' watches. The bound that it reports on the staleness of its state
+//!    assumes nothing about network delay (`peers::append_age`).
+//! 4. A leader is confirmed for a request only when a quorum answers a message that was sent after
+//!    the request arrived (`confirm`).
+//! 5. Only members of the newest membership may forward requests and ask for a read index
+//!    (`peers::identity`). Any node of the same cluster may send Raft messages, because a node that
+//!    was away may not know a new member yet.
+//! 6. A leader pauses its proposals before it transfers the leadership (`leader::succession`). If
+//!    the target does not take over within the time of an election, the leader steps down, because
+//!    openraft refuses all new entries once a transfer has begun.
 
 pub(crate) mod confirm;
 pub(crate) mod digests;

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NetworkState {
-    /// The round trip to the nearest quorum, while one answers.
+    /// The time in which the nearest quorum of voters answers a ping. `None` while no quorum
+    /// answers.
     pub(crate) round_trip: Option<Duration>,
-    /// What is wrong with the name of some member.
+    /// Why the DNS lookup of some member's host name fails or is slow, if it does.
     pub(crate) dns_fault: Option<String>,
-    /// For how long this node has led with entries to commit, and has committed none.
+    /// For how long this node, as the leader, has had entries to commit without committing any.
     pub(crate) stalled_ms: u64,
 }
 

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// The delay before a request is retried at the same leader, which may have recovered.
+/// The interval at which waits for a leader check again. It is also the delay before a failed
+/// request is retried at the same leader, which may have recovered.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 pub(crate) struct Replica {
@@ -38,13 +39,17 @@ pub(crate) struct Replica {
     pub(crate) membership: MembershipState,
     /// The term in which this node serves as the leader.
     pub(crate) leading: watch::Receiver<Option<CommittedLeader>>,
-    /// Held from reading the limits until their change commits: `SetLimits` replaces all of them.
+    /// Lets only one task at a time change the limits. It is held from reading the limits until the
+    /// change is committed. `SetLimits` replaces all limits, so one of two concurrent changes would
+    /// otherwise undo the other.
     pub(crate) limits_turn: tokio::sync::Mutex<()>,
-    /// The node drains: new requests are refused and waits end.
+    /// Set when the node begins to shut down. New requests are then refused, and waiting requests
+    /// end.
     pub(crate) refusing: Latch,
-    /// Nothing is proposed any more.
+    /// Set when the node has stopped, and proposes nothing any more.
     pub(crate) stopped: Latch,
-    /// When a leader was last known, and its id unless it was lost since.
+    /// When this node last knew a leader, and that leader's id. The id is cleared once the loss of
+    /// the leader has been logged.
     pub(crate) last_leader: Mutex<Option<(Instant, Option<u64>)>>,
 }
 
@@ -54,8 +59,11 @@ impl Replica {
         self.raft.server_metrics().borrow_watched().membership_config.clone()
     }
 
-    /// Changes with the vote, the role, the leader and the members, and closes when Raft stops.
-    /// Raft's own channel also changes with each append, which would wake a follower's threads.
+    /// Returns a channel that signals each change of the vote, the role, the leader or the members.
+    /// It closes when Raft stops.
+    ///
+    /// Raft's own channel also signals the time of the last contact with the leader. Waiting on
+    /// that channel would wake a follower's threads for every append.
     pub(crate) fn role_changes(&self) -> watch::Receiver<()> {
         let mut metrics = self.raft.server_metrics();
         let (sender, receiver) = watch::channel(());
@@ -93,7 +101,8 @@ impl Replica {
         self.members().nodes().count() == 1 && self.restored.is_unused(&self.shared.table.read())
     }
 
-    /// What this node tells a node of another cluster; `None` while it has no cluster.
+    /// The facts that this node gives to a node of another cluster, so that both can decide which
+    /// cluster gives way. `None` while this node has no cluster.
     pub(crate) fn standing(&self) -> Option<Standing> {
         let has_quorum = self.is_sole_voter() || self.leader().is_some();
         let has_started = self.membership.waits_for().is_none();
@@ -112,7 +121,8 @@ impl Replica {
         self.check_leading().is_ok()
     }
 
-    /// Whether new work may start.
+    /// Fails unless this node may start new work: it must serve as the leader, and must not be
+    /// shutting down.
     pub(crate) fn check_open(&self) -> Result<(), Failure> {
         if self.refusing.is_set() {
             return Err(Failure::ShuttingDown);
@@ -120,7 +130,8 @@ impl Replica {
         self.check_leading()
     }
 
-    /// Whether this node serves as the leader. Renewals and releases go on while it drains.
+    /// Fails unless this node serves as the leader. Unlike [`Self::check_open`], this still
+    /// succeeds while the node drains before a shutdown, so that renewals and releases go on.
     pub(crate) fn check_leading(&self) -> Result<(), Failure> {
         if self.stopped.is_set() {
             return Err(Failure::ShuttingDown);
@@ -131,7 +142,10 @@ impl Replica {
         Ok(())
     }
 
-    /// Names no leader once an election may have started.
+    /// The id of the current leader, if this node has reason to believe that it still leads.
+    ///
+    /// Raft keeps naming a leader that has fallen silent. This returns `None` once the silence is
+    /// so long that an election may have started. It names this node itself only while it serves.
     pub(crate) fn leader(&self) -> Option<u64> {
         if self.stopped.is_set() || self.raft.metrics().borrow_watched().running_state.is_err() {
             return None;
@@ -145,10 +159,17 @@ impl Replica {
         known.then_some(leader)
     }
 
-    /// Whether the leader's process or its machine seems to have stopped. Its next message undoes that.
+    /// Whether the leader's process or machine seems to have stopped.
+    ///
+    /// That is so if the leader has closed its connection and its address refuses new ones, or if
+    /// it has neither sent heartbeats nor answered pings for `SILENCE_MAX`. The answer is a guess,
+    /// and turns false again with the leader's next message.
     pub(crate) fn sees_gone(&self, leader: u64) -> bool {
-        /// Under `wan`, Raft waits for 5 s, which a lock with the default TTL does not survive.
-        /// Pings need no disk, so they can tell sooner. This is four times their own time-out.
+        /// How long a leader must be silent to count as gone: four times the time-out of a ping.
+        ///
+        /// Under the profile `wan`, Raft itself waits for 5 s, and a lock with the default TTL
+        /// would be lost meanwhile. A shorter limit works here because the answer to a ping never
+        /// waits for a disk.
         const SILENCE_MAX: Duration = Duration::from_millis(1_600);
 
         let pools = &self.identity.pools;
@@ -180,14 +201,15 @@ impl Replica {
         }
     }
 
-    /// Returns when another node than `before` leads.
+    /// Waits until a node other than `before` is known to lead.
     pub(crate) async fn replaces(&self, before: u64) {
         while self.leader().is_none_or(|leader| leader == before) {
             runtime::sleep(ASK_AGAIN).await;
         }
     }
 
-    /// Waits until Raft names another leader than `before`, which need not serve yet.
+    /// Waits until Raft names a leader other than `before`, and returns its id. That leader may not
+    /// serve yet. Returns `None` if Raft stops.
     pub(crate) async fn successor_of(&self, before: u64) -> Option<u64> {
         let mut metrics = self.raft.server_metrics();
         loop {
@@ -205,8 +227,11 @@ impl Replica {
         Some((leader, self.members().get_node(&leader)?.clone()))
     }
 
-    /// Waits until another node leads, this one serves, or `before` still leads after a short
-    /// delay.
+    /// Waits until a request that has failed at the leader `before` is worth retrying. Returns
+    /// false if that does not happen in the time `within`, or the node stops.
+    ///
+    /// A retry is worthwhile as soon as a different leader is known or this node serves as the
+    /// leader. If `before` is still the leader, it is worthwhile after [`ASK_AGAIN`].
     pub(crate) async fn led_again(&self, before: u64, within: Duration) -> bool {
         let mut metrics = self.raft.server_metrics();
         let mut leading = self.leading.clone();
@@ -231,8 +256,8 @@ impl Replica {
         runtime::timeout_at(runtime::now() + within, again).await.unwrap_or(false)
     }
 
-    /// Logs each change of leader and records when one was last known. A hand-over also has a moment
-    /// without a leader, so only a gap that would start an election gets a warning.
+    /// Logs each change of leader and records when one was last known. A hand-over also has a
+    /// moment without a leader, so only a gap that would start an election gets a warning.
     pub(crate) fn note_leader(&self) {
         let is_long_gap = runtime::since(self.contact.touched()) >= self.timing.election_begins();
         let mut last = self.last_leader.lock();
@@ -255,7 +280,8 @@ impl Replica {
         }
     }
 
-    /// An upper bound on the staleness of the state; `None` before the first contact.
+    /// An upper bound on how far this node's state is behind the cluster's, in time. `None` until
+    /// the node has first been up to date with a leader or a quorum.
     pub(crate) fn age(&self) -> Option<Duration> {
         let leads = self.leading.borrow().is_some();
         if leads && self.raft.voter_ids().eq([self.id]) {
@@ -267,13 +293,15 @@ impl Replica {
         self.contact.age(runtime::now(), self.shared.applied().map_or(0, |id| id.index))
     }
 
-    /// Returns after two elections' time without contact. Other nodes then have fresher state.
+    /// Waits until this node has had no contact with a leader or a quorum for the time of two
+    /// elections. Its watches then end, because other nodes may have a newer state.
     pub(crate) async fn cut_off(&self) {
         let timing = self.timing;
         loop {
             let at = self.contact.touched() + 2 * timing.election();
             runtime::sleep_until(at).await;
-            // The process may have been frozen.
+            // If the process was frozen, messages may be waiting in its sockets. Give it time to
+            // read them before concluding that it is cut off.
             runtime::sleep(timing.awake()).await;
             if self.contact.touched() + 2 * timing.election() <= runtime::now() {
                 return;
@@ -281,7 +309,9 @@ impl Replica {
         }
     }
 
-    /// Whether the committed membership includes this node. If so, records that durably.
+    /// Returns whether the committed membership includes this node. If it does, this also records
+    /// on disk that the node has been a member, which it needs to know to recognise a later
+    /// removal.
     pub(crate) fn note_membership(&self) -> bool {
         let incarnation = self.identity.member().incarnation;
         let is_member = Members::of(&self.shared.membership()).has(self.id, incarnation);

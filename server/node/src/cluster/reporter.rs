@@ -16,14 +16,16 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// A disk that takes longer for one commit is of no use to a quorum.
+/// A node reports its disk as stalled when one write of the log has taken this long. Such a node is
+/// of no use to a quorum.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
-/// Longer than a leader that has just been elected, or has moved, needs to become reachable.
+/// A follower reports that it cannot connect to its leader only after failing for this long. A
+/// leader that has just been elected, or has moved, becomes reachable sooner.
 const UNCALLABLE_AFTER: Duration = Duration::from_secs(2);
 
-/// What the connections to the other members add to a report.
+/// The facts about the connections to other members that go into this node's report.
 pub(crate) trait Connections: Send + Sync {
-    /// For how long this node has been unable to call the member.
+    /// For how long this node has been unable to call `member`. `None` if calls work.
     fn uncallable_for(&self, member: u64) -> Option<Duration>;
 
     fn notes(&self) -> Notes;
@@ -93,7 +95,8 @@ impl Reporter {
             command_version_max: self.config.command_version_max,
         };
         let settled = raft.membership_config.log_id() == raft.committed_membership_config.log_id();
-        // An uncommitted membership is not reported.
+        // Only a committed membership is reported. A peer concludes from it that it was removed,
+        // and an uncommitted change may still be undone.
         let members = settled.then(|| Members::of(&raft.membership_config));
         let within = self.config.timing.election_begins();
         let hears =
@@ -111,22 +114,25 @@ impl Reporter {
     }
 }
 
-/// The longest report on a [`Topic`]. It fits into a frame.
+/// The largest size of a report on a [`Topic`], chosen so that the report fits into one frame of
+/// the peer protocol.
 pub const REPORT_BYTES_MAX: usize = 312 << 10;
 
-/// What the layers above ask each other about. Peers exchange the numbers. Release 0.4.0 has
-/// other topics under 1 and 6.
+/// The subjects on which the higher layers of one node can ask the other nodes for a report.
+///
+/// The numbers are sent to peers, so they must not change. Do not reuse 1 and 6, which release
+/// 0.4.0 uses for other topics.
 #[derive(Debug, Clone, Copy)]
 pub enum Topic {
     /// Which policies a node can run.
     Policies = 0,
     /// What needs attention.
     Attention = 2,
-    /// Who was denied, and who comes without a credential.
+    /// Which callers were denied, and which send requests without a credential.
     Access = 3,
     /// The version of the catalog.
     Catalog = 4,
-    /// Its `--auth` and its cluster keys.
+    /// A node's `--auth` setting and its cluster keys.
     Auth = 5,
     /// The health of locks, clients and domains.
     Health = 7,
@@ -136,7 +142,7 @@ pub enum Topic {
 
 type Source = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
-/// The source of this node's reports on each topic.
+/// For each [`Topic`], the function that writes this node's report.
 #[derive(Clone, Default)]
 pub(crate) struct Sources(Arc<[OnceLock<Source>; 9]>);
 
@@ -145,7 +151,8 @@ impl Sources {
         let _ = self.0[topic as usize].set(source);
     }
 
-    /// Runs the source on another thread: it may take milliseconds.
+    /// Writes this node's report on `topic`, on a blocking thread because that may take
+    /// milliseconds. Returns `None` if the topic is unknown, or its report is missing or too large.
     pub(crate) async fn report(&self, topic: u8, question: Vec<u8>) -> Option<Vec<u8>> {
         let sources = Arc::clone(&self.0);
         let report = runtime::blocking(move || sources.get(usize::from(topic))?.get()?(&question));

@@ -1,7 +1,9 @@
-//! Asks all members one question of the layers above. Questions and reports are opaque here.
+//! Sends a question from a higher layer, such as the statistics, to all members, and collects their
+//! reports. This module treats both as opaque bytes.
 //!
-//! The connections are not those of the status survey, so readers never delay that. A member that
-//! missed its last time-out is still asked, but hardly waited for until it has answered.
+//! It has connections of its own, so that these questions never delay the status survey. A member
+//! whose last call timed out is still asked, but callers wait only briefly for it until it has
+//! answered again. So a member that is down does not slow every request.
 
 use crate::cluster::peers::{PeerClient, PeerError};
 use crate::cluster::replica::Replica;
@@ -16,10 +18,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, oneshot};
 
-/// How long a reader waits for a silent member.
+/// How long a caller waits for a member whose last call timed out.
 const BRIEFLY: Duration = Duration::from_millis(25);
 
-/// Each member's id and report.
+/// Each member's id and report, with `None` for a member that gave none.
 pub(crate) type Reports = Vec<(u64, Option<Vec<u8>>)>;
 
 #[derive(Default)]
@@ -52,7 +54,8 @@ impl Collector {
             follow_members(&mut lines, replica, &replica.members());
             lines.clone()
         };
-        // An older member would take the question for a violation of the protocol.
+        // Below the third command version, a member may run a release that does not know this
+        // request, and would treat it as a violation of the protocol. So no peer is asked then.
         let understood = replica.shared.table.read().command_version() >= Command::THIRD;
         let request = &codec::encode_report_request(topic as u8, &question);
         let others = lines.into_iter().map(|(id, (_, line))| async move {
@@ -72,7 +75,9 @@ impl Line {
         let until = runtime::now() + patience;
         let mut client = runtime::timeout_at(until, self.client.lock_owned()).await?;
         let (sender, report) = oneshot::channel();
-        // The call outlives an impatient reader. The lock allows one such task per member.
+        // The call runs in its own task, so that it continues after the caller has stopped waiting,
+        // and can find that a silent member answers again. The task holds the client's lock, so
+        // there is at most one such task for each member.
         runtime::spawn(async move {
             let deadline = runtime::now() + ANSWERED_WITHIN;
             let report = call(&mut client, request, deadline).await;
@@ -87,7 +92,8 @@ async fn call(client: &mut PeerClient, request: Vec<u8>, deadline: Instant) -> O
     for _ in 0..2 {
         match runtime::timeout_at(deadline, client.call(request.clone(), ANSWERED_WITHIN)).await? {
             Ok(Reply::Report(report)) => return report,
-            // The member may have restarted since the last call.
+            // The connection may date from before a restart of the member, so try once more on a
+            // new one.
             Err(PeerError::Broken { .. }) => {}
             _ => break,
         }

@@ -1,11 +1,13 @@
-//! The last contact with the cluster, and the staleness of this node's state.
+//! Tracks this node's last contact with the cluster, and how stale its state may be.
 //!
-//! A leader's last contact is the sending of the newest heartbeat that a quorum acknowledged. A
-//! follower's is the newest message from its leader.
+//! For a leader, the last contact is when it sent the newest heartbeat that a quorum has
+//! acknowledged. For a follower, it is when the newest message from its leader arrived.
 //!
-//! The staleness bound assumes nothing about network delay. A follower counts from one of its own
-//! replies that the leader had received before it sent, and from the leader's last quorum
-//! (`peers::append_age`). Time in which the machine is suspended is not counted.
+//! The bound on the staleness assumes nothing about network delay. A follower therefore does not
+//! count from the arrival of a message, which may have been delayed. It counts from one of its own
+//! earlier replies, which the leader had received before it sent the message, and adds the time
+//! since the leader last heard from a quorum (`peers::append_age`). Time in which the machine is
+//! suspended is not counted.
 
 use crate::runtime;
 use crate::types::{DataMetrics, LeaderId};
@@ -18,21 +20,26 @@ use std::time::{Duration, Instant};
 /// This node's last contact with a leader or a quorum.
 pub(crate) struct Contact {
     heard: Mutex<Heard>,
-    /// Set once Raft runs.
+    /// Raft's metrics, which tell when a quorum last acknowledged this leader. Set once Raft runs.
     raft: OnceLock<DataMetrics>,
 }
 
 #[derive(Debug)]
 struct Heard {
-    /// The sender and the arrival of the newest heartbeat.
+    /// Which leader sent the newest heartbeat or append, and when it arrived.
     leader: Option<(LeaderId, Instant)>,
-    /// Lives as long as the connection that brought it.
+    /// Can be upgraded for as long as the connection that brought the leader's newest message is
+    /// open.
     connection: Weak<()>,
-    /// The last contact with a quorum or its leader.
+    /// When this node last had contact with a quorum, as the leader, or with its leader, as a
+    /// follower.
     touched: Instant,
-    /// The state holds everything that was committed at this instant.
+    /// The latest instant for which this node's state is known to have everything that was
+    /// committed by then.
     fresh: Option<Instant>,
-    /// The leader's commit index at an instant, until it is applied here.
+    /// A commit index of the leader that this node has not applied yet, and the instant at which
+    /// that index was current. Once the index is applied, the instant becomes `fresh`. Newer
+    /// heartbeats do not replace it, or a follower that always lags a little would never reach it.
     awaited: Option<(u64, Instant)>,
 }
 
@@ -56,7 +63,8 @@ impl Contact {
 
     /// When this leader sent the newest message that a quorum acknowledged.
     pub(crate) fn last_quorum_acked(&self) -> Option<Instant> {
-        // Read first, so that the result errs on the early side.
+        // The clock is read before `elapsed` reads it again, so the result can only be too early. A
+        // result that is too late would overstate how recently this leader was confirmed.
         let now = runtime::now();
         let acked = self.raft.get()?.borrow_watched().last_quorum_acked?;
         now.checked_sub(acked.elapsed())
@@ -66,7 +74,10 @@ impl Contact {
         self.last_quorum_acked().map(runtime::since)
     }
 
-    /// Records a message from `leader`, with its commit index at a known instant.
+    /// Records a heartbeat or an append from `leader`.
+    ///
+    /// `committed` is the leader's commit index and an instant at which that index was current, if
+    /// both are known. `applied` is the last index that this node has applied.
     pub(crate) fn note_heartbeat(
         &self,
         now: Instant,
@@ -107,7 +118,9 @@ impl Contact {
         heard.touched = heard.touched.max(at);
     }
 
-    /// Like `touch`, for a leader that has applied everything from earlier terms.
+    /// Records that a quorum has acknowledged a message sent at `at`, and that the state was up to
+    /// date then. Call this only on a leader that has applied everything from earlier terms, and
+    /// `touch` before that.
     pub(crate) fn note_quorum(&self, at: Instant) {
         let mut heard = self.heard.lock();
         heard.touched = heard.touched.max(at);
@@ -115,12 +128,14 @@ impl Contact {
         heard.awaited = None;
     }
 
+    /// Whether the newest message came from `leader`, and arrived less than `within` before `now`.
     pub(crate) fn hears(&self, now: Instant, leader: u64, within: Duration) -> bool {
         let heard = self.heard.lock().leader.filter(|(of, _)| of.voted_for == leader);
         heard.is_some_and(|(_, at)| now.saturating_duration_since(at) < within)
     }
 
-    /// An upper bound on the staleness, if there ever was contact.
+    /// An upper bound on how far the state, applied up to the index `applied`, is behind the
+    /// cluster's. `None` if the state was never known to be up to date.
     pub(crate) fn age(&self, now: Instant, applied: u64) -> Option<Duration> {
         let mut heard = self.heard.lock();
         heard.applied(applied);

@@ -4,12 +4,13 @@ use crate::config::NodeConfig;
 use crate::storage::fatal::AnyError;
 use crate::storage::open::OpenError;
 
-/// How an operator tells two clusters apart. Each message that leaves that choice includes it.
+/// Advice on how to find out which of two clusters has the real data. Every message that asks an
+/// operator to choose between two clusters includes it.
 pub const WHICH_IS_REAL: &str = "Before you empty a directory, run `leasehold grants` against \
     each cluster, if need be while the other is stopped: the real data has your clients' latest \
     grants. That a node serves, or has higher tokens, proves nothing";
 
-/// What helps when a node's own data cannot be used.
+/// The advice for an operator whose node cannot use its own data, with the commands to run.
 fn way_out(config: &NodeConfig) -> String {
     let replace = match config.id {
         NodeConfig::AUTO_ID => {
@@ -33,10 +34,10 @@ fn way_out(config: &NodeConfig) -> String {
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Its files could not be opened. They are unchanged.
+    /// The node's files could not be opened. They are unchanged.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// Its files are unusable, missing, or do not fit together.
+    /// The node's files are unusable, missing, or do not fit together.
     #[error("{}. {way_out}", leasehold_util::error_chain(&**what))]
     Damaged {
         /// What is wrong.
@@ -55,23 +56,25 @@ pub enum StartError {
         #[source]
         cause: std::io::Error,
     },
-    /// The timing is inconsistent.
+    /// The heartbeat interval and the election time-outs do not fit together.
     #[error("invalid Raft settings: {0}")]
     Settings(String),
     /// Raft did not start.
     #[error("raft did not start: {0}")]
     Raft(String),
-    /// Its peers know this id with another incarnation.
+    /// The node was a member and has lost its data: its peers know its id with another incarnation,
+    /// which means another data directory.
     #[error(
         "node {id} was a member of this cluster and has lost its data: its votes and acknowledged \
          entries are gone, so it can never come back under this id. Run `leasehold cluster remove \
          {id}`, and join under a new id"
     )]
     LostData {
-        /// Its id.
+        /// This node's id.
         id: u64,
     },
-    /// Its peers have a cluster, and it is not in it.
+    /// The node is empty and was told to bootstrap a cluster, but one of its peers already belongs
+    /// to a cluster that does not include the node.
     #[error(
         "the node at {address} belongs to cluster {cluster} already, and this node is empty and \
          not a member: it will not bootstrap a second cluster. To join that cluster, replace \
@@ -82,7 +85,7 @@ pub enum StartError {
     OtherCluster {
         /// Where that peer is.
         address: String,
-        /// Its cluster.
+        /// The id of that peer's cluster.
         cluster: String,
     },
     /// `--peers` or `--join` leads to another cluster.
@@ -96,8 +99,8 @@ pub enum StartError {
         /// Where that node is.
         address: String,
     },
-    /// It has granted nothing since its restore, and has met another cluster. The reason is in the
-    /// file `barred`.
+    /// The node was restored from a backup, has granted nothing since, and gives way to another
+    /// cluster that it has met. The reason is also in the file `barred`, which prevents a restart.
     #[error("{0}")]
     Barred(String),
     /// Peers refuse the handshake for a permanent reason.
@@ -107,7 +110,7 @@ pub enum StartError {
          {id}`, and join under a new id"
     )]
     Unwelcome {
-        /// Its id.
+        /// This node's id.
         id: u64,
         /// What the peer said.
         cause: String,
@@ -118,7 +121,7 @@ pub enum StartError {
         /// Raft's error.
         cause: String,
     },
-    /// A task of the runtime was lost.
+    /// The task that opens the data directory ended without a result.
     #[error("internal error while opening the data directory")]
     Lost,
 }

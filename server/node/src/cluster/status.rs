@@ -3,9 +3,10 @@
 //! A round asks all members in parallel and waits at most a second. Callers that arrive during a
 //! round share the next one, so many callers cost no more than one.
 //!
-//! Members also poll each other every two seconds, and more often when a disk is nearly full. The reply
-//! carries the membership, because a removed node gets no more entries and must learn of its removal
-//! there. Only a node that has seen itself in a committed membership counts as removed; any other waits.
+//! Members also poll each other every two seconds, and more often when a disk is nearly full. Each
+//! reply includes the sender's membership. That is how a removed node learns of its removal,
+//! because it gets no more log entries. A node concludes that it was removed only if it has once
+//! seen itself in a committed membership. Otherwise it keeps waiting to be added.
 
 use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;
@@ -27,11 +28,11 @@ pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 /// The cluster as one of its nodes sees it.
 #[derive(Debug, Clone)]
 pub struct ClusterView {
-    /// The cluster id; `None` before it is bootstrapped.
+    /// The cluster's id, or `None` before the cluster is bootstrapped.
     pub cluster: Option<ClusterId>,
     /// The leader, according to the reachable nodes.
     pub leader: Option<u64>,
-    /// The newest term that one of them knows.
+    /// The newest term that any reachable node knows.
     pub term: u64,
     /// The node that collected this view.
     pub this_node: u64,
@@ -42,50 +43,53 @@ pub struct ClusterView {
 /// One member.
 #[derive(Debug, Clone)]
 pub struct NodeView {
-    /// Its id.
+    /// The member's node id.
     pub id: u64,
     /// The address that other members use.
     pub peer_addr: String,
     /// The base address that clients use.
     pub http_addr: String,
-    /// Its role.
+    /// Whether the member leads, follows, only learns, or is unreachable.
     pub role: NodeRole,
-    /// It counts for a quorum.
+    /// Whether the member votes and counts towards a quorum.
     pub voter: bool,
-    /// Its newest log entry.
+    /// The index of the last entry in the member's log.
     pub log_index: Option<u64>,
-    /// Its newest applied log entry.
+    /// The index of the last entry that the member has applied.
     pub applied_index: Option<u64>,
-    /// The version of its binary.
+    /// The version of the member's binary.
     pub version: Option<String>,
-    /// Its own report; `None` if it is unreachable.
+    /// The status that the member has reported, or `None` if it is unreachable.
     pub status: Option<NodeStatus>,
-    /// How far its wall clock is ahead of this node's, within half a round trip. For display only.
+    /// How far the member's wall clock is ahead of this node's, accurate to half a round trip. It
+    /// is for display only.
     pub clock_ahead_ms: Option<i64>,
-    /// Why it did not answer.
+    /// Why the member did not answer, if it did not.
     pub unreachable: Option<String>,
-    /// Why it could not help to form a quorum, although it answers.
+    /// Why the member could not help to form a quorum although it answers, such as a full disk.
     pub unhealthy: Option<&'static str>,
 }
 
 /// The role of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeRole {
-    /// It leads.
+    /// The member is the leader.
     Leader,
-    /// It follows and votes.
+    /// The member follows the leader, and is a voter.
     Follower,
-    /// It follows without a vote.
+    /// The member receives the log, but does not vote.
     Learner,
-    /// It does not answer.
+    /// The member does not answer.
     Unreachable,
 }
 
-/// One member's report, and how far its wall clock was ahead, in milliseconds.
+/// The result of asking one member for its status.
 #[derive(Debug, Clone)]
 pub(crate) struct Surveyed {
     pub(crate) member: Member,
     pub(crate) voter: bool,
+    /// The member's report and how far its wall clock was ahead, in milliseconds, or else why it
+    /// did not answer.
     pub(crate) reply: Result<(Report, i64), String>,
 }
 
@@ -95,7 +99,7 @@ impl Surveyed {
     }
 }
 
-/// One round: all members but this node.
+/// The results of one round of status requests, by id, for all members except this node.
 pub(crate) type Round = BTreeMap<u64, Surveyed>;
 
 /// A client for each other member.
@@ -106,7 +110,8 @@ pub(crate) struct Survey {
     replica: Arc<Replica>,
     connections: Mutex<Connections>,
     unhealthy: parking_lot::Mutex<Vec<(u64, &'static str)>>,
-    /// For those who cannot wait for a round.
+    /// The result of the last round, for callers that cannot wait for a new one. It has its own
+    /// lock, because `connections` stays locked during a round.
     latest: parking_lot::Mutex<Arc<Round>>,
 }
 
@@ -150,7 +155,9 @@ impl Survey {
         }
         let began = runtime::now();
         let round = Arc::new(self.ask_all(&mut connections.lines).await);
-        // A longer round means that this process was frozen, and the clocks in it are stale.
+        // Every request times out after `ANSWERED_WITHIN`, so a much longer round means that this
+        // process was frozen. The peers' clock readings are then outdated, and must not be compared
+        // with this node's clock.
         if runtime::since(began) < 2 * ANSWERED_WITHIN {
             let reports = round.values().filter_map(Surveyed::report);
             let clocks = reports.map(|report| report.status.wall_clock_ms).collect();
@@ -220,7 +227,8 @@ async fn ask_one(line: &mut PeerClient, ask: Vec<u8>) -> Result<(Report, i64), S
     }
 }
 
-/// Assumes that the peer read its clock half a round trip ago.
+/// How far a peer's wall clock, which read `theirs`, is ahead of this node's. The call lasted
+/// `took`, and the peer is assumed to have read its clock halfway through it.
 fn clock_ahead_ms(theirs: u64, took: Duration) -> i64 {
     let theirs = i128::from(theirs) + took.as_millis() as i128 / 2;
     let ahead = theirs - i128::from(runtime::system_clock_ms());
@@ -239,7 +247,8 @@ impl Survey {
         }));
         nodes.sort_by_key(|node| node.id);
         let statuses = || nodes.iter().filter_map(|node| Some((node.id, node.status.as_ref()?)));
-        // A leader that was deposed and does not know it yet has the lower term.
+        // Two nodes may both claim to lead, if one was deposed and does not know it yet. The real
+        // leader has the higher term.
         let leading = statuses().filter(|(_, status)| status.state == RaftState::Leader);
         let leader = leading.max_by_key(|(_, status)| status.term).map(|(id, _)| id);
         let term = statuses().map(|(_, status)| status.term).max().unwrap_or(own.status.term);

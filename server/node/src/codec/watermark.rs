@@ -1,4 +1,5 @@
-//! The watermark: version, checksum, then [`Marks`] padded with zeros.
+//! The format of the watermark file: a version byte, a checksum, and then [`Marks`] padded with
+//! zeros.
 
 use super::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use super::{DecodeError, Format, Reader, write_bare};
@@ -8,10 +9,16 @@ use leasehold_core::ClusterId;
 use serde::{Deserialize, Serialize};
 
 const MARKS: Format = Format { what: "watermark", version: 1 };
-/// Part of one sector, and above the longest content.
+/// The size of the encoded marks with their padding. It is larger than the longest content, and
+/// small enough to lie within one disk sector.
 pub(crate) const MARKS_BYTES: usize = 256;
 
-/// How far a log has come. The order of fields is the encoded format.
+/// The content of the watermark file: how far the log has been acknowledged, and bounds on what it
+/// has granted.
+///
+/// A starting node compares this with its log to find out whether entries are lost. The order of
+/// fields is the encoded format. [`encode_marks`] writes the fields with `serde(skip)` after the
+/// others.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Marks {
     #[serde(with = "leasehold_core::stored::be_bytes")]
@@ -19,20 +26,26 @@ pub(crate) struct Marks {
     pub(crate) node: u64,
     /// No entry of the log issues a higher token.
     pub(crate) token: u64,
-    /// The longest TTL in the current period, and in the one before.
+    /// The longest TTL in the log during the current period of an hour, and during the period
+    /// before. A grant pause after a loss of entries takes its length from these.
     pub(crate) ttl_ms: [u64; 2],
-    /// Names the boot of the machine that wrote this; 0 if unknown.
+    /// Identifies the boot of the machine during which this was written, or is 0 if that is
+    /// unknown. If the machine has not rebooted since, even unsynced writes have survived, so the
+    /// marks are exact.
     pub(crate) boot: u32,
-    /// The log is not open for writing.
+    /// Whether the log was closed cleanly, so that it cannot have acknowledged more than these
+    /// marks say.
     pub(crate) closed: bool,
-    /// The node stopped on a fault, so the kernel may cache pages that it will never write.
+    /// Whether the node stopped on a fault. After a failed sync, the kernel may cache pages that it
+    /// will never write, so the next start must not take what it reads for durable.
     pub(crate) failed: bool,
     #[serde(skip)]
     pub(crate) vote: Option<Vote>,
     #[serde(skip)]
     pub(crate) end: LogEnd,
-    /// The id that the log has bootstrapped, which no other file has before the first snapshot. Earlier
-    /// releases ignore it, and their padding reads as `None`.
+    /// The cluster id from the log's `Bootstrap` command. Until the first snapshot, this is the
+    /// only copy outside the log. Earlier releases ignore the field, and the zero padding that they
+    /// write in its place decodes as `None`.
     #[serde(skip)]
     pub(crate) cluster: Option<ClusterId>,
 }

@@ -1,17 +1,25 @@
-//! Decides whom a node may vote for until a leader has confirmed its log.
+//! Decides whom a node may vote for, from its start until a leader has confirmed its log.
 //!
-//! Raft is safe if every voter remembers what it has acknowledged. A node that starts may not: the
-//! end of its log may be damaged, or its whole directory may be an older copy. So:
+//! Raft is safe only if every voter remembers its votes and the entries that it has acknowledged. A
+//! node that starts may have forgotten some: the end of its log may be damaged, or its whole
+//! directory may be an older copy. Suppose that A and B have committed a grant, B loses it, and A
+//! is down. Plain Raft would let B elect C, which never had the grant, and C would grant the same
+//! lock again. These rules guard against that:
 //!
-//! - **V1** It first asks the other voters, and adopts their term without a vote in it.
-//! - **V2** It supports no candidate, itself included, whose log is behind that of a voter that
-//!   answers and could lead.
-//! - **V3** With a possible loss, it supports only a candidate whose log covers all that it may have
-//!   acknowledged. If that is not known, it abstains. Its last leader knows, unless that one has
+//! - **V1** Before the node votes or follows a leader, it asks the other voters for their terms. It
+//!   adopts the highest term, and votes for nobody in it, because it may have voted in that term
+//!   before and forgotten the vote.
+//! - **V2** The node supports no candidate, itself included, whose log is behind the log of a voter
+//!   that answers and could become the leader.
+//! - **V3** A node with a [`PossibleLoss`] supports only a candidate whose log has every entry that
+//!   the node may have acknowledged. If the node does not know how far those entries go, it
+//!   supports nobody. It can learn a bound from the log of its last leader, unless that leader has
 //!   restarted too.
-//! - **V4** Once all voters answer, the longest log is all there is. A committed entry can be
-//!   missing from it only if a quorum may have lost entries beyond it. Then every voter owes a
-//!   grant pause before any of them gives in, so that whoever leads puts it in force.
+//! - **V4** Once all voters answer, no voter can supply more than the longest of their logs, so the
+//!   node may settle for that log. A committed entry can be missing from it only if a quorum may
+//!   have lost entries beyond its end. In that case every voter stores a
+//!   [`GrantPause`](crate::log_end::GrantPause) before any voter settles, so that whichever of them
+//!   is elected commits the pause before it grants.
 //!
 //! Source: "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 
@@ -36,33 +44,42 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 use tokio::sync::watch;
 
-/// No node has this id.
+/// An id that no node has. A vote for `NOBODY` uses up this node's vote in a term without helping
+/// any candidate.
 pub(crate) const NOBODY: u64 = u64::MAX;
 
+/// Applies the rules V1 to V4 to this node's votes and to its own candidacy.
 pub(crate) struct VoteGuard {
     id: u64,
     raft: crate::Raft,
     watermark: Arc<Watermark>,
     /// The last term that this process has led, or 0.
     led_term: AtomicU64,
-    /// The term at the start. All that the log may have lost came from its leader or an earlier
-    /// one.
+    /// This node's term when the process started. Every entry that the log may have lost came from
+    /// the leader of this term or of an earlier one.
     first_term: u64,
     history: History,
     fatal: Fatal,
     stance: watch::Sender<Stance>,
-    /// A sole voter that peers can reach waits until then: it may be a copy from before its cluster
-    /// grew, and the leader will call.
+    /// Until this instant, a sole voter that listens for peers does not elect itself. Its directory
+    /// may be a copy from before the cluster got more voters, and the wait gives the real leader
+    /// time to call.
     alone_until: Instant,
-    /// The number of [`SittingOut`] guards.
+    /// How many [`SittingOut`] guards exist. The node stands for election only while there are
+    /// none.
     sits_out: Mutex<usize>,
-    /// The voters whose term is adopted.
+    /// The voters that have answered since the start. Only the term in a voter's first answer is
+    /// adopted (V1).
     heard: Mutex<BTreeSet<u64>>,
-    /// An entry that the leader has committed in its own term. It covers all earlier commits.
+    /// The entry that this node's log must reach to be confirmed: the first one that the node has
+    /// seen a leader commit in that leader's own term. A log with this entry has all earlier
+    /// commits too. The target stays fixed, because a node that lags under load might never reach
+    /// the newest commit.
     confirming: Mutex<Option<LogId>>,
 }
 
-/// While this lives, the node stands for no election, although its log would allow it.
+/// Keeps this node from standing for election until the value is dropped. A leader that hands over
+/// uses it so as not to compete with its successor.
 pub(crate) struct SittingOut<'a>(&'a VoteGuard);
 
 impl Drop for SittingOut<'_> {
@@ -103,6 +120,8 @@ impl VoteGuard {
                  file is damaged or is an outdated copy"
             );
         } else if end.last.is_none() {
+            // An empty log without a possible loss belongs to a new node, which has acknowledged
+            // nothing that it could have forgotten.
             guard.take(Stance::Confirmed);
         }
         guard
@@ -124,7 +143,8 @@ impl VoteGuard {
         *self.stance.borrow() == Stance::Confirmed
     }
 
-    /// The response to a candidate that this node does not support.
+    /// Returns a refusal if the guard does not support this candidate. `None` leaves the decision
+    /// to Raft.
     pub(crate) fn refuse(&self, ask: &VoteRequest) -> Option<VoteResponse> {
         (!self.stance.borrow().supports(ask.last_log_id)).then(|| {
             let vote = self.raft.server_metrics().borrow_watched().vote;
@@ -132,17 +152,23 @@ impl VoteGuard {
         })
     }
 
-    /// Waits until the other voters were asked. Before that, this node could follow a leader that it has voted out (V1).
+    /// Waits until this node has asked the other voters for their terms (V1).
+    ///
+    /// Before that, the node may have forgotten its vote for a newer leader. It would then accept
+    /// entries from the deposed leader, and could help that leader to commit them.
     pub(crate) async fn has_asked(&self) {
         if *self.stance.borrow() == Stance::Starting {
             let _ = self.stance.subscribe().wait_for(|it| *it != Stance::Starting).await;
         }
     }
 
+    /// Waits until the guard supports this node's own log. Unlike `lets_stand`, this ignores
+    /// [`SittingOut`].
     pub(crate) async fn until_it_lets_stand(&self) {
         let _ = self.stance.subscribe().wait_for(|it| it.supports(self.log_end().last)).await;
     }
 
+    /// Whether this node may stand for election now.
     pub(crate) fn lets_stand(&self) -> bool {
         let sits_out = *self.sits_out.lock() > 0;
         !sits_out && self.stance.borrow().supports(self.log_end().last)
@@ -155,16 +181,19 @@ impl VoteGuard {
     }
 
     fn tell_raft_whether_to_stand(&self) {
-        // The lock is held, so that of two concurrent changes Raft is told the later one last.
+        // The lock stays held during the call to Raft. Otherwise two concurrent changes could reach
+        // Raft in the wrong order, and leave it with the outdated setting.
         let sits_out = self.sits_out.lock();
         let is_supported = self.stance.borrow().supports(self.log_end().last);
         self.raft.runtime_config().elect(*sits_out == 0 && is_supported);
     }
 
-    /// Takes what the other voters have just reported; `None` for one that does not answer.
+    /// Applies V1 to V4 to the latest reports of the other voters, and updates which candidates
+    /// this node supports. A voter that has not answered has `None` in `voters`.
     pub(crate) async fn consider(&self, voters: &BTreeMap<u64, Option<&Report>>, quorum: &Quorum) {
         let answers = || voters.iter().filter_map(|(id, report)| Some((*id, &(*report)?.status)));
         let others: Vec<_> = voters.values().map(|report| Some((*report)?.health?.log)).collect();
+        // While there is a leader, it resends the lost entries, so nothing has to be settled.
         if !self.raft.is_leader() && answers().all(|(_, it)| it.state != RaftState::Leader) {
             let mut healths = voters.values().filter_map(|report| (*report)?.health);
             let last_leader = healths.find(|it| it.led_term >= self.first_term.max(1));
@@ -180,7 +209,9 @@ impl VoteGuard {
         if self.is_confirmed() {
             return;
         }
-        // Only the first answer: a later one may be that of a candidate that asks for this vote.
+        // V1 adopts the term of each voter's first answer only. A later answer may come from a
+        // candidate that is asking for this node's vote. Adopting that term would use up the vote
+        // on `NOBODY`, and could make one election after another fail.
         let first = answers().filter(|(id, _)| self.heard.lock().insert(*id));
         if let Some(term) = first.map(|(_, status)| status.term).max() {
             force_vote(&self.raft, term, NOBODY).await;
@@ -189,7 +220,9 @@ impl VoteGuard {
         self.take(if waits { Stance::Abstains } else { stance(self.log_end(), &others) });
     }
 
-    /// Ends all caution once the log has an entry that the leader has committed in its own term.
+    /// Lifts the guard's restrictions once this node's log has an entry that a leader has committed
+    /// in its own term. The log then has every earlier committed entry too, so a possible loss is
+    /// repaired, and Raft's own rules are safe again.
     pub(crate) async fn confirm(&self) {
         if self.is_confirmed() {
             return;
@@ -212,6 +245,7 @@ impl VoteGuard {
         self.take(Stance::Confirmed);
     }
 
+    /// Stores what [`Logs::settle`] has decided in the watermark file.
     async fn record(&self, Settlement { owes, bounded }: Settlement) {
         if let Some((pause, longest)) = owes {
             tracing::warn!(
@@ -222,13 +256,16 @@ impl VoteGuard {
                  longest recent TTL"
             );
             let (history, upto) = (self.history.clone(), longest.map_or(0, |id| id.index));
-            // A failure stops the node.
+            // New entries will reuse the indexes of the lost ones, so the history must not skip
+            // them as already recorded. If the rewind fails, the storage stops the node.
             let Some(Ok(())) = runtime::blocking(move || history.rewind(upto)).await else {
                 return;
             };
         }
         if owes.is_some() || bounded.is_some() {
-            // One write, so that no node gives in without owing the pause.
+            // Both changes go into one write. With two writes, a crash between them could leave a
+            // node that has given up its lost entries but stored no grant pause. As the leader, it
+            // would grant locks that may still be held.
             let change = move |Marks { end, .. }: &mut Marks| {
                 end.owed = owes.map_or(end.owed, |(pause, _)| pause);
                 end.possible_loss = bounded.or(end.possible_loss);
@@ -237,6 +274,7 @@ impl VoteGuard {
         }
     }
 
+    /// Puts `stance` in force, both for other candidates and for this node's own candidacy.
     fn take(&self, stance: Stance) {
         let sits_out = self.sits_out.lock();
         self.raft.runtime_config().elect(*sits_out == 0 && stance.supports(self.log_end().last));
@@ -251,21 +289,26 @@ impl VoteGuard {
     }
 }
 
-/// Makes a leader give up its term, and stand for the one after `skipped`. Its followers vote for it
-/// although its lease still runs.
+/// Makes a leader give up its term, and stand for election in the term after `skipped`.
+///
+/// Followers normally refuse to vote while their leader's lease runs, but openraft makes an
+/// exception if the candidate is that same leader.
 pub(crate) async fn stand_again(raft: &crate::Raft, skipped: u64) {
     force_vote(raft, skipped, NOBODY).await;
-    // If Raft has stopped, nobody is to lead.
+    // This fails only if Raft has stopped, and then no election is needed.
     let _ = raft.trigger().elect(false).await;
 }
 
-/// Makes Raft vote in `term`, whatever its log and its leader's lease. Does nothing if Raft has
-/// reached that term, or has stopped.
+/// Makes the local Raft enter `term` with a vote for `voted_for`, whatever its log and its leader's
+/// lease. Does nothing if Raft has already reached that term, or has stopped.
 ///
-/// openraft has no call to change its term, so this forges a request that it cannot refuse. The request
-/// never leaves this process.
+/// openraft has no call to change its term, so this forges a vote request that it cannot refuse.
+/// The request claims the highest possible log index, which passes the comparison of logs. It also
+/// claims to be a leadership transfer, which overrides the lease. The request never leaves this
+/// process.
 pub(crate) async fn force_vote(raft: &crate::Raft, term: u64, voted_for: u64) {
-    // Raft refuses if its vote has changed meanwhile.
+    // The forged transfer must name Raft's current vote. If that vote changes before the request
+    // arrives, Raft may refuse, so the loop tries again.
     while let Ok(own) = raft.with_raft_state(|state| *state.vote_ref()).await
         && own.leader_id.term < term
     {

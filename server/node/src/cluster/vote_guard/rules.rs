@@ -1,4 +1,5 @@
-//! The decisions of the vote guard, from plain values.
+//! The rules V2 to V4 of the vote guard, as functions without I/O, so that tests can go through
+//! every case.
 
 use crate::log_end::{GrantPause, LogEnd, PossibleLoss};
 use crate::quorum::Quorum;
@@ -8,16 +9,19 @@ use std::collections::BTreeMap;
 /// Which candidates a node supports, itself included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stance {
-    /// The other voters were not asked yet.
+    /// The node supports nobody, because it has not yet asked the other voters (V1).
     Starting,
+    /// The node supports nobody. Either it does not know how much of its log is lost (V3), or it is
+    /// a sole voter that still waits for a call from a leader.
     Abstains,
-    /// It supports logs that end here or later.
+    /// The node supports a candidate whose log ends at this entry or later.
     From(Option<LogId>),
-    /// Raft decides alone.
+    /// A leader has confirmed the node's log, or the node is new. Only Raft's own rules apply.
     Confirmed,
 }
 
 impl Stance {
+    /// Whether the node may vote for a candidate whose log ends at `last`.
     pub(super) fn supports(self, last: Option<LogId>) -> bool {
         match self {
             Self::Starting | Self::Abstains => false,
@@ -27,8 +31,12 @@ impl Stance {
     }
 }
 
-/// The stance of a node whose log is not confirmed (V2 and V3). A silent voter is `None`.
+/// Decides which candidates a node supports while its log is not confirmed (V2 and V3).
+///
+/// `others` has the log ends of the other voters, with `None` for a voter that does not answer.
 pub(super) fn stance(own: LogEnd, others: &[Option<LogEnd>]) -> Stance {
+    // V3 keeps a voter from standing while its own log does not cover its possible loss. If V2
+    // demanded a log as long as that voter's, there might be no candidate at all.
     let could_lead = |end: &&LogEnd| {
         end.possible_loss.is_none_or(|possible_loss| possible_loss.is_covered_by(end.last))
     };
@@ -46,26 +54,35 @@ pub(super) fn stance(own: LogEnd, others: &[Option<LogEnd>]) -> Stance {
 pub(super) struct Logs<'a> {
     pub(super) id: u64,
     pub(super) own: LogEnd,
-    /// The other voters by their ids. A silent one is `None`.
+    /// The log ends of the other voters by id, with `None` for a voter that does not answer.
     pub(super) others: BTreeMap<u64, Option<LogEnd>>,
-    /// The log of this node's last leader, if that one answers and has not restarted.
+    /// The log end of a voter whose running process has led this node's last term or a later one.
+    /// That process has every entry that was committed up to its term. `None` if no such voter
+    /// answers.
     pub(super) of_last_leader: Option<LogEnd>,
     pub(super) quorum: &'a Quorum,
 }
 
-/// What a node records about a possible loss.
+/// What a node must store after it has compared the voters' logs. The default changes nothing.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Settlement {
-    /// The grant pause that it owes from now on, and the end of the longest log.
+    /// A grant pause that the node must commit if it becomes the leader (V4), together with the end
+    /// of the longest log.
     pub(super) owes: Option<(GrantPause, Option<LogId>)>,
-    /// Its possible loss, with a bound that some log covers.
+    /// The node's possible loss with a new `upto`: the end of a log that exists, so that a
+    /// candidate with that log can get the node's vote.
     pub(super) bounded: Option<PossibleLoss>,
 }
 
 impl Logs<'_> {
-    /// Bounds this node's possible loss by its last leader's log (V3), or else by the longest log at the
-    /// price of a grant pause (V4).
+    /// Decides how an election can go ahead although voters may have lost entries.
+    ///
+    /// If this node does not know where its loss ends, the log of its last leader gives a bound
+    /// (V3). Otherwise the node waits until all voters answer, and settles for the longest log. If
+    /// committed entries may be missing from that log, all voters store a grant pause first (V4).
     pub(super) fn settle(&self) -> Settlement {
+        // Without `has_vote`, the node may have forgotten a later term too, and so cannot tell who
+        // its last leader was.
         if let Some(loss @ PossibleLoss { upto: None, has_vote: true, .. }) = self.own.possible_loss
             && let Some(leader) = self.of_last_leader
         {
@@ -74,6 +91,7 @@ impl Logs<'_> {
                 bounded: Some(PossibleLoss { upto: leader.last, ..loss }),
             };
         }
+        // A voter that does not answer may have the lost entries.
         if self.others.values().any(Option::is_none) {
             return Settlement::default();
         }
@@ -81,7 +99,9 @@ impl Logs<'_> {
         let pause = self.pause_beyond(longest);
         let owes_already = |end: &LogEnd| end.owed.floor >= pause.floor;
         let others = || self.others.values().flatten();
-        // Only a voter with a possible loss begins: it may yet learn more from its last leader.
+        // A voter with an intact log stores the pause only after another voter has done so. The
+        // voter with the loss may still get a bound from its last leader, which can make the pause
+        // unnecessary.
         let is_owed = self.own.possible_loss.is_some() || others().any(owes_already);
         let gives_in =
             |loss: &PossibleLoss| !loss.is_covered_by(longest) && others().all(owes_already);
@@ -92,7 +112,11 @@ impl Logs<'_> {
         }
     }
 
-    /// The grant pause that covers all that may have been committed after the end of this log.
+    /// The grant pause that covers whatever may have been committed after the entry `longest`.
+    ///
+    /// A committed entry was acknowledged by a quorum. So if the voters that may have lost entries
+    /// after `longest` are no quorum, nothing after it was committed, and the result is the
+    /// default, which means no pause.
     fn pause_beyond(&self, longest: Option<LogId>) -> GrantPause {
         let losses = self.all().filter_map(|(id, end)| Some((id, end.possible_loss?)));
         let beyond: BTreeMap<u64, PossibleLoss> =

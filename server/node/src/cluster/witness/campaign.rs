@@ -1,4 +1,5 @@
-//! What a candidate has learnt in its election, and what follows from it. It decides from plain values.
+//! The answers that a candidate has collected in its election, and the rules W2 to W4 as functions
+//! without I/O.
 
 use crate::quorum::Quorum;
 use crate::types::LogId;
@@ -9,17 +10,21 @@ use std::time::Instant;
 #[derive(Debug, Default)]
 pub(super) struct Campaign {
     pub(super) term: u64,
+    /// When this node first asked for a vote in `term`.
     pub(super) began: Option<Instant>,
-    /// The voters that have been asked, and whose call has not ended.
+    /// The voters that were asked for their vote, and whose call has neither returned nor failed
+    /// yet.
     pub(super) awaited: BTreeSet<u64>,
-    /// The voters that have entered the term.
+    /// The answers of the voters that have voted for this node, or already follow it, in `term`.
     pub(super) ballots: BTreeMap<u64, Ballot>,
 }
 
+/// What a voter said about itself when it supported the candidate.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ballot {
     pub(super) process: u64,
     pub(super) is_witness: bool,
+    /// The last entry of the voter's log.
     pub(super) last: Option<LogId>,
 }
 
@@ -32,14 +37,15 @@ pub(super) struct Winner {
 }
 
 impl Campaign {
-    /// Whether those who do not vouch for the winner are a quorum (W2 and W3). `holds` tells whether the
-    /// winner's log has an entry.
+    /// Whether the election was a cold start: the voters that do not vouch for the winner are a
+    /// quorum (W2 and W3). `holds` tells whether the winner's log has a given entry.
     pub(super) fn is_cold(
         &self,
         winner: Winner,
         quorum: &Quorum,
         holds: impl Fn(LogId) -> bool,
     ) -> bool {
+        // An entry of the winner's own term can only have come from the winner.
         let is_known = |last: LogId| last.leader_id.term == winner.term || holds(last);
         let vouches = |voter| {
             if voter == winner.id {
@@ -53,8 +59,15 @@ impl Campaign {
         quorum.may_have_been_met_by(|voter| !vouches(voter))
     }
 
-    /// Whether the winner may send to a process that has been running at least `since` then (W4).
-    /// `acked` is when it sent the newest message that a quorum has acknowledged.
+    /// Whether the winner may send entries and heartbeats to a process of `voter` (W4).
+    ///
+    /// `since` is when the winner first met the process. `acked` is when the winner sent the newest
+    /// message that a quorum has acknowledged. The process is admitted in three cases:
+    ///
+    /// - It has voted for the winner, so W3 has taken it into account.
+    /// - It was already running when the election began, so it has forgotten nothing since.
+    /// - A quorum has acknowledged a message that was sent after the process appeared. So no other
+    ///   leader had been elected by then, and the process cannot have forgotten one.
     pub(super) fn admits(
         &self,
         voter: u64,
