@@ -16,7 +16,7 @@ pub(crate) struct LogEnd {
     /// The grant pause that this node must commit before it serves as the leader, because the
     /// voters may have lost committed entries (V4 in `cluster::vote_guard`). The default, with a
     /// floor of 0, requires nothing.
-    pub(crate) owed: GrantPause,
+    pub(crate) required_pause: GrantPause,
 }
 
 /// Says that the node may have acknowledged entries which its log no longer has, for example after

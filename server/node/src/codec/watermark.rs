@@ -57,16 +57,16 @@ pub(super) fn log_end_out(end: LogEnd) -> StoredLogEnd {
     let possible_loss = end.possible_loss.map(|possible_loss| {
         (possible_loss.upto.map(log_id_out), possible_loss.has_vote, possible_loss.cost)
     });
-    (end.last.map(log_id_out), possible_loss, end.owed)
+    (end.last.map(log_id_out), possible_loss, end.required_pause)
 }
 
-pub(super) fn log_end_in((last, possible_loss, owed): StoredLogEnd) -> LogEnd {
+pub(super) fn log_end_in((last, possible_loss, required_pause): StoredLogEnd) -> LogEnd {
     let possible_loss = possible_loss.map(|(upto, has_vote, cost)| PossibleLoss {
         upto: upto.map(log_id_in),
         has_vote,
         cost,
     });
-    LogEnd { last: last.map(log_id_in), possible_loss, owed }
+    LogEnd { last: last.map(log_id_in), possible_loss, required_pause }
 }
 
 pub(crate) fn encode_marks(marks: &Marks) -> Vec<u8> {

@@ -246,8 +246,8 @@ impl VoteGuard {
     }
 
     /// Stores what [`Logs::settle`] has decided in the watermark file.
-    async fn record(&self, Settlement { owes, bounded }: Settlement) {
-        if let Some((pause, longest)) = owes {
+    async fn record(&self, Settlement { new_pause, bounded }: Settlement) {
+        if let Some((pause, longest)) = new_pause {
             tracing::warn!(
                 floor = pause.floor,
                 ttl_ms = pause.ttl_ms,
@@ -262,12 +262,12 @@ impl VoteGuard {
                 return;
             };
         }
-        if owes.is_some() || bounded.is_some() {
+        if new_pause.is_some() || bounded.is_some() {
             // Both changes go into one write. With two writes, a crash between them could leave a
             // node that has given up its lost entries but stored no grant pause. As the leader, it
             // would grant locks that may still be held.
             let change = move |Marks { end, .. }: &mut Marks| {
-                end.owed = owes.map_or(end.owed, |(pause, _)| pause);
+                end.required_pause = new_pause.map_or(end.required_pause, |(pause, _)| pause);
                 end.possible_loss = bounded.or(end.possible_loss);
             };
             self.save(change).await;

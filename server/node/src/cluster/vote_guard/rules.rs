@@ -68,7 +68,7 @@ pub(super) struct Logs<'a> {
 pub(super) struct Settlement {
     /// A grant pause that the node must commit if it becomes the leader (V4), together with the end
     /// of the longest log.
-    pub(super) owes: Option<(GrantPause, Option<LogId>)>,
+    pub(super) new_pause: Option<(GrantPause, Option<LogId>)>,
     /// The node's possible loss with a new `upto`: the end of a log that exists, so that a
     /// candidate with that log can get the node's vote.
     pub(super) bounded: Option<PossibleLoss>,
@@ -87,7 +87,7 @@ impl Logs<'_> {
             && let Some(leader) = self.of_last_leader
         {
             return Settlement {
-                owes: None,
+                new_pause: None,
                 bounded: Some(PossibleLoss { upto: leader.last, ..loss }),
             };
         }
@@ -97,17 +97,18 @@ impl Logs<'_> {
         }
         let longest = self.all().filter_map(|(_, end)| end.last).max();
         let pause = self.pause_beyond(longest);
-        let owes_already = |end: &LogEnd| end.owed.floor >= pause.floor;
+        let has_stored_pause = |end: &LogEnd| end.required_pause.floor >= pause.floor;
         let others = || self.others.values().flatten();
         // A voter with an intact log stores the pause only after another voter has done so. The
         // voter with the loss may still get a bound from its last leader, which can make the pause
         // unnecessary.
-        let is_owed = self.own.possible_loss.is_some() || others().any(owes_already);
-        let gives_in =
-            |loss: &PossibleLoss| !loss.is_covered_by(longest) && others().all(owes_already);
-        let given_up = self.own.possible_loss.filter(gives_in);
+        let is_pause_needed = self.own.possible_loss.is_some() || others().any(has_stored_pause);
+        let may_give_up =
+            |loss: &PossibleLoss| !loss.is_covered_by(longest) && others().all(has_stored_pause);
+        let given_up = self.own.possible_loss.filter(may_give_up);
         Settlement {
-            owes: (is_owed && !owes_already(&self.own)).then_some((pause, longest)),
+            new_pause: (is_pause_needed && !has_stored_pause(&self.own))
+                .then_some((pause, longest)),
             bounded: given_up.map(|loss| PossibleLoss { upto: longest, ..loss }),
         }
     }
@@ -210,16 +211,19 @@ mod tests {
         let mut ends = fates.map(|(_, end)| end);
         for nth in (0..3).cycle().take(12) {
             for winner in (0..3).filter(|it| can_win(*it, &ends, &quorum)).map(|it| ends[it]) {
-                assert!(winner.last >= committed || winner.owed.floor > 0, "{fates:?}");
+                assert!(winner.last >= committed || winner.required_pause.floor > 0, "{fates:?}");
             }
-            let Settlement { owes, bounded } = logs(nth, &ends, &quorum).settle();
+            let Settlement { new_pause, bounded } = logs(nth, &ends, &quorum).settle();
             let end = &mut ends[nth];
-            end.owed = owes.map_or(end.owed, |(pause, _)| pause);
+            end.required_pause = new_pause.map_or(end.required_pause, |(pause, _)| pause);
             end.possible_loss = bounded.or(end.possible_loss);
         }
         assert!((0..3).any(|it| can_win(it, &ends, &quorum)), "nobody can lead: {fates:?}");
         let has_whole_quorum = quorum.is_met_by(|id| ends[id as usize].possible_loss.is_none());
-        assert!(!has_whole_quorum || ends.iter().all(|end| end.owed.floor == 0), "{fates:?}");
+        assert!(
+            !has_whole_quorum || ends.iter().all(|end| end.required_pause.floor == 0),
+            "{fates:?}"
+        );
     }
 
     #[test]
@@ -236,11 +240,14 @@ mod tests {
         let quorum = Quorum::of_sets(&[&[0, 1, 2]]);
         let mut logs = logs(0, &[with_loss(6, None), with_loss(5, Some(7)), whole(6)], &quorum);
         let both = GrantPause { floor: 1_006, ttl_ms: 95 };
-        assert_eq!(logs.settle(), Settlement { owes: Some((both, whole(6).last)), bounded: None });
+        assert_eq!(
+            logs.settle(),
+            Settlement { new_pause: Some((both, whole(6).last)), bounded: None }
+        );
         logs.others.insert(1, None);
         assert_eq!(logs.settle(), Settlement::default());
         logs.of_last_leader = Some(whole(6));
         let bounded = with_loss(6, Some(6)).possible_loss;
-        assert_eq!(logs.settle(), Settlement { owes: None, bounded });
+        assert_eq!(logs.settle(), Settlement { new_pause: None, bounded });
     }
 }

@@ -517,8 +517,9 @@ pub(crate) fn health() -> codec::Health {
         has_vote: true,
         cost: GrantPause { floor: 4_000, ttl_ms: 30_000 },
     };
-    let owed = GrantPause { floor: 3_000, ttl_ms: 20_000 };
-    let log = LogEnd { last: Some(log_id(9, 303)), possible_loss: Some(possible_loss), owed };
+    let required_pause = GrantPause { floor: 3_000, ttl_ms: 20_000 };
+    let log =
+        LogEnd { last: Some(log_id(9, 303)), possible_loss: Some(possible_loss), required_pause };
     codec::Health { led: true, spent: false, stalled: true, led_term: 8, log }
 }
 
