@@ -77,6 +77,10 @@ impl Failover {
         if !is_preferred || candidate.term <= vote.leader_id.term {
             return None;
         }
+        debug_assert!(
+            ask.last_log_id >= last,
+            "Raft's election restriction: no pre-vote goes to a log that is behind this node's"
+        );
         *self.yielded.lock() = Some(runtime::now());
         Some(VoteResponse::new(vote, last, true))
     }

@@ -319,7 +319,13 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
                     let sent = self.sent.pop_front()?;
                     match response.map(|response| interpret(response, &sent)) {
                         Ok(Some(Ok(_))) if !sent.completes => {}
-                        Ok(Some(result)) => return Some(Ok(result)),
+                        Ok(Some(result)) => {
+                            debug_assert!(
+                                !matches!(&result, Ok(upto) if *upto > sent.last),
+                                "a follower counts towards a quorum only for entries sent to it"
+                            );
+                            return Some(Ok(result));
+                        }
                         Ok(None) => return Some(Err(self.connection.other_answer())),
                         Err(cause) => return Some(Err(cause)),
                     }

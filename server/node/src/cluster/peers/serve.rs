@@ -280,6 +280,10 @@ impl Serving {
     /// appends that were still queued get no response, and the leader expects none after a
     /// rejection.
     fn append(&mut self, ask: AppendRequest, timing: AppendTiming) {
+        debug_assert!(
+            !self.host.guard.is_starting(),
+            "V1: a node follows no leader before it has asked the other voters for their terms"
+        );
         let current_as_of = self.clock.current_as_of(timing);
         self.host.note_leader(&ask, current_as_of, &self.open);
         self.appends.get_or_insert_with(|| Appends::begin(&self.host.raft)).ask(ask);
@@ -386,6 +390,10 @@ impl Host {
     }
 
     async fn vote(&self, ask: VoteRequest, protocol: u16) -> Reply {
+        debug_assert!(
+            !self.guard.is_starting(),
+            "V1: a node does not vote before it has asked the other voters for their terms"
+        );
         // The node claims to be a witness only if it is one both before and after the vote. Its log
         // may change meanwhile, and the claim must hold for the log whose end the response reports
         // (W2 in `witness`).

@@ -152,12 +152,18 @@ impl VoteGuard {
         })
     }
 
+    /// Whether this node has yet to ask the other voters for their terms (V1). Once this is false,
+    /// it stays false.
+    pub(crate) fn is_starting(&self) -> bool {
+        *self.stance.borrow() == Stance::Starting
+    }
+
     /// Waits until this node has asked the other voters for their terms (V1).
     ///
     /// Before that, the node may have forgotten its vote for a newer leader. It would then accept
     /// entries from the deposed leader, and could help that leader to commit them.
     pub(crate) async fn has_asked(&self) {
-        if *self.stance.borrow() == Stance::Starting {
+        if self.is_starting() {
             let _ = self.stance.subscribe().wait_for(|it| *it != Stance::Starting).await;
         }
     }
@@ -217,7 +223,14 @@ impl VoteGuard {
             force_vote(&self.raft, term, NOBODY).await;
         }
         let waits = voters.is_empty() && runtime::now() < self.alone_until;
-        self.take(if waits { Stance::Abstains } else { stance(self.log_end(), &others) });
+        let next = if waits { Stance::Abstains } else { stance(self.log_end(), &others) };
+        if let Stance::From(least) = next {
+            debug_assert!(
+                others.iter().flatten().all(|it| it.possible_loss.is_some() || it.last <= least),
+                "V2: no candidate is supported whose log is behind an answering voter's intact log"
+            );
+        }
+        self.take(next);
     }
 
     /// Lifts the guard's restrictions once this node's log has an entry that a leader has committed
@@ -238,6 +251,10 @@ impl VoteGuard {
         if end.last < Some(target) {
             return;
         }
+        debug_assert!(
+            target.leader_id.term >= self.first_term,
+            "V3: only a leader of this node's first term or a later one confirms its log"
+        );
         if end.possible_loss.is_some() {
             self.save(|marks| marks.end.possible_loss = None).await;
             tracing::info!("the log has every entry that the leader has committed");
@@ -247,6 +264,14 @@ impl VoteGuard {
 
     /// Stores what [`Logs::settle`] has decided in the watermark file.
     async fn record(&self, Settlement { new_pause, bounded }: Settlement) {
+        debug_assert!(
+            new_pause.is_none_or(|(pause, _)| pause.floor > self.log_end().required_pause.floor),
+            "V4: a stored grant pause is replaced only by one with a higher floor"
+        );
+        debug_assert!(
+            bounded.is_none() || self.log_end().possible_loss.is_some(),
+            "V3: only a possible loss that is not repaired yet gets a bound"
+        );
         if let Some((pause, longest)) = new_pause {
             tracing::warn!(
                 floor = pause.floor,
@@ -276,6 +301,15 @@ impl VoteGuard {
 
     /// Puts `stance` in force, both for other candidates and for this node's own candidacy.
     fn take(&self, stance: Stance) {
+        // `consider` and `confirm` run on one task, and nothing else changes the stance or the
+        // possible loss, so these checks cannot race with a change.
+        debug_assert!(!self.is_confirmed(), "V3: a confirmed log stays confirmed until a restart");
+        if let Stance::From(least) = stance {
+            debug_assert!(
+                self.log_end().possible_loss.is_none_or(|loss| loss.is_covered_by(least)),
+                "V3: a supported candidate has all that this node may have acknowledged"
+            );
+        }
         let sits_out = self.sits_out.lock();
         self.raft.runtime_config().elect(*sits_out == 0 && stance.supports(self.log_end().last));
         self.stance.send_replace(stance);

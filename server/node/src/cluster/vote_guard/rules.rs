@@ -106,11 +106,36 @@ impl Logs<'_> {
         let may_give_up =
             |loss: &PossibleLoss| !loss.is_covered_by(longest) && others().all(has_stored_pause);
         let given_up = self.own.possible_loss.filter(may_give_up);
-        Settlement {
+        let settlement = Settlement {
             new_pause: (is_pause_needed && !has_stored_pause(&self.own))
                 .then_some((pause, longest)),
             bounded: given_up.map(|loss| PossibleLoss { upto: longest, ..loss }),
-        }
+        };
+        debug_assert!(
+            self.is_safe_to_give_up(&settlement),
+            "V4: entries that may be committed are given up only once all voters have a grant pause"
+        );
+        settlement
+    }
+
+    /// Checks V4 for an assertion: if `settlement` gives up entries that a quorum may have
+    /// acknowledged, then every voter has a grant pause that covers this node's loss.
+    fn is_safe_to_give_up(&self, settlement: &Settlement) -> bool {
+        let Some(given_up) = settlement.bounded else { return true };
+        let may_have_acknowledged_more = |id: u64| {
+            let end = if id == self.id {
+                Some(self.own)
+            } else {
+                self.others.get(&id).copied().flatten()
+            };
+            let loss = end.and_then(|end| end.possible_loss);
+            loss.is_some_and(|loss| !loss.is_covered_by(given_up.upto))
+        };
+        let covers = |pause: GrantPause| pause.floor >= given_up.cost.floor;
+        let own_pause = settlement.new_pause.map_or(self.own.required_pause, |(pause, _)| pause);
+        let all_have_pause = covers(own_pause)
+            && self.others.values().all(|end| end.is_some_and(|end| covers(end.required_pause)));
+        all_have_pause || !self.quorum.may_have_been_met_by(may_have_acknowledged_more)
     }
 
     /// The grant pause that covers whatever may have been committed after the entry `longest`.

@@ -56,7 +56,18 @@ impl Campaign {
             is_this_election
                 && ballot.is_some_and(|it| it.is_witness && it.last.is_none_or(is_known))
         };
-        quorum.may_have_been_met_by(|voter| !vouches(voter))
+        let is_cold = quorum.may_have_been_met_by(|voter| !vouches(voter));
+        let is_witness_in_term = |voter: u64| {
+            if voter == winner.id {
+                return winner.is_witness;
+            }
+            self.term == winner.term && self.ballots.get(&voter).is_some_and(|it| it.is_witness)
+        };
+        debug_assert!(
+            is_cold || !quorum.is_met_by(|voter| !is_witness_in_term(voter)),
+            "W2 and W3: unless the start is cold, every quorum has a witness of this election"
+        );
+        is_cold
     }
 
     /// Whether the winner may send entries and heartbeats to a process of `voter` (W4).
