@@ -1,8 +1,11 @@
 //! What every node does once a second, whether it leads or not.
 //!
-//! A snapshot is written after `--snapshot-log-bytes` of log, or after a quarter of the last snapshot's
-//! size if that is more. This bounds what a restart replays. A leader postpones it while a member catches up,
-//! which under load would otherwise need one snapshot after the other.
+//! A snapshot is written after `--snapshot-log-bytes` of log, or after a quarter of the last
+//! snapshot's size if that is more. This bounds what a restart replays.
+//!
+//! A leader postpones its snapshot while a member catches up, because a snapshot purges the log
+//! entries that the member needs next. Under load, the member would otherwise need one snapshot
+//! after the other, and never catch up.
 
 use crate::cluster::replica::Replica;
 use crate::config::ENTRIES_KEPT;
@@ -16,10 +19,14 @@ use crate::storage::state::StateMachine;
 use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
 
-/// A snapshot waits for so many times its usual log at most. That is twice the size of a large snapshot,
-/// so a link that carries the log with some room to spare gets a member through.
+/// While a member catches up, a snapshot is postponed until the log has grown to at most this many
+/// times the size that normally triggers one.
+///
+/// For a large state, that is twice the size of its snapshot. So a member can catch up over any
+/// link that is somewhat faster than the log grows.
 const POSTPONED_MAX: u64 = 8;
-/// It also waits only while that log is below this part of the free space, which the snapshot needs too.
+/// A snapshot is postponed only while the log since the last one is smaller than the free disk
+/// space divided by this number. The snapshot itself needs that space too.
 const FREE_PARTS: u64 = 8;
 
 pub(crate) struct Chores {
@@ -30,7 +37,8 @@ pub(crate) struct Chores {
     pub(crate) history: History,
     pub(crate) reserve: Reserve,
     pub(crate) snapshot_log_bytes: u64,
-    /// The state of the wall clock's jump that the log has told of.
+    /// The effect of the wall clock's jump that was last logged, so that each change is logged only
+    /// once.
     pub(crate) logged_jump: Option<JumpEffect>,
 }
 
@@ -42,7 +50,8 @@ impl Chores {
         self.snapshot_if_due().await;
     }
 
-    /// Runs on followers too, so that a new leader knows of a jump that came before its term.
+    /// Checks the wall clock for jumps, and logs them. This runs on followers too, so that a new
+    /// leader knows of a jump that came before its term.
     fn watch_clock(&mut self) {
         let newest = self.replica.shared.table.read().at_ms();
         runtime::record_clock().set_newest_stamp(newest);
@@ -56,7 +65,8 @@ impl Chores {
     }
 
     fn limit_history(&self) {
-        // The table's lock keeps the limit and the index together.
+        // Read the limit and the applied index under one lock of the table, so that the limit is
+        // the one in force at that index.
         let table = self.replica.shared.table.read();
         let index = self.replica.shared.applied().map_or(0, |id| id.index);
         self.history.keep_at_most(table.limits().history_max, index);
@@ -64,10 +74,13 @@ impl Chores {
 
     async fn snapshot_if_due(&self) {
         let since = self.machine.snapshot_index();
-        // A restart replays a byte of the log several times slower than it loads one of a snapshot.
+        // A restart replays a byte of the log several times more slowly than it loads a byte of a
+        // snapshot. So a new snapshot is worthwhile once the log has a quarter of the last one's
+        // size.
         let enough = (self.machine.snapshot_bytes() / 4).max(self.snapshot_log_bytes);
         let log_bytes = self.log.bytes_since(since);
-        // A snapshot that does not fit would keep a copy of the table while it waits.
+        // Start no snapshot while the disk is short of space. It would keep a copy of the table in
+        // memory for as long as it waits for room.
         if self.reserve.is_needed() || log_bytes < enough {
             return;
         }
@@ -75,12 +88,12 @@ impl Chores {
         let can_wait =
             log_bytes < enough.saturating_mul(POSTPONED_MAX).min(free_bytes / FREE_PARTS);
         if !(can_wait && self.is_member_catching_up()) {
-            // This fails only if Raft has stopped.
+            // Triggering a snapshot fails only if Raft has stopped.
             let _ = self.replica.raft.trigger().snapshot().await;
         }
     }
 
-    /// Whether a member that answers needs entries which a snapshot would purge from this leader's log.
+    /// Whether a connected member needs entries that a snapshot would purge from this leader's log.
     fn is_member_catching_up(&self) -> bool {
         let raft = self.replica.raft.data_metrics().borrow_watched().clone();
         let kept_from = raft.last_log.map_or(0, |id| id.index).saturating_sub(ENTRIES_KEPT);

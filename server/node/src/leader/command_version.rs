@@ -1,15 +1,16 @@
 //! The command version: which commands the log may hold while members run different releases.
 //!
-//! Every command has a version. The one in use is replicated state, and the log holds no
+//! Every command has a version. The version in use is replicated state, and the log holds no
 //! command above it. The leader raises it once all members, learners included, report a higher
 //! version in one round. An unreachable member blocks this, since it may return with its old
 //! release. A member with `--command-version-max` reports no more than that.
 //!
-//! The command version never falls. A node that knows less changes nothing and stops. It checks
-//! when it opens its files, in the peer handshake, and when it receives an entry or a snapshot.
+//! The command version never falls. A node whose release does not support it stops without changing
+//! its data. The node checks this when it opens its files, in the peer handshake, and when it
+//! receives an entry or a snapshot.
 //!
-//! The entry that raises the command version has the new version, so an old node already refuses
-//! that entry. This also stops an old member that was added after the round.
+//! The entry that raises the command version itself has the new version, so an old node already
+//! refuses that entry. This also stops an old member that was added after the round.
 //!
 //! Source: etcd's cluster version, Kafka's metadata.version.
 
@@ -24,27 +25,31 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The polling interval while the leader's version is above the command version.
+/// How often the leader asks the members for their versions, while it supports a higher command
+/// version than the cluster uses.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// The time-out for a peer's reply.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
+/// The leader's task that raises the command version once all members support a higher one.
 pub(crate) struct Raising {
     pub(crate) replica: Arc<Replica>,
     pub(crate) batcher: Arc<Batcher>,
 }
 
-/// What one round found.
+/// The result of asking every member for the highest command version that it supports.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Round {
     /// All members know commands up to this version, which is above the command version.
     Raise(u16),
-    /// These members are too old, have `--command-version-max`, or are unreachable.
+    /// The command version cannot rise. The `old` members support no higher one, because of their
+    /// release or `--command-version-max`. The `silent` members did not answer.
     Held { old: Vec<u64>, silent: Vec<u64> },
 }
 
 impl Raising {
-    /// Runs until the command version reaches this node's version or the term ends.
+    /// Keeps trying to raise the command version, until it is the highest that this node supports
+    /// or the term ends.
     pub(crate) async fn run(self, leader: CommittedLeader) {
         let (mut leading, mut logged) = (self.replica.leading.clone(), None);
         while *leading.borrow_and_update() == Some(leader)

@@ -27,7 +27,9 @@ pub(crate) struct DueCommands {
 impl DueCommands {
     pub(super) fn propose(&self, term: u64, now: Instant) {
         loop {
-            // One lock for both steps: a renewal between them would find no timer to cancel.
+            // Hold the lock from taking the timer until its lease is marked as passing on. A
+            // renewal in between would find neither a timer to cancel nor the mark, and would
+            // promise time for a grant that is about to end.
             let mut memory = self.hub.memory();
             let Some(due) = memory.due.pop(now) else { return };
             let Some((class, command)) = Self::command(&mut memory, due, term, now) else {
@@ -45,7 +47,12 @@ impl DueCommands {
         }
     }
 
-    /// The command for a timer; `None` if it was postponed.
+    /// The command to propose for a timer that has fired; `None` if the timer was set again for
+    /// later.
+    ///
+    /// A pass-on is postponed while a renewal of its lease is in progress, because that renewal may
+    /// claim the grant. The end of a drained grant is postponed by the outages since its timer was
+    /// set, as the deadline of a lease would be.
     fn command(memory: &mut Memory, due: Due, term: u64, now: Instant) -> Option<(Class, Command)> {
         Some(match due {
             Due::Leave { ticket, attachment } => (
@@ -83,6 +90,8 @@ impl DueCommands {
     }
 }
 
+/// Handles the result of a timer's command: retries it after a failure, or does what follows from
+/// its outcome.
 fn settle(
     hub: &Hub,
     metrics: &Metrics,
@@ -93,7 +102,8 @@ fn settle(
     let now = runtime::now();
     let outcome = match answer {
         Ok(Resolution::Outcome(Committed { outcome, .. })) => outcome,
-        // Not in the log, or not known: try again as long as this term lasts.
+        // A node that shuts down retries nothing. After any other failure the command may not be in
+        // the log, so its timer is set again for as long as this term lasts.
         Ok(Resolution::Failed(Failure::ShuttingDown)) => return,
         _ => return hub.add_due(term, now + AGAIN, due),
     };

@@ -1,6 +1,8 @@
-//! Counts grants and tickets by groups that a caller defines, such as the principals within a pattern.
+//! Counts grants and tickets by groups that a caller defines, such as the principals within a
+//! pattern.
 //!
-//! The first question about a grouping counts the table. From then on events keep the counts.
+//! The first query for a grouping scans the whole lock table. From then on, the events of applied
+//! entries keep its counts up to date.
 
 use leasehold_core::outcome::{Event, EventKind};
 use leasehold_core::{LockTable, Owner, ResourceName};
@@ -10,7 +12,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-/// The group that a lock is in.
+/// The group that `by` assigns to a grant or ticket of `owner` on `resource`; `None` if it is in no
+/// group.
 #[must_use]
 pub fn group_of(by: &dyn Grouping, resource: &ResourceName, owner: &Owner) -> Option<u64> {
     let (principal, client) = (owner.principal.as_str(), owner.client.as_str());
@@ -19,7 +22,7 @@ pub fn group_of(by: &dyn Grouping, resource: &ResourceName, owner: &Owner) -> Op
 
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    /// False while there is no grouping, so that a request takes no lock.
+    /// Whether any grouping is being counted. While none is, requests need not lock `tallies`.
     in_use: AtomicBool,
     tallies: Mutex<Vec<Tally>>,
 }
@@ -43,7 +46,10 @@ impl Tally {
 }
 
 impl Groups {
-    /// The grants and tickets of a group. The caller holds the table lock, so no event is missed.
+    /// The numbers of grants and tickets in a group.
+    ///
+    /// The first call for a grouping scans the table. The caller holds the table lock, so no entry
+    /// is applied between that scan and the first event that updates the counts.
     pub(crate) fn count(
         &self,
         table: &LockTable,
@@ -65,7 +71,8 @@ impl Groups {
         tallies[at].counts.get(&group).copied().unwrap_or_default()
     }
 
-    /// The counted groups of a lock.
+    /// The groups of a grant or ticket of `owner` on `resource`, at most one for each grouping that
+    /// is being counted.
     pub(crate) fn of(&self, resource: &ResourceName, owner: &Owner) -> Vec<u64> {
         if !self.in_use.load(Ordering::Acquire) {
             return Vec::new();

@@ -20,11 +20,13 @@ use std::time::{Duration, Instant};
 
 /// The lease timer wakes at least this often.
 const TICK: Duration = Duration::from_millis(100);
-/// A wake-up later than this is an outage: the process was frozen, or the machine suspended.
+/// If the timer wakes up more than this much too late, the process was frozen or starved of
+/// processor time. Clients could not renew meanwhile, so the delay counts as an outage.
 const LATE: Duration = TICK.saturating_mul(2);
-/// Leases per expiry command, so that live traffic can pass between the commands of a storm.
+/// The most leases in one `Expire` command. When many leases expire at once, clients' requests can
+/// then be committed between those commands.
 const EXPIRE_MAX: usize = 64;
-/// The most expiry steps per wake-up.
+/// The most rounds of up to `EXPIRE_MAX` leases that the timer checks for expiry in one wake-up.
 const EXPIRE_PASS: usize = 2_000;
 /// The interval of snapshot checks and gauge updates.
 const CHORES: Duration = Duration::from_secs(1);
@@ -54,8 +56,8 @@ impl LeaseTimer {
                 () = self.hub.changed.notified() => {}
             }
             let now = runtime::now();
-            // Count the outage first, or a thawed process would expire leases that clients could
-            // not renew.
+            // Count the outage before anything expires. Otherwise a process that was frozen would,
+            // on resuming, expire leases that their clients had no chance to renew.
             let lateness = now.saturating_duration_since(wake_at);
             if lateness > LATE {
                 self.add_outage(lateness, now);
@@ -72,6 +74,8 @@ impl LeaseTimer {
             if !self.confirm(&mut confirmed_at).await {
                 continue;
             }
+            // A stalled commit is counted as an outage only once it is applied. Until then the
+            // deadlines lack that time, so nothing may expire.
             if !self.hub.memory().is_stalled(now) {
                 self.expire(term, now);
             }
@@ -102,7 +106,11 @@ impl LeaseTimer {
         );
     }
 
-    /// Nothing expires while leadership is unconfirmed, and that time counts as an outage.
+    /// Asks a quorum to confirm that this node still leads, and returns whether it did.
+    ///
+    /// Clients cannot renew while the leader has no quorum. So the caller expires nothing without
+    /// this confirmation, and a long gap since the previous one, at `confirmed_at`, counts as an
+    /// outage.
     async fn confirm(&self, confirmed_at: &mut Instant) -> bool {
         let confirmed = self.confirmer.confirm().await.is_ok();
         let now = runtime::now();
@@ -116,6 +124,7 @@ impl LeaseTimer {
         confirmed
     }
 
+    /// Proposes the expiry of the leases whose deadlines have passed at `now`.
     fn expire(&self, term: u64, now: Instant) {
         for _ in 0..EXPIRE_PASS {
             let (expired, next) = {
@@ -123,7 +132,8 @@ impl LeaseTimer {
                 (memory.clock.expired(now, EXPIRE_MAX), memory.clock.next_due())
             };
             if expired.is_empty() {
-                // Only stale bounds of renewed leases were popped; expired leases may follow.
+                // The heap entries of this round were all for renewed or ended leases. Overdue
+                // leases may still follow, so stop only if the next entry is not due.
                 if next.is_none_or(|next| next > now) {
                     return;
                 }
@@ -137,7 +147,8 @@ impl LeaseTimer {
                     runtime::spawn(async move {
                         match answer.await {
                             Ok(Resolution::Outcome(_)) => metrics.expired.inc_by(leases),
-                            // Retry until it is applied or the term ends.
+                            // The expiry was not applied, or its outcome is unknown. Propose it
+                            // again for as long as this term lasts.
                             _ => retry_expiry(&hub, &expired, term),
                         }
                     });

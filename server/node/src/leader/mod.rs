@@ -3,13 +3,13 @@
 pub(crate) mod batcher;
 pub(crate) mod chores;
 pub(crate) mod command_version;
-pub(crate) mod debts;
 pub(crate) mod due_commands;
 pub(crate) mod gauges;
 pub(crate) mod groups;
 pub(crate) mod hub;
 pub(crate) mod leadership;
 pub(crate) mod lease_timer;
+pub(crate) mod prerequisites;
 pub(crate) mod propose;
 pub(crate) mod quota;
 pub(crate) mod refusals;

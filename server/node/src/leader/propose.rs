@@ -1,4 +1,5 @@
-//! A command on its way to the log. The gate (`leasehold_gate`) queues it and cuts the batches.
+//! A command on its way to the log. Admission control (`leasehold_gate`) queues such proposals, and
+//! groups them into batches.
 
 pub(crate) use leasehold_gate::Class;
 
@@ -7,7 +8,10 @@ use crate::{codec, runtime};
 use leasehold_core::{Command, LeaseId};
 use std::time::Instant;
 
-/// A lease id and a time. The batcher notes the last renewal of each lease that a command may end.
+/// The most bytes that one lease id and one time take in a `NoteRenewals` command.
+///
+/// The batcher adds such a pair to the batch for each lease that a command may end, so a proposal
+/// counts these bytes as part of its own size.
 const RENEWAL_BYTES: usize = 16 + 10;
 
 /// A command and the receiver of its outcome.
@@ -17,7 +21,8 @@ pub(crate) struct Proposal {
     pub(crate) reply: ReplyTo,
     pub(crate) queued: Instant,
     bytes: usize,
-    /// The lease of the grant that the command may end.
+    /// The lease that the command may end, or whose grant it may end. The batcher writes the time
+    /// of that lease's last renewal to the log, for the history.
     pub(crate) lease: Option<LeaseId>,
 }
 

@@ -1,9 +1,13 @@
-//! The bounds of a client and of a resource, with the requests that are not applied yet.
+//! Checks the bounds of a client and of a resource before a request is proposed, counting also the
+//! requests that are *in flight*: admitted, but not applied yet.
 //!
-//! The bound on a client's grants and leases is a setting of the leader, so `apply` never checks it.
-//! The bounds on waiters are checked here too, or a herd would be written and synced before it is
-//! refused. A request that depends on the outcome of others waits for it: they may be refused, or it
-//! may be a repeat of one of them.
+//! The bound on a client's grants and leases is a setting of the leader, so the state machine never
+//! checks it. The state machine does check the bounds on waiters. They are checked here too, or a
+//! herd of waiters would be written and synced to the log only to be refused.
+//!
+//! If a request would exceed a client's or team's bound only because of others in flight, it waits
+//! for their outcomes instead of being refused. They may be refused themselves, or it may be a
+//! repeat of one of them.
 
 use super::groups::Groups;
 use super::teams::{Booking, Teams};
@@ -21,11 +25,14 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The default bound is half of the service's, and at least this.
+/// By default, one client may have half of the service's grants and leases, but never fewer than
+/// this.
 const DEFAULT_MIN: u64 = 100;
 
-/// Clients, request ids and resources by a keyed hash of their names, so that a request copies no name.
-/// A collision could only make a request wait, or try again.
+/// The requests in flight for each client, request id, group and resource.
+///
+/// The key is a keyed hash of the name, so that a request need not copy any name. A collision is
+/// harmless: it could only make a request wait, or try again.
 type Counts = Arc<Mutex<HashMap<u64, Unapplied>>>;
 
 pub(crate) struct Quota {
@@ -38,14 +45,17 @@ pub(crate) struct Quota {
 
 /// The result of an attempt to count a request against its client's bound.
 pub(crate) enum QuotaCheck {
+    /// The request fits, and counts as in flight until the value is dropped.
     Room(Counted),
+    /// The client already has `max` grants or leases.
     Full {
         max: u64,
     },
     TeamFull(OverQuota),
-    /// There would be too many waiters.
+    /// The request would exceed the bound on the lock's queue, or on the client's waiters.
     Crowded(Refusal),
-    /// Requests in flight use up the room. The receiver wakes when one of them settles.
+    /// The answer depends on requests that are still in flight. The receiver wakes when one of them
+    /// has an outcome, and the caller then checks again.
     Wait(watch::Receiver<()>),
 }
 
@@ -53,33 +63,38 @@ pub(crate) enum QuotaCheck {
 #[derive(Debug, Default)]
 struct Unapplied {
     count: u64,
-    /// The grants and tickets that they are expected to add. For a resource, the exclusive grants.
-    /// The approval of a waiter takes a ticket away.
+    /// How many grants these requests are expected to add. For a resource, only exclusive grants
+    /// count.
     grants: u32,
+    /// How many tickets these requests are expected to add. This can be negative, because the
+    /// approval of a waiter turns its ticket into a grant.
     tickets: i32,
-    /// Dropped when one of them is settled, which wakes its receivers.
+    /// Wakes the requests that wait for one of these to have an outcome. Nothing is ever sent:
+    /// dropping the sender wakes its receivers.
     settled: Option<watch::Sender<()>>,
 }
 
-/// Counts one request as in flight until it is dropped.
+/// Counts one request as in flight until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Counted {
     client: u64,
-    /// The attempts with its request id.
+    /// The key under which all attempts with this request's id are counted; `None` if it has no id.
     attempts: Option<u64>,
     groups: Vec<u64>,
     grants: u32,
     tickets: i32,
-    /// The resource that it contends for, and 1 if it does so as a writer.
+    /// The key of the resource that the request contends for, with 1 for an exclusive request and 0
+    /// for a shared one.
     resource: Option<(u64, u32)>,
-    /// The contenders that were in flight before it.
+    /// How many other requests for the same resource were in flight when this one was counted.
     pub(crate) ahead: usize,
     _booking: Option<Booking>,
     in_flight: Counts,
 }
 
 impl Counted {
-    /// The counts that it is a part of, apart from its resource's.
+    /// The keys under which this request is counted: its client, its request id and its groups. Its
+    /// resource is counted separately.
     fn keys(&self) -> impl Iterator<Item = &u64> {
         [&self.client].into_iter().chain(&self.attempts).chain(&self.groups)
     }
@@ -120,7 +135,7 @@ impl Unapplied {
     }
 }
 
-/// What a request would add.
+/// A request that is checked against the quotas: an acquire, or the opening of a lease.
 #[derive(Clone, Copy)]
 pub(crate) enum Demand<'a> {
     Grant(&'a Acquire),
@@ -135,7 +150,7 @@ impl<'a> Demand<'a> {
         }
     }
 
-    /// The grants and tickets that it is expected to add.
+    /// How many grants and how many tickets this request is expected to add.
     fn adds(self, table: &LockTable) -> (u32, i32) {
         match self {
             Self::Lease(_)
@@ -144,7 +159,8 @@ impl<'a> Demand<'a> {
             Self::Grant(request) => match request.approval.covers {
                 Covers::PlaceOnly => (0, 1),
                 Covers::AnyGrant if table.is_held(&request.resource) => (0, 1),
-                // A policy that reads the counts must not miss a grant.
+                // The request may get either a grant or a ticket. Count a grant, because a policy
+                // that limits a client's grants must not miss one.
                 _ => (1, 0),
             },
         }
@@ -162,9 +178,15 @@ impl Quota {
         }
     }
 
-    /// Counts a request within its client's bound, and within that of its resource if it is a new
-    /// `contender`. A repeat always passes. The caller holds the table lock, so no request moves from
-    /// one count to the other.
+    /// Checks a request against the bounds of its client and its team, and counts it as in flight
+    /// if it fits.
+    ///
+    /// `contender` is the same request if it is a new acquire that competes for its resource. It is
+    /// then checked against the bounds on waiters too. A repeat of a known request is never
+    /// refused.
+    ///
+    /// The caller holds the table lock. So no request is applied during the check, which could make
+    /// it count twice or not at all.
     pub(crate) fn try_count(
         &self,
         table: &LockTable,
@@ -191,7 +213,9 @@ impl Quota {
         if let Some(own) = own.filter(|own| own.count >= room) {
             return QuotaCheck::Wait(own.settled());
         }
-        // Requests for permits are no contenders while the pool has room, yet most of a burst queues.
+        // Whether to count a waiter against the team's quota. A request for a semaphore's permit
+        // always counts if it is willing to wait: while permits are free it is not tracked as a
+        // contender, yet most requests of a burst end up in the queue.
         let may_queue = |(request, key): (&Acquire, u64)| {
             request.wait && (request.permits.is_some() || in_flight.contains_key(&key))
         };
@@ -200,7 +224,8 @@ impl Quota {
         let _booking = match booked {
             Ok(booking) => booking,
             Err(over) => {
-                // It may be a repeat of one of the client's requests in flight.
+                // If the client has requests in flight, wait for one of them instead of refusing.
+                // This request may be a repeat of it, and a repeat needs no quota.
                 let settled = in_flight.get_mut(&client).map(Unapplied::settled);
                 return settled.map_or(QuotaCheck::TeamFull(over), QuotaCheck::Wait);
             }
@@ -208,10 +233,12 @@ impl Quota {
         let (mut resource, mut ahead) = (None, 0);
         if let Some((request, key)) = contender {
             let (others, writes) = (in_flight.get_mut(&key), request.mode == Mode::Exclusive);
-            // Readers of a lock that admits them contend only behind a writer.
+            // An exclusive request always contends for the lock. A shared request does so only if
+            // an exclusive one is in flight before it, or it would have to queue anyway.
             if writes || others.as_ref().is_some_and(|it| it.grants > 0) || waits(table, request) {
                 match others {
-                    // It will most likely find the lock held, and then it needs no entry.
+                    // This request does not want to queue, and one in flight will most likely take
+                    // the lock. Once that is applied, this one can be refused without a log entry.
                     Some(others) if !request.wait => return QuotaCheck::Wait(others.settled()),
                     others => ahead = others.map_or(0, |others| others.count as usize),
                 }
@@ -238,7 +265,8 @@ impl Quota {
         QuotaCheck::Room(counted.enter(&mut in_flight))
     }
 
-    /// Counts a waiter as a holder while its approval is in flight. Its ticket has the room already.
+    /// Counts a waiter as a holder while the command that approves its grant is in flight. No bound
+    /// is checked, because the waiter's ticket already counts against them.
     pub(crate) fn count_approval(&self, request: &Acquire) -> Counted {
         let counted = Counted {
             client: self.hasher.hash_one(&request.owner),
@@ -254,7 +282,8 @@ impl Quota {
         counted.enter(&mut self.in_flight.lock())
     }
 
-    /// Counts a request within its team's quota. A repeat always passes.
+    /// Counts a request against its team's quota, or fails if it does not fit. Returns `None` if
+    /// there is nothing to count. A repeat of a known request is never refused.
     fn book(
         &self,
         table: &LockTable,
@@ -285,7 +314,7 @@ impl Quota {
         self.with_unapplied(self.hasher.hash_one(owner), table.held_and_queued(owner))
     }
 
-    /// The same of a group.
+    /// The grants and tickets of a group, counting its requests in flight.
     pub(crate) fn of_group(
         &self,
         table: &LockTable,
@@ -308,7 +337,10 @@ impl Quota {
         Some(self.hasher.hash_one((&request.owner, request.request_id.as_ref()?)))
     }
 
-    /// Waits for as many attempts with this request's id to settle as are in flight now.
+    /// Waits for the outcomes of the attempts in flight that have the same request id as `request`.
+    ///
+    /// It waits for only as many outcomes as there are attempts now, so a stream of new attempts
+    /// cannot keep it waiting for ever.
     pub(crate) async fn attempts_settled(&self, request: &Acquire) {
         let Some(key) = self.key_of_attempts(request) else { return };
         let count = self.in_flight.lock().get(&key).map_or(0, |attempts| attempts.count);
@@ -332,7 +364,8 @@ impl Quota {
         in_flight >= self.room(table, demand).0 || self.book(table, demand, team, || false).is_err()
     }
 
-    /// How many more the client may have under its tightest bound, and that bound.
+    /// How many more grants or leases the client may have under its tightest bound, and the size of
+    /// that bound. A repeat of a known request adds nothing, so it has unlimited room.
     fn room(&self, table: &LockTable, demand: Demand<'_>) -> (u64, u64) {
         let room = |used: u64, of_service: u64| {
             let max = self.max.unwrap_or((of_service / 2).max(DEFAULT_MIN));
@@ -350,16 +383,21 @@ impl Quota {
     }
 }
 
+/// Whether `request` is willing to wait, and would have to, given the lock's holders and queue.
 fn waits(table: &LockTable, request: &Acquire) -> bool {
     request.wait && table.ahead(&request.resource, Place::of_request(request)).holds > 0
 }
 
-/// The refusal of a waiter behind `ahead` contenders in flight, whose client has `own` waiters in flight.
+/// The refusal for a request that would exceed the bound on its lock's queue, or on its client's
+/// waiters, once the requests in flight are applied. `None` if it fits.
+///
+/// `ahead` is the number of requests in flight for the same lock, and `own` is the number of the
+/// client's waiters in flight.
 fn crowded(table: &LockTable, request: &Acquire, ahead: usize, own: u32) -> Option<Refusal> {
     if ahead == 0 && (own == 0 || !waits(table, request)) {
         return None;
     }
-    // The first contender for a free lock takes no place in its queue.
+    // If the lock is free, the first request in flight gets it, and takes no place in its queue.
     let first = usize::from(!table.is_held(&request.resource));
     let queue_length = (table.queue_len(&request.resource) + ahead).saturating_sub(first);
     let full = |bound, used: u64, max: u32| {

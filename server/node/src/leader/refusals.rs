@@ -1,19 +1,26 @@
-//! Rations the audit records of refused changes, so that they do not push others out. Beyond the
-//! ration a refusal is only counted, and the principal's next record of one has the sum.
+//! Limits how many refused changes get an audit record, so that they cannot push other records out
+//! of the audit log.
+//!
+//! Each principal has a *ration* of records per day. Further refusals are only counted, and the
+//! principal's next record of a refusal tells how many were left out.
 
 use leasehold_core::Principal;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// With a ration a day, refusals need years to fill an audit of the default size.
+/// The period after which the rations are renewed. At one ration a day, refusals need years to fill
+/// an audit log of the default size.
 const PERIOD: Duration = Duration::from_secs(24 * 3_600);
-/// The ration of a principal: enough for a person who tries a few things.
+/// The most refusals of one principal that are recorded per period. This is enough for a person who
+/// tries a few things.
 const RATION_MAX: u64 = 20;
-/// A ration is at most a hundredth of a small audit.
+/// The audit log must have room for this many rations, so a small audit log makes the ration
+/// smaller.
 const RATIONS_IN_AUDIT: u64 = 100;
-/// All principals together get so many rations, because one credential can stand for any number.
+/// All principals together get at most this many rations per period. A limit per principal is not
+/// enough, because one credential can stand for any number of principals.
 const RATIONS_MAX: u64 = 5;
-/// Sums are kept for as many principals as there can be credentials.
+/// The most principals whose refusals are counted. It equals the most credentials that can exist.
 const PRINCIPALS_MAX: usize = 4_096;
 
 #[derive(Debug)]
@@ -36,7 +43,8 @@ impl Refusals {
         Self { ration, since: now, recorded: 0, principals: HashMap::new() }
     }
 
-    /// Counts a refusal. If it gets a record, returns how many before it got none.
+    /// Counts a refused change by the principal `by`. Returns `None` if it gets no audit record.
+    /// Otherwise returns how many of that principal's refusals were left out since its last record.
     pub(crate) fn count(&mut self, by: &Principal, now: Instant) -> Option<u64> {
         if now.saturating_duration_since(self.since) >= PERIOD {
             self.begin_period(now);
@@ -64,7 +72,8 @@ impl Refusals {
     fn begin_period(&mut self, now: Instant) {
         self.since = now;
         self.recorded = 0;
-        // A full map would keep new principals out for ever.
+        // Keep the principals whose skipped refusals are still to be reported. But clear a full
+        // map, which would otherwise keep new principals out for ever.
         let has_room = self.principals.len() < PRINCIPALS_MAX;
         self.principals.retain(|_, tally| has_room && tally.skipped > 0);
         self.principals.values_mut().for_each(|tally| tally.recorded = 0);

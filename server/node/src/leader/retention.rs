@@ -1,4 +1,5 @@
-//! Lets all members forget the requests and the history records that are too old.
+//! Proposes the `Trim` commands that make all members forget old ended requests and history
+//! records.
 
 use crate::cluster::replica::Replica;
 use crate::leader::batcher::{Batcher, await_commit};
@@ -24,8 +25,11 @@ pub(crate) struct Trimmer {
 }
 
 impl Trimmer {
-    /// Trims ended requests and old records. Returns the delay until the next trim. Age never
-    /// counts from the newest stamp, which a wrong clock may have put in the future.
+    /// Proposes to trim the ended requests and history records that are too old, if there are any.
+    /// Returns the delay until the next check.
+    ///
+    /// Age is measured against the clock, and never against the newest stamp in the state. A wrong
+    /// clock may have put that stamp in the future, which would make everything look old.
     pub(super) async fn trim(&self, term: u64) -> Duration {
         let (limits, oldest) = {
             let table = self.replica.shared.table.read();
@@ -36,14 +40,19 @@ impl Trimmer {
         let requests = oldest.is_some_and(|oldest| oldest < ended_before_ms);
         let records = self.has_records_before(history_before_ms).await;
         if (requests || records) && self.hub.term() == Some(term) {
-            // In a task of its own, because the caller also times the leases.
+            // Trim in a task of its own, because the caller is the lease timer, and must not wait
+            // for the commits.
             runtime::spawn(trim_all(self.batcher.clone(), ended_before_ms, history_before_ms));
         }
         let age_ms = limits.remember_ms.min(limits.history_ms);
         Duration::from_millis(age_ms / 16).clamp(*INTERVAL.start(), *INTERVAL.end())
     }
 
-    /// Writes an entry that trims nothing, if the calendar must learn of the time.
+    /// Writes an entry that changes only the state's time stamp, if the calendar needs one.
+    ///
+    /// The calendar, which translates stamps into dates, sees the wall clock only in log entries.
+    /// An idle leader must write one to record that its clock was set back, or so that its idle
+    /// time is not mistaken for a leap of the clock.
     pub(super) fn stamp_if_needed(&self) {
         let now_ms = runtime::wall_clock_ms();
         if self.replica.shared.table.read().needs_stamp(now_ms) {
@@ -60,7 +69,10 @@ impl Trimmer {
     }
 }
 
-/// One entry forgets only some thousand requests, so this repeats it until none is left.
+/// Forgets the ended requests and the history records from before these stamps.
+///
+/// One `Trim` command forgets only a few thousand requests, so it is repeated until none is left or
+/// a commit fails.
 pub(crate) async fn trim_all(batcher: Arc<Batcher>, ended_before_ms: u64, history_before_ms: u64) {
     let mut trim = Command::Trim { ended_before_ms, history_before_ms };
     while let Some(resolution) = batcher.propose(Class::Background, trim) {
@@ -72,7 +84,7 @@ pub(crate) async fn trim_all(batcher: Arc<Batcher>, ended_before_ms: u64, histor
     }
 }
 
-/// Records with an earlier stamp are older than this age.
+/// The stamp before which a record is older than `age_ms`.
 fn stamp_before(age_ms: u64) -> u64 {
     let date_ms = runtime::record_clock().cutoff(age_ms);
     stamp_of(date_ms)

@@ -1,4 +1,7 @@
-//! The commands that a new leader proposes by itself.
+//! The commands that a new leader proposes by itself, once it has begun to serve.
+//!
+//! They bootstrap a new cluster, raise the command version, the minimum TTL and the token floor,
+//! and complete the audit record of a change that the previous leader began.
 
 use crate::cluster::replica::Replica;
 use crate::cluster_id::Lineage;
@@ -16,10 +19,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const OFFER_AGAIN: Duration = Duration::from_millis(50);
-/// How far back the audit is read for the last change of the cluster.
+/// How many of the newest audit records are searched for an unfinished membership change or
+/// leadership transfer.
 const AUDIT_READ: usize = 16;
 
-/// The settings of a cluster that is bootstrapped here.
+/// The initial settings of a new cluster. They apply only if this node is its first leader.
 #[derive(Clone)]
 pub(crate) struct Seed {
     pub(crate) limits: Limits,
@@ -31,19 +35,23 @@ pub(crate) struct Takeover {
     pub(crate) leader: CommittedLeader,
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) history: History,
-    /// The last change that earlier leaders made.
+    /// The revision of the state when this node began to lead. Earlier leaders made every change up
+    /// to it.
     pub(crate) revision: u64,
     pub(crate) seed: Seed,
     pub(crate) token_floor: TokenFloor,
 }
 
 impl Takeover {
-    /// Ends when all is done or another node leads.
+    /// Proposes the commands that a new leader needs to. Returns when all are done, or this node no
+    /// longer leads.
     pub(crate) async fn run(self) {
         let raising = Raising { replica: self.replica.clone(), batcher: self.batcher.clone() };
-        // No node serves before the cluster is bootstrapped, so command version and floor go before
-        // that. The first leader bootstraps it: the initial member may be gone before its entry is
-        // committed.
+        // Whichever node leads first commits the `Bootstrap` command, because the member that
+        // initialised Raft may be gone before it can do so.
+        //
+        // No node serves until that command is applied. So the command version and the token floor
+        // are raised before it, and are in force for the very first request.
         let is_new = self.replica.shared.table.read().cluster().is_none();
         if is_new {
             raising.try_once().await;
@@ -59,7 +67,8 @@ impl Takeover {
         }
         if self.replica.raft.voter_ids().count() > 1 {
             let _turn = self.replica.limits_turn.lock().await;
-            // The election time-outs may have grown since the shortest TTL was set.
+            // With several voters, the minimum TTL must be long enough for an election. The
+            // election time-outs may have been raised since that minimum was set.
             self.offer_while(|table| {
                 Some(Command::SetLimits(Box::new(self.replica.timing.raised(table.limits())?)))
             })
@@ -82,7 +91,11 @@ impl Takeover {
         .await;
     }
 
-    /// A leader that hands over, is removed or dies cannot record that its change was made.
+    /// The missing `Done` audit record of the last membership change or leadership transfer, if
+    /// that change has taken effect but is recorded only as `Begun`.
+    ///
+    /// A leader that hands over, removes itself or dies cannot write that record, so its successor
+    /// does.
     async fn unrecorded_change(&self) -> Option<Administer> {
         let (history, before) = (self.history.clone(), Some(self.revision + 1));
         let audit = runtime::blocking(move || history.audit(before, AUDIT_READ)).await?.ok()?;
@@ -103,6 +116,8 @@ impl Takeover {
         made.then(|| Administer { action, ..order.clone() })
     }
 
+    /// Proposes the command that `needed` returns, again and again, until `needed` returns `None`
+    /// or this node's term is over.
     async fn offer_while(&self, needed: impl Fn(&LockTable) -> Option<Command>) {
         while *self.replica.leading.borrow() == Some(self.leader) {
             let Some(command) = needed(&self.replica.shared.table.read()) else { return };
@@ -110,7 +125,8 @@ impl Takeover {
         }
     }
 
-    /// Waits for the outcome, or for the retry delay if the command was not queued.
+    /// Proposes `command` and waits for its outcome. If it could not be queued, sleeps for
+    /// `OFFER_AGAIN` instead, so that a caller that retries does not spin.
     async fn offer(&self, command: Command) {
         match self.batcher.propose(Class::Release, command) {
             Some(resolution) => drop(resolution.await),

@@ -1,7 +1,8 @@
 //! The quotas of teams on grants, waiters, leases and metadata.
 //!
-//! The table counts by principal. This knows each principal's team, and the requests that are not
-//! applied yet. A team's usage is added up only when the common part of a bound is used.
+//! The lock table counts usage by principal. This module adds each principal's team, and the
+//! requests that are not applied yet. Each bound has a common part that any team may use, and a
+//! reserve for each team. A team's usage is added up only once the common part is used up.
 
 use crate::answer::OverQuota;
 use crate::team::Team;
@@ -10,7 +11,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Reads the amount of one bound.
+/// Picks from a usage the figure that one bound limits, such as the number of grants.
 type Amount = fn(Used) -> u64;
 
 #[derive(Debug, Clone, Default)]
@@ -19,21 +20,23 @@ pub(crate) struct Teams(Arc<Mutex<Roster>>);
 #[derive(Debug, Default)]
 struct Roster {
     members: HashMap<Principal, Member>,
-    /// How many members were left when the idle ones were last dropped.
+    /// How many members were left after `drop_idle` last removed the idle ones.
     kept: usize,
     unapplied: Used,
 }
 
 #[derive(Debug, Default)]
 struct Member {
-    /// A principal with several scopes counts for that of its last request.
+    /// The id of the principal's team. A principal with several scopes could be in several teams,
+    /// and counts for the team of its latest request.
     team: u64,
-    /// A credential names it. Other principals are known only from their requests.
+    /// Whether a credential names this principal, which keeps it in the roster even while it is
+    /// idle. Other principals are known only from their requests.
     is_named: bool,
     unapplied: Used,
 }
 
-/// Counts a request for its team until it is dropped.
+/// Counts a request that is not applied yet against its team's quota, until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Booking {
     teams: Teams,
@@ -52,7 +55,10 @@ impl Drop for Booking {
 }
 
 impl Teams {
-    /// A principal that is no longer named counts for its team until its last lease has ended.
+    /// Sets the teams of the principals that credentials name.
+    ///
+    /// A principal that is no longer in `named` keeps counting for its team until its last lease
+    /// has ended.
     pub(crate) fn assign(&self, named: Vec<(Principal, Team)>) {
         let mut roster = self.0.lock();
         roster.members.values_mut().for_each(|member| member.is_named = false);
@@ -63,6 +69,7 @@ impl Teams {
         }
     }
 
+    /// Counts `amounts` against the quota of `team`, or fails if they would exceed it.
     pub(crate) fn book(
         &self,
         table: &LockTable,
@@ -78,7 +85,8 @@ impl Teams {
         roster.unapplied += amounts;
         let exceeded = roster.exceeded(table, team, amounts);
         drop(roster);
-        // A refusal drops the booking, which takes the amounts back.
+        // The booking is created even if the request is refused, because dropping it subtracts the
+        // amounts that were added above.
         let booking = Booking { teams: self.clone(), principal: principal.clone(), amounts };
         match exceeded {
             Some((bound, max)) => {
@@ -90,7 +98,10 @@ impl Teams {
 }
 
 impl Roster {
-    /// It runs when the members have doubled, so its cost for each is constant.
+    /// Forgets the principals that use nothing and that no credential names.
+    ///
+    /// The sweep runs only when the roster has doubled since the last one, so its average cost per
+    /// principal is constant.
     fn drop_idle(&mut self, table: &LockTable) {
         if self.members.len() <= 2 * self.kept {
             return;
@@ -103,7 +114,8 @@ impl Roster {
         self.kept = self.members.len();
     }
 
-    /// The name and the size of a bound of which the team has `asked` for too much.
+    /// The name and size of the first bound that `team` would exceed with the `asked` amounts;
+    /// `None` if they fit. The caller has already added them to the unapplied usage.
     fn exceeded(&self, table: &LockTable, team: Team, asked: Used) -> Option<(&'static str, u64)> {
         let limits = table.limits();
         let bounds: [(&'static str, u64, Amount); 4] = [

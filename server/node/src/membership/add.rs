@@ -11,10 +11,12 @@ use std::time::Duration;
 /// The time-out of the handshake with the new node.
 const GREETED_WITHIN: Duration = Duration::from_secs(3);
 
-/// Audit records per read.
+/// How many audit records are read at a time in the search for a node's removal.
 const AUDIT_PAGE: usize = 1_000;
 
 impl Reconfigurer {
+    /// Adds the empty node at `address` as a learner with this `id`. Succeeds without a change if
+    /// that very node is a member already.
     pub(crate) async fn add(
         self: Arc<Self>,
         id: u64,
@@ -36,8 +38,9 @@ impl Reconfigurer {
         if info.peer != address {
             self.check_advertised(id, &info).await?;
         }
-        // The member that had this address is gone from there. A voter stays until an operator
-        // removes it. A learner goes, or a machine that keeps losing its disk would fill the cluster.
+        // If a member is stored with the new node's address, it no longer runs there. Such a
+        // learner is dropped, or a machine that keeps losing its disk and rejoining would fill the
+        // cluster with dead learners. Such a voter stays until an operator removes it.
         let mut nodes = base.nodes.clone();
         nodes.retain(|id, member| base.voters.contains(id) || member.peer != info.peer);
         if nodes.len() >= MEMBERS_MAX {
@@ -47,7 +50,11 @@ impl Reconfigurer {
         self.replace(&base, base.voters.clone(), nodes).await
     }
 
-    /// Whether the retained audit records hold a removal of `id` that was not refused.
+    /// Whether the audit log records that node `id` was removed. Removals that are older than the
+    /// retained audit records are not found.
+    ///
+    /// Records are read newest first, so a `Refused` record cancels the next `Begun` record. Any
+    /// other `Begun` record counts as a removal, since the change may have been made.
     pub(super) async fn was_removed(&self, id: u64) -> Result<bool, MembershipError> {
         let (mut before, mut refused) = (None, 0);
         loop {
@@ -72,7 +79,8 @@ impl Reconfigurer {
         }
     }
 
-    /// The same node must reply at its advertised address.
+    /// Checks that the node described by `info` also answers at the peer address that it
+    /// advertises, which is where the members will call it.
     async fn check_advertised(&self, id: u64, info: &NodeInfo) -> Result<(), MembershipError> {
         let advertises = |cause: String| {
             let advertised = info.peer.clone();

@@ -1,9 +1,13 @@
-//! A starting node bootstraps a cluster, waits to be added to one, or recovers.
+//! A starting node bootstraps a cluster, waits to be added to one, or recovers its state.
 //!
-//! The initial member with the lowest id bootstraps the cluster once all of them report that they
-//! are empty and have the same list. Nodes with automatic ids do so
-//! only on command: emptied, they look like new ones. The membership stores each node's
-//! incarnation, so a node that loses its data is never mistaken for the one that voted.
+//! The initial member with the lowest id bootstraps the cluster, once all initial members report
+//! that they are empty and have the same list of members.
+//!
+//! Nodes with automatic ids bootstrap only on an operator's command. If they have lost their data
+//! they look just like new nodes, and would otherwise form a second cluster by themselves.
+//!
+//! The membership stores each node's *incarnation*, a random id of its data directory. So a node
+//! that has lost its data is never mistaken for the one that voted.
 
 use crate::cluster::peers::{Introduction, PeerClient, PeerError, member_of};
 use crate::cluster::replica::Replica;
@@ -28,13 +32,14 @@ const ASK_AGAIN: Duration = Duration::from_millis(300);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// The time-out of a handshake with an initial member.
 const GREETED_WITHIN: Duration = Duration::from_secs(3);
-/// Longer than any pause between the calls of a member that misses a peer.
+/// How long an empty node listens for calls from an existing cluster before it bootstraps alone.
+/// This is longer than any pause between a member's attempts to reach a missing peer.
 const CALLED_WITHIN: Duration = Duration::from_secs(3);
-/// How often a slow recovery updates what it waits for.
+/// How often a node that is still recovering updates its description of what it waits for.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-/// How often an unchanged wait is logged again.
+/// How often a starting node logs again what it waits for, if that has not changed.
 const REMIND: Duration = Duration::from_secs(30);
-/// What a member waits for while nothing is known to be in its way.
+/// What a starting member says that it waits for, if it knows of no specific obstacle.
 const LEADER_AND_LOG: &str = "a leader and its log";
 
 pub(crate) struct Bootstrapper<'a> {
@@ -44,7 +49,8 @@ pub(crate) struct Bootstrapper<'a> {
 }
 
 impl Bootstrapper<'_> {
-    /// Waits without a time limit and reports what it waits for.
+    /// Returns once this node belongs to a cluster and has applied its committed log. There is no
+    /// time limit, but the node keeps reporting what it waits for.
     pub(crate) async fn bootstrap_or_recover(&self, config: &NodeConfig) -> Result<(), StartError> {
         tokio::select! {
             done = self.join(config) => done,
@@ -83,15 +89,17 @@ impl Bootstrapper<'_> {
         self.replica.raft.is_initialized().await.map_err(raft_failed)
     }
 
-    /// Bootstraps a cluster of this node and the others.
+    /// Writes the first membership to Raft, with this node and `members` as its voters.
     async fn initialize(&self, mut members: BTreeMap<u64, Member>) -> Result<(), StartError> {
         members.insert(self.replica.id, self.replica.identity.member());
         self.replica.raft.initialize(members).await.map_err(raft_failed)
     }
 
-    /// Bootstraps a cluster of this node and those at its `join` addresses, if all are empty.
+    /// Bootstraps a cluster of this node and the nodes at its `--join` addresses, on an operator's
+    /// command. All of them must be empty. Returns the ids of the voters.
     ///
-    /// Commands that race at two nodes write the same first entry, which Raft allows.
+    /// It is safe if two nodes get the command at the same time: both write the same first entry,
+    /// which Raft allows.
     pub(crate) async fn bootstrap_now(
         &self,
         config: &NodeConfig,
@@ -105,7 +113,8 @@ impl Bootstrapper<'_> {
             return cannot("nodes without `--node-id auto` bootstrap a cluster with `--peers`");
         }
         let (mut members, answers) = (BTreeMap::new(), self.identify_all(config).await);
-        // A cluster that exists is the better reason: waiting does not change it.
+        // If any node already has a cluster, report that before other errors. Otherwise the
+        // operator would fix an unreachable node, only to be refused again.
         let exists =
             answers.iter().find(|it| matches!(it, Err(MembershipError::Bootstrapped { .. })));
         if let Some(Err(exists)) = exists {
@@ -135,7 +144,10 @@ impl Bootstrapper<'_> {
             .map_err(|why| MembershipError::Refused { cause: why.to_string() })
     }
 
-    /// The empty node at an address. A node tells its id by refusing a greeting for another.
+    /// The id and addresses of the node at `address`. Fails unless that node is empty.
+    ///
+    /// A greeting must name the node's id, which is not known yet. So the first greeting uses a
+    /// placeholder, and the node's refusal tells its real id.
     async fn identify(&self, address: &str) -> Result<(u64, Member), MembershipError> {
         let us = &self.replica.identity;
         let id = match greet(us, NodeConfig::AUTO_ID, address).await {
@@ -164,7 +176,8 @@ impl Bootstrapper<'_> {
         while !self.is_initialized().await? {
             metrics.changed().await.map_err(raft_failed)?;
         }
-        // The advice for an empty node must not reach an operator who has just added it.
+        // This node has now been added. Replace the status text, which would still tell the
+        // operator to add it.
         self.replica.membership.wait_for(LEADER_AND_LOG);
         Ok(())
     }
@@ -203,8 +216,12 @@ impl Bootstrapper<'_> {
         Ok(())
     }
 
-    /// Fails if this empty node is the lost first member of a cluster that has grown since. Its
-    /// settings name nobody to ask, but the other members call it.
+    /// Fails if this empty node was the first member of a cluster that has grown since, and has
+    /// lost its data.
+    ///
+    /// Its `--peers` lists only itself, so it would bootstrap a second cluster, and it knows nobody
+    /// to ask. But the other members keep calling its address. So it waits for such a call, and
+    /// asks the caller whether its own id belongs to a member.
     async fn check_not_missed(&self) -> Result<(), StartError> {
         let Replica { id, identity, .. } = self.replica;
         runtime::sleep(CALLED_WITHIN).await;
@@ -236,7 +253,8 @@ impl Bootstrapper<'_> {
         Ok(())
     }
 
-    /// Returns the initial members that are reachable and empty, and why each of the rest is missing.
+    /// Greets the other initial members. Returns those that are reachable and empty, and the reason
+    /// why each of the rest is missing.
     async fn ask_initial_members(
         &self,
         peers: &PeerConfig,
@@ -263,7 +281,8 @@ impl Bootstrapper<'_> {
         Ok((members, absent))
     }
 
-    /// Returns the initial member if it is reachable and empty.
+    /// Interprets an initial member's answer to a greeting. Returns the member if it is reachable
+    /// and empty, and `None` if this node should keep waiting. Fails if waiting cannot help.
     fn initial_member(
         &self,
         address: &str,
@@ -298,7 +317,8 @@ impl Bootstrapper<'_> {
         }
     }
 
-    /// Applies what was committed before the node stopped.
+    /// Waits until this node has a leader and has applied the committed log. Meanwhile it reports
+    /// what it waits for, and follows a confirmed move of the cluster.
     async fn recover(&self, config: &NodeConfig) -> Result<(), StartError> {
         let raft = &self.replica.raft;
         let is_alone = || raft.voter_ids().eq([self.replica.id]);
@@ -318,8 +338,12 @@ impl Bootstrapper<'_> {
         Ok(())
     }
 
-    /// A witness has applied all that was committed when it asked. This must not wait for the commit of
-    /// the node's last entry: under load, a newer one always arrives first.
+    /// Returns once the cluster is bootstrapped and this node is a
+    /// [witness](crate::cluster::witness): it has applied all that the leader had committed when
+    /// this node asked.
+    ///
+    /// Waiting until the last entry of this node's log is committed would not work. Under load, a
+    /// newer entry always arrives first, and the node would never become ready.
     async fn until_complete(&self) -> Result<(), StartError> {
         // The first leader writes the entry that bootstraps the cluster.
         let is_bootstrapped = || self.replica.shared.table.read().cluster().is_some();
@@ -331,18 +355,21 @@ impl Bootstrapper<'_> {
         Ok(())
     }
 
-    /// A node alone raises its command version and its token floor before it serves. In a cluster
-    /// that may have to wait for a member that is away.
+    /// Whether this node is the only member, and must still raise its command version or token
+    /// floor, or commit a grant pause.
+    ///
+    /// A single node finishes those steps before it serves. A member of a larger cluster does not
+    /// wait for them here, because they may depend on another member that is down.
     fn prepares_alone(&self) -> bool {
         let members = self.replica.members();
         let table = self.replica.shared.table.read();
         members.nodes().map(|(id, _)| *id).eq([self.replica.id])
             && (table.command_version() < self.replica.identity.command_version_max()
-                || self.replica.guard.log_end().owed.is_pending(&table)
+                || self.replica.guard.log_end().required_pause.is_pending(&table)
                 || self.token_floor.check(&table).is_err())
     }
 
-    /// Never returns.
+    /// Keeps updating the text that tells what this starting node waits for. Never returns.
     async fn report_progress(&self, relocation: &Relocation<'_>) {
         loop {
             runtime::sleep(REPORT_EVERY).await;
@@ -355,6 +382,7 @@ impl Bootstrapper<'_> {
         }
     }
 
+    /// Describes for an operator what keeps this node from finishing its start.
     async fn missing(&self) -> String {
         let metrics = self.replica.raft.metrics().borrow_watched().clone();
         let committed = metrics.cluster_committed.map(|id| id.index);
@@ -377,7 +405,8 @@ impl Bootstrapper<'_> {
                     multi-node cluster, but was started without `--peer-listen`"
                 .to_owned();
         }
-        // An earlier release does not tell how far its log goes.
+        // A voter that runs an earlier release counts as unheard too, because its report does not
+        // tell how far its log goes.
         let is_unheard = |id: &u64| {
             round.get(id).is_some_and(|it| it.report().is_none_or(|it| it.health.is_none()))
         };
@@ -405,8 +434,11 @@ impl Bootstrapper<'_> {
     }
 }
 
-/// Describes two members that advertise one peer address, by the addresses at which they were found.
-/// No other member could call one of the two, so the cluster would start without its reserve.
+/// If two members advertise the same peer address, returns an error text that names them by the
+/// addresses at which they were found.
+///
+/// The other members could reach only one of the two, so the cluster would tolerate one failure
+/// fewer from its very start.
 fn address_conflict(
     members: &BTreeMap<u64, Member>,
     found_at: &BTreeMap<u64, String>,

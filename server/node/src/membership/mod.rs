@@ -1,8 +1,9 @@
 //! Membership: bootstrap a cluster, add a learner, promote it, move or remove a member.
 //!
-//! Each change is one log entry that moves at most one voter. So the quorums before and after it
-//! overlap, and a leader's crash leaves nothing half done. A change is conditional: the membership
-//! that it was decided on must be committed and still current.
+//! Each change is one log entry that adds or removes at most one voter. So every quorum before the
+//! change overlaps every quorum after it, and two leaders cannot be elected in one term. A leader's
+//! crash also leaves nothing half done. A change is conditional: the membership that it was decided
+//! on must be committed and still current.
 //!
 //! Source: single-server changes, Ongaro's dissertation (2014), section 4.1, with the rule that a
 //! leader first commits an entry of its own term.
@@ -41,9 +42,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Bounded because every member polls every other, and the leader replicates to all.
+/// The most members that a cluster may have, learners included. There is a limit because every
+/// member polls every other, and the leader replicates to all.
 pub(crate) const MEMBERS_MAX: usize = 31;
-/// The most attempts while Raft reports an expired leader lease.
+/// The most attempts to append a membership change while Raft refuses it for a passing reason (see
+/// `is_transient`).
 const TRIES: u32 = 200;
 const AGAIN: Duration = Duration::from_millis(10);
 
@@ -54,11 +57,12 @@ pub(crate) struct Reconfigurer {
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) confirmer: Confirmer,
     pub(crate) history: History,
-    /// Describes the change in progress.
+    /// A description of the membership change in progress, if any. A second change is refused with
+    /// this text.
     pub(crate) current: Mutex<Option<String>>,
 }
 
-/// Held by the change in progress.
+/// Marks a membership change as in progress. Dropping this guard lets the next change begin.
 struct ChangeGuard(Arc<Reconfigurer>);
 
 impl Drop for ChangeGuard {
@@ -67,7 +71,8 @@ impl Drop for ChangeGuard {
     }
 }
 
-/// The membership that a change is decided on.
+/// The committed membership from which a change is computed. The change is written only if this is
+/// still the current membership.
 struct Base {
     stored: Arc<StoredMembership>,
     voters: BTreeSet<u64>,
@@ -94,7 +99,11 @@ impl Reconfigurer {
         MembershipError::NotLeading { leader: self.replica.leader() }
     }
 
-    /// Runs a change to its end even if the caller leaves: the next change must wait for it.
+    /// Runs the membership change `run`, unless another one is in progress. `what` describes the
+    /// change for the log and for errors.
+    ///
+    /// The change runs in a task of its own, and goes on if the caller hangs up or times out.
+    /// Otherwise the next change could begin while this one's entry may still be committed.
     pub(crate) async fn change(
         self: &Arc<Self>,
         what: String,
@@ -121,7 +130,8 @@ impl Reconfigurer {
         result.and_then(Result::ok).unwrap_or(Err(MembershipError::OutcomeUnknown))
     }
 
-    /// The current membership, if it is committed.
+    /// The current membership. Fails if it is not committed yet, because a change may build only on
+    /// a committed one.
     fn base(&self) -> Result<Base, MembershipError> {
         let metrics = self.replica.raft.server_metrics().borrow_watched().clone();
         let stored = metrics.membership_config;
@@ -156,12 +166,16 @@ impl Reconfigurer {
         Err(self.not_leading())
     }
 
-    /// Requires a reachable quorum of `voters`; without one the change could never be undone.
-    /// Returns the voters that are unreachable or unhealthy.
+    /// Fails unless a majority of `voters`, the voters after the change, is reachable and healthy.
+    /// On success, returns those that are not.
+    ///
+    /// A cluster without such a majority could commit nothing, not even the change that would undo
+    /// this one.
     async fn check_quorum(&self, voters: &BTreeSet<u64>) -> Result<Vec<u64>, MembershipError> {
         let round = self.survey.round().await;
         let own = self.replica.id;
-        // A voter that has yet to catch up does so by itself.
+        // With `false`, a voter that has not caught up yet counts as healthy, because it will catch
+        // up without help.
         let is_healthy =
             |one: &Surveyed| one.report().is_some_and(|it| it.unhealthy(false).is_none());
         let answers = |id: &u64| *id == own || round.get(id).is_some_and(is_healthy);
@@ -174,8 +188,11 @@ impl Reconfigurer {
     }
 }
 
-/// A slow quorum lets the leader lease expire, and a new leader must first commit an entry of its
-/// own term. Both pass.
+/// Whether Raft has refused a membership change for a reason that passes by itself, so that a retry
+/// may succeed.
+///
+/// Either a slow quorum has let the leader lease expire, or a new leader has not yet committed an
+/// entry of its own term.
 fn is_transient(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> bool {
     use openraft::errors::ChangeMembershipError::UncommittedLeaderLog;
     match error {

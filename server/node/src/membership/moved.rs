@@ -1,17 +1,21 @@
-//! Which addresses of members have changed.
+//! Decides which members' new addresses the leader stores in the membership.
 
 use crate::types::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Members whose advertised address differs from the stored one. A member gets another's address
-/// only if that one moves in the same step, so a swap is stored at once.
+/// The members whose `advertised` addresses differ from the `stored` ones, and can be stored now.
+///
+/// Two members must never have the same peer address. So a member gets another member's address
+/// only if that one moves away in the same change. Two members that swap addresses are updated
+/// together.
 pub(super) fn moved(
     stored: &BTreeMap<u64, Member>,
     mut advertised: BTreeMap<u64, Member>,
 ) -> BTreeMap<u64, Member> {
     advertised.retain(|id, now| stored.get(id).is_some_and(|known| is_news(known, now)));
     loop {
-        // A member that is left out keeps its old address, which may block another.
+        // A member that is dropped from the change keeps its old address, which may collide with
+        // another member's new one. So repeat until no collision is left.
         let taken = taken_twice(stored, &advertised);
         if taken.is_empty() {
             return advertised;
@@ -20,8 +24,11 @@ pub(super) fn moved(
     }
 }
 
+/// Whether `now` describes the same data directory as `known`, with addresses that should replace
+/// the stored ones.
 fn is_news(known: &Member, now: &Member) -> bool {
-    // Outgoing connections work without a listener, so even a leader may have lost its.
+    // Never replace a stored peer address with an empty one. A node that was restarted without
+    // `--peer-listen` advertises none, yet can still call the others, and even lead.
     let unknown = now.peer.is_empty() && !known.peer.is_empty();
     known.incarnation == now.incarnation && known != now && !unknown
 }

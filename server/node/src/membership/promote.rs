@@ -1,4 +1,4 @@
-//! A learner becomes a voter.
+//! Promotes a learner to a voter.
 
 use super::{MembershipError, Reconfigurer};
 use crate::leader::propose::Class;
@@ -7,8 +7,10 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A learner with this lag counts as caught up: under load some entries are always in flight, and
-/// these arrive within one election time-out.
+/// The most log entries that a learner may be behind and still be promoted.
+///
+/// The limit is not zero, because under load some entries are always in flight. This many arrive
+/// within one election time-out.
 const BEHIND_MAX: u64 = 500;
 
 impl Reconfigurer {
@@ -44,7 +46,10 @@ impl Reconfigurer {
         Ok(())
     }
 
-    /// Raises the shortest TTL to that of a cluster before a second voter joins.
+    /// Raises the minimum TTL to what a cluster of several voters needs, if it is lower.
+    ///
+    /// A single node allows shorter TTLs, because it has no failover for a lease to outlast. So
+    /// this must be committed before a second voter joins.
     async fn raise_ttl_min(&self, voters: &BTreeSet<u64>) -> Result<(), MembershipError> {
         let _turn = self.replica.limits_turn.lock().await;
         let limits = self.replica.shared.table.read().limits().clone();

@@ -13,7 +13,7 @@ pub enum MembershipError {
         /// The leader, if known.
         leader: Option<u64>,
     },
-    /// Other nodes cannot reach this one.
+    /// This node has no peer address, so no other node could reach it.
     #[error("this node does not listen for peers: start it with `--peer-listen`")]
     Alone,
     /// Another change is in progress.
@@ -48,7 +48,7 @@ pub enum MembershipError {
         /// What went wrong.
         cause: String,
     },
-    /// Another node answers there.
+    /// The node at the given address has another id than expected.
     #[error("node {found} answers at {address}, not node {id}")]
     OtherNode {
         /// The address.
@@ -101,7 +101,7 @@ pub enum MembershipError {
         /// Where that member is.
         address: String,
     },
-    /// A cluster is bootstrapped once.
+    /// A node already belongs to a cluster, so a second one must not be bootstrapped.
     #[error(
         "the node at {address} belongs to a cluster already, so no new cluster is bootstrapped. \
          Empty nodes join the existing cluster while it has a quorum; if its quorum is lost for \
@@ -114,16 +114,18 @@ pub enum MembershipError {
     /// The settings of this node do not let it bootstrap a cluster on command.
     #[error("this node cannot bootstrap a cluster: {why}")]
     CannotBootstrap {
-        /// What is wrong with them.
+        /// What is wrong with the settings.
         why: String,
     },
-    /// The cluster has not moved in a way that a command can confirm.
+    /// An admin tried to confirm a move of the whole cluster to new addresses, but the conditions
+    /// for such a move are not met.
     #[error("there is no move to confirm (a move of the whole cluster to new addresses): {why}")]
     NoMove {
-        /// What is missing.
+        /// The condition that is not met.
         why: String,
     },
-    /// The moved directories may be copies.
+    /// A move was refused because an original node may still be running. The nodes at the new
+    /// addresses may then be copies, which would form a second cluster.
     #[error(
         "the move is refused: an original node may still run at {address} ({sign}), and two \
          clusters would grant the same locks. If that member has not moved, no confirmation is \
@@ -132,7 +134,7 @@ pub enum MembershipError {
          restore`"
     )]
     OriginalAnswers {
-        /// Where it is.
+        /// The address at which the original node may be running.
         address: String,
         /// What was seen there.
         sign: String,
@@ -156,7 +158,8 @@ pub enum MembershipError {
         /// The maximum.
         max: usize,
     },
-    /// A learner that is behind would hold up every commit as a voter.
+    /// The learner is too far behind to be promoted. As a voter, it could hold up every commit
+    /// until it has caught up.
     #[error("node {id} is {entries} log entries behind: promote it once it has caught up")]
     Behind {
         /// Its id.
@@ -195,7 +198,7 @@ pub enum MembershipError {
     /// The change may or may not take effect.
     #[error("the outcome of the membership change is unknown: check the members again in a moment")]
     OutcomeUnknown,
-    /// Raft refuses it.
+    /// Raft has refused the change, or a step that must come before it has failed.
     #[error("Raft rejected the membership change: {cause}")]
     Refused {
         /// What it reports.

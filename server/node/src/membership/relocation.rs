@@ -1,14 +1,17 @@
 //! Moves a whole cluster of nodes with automatic ids to new addresses.
 //!
-//! Moved directories and copied ones are the same, so the nodes never decide this by themselves.
+//! A data directory that was moved looks just like one that was copied. If copies found each other
+//! at their new addresses, they would form a second cluster beside the *originals*, and grant the
+//! same locks. So the nodes never decide by themselves that they have moved.
 //!
 //! - **M1** Until an admin confirms the move, no node calls a member at an address of `--join`.
 //! - **M2** A node takes the new addresses only if it finds no original at any stored address.
-//! - **M3** The confirmed node calls the others, and each then checks M2 from where it is.
-//! - **M4** The confirmation is not stored, so no later copy has it. The leader audits it, and
-//!   stores the addresses.
+//! - **M3** The node that got the confirmation calls the others, and each of them then checks M2
+//!   from its own place in the network.
+//! - **M4** The confirmation is not stored, so a later copy of the directory does not inherit it.
+//!   The leader writes it to the audit log, and stores the new addresses.
 //!
-//! While one member stays where it was, none of this is needed: the others meet through that one.
+//! If one member keeps its address, none of this is needed: the others find each other through it.
 
 use crate::cluster::peers::{Introduction, Occupant, PeerClient, PeerError};
 use crate::cluster::replica::Replica;
@@ -25,12 +28,16 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-/// Longer than a lookup and a connection that both time out, and shorter than a command's attempt.
+/// How long a node waits for an answer from one address.
+///
+/// This is longer than a DNS lookup and a connection attempt that both time out, and shorter than
+/// the admin's command waits for its response.
 const PROBED_WITHIN: Duration = Duration::from_millis(4_500);
-/// About one election time-out, so that the members know each other when one of them stands.
+/// How often a moved node checks whether another moved member has called it. This is about one
+/// election time-out, so that the members know each other's addresses when one stands for election.
 const FOLLOW_EVERY: Duration = Duration::from_millis(500);
 
-/// What a moved node adds to the reason why it is not ready.
+/// The advice that a node with a new address appends to its explanation of why it is not ready.
 pub(crate) const ADVICE: &str = "This node has a new address. If all nodes have moved and the old \
     ones are stopped for good, run `leasehold cluster confirm-move` once. Never do that on a copy \
     of a cluster: the command cannot detect original nodes that are stopped or in another \
@@ -43,9 +50,10 @@ pub(crate) const ADVICE: &str = "This node has a new address. If all nodes have 
 pub struct ConfirmedMove {
     /// The members that were found at new addresses.
     pub moved: Vec<u64>,
-    /// The other members.
+    /// The members that were not found at any address of `--join`.
     pub missing: Vec<u64>,
-    /// The old addresses that gave no answer at all, each with the cause.
+    /// The old addresses that gave no answer at all, each with the cause. An original node could
+    /// still be running there unseen.
     pub unverified: Vec<String>,
 }
 
@@ -64,7 +72,8 @@ struct Probed {
 }
 
 impl Relocation<'_> {
-    /// Whether this node may be part of a move that it has not taken up yet.
+    /// Whether this node has an automatic id and a new address, and has not yet switched to the new
+    /// addresses of the other members.
     pub(crate) fn is_pending(&self) -> bool {
         self.config.has_auto_id() && self.has_moved() && !self.replica.identity.has_taken_move()
     }
@@ -75,7 +84,8 @@ impl Relocation<'_> {
         members.get_node(&self.replica.id).is_some_and(|stored| stored.peer != address)
     }
 
-    /// Takes up the move on an admin's command.
+    /// Switches this node to the members' new addresses on an admin's command, unless an original
+    /// node may still be running (M2).
     pub(crate) async fn confirm(
         &self,
         author: MoveAuthor,
@@ -99,11 +109,13 @@ impl Relocation<'_> {
         Ok(ConfirmedMove { moved, missing, unverified })
     }
 
-    /// Takes up the move once another moved member has called (M3). Never returns.
+    /// Switches this node to the members' new addresses once another moved member has called it,
+    /// which shows that an admin has confirmed the move (M3). Never returns.
     pub(crate) async fn follow(&self) {
         loop {
             runtime::sleep(FOLLOW_EVERY).await;
-            // Boxed, so that the future of every start does not carry the probes.
+            // The future is boxed because its probes make it large, and it would otherwise be part
+            // of the future of every node's start.
             self.follow_callers().boxed().await;
         }
     }
@@ -131,7 +143,10 @@ impl Relocation<'_> {
         self.replica.identity.take_move(addresses, members);
     }
 
-    /// Changes nothing. Also returns the old addresses that it could not see.
+    /// Checks that the cluster has moved, without changing anything: no original answers at an old
+    /// address (M2), and this node and a quorum of the voters answer at new ones.
+    ///
+    /// Returns the members at the new addresses, and the old addresses that gave no answer at all.
     async fn check(
         &self,
         members: &StoredMembership,
@@ -168,10 +183,15 @@ impl Relocation<'_> {
     }
 }
 
-/// Every address must answer. An empty node may stand in for a member that has lost its data.
+/// Collects the members that answered at the addresses of `--join`.
+///
+/// Fails if an address gave no answer, a member runs twice, or a member is still at its stored
+/// address. A node that is no member is skipped, such as an empty node in the place of a member
+/// that has lost its data.
 fn arrivals(mut new: Vec<Probed>, members: &StoredMembership) -> Result<Arrived, MembershipError> {
     let mut arrived = Arrived::new();
-    // An address that answers may show that there is nothing to wait for.
+    // Handle the addresses that answered first. They may show that there is no move to confirm,
+    // which is a more useful error than an unreachable address.
     new.sort_by_key(|probed| probed.answers.iter().all(Result::is_err));
     for Probed { address, answers } in new {
         if let Some(Err(cause)) = answers.first()
@@ -201,20 +221,23 @@ fn arrivals(mut new: Vec<Probed>, members: &StoredMembership) -> Result<Arrived,
     Ok(arrived)
 }
 
-/// M2. Returns the addresses that gave no answer at all.
+/// Fails if an original node may still be running at one of the `old` addresses (M2). Otherwise
+/// returns the addresses that gave no answer at all, each with the cause.
 fn refuse_originals(old: Vec<Probed>, arrived: &Arrived) -> Result<Vec<String>, MembershipError> {
     let mut unverified = Vec::new();
     for Probed { address, answers } in old {
         for answer in answers {
             match answer {
-                // An old name may lead to a moved node.
+                // An empty node is no original. Nor is one of the moved nodes, which an old DNS
+                // name may now resolve to.
                 Ok(there) if there.is_empty || arrived.values().any(|it| it.is_same(&there)) => {}
                 Ok(there) => {
                     return Err(original(&address, format!("node {} answers there", there.id)));
                 }
                 Err(cause) if is_vacated(&cause) => {}
                 Err(cause) if is_out_of_reach(&cause) => unverified.push(error_chain(&cause)),
-                // It may be frozen, or have another cluster key.
+                // Something is there but did not identify itself. It may be an original that is
+                // frozen or has another cluster key, so it counts as one.
                 Err(cause) => return Err(original(&address, error_chain(&cause))),
             }
         }
@@ -222,6 +245,8 @@ fn refuse_originals(old: Vec<Probed>, arrived: &Arrived) -> Result<Vec<String>, 
     Ok(unverified)
 }
 
+/// Whether the error proves that no member runs at the address: the connection was refused, or a
+/// node of another cluster answered.
 fn is_vacated(error: &PeerError) -> bool {
     match error {
         PeerError::Connect { cause, .. } => cause.kind() == ErrorKind::ConnectionRefused,
@@ -229,7 +254,8 @@ fn is_vacated(error: &PeerError) -> bool {
     }
 }
 
-/// The name does not resolve, or nothing accepts or refuses the connection.
+/// Whether the error tells nothing about the address: its name does not resolve, or the connection
+/// was neither accepted nor refused.
 fn is_out_of_reach(error: &PeerError) -> bool {
     let PeerError::Connect { cause, .. } = error else { return false };
     let is_of_tls = matches!(cause.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidData);

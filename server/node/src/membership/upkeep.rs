@@ -1,8 +1,11 @@
 //! Polls the other members: tracks their addresses and disk space, and detects this node's removal.
 //!
 //! A removed node receives no more entries, often not even the one that removes it. So each status
-//! report includes the sender's membership. A former member that is missing from a newer membership
-//! was removed. A node that never was a member waits: the entry that added it was lost.
+//! report includes the sender's membership, and a former member that is missing from a newer
+//! membership knows that it was removed.
+//!
+//! A node that is missing but never was in a committed membership is a *stranger*: the entry that
+//! added it was lost. It was not removed, so it keeps waiting.
 
 use super::Reconfigurer;
 use super::moved::moved;
@@ -27,12 +30,15 @@ use std::time::Duration;
 
 /// The interval between status requests.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
-/// The interval while a voter's disk is nearly full: the leader must know before it grants more.
-/// Also while a voter is unhealthy, or the vote guard waits for answers.
+/// The shorter interval between status requests, for when the leader needs news quickly.
+///
+/// It applies while a voter's disk is nearly full, so that the leader learns of a full disk before
+/// it grants more. It also applies while a voter is unhealthy, or the vote guard waits for answers.
 const ASK_SOON: Duration = Duration::from_millis(200);
-/// The time-out of an address update.
+/// How long the leader waits for the commit of new member addresses, or of the audit record of a
+/// move.
 const CHANGED_WITHIN: Duration = Duration::from_secs(5);
-/// The interval between checks of the local log.
+/// How often this node checks its own copy of the membership, for example for its removal.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 pub(crate) struct Upkeep {
@@ -43,15 +49,20 @@ pub(crate) struct Upkeep {
     was_member: bool,
     /// Whether each other member answered when it was last asked.
     answered: BTreeMap<u64, bool>,
-    /// The leader does not list this node as a member.
+    /// Whether the last poll found a leader that does not list this node as a member. This is kept
+    /// so that the warning is logged only once.
     is_stranger: bool,
-    /// Voters whose disk is full (`short`) or nearly full. An unreachable voter keeps its last
-    /// report.
+    /// The other voters whose disk is full. An unreachable voter counts as it last reported.
     short: BTreeSet<u64>,
+    /// The other voters whose disk may soon be full. An unreachable voter counts as it last
+    /// reported.
     near: BTreeSet<u64>,
-    /// Members whose differing timing was already logged.
+    /// The members whose Raft timing differs from this node's, each with the timing that was
+    /// logged, so that a mismatch is logged only once.
     other_timing: BTreeMap<u64, Timing>,
-    /// Members whose confirmed move this node has audited, and whose addresses are not stored yet.
+    /// The members at which an admin has confirmed a move that this leader has already written to
+    /// the audit log. They keep reporting the confirmation until the new addresses are stored, and
+    /// it must not be audited again.
     audited_moves: BTreeSet<u64>,
 }
 
@@ -94,10 +105,12 @@ impl Upkeep {
         let voters = server.membership_config.voter_ids().count();
         let members = server.membership_config.nodes().count();
         self.metrics.set_members(voters, members - voters, server.state.into());
-        // Also without readiness probes.
+        // Note the leader here too, so that a change of leader is logged even if nobody probes this
+        // node's readiness.
         self.replica.note_leader();
         let is_member = self.replica.note_membership();
-        // A removed leader first hands over.
+        // A leader that was removed must first hand over, so it marks itself as removed only once
+        // it no longer leads.
         if self.was_member && !is_member && !self.replica.raft.is_leader() {
             self.mark_removed(None);
         }
@@ -130,7 +143,11 @@ impl Upkeep {
         if is_settled { again } else { ASK_SOON }
     }
 
-    /// A write that a quorum has no space for would use up their reserves.
+    /// Tells the disk reserve which voters have space left. Returns the delay until the next poll,
+    /// which is short while any disk is nearly full.
+    ///
+    /// The leader must refuse new grants if no quorum has space for them, even if its own disk has.
+    /// Otherwise the writes would use up the reserves of the other voters.
     fn compare_space(&mut self, round: &BTreeMap<u64, Surveyed>) -> Duration {
         let voters: BTreeMap<u64, &Surveyed> =
             round.iter().filter(|(_, one)| one.voter).map(|(id, one)| (*id, one)).collect();
@@ -157,7 +174,7 @@ impl Upkeep {
         if self.near.is_empty() && !is_short { ASK_AGAIN } else { ASK_SOON }
     }
 
-    /// Exports which members answer, and logs each change.
+    /// Sets the metric that tells which members are reachable, and logs each change.
     fn note_answers(&mut self, round: &BTreeMap<u64, Surveyed>) {
         let answered = round.iter().map(|(id, one)| (*id, one.reply.is_ok())).collect();
         self.metrics.set_reachable(&answered);
@@ -182,7 +199,8 @@ impl Upkeep {
         self.is_stranger = to.is_some();
     }
 
-    /// Elections fail if one node's time-out is shorter than another's heartbeat interval.
+    /// Warns once if member `id` has other Raft timing than this node. Elections fail if one node's
+    /// time-out is shorter than another's heartbeat interval.
     fn compare_timing(&mut self, id: u64, report: &Report) {
         let own = self.replica.timing;
         let Some(theirs) = report.status.timing.filter(|theirs| *theirs != own) else {
@@ -208,7 +226,10 @@ impl Upkeep {
         self.replica.membership.remove(removed);
     }
 
-    /// A move is confirmed while there is no leader, so its record has to wait for one.
+    /// Writes an audit record for each confirmation of a cluster move that a member reports.
+    ///
+    /// An admin confirms a move while the cluster has no leader, so the record cannot be written
+    /// then. The member remembers who confirmed it, and the next leader writes the record.
     async fn audit_moves(&mut self, round: &BTreeMap<u64, Surveyed>) {
         let author_at = |one: &Surveyed| one.report()?.notes.as_ref()?.move_confirmed_by.clone();
         let mut authors: BTreeMap<u64, MoveAuthor> =
@@ -255,7 +276,7 @@ impl Upkeep {
         let changing = raft.change_membership_if(change, true, [unchanged]);
         match runtime::timeout_at(runtime::now() + CHANGED_WITHIN, changing).await {
             Some(Ok(_)) => tracing::info!(change = what, "members changed"),
-            // The next poll retries.
+            // A failure is logged only at debug level, because the next poll tries again.
             Some(Err(cause)) => {
                 tracing::debug!(%cause, change = what, "the membership change failed")
             }
@@ -272,7 +293,7 @@ fn note(set: &mut BTreeSet<u64>, id: u64, holds: bool) {
     }
 }
 
-/// What a node waits for if the leader does not list it.
+/// The status text of a node that `leader` does not list as a member, with advice for the operator.
 pub(crate) fn stranger(leader: u64) -> String {
     format!(
         "its cluster: the leader, node {leader}, does not list this node as a member. If this \
@@ -285,11 +306,11 @@ pub(crate) fn stranger(leader: u64) -> String {
 pub(crate) struct OwnMembership {
     id: u64,
     incarnation: u128,
-    /// A committed membership has included this node.
+    /// Whether a committed membership has ever included this node.
     was_member: bool,
-    /// The newest term that it knows.
+    /// The newest term that this node knows.
     term: u64,
-    /// The newest membership in its log.
+    /// The newest membership in this node's log, committed or not.
     known: Members,
 }
 
@@ -305,24 +326,29 @@ impl OwnMembership {
         }
     }
 
-    /// The leader that does not list this node, if this node never was a member.
+    /// The id of a leader in `round` whose membership lacks this node; `None` if there is no such
+    /// leader, or this node has ever been a member.
     pub(crate) fn stranger_to(&self, round: &BTreeMap<u64, Surveyed>) -> Option<u64> {
         let reports = round.iter().filter_map(|(id, one)| Some((id, &one.reply.as_ref().ok()?.0)));
         let mut leaders = reports.filter(|(_, report)| self.is_stranger_to(report));
         leaders.next().map(|(id, _)| *id)
     }
 
-    /// Whether the report proves that this node was removed.
+    /// Whether another member's report proves that this node was removed.
     ///
-    /// A lagging log may lack this node, but the log of a leader of this term or a later one does
-    /// not. A follower's membership counts only if it is newer than one that includes this node. An
-    /// uncommitted entry proves nothing: the one that added this node may have been lost.
+    /// It is not enough that the report's membership lacks this node, because the sender may lag
+    /// behind the entry that added it. The sender must lead this node's term or a later one, or its
+    /// membership must be newer than one in this node's log that includes this node.
+    ///
+    /// This node must also have been in a committed membership. Otherwise the entry that added it
+    /// may simply have been lost.
     pub(super) fn is_removed_by(&self, report: &Report) -> bool {
         let newer = self.known.has(self.id, self.incarnation) && report.members.at > self.known.at;
         self.was_member && self.is_missing_in(report) && (newer || self.is_led_by(report))
     }
 
-    /// Whether a leader does not know this node, which never was a member as far as it knows.
+    /// Whether the report comes from a current leader that does not list this node, while this node
+    /// has never seen itself in a committed membership.
     fn is_stranger_to(&self, report: &Report) -> bool {
         !self.was_member && self.is_missing_in(report) && self.is_led_by(report)
     }

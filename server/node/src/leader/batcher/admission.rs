@@ -1,4 +1,4 @@
-//! The ways in which a command enters the gate's queue.
+//! The ways in which a command enters the queue of the gate, which is admission control.
 
 use super::Batcher;
 use crate::answer::{ANSWER_WITHIN, Failure};
@@ -14,24 +14,30 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 use tokio::sync::oneshot;
 
-/// A request's place in the gate. Dropping it withdraws the request, if that is still possible.
+/// A request's place in the queue of admission control. Dropping this value withdraws the request,
+/// unless it has already been handed to Raft.
 pub(crate) struct Admission<'a> {
     batcher: &'a Batcher,
     place: Option<Place>,
 }
 
 impl Admission<'_> {
-    /// Returns true if the request was still queued, and so will never be proposed.
+    /// Takes the request out of the queue. Returns true if it was still there, and so will never be
+    /// proposed.
     pub(crate) fn withdraw(&mut self) -> bool {
         self.place.take().and_then(|place| self.batcher.gate.lock().withdraw(&place)).is_some()
     }
 
-    /// The request goes its way from here on, whatever its client does.
+    /// Gives up the right to withdraw the request. It then stays in the queue even if this value is
+    /// dropped.
     pub(crate) fn leave(&mut self) {
         self.place = None;
     }
 
-    /// The failure of a request whose time is over.
+    /// Withdraws a request whose deadline has passed, and returns the failure to report.
+    ///
+    /// If the request was still queued, it certainly had no effect. Otherwise it may yet be
+    /// committed, so its outcome is unknown.
     pub(crate) fn give_up(&mut self) -> Failure {
         if self.withdraw() { Failure::DeadlinePassed } else { Failure::UNKNOWN }
     }
@@ -44,8 +50,10 @@ impl Drop for Admission<'_> {
 }
 
 impl Batcher {
-    /// Queues a client's command. Nothing moves before [`Batcher::gather`], so related commands can
-    /// share an entry. The caller must not hold the table lock.
+    /// Queues a client's command, without handing it to Raft.
+    ///
+    /// The caller follows up with [`Batcher::gather`], so several related commands can be queued
+    /// first and share a log entry. The caller must not hold the table lock.
     pub(crate) fn push(&self, class: Class, proposal: Proposal) -> Result<(), Failure> {
         let now = proposal.queued;
         let proposal = self.prepare(proposal)?;
@@ -53,7 +61,8 @@ impl Batcher {
         queued.map_err(|refusal| self.refused(refusal))
     }
 
-    /// As [`Batcher::push`], for a request that counts against the limit.
+    /// Queues a command that counts against the limit of admission control, and may be refused for
+    /// load. As with [`Batcher::push`], the caller follows up with [`Batcher::gather`].
     pub(crate) fn offer(
         &self,
         request: &Request<'_>,
@@ -68,13 +77,16 @@ impl Batcher {
         })
     }
 
-    /// Refuses what [`Batcher::offer`] would refuse now.
+    /// Fails if [`Batcher::offer`] would refuse this request now. Nothing is queued.
     pub(crate) fn check(&self, request: &Request<'_>) -> Result<(), Failure> {
         let checked = self.gate.lock().check(request, runtime::now());
         checked.map_err(|refusal| self.refused(refusal))
     }
 
-    /// The same without the table, and free of cost while the gate sheds nothing.
+    /// Fails if admission control would now refuse a request in `domain`. Nothing is queued.
+    ///
+    /// Unlike [`Batcher::check`], this uses the settings that the gate last saw for the domain, so
+    /// the caller need not read the lock table. While nothing is being shed, it takes no lock.
     pub(crate) fn check_known(
         &self,
         domain: &str,
@@ -116,7 +128,8 @@ impl Batcher {
             _ => false,
         };
         self.push(class, Proposal::new(command, ReplyTo::Once(reply)))?;
-        // The rate of a hot lock is that of its handovers, so they wait for nothing.
+        // A release that a waiter needs goes to Raft at once, without waiting for other commands.
+        // Any delay here would lower the rate at which a contended lock changes hands.
         if is_handover {
             self.kick();
         } else {
@@ -138,7 +151,11 @@ impl Batcher {
         Some(resolution)
     }
 
-    /// Fits the command to the command version and finds the lease whose grant it may end.
+    /// Prepares a proposal for the queue: drops the optional fields that the cluster's command
+    /// version does not know, and notes the lease that the command may end.
+    ///
+    /// Fails if the command itself needs a higher version, because older members could not apply
+    /// it.
     fn prepare(&self, mut proposal: Proposal) -> Result<Proposal, Failure> {
         if proposal.command.version().max(Command::SECOND)
             > self.command_version.load(Ordering::Relaxed)
@@ -155,7 +172,10 @@ impl Batcher {
         Ok(proposal)
     }
 
-    /// Queues the only command that may exceed the command version. Every member must know version `to`.
+    /// Queues the command that raises the command version to `to`.
+    ///
+    /// This skips the version check, which this command would always fail. The caller must have
+    /// made sure that every member supports version `to`.
     pub(crate) fn push_raise(&self, to: u16, reply: ReplyTo) -> Result<(), Failure> {
         let raise = Proposal::new(Command::RaiseCommandVersion { to }, reply);
         self.gate

@@ -1,8 +1,9 @@
-//! Fills the batches of a busy node.
+//! Makes the batches of a busy node larger.
 //!
-//! A thread that has queued a request first *gathers*: it serves what else has arrived,
-//! and then hands all of it over. Redis does the same with one sync for each turn of its loop. Otherwise a
-//! fast disk would get many small batches, whose fixed costs would use up the processor.
+//! A thread that has queued a command does not hand it to Raft at once. It first *gathers*: it
+//! serves the other requests that have already arrived, and then hands all their commands over
+//! together. Otherwise a fast disk would get many small batches, whose fixed costs would use up the
+//! processor. Redis does the same, with one sync for each turn of its event loop.
 
 use super::Batcher;
 use crate::runtime;
@@ -11,15 +12,21 @@ use std::sync::atomic::Ordering;
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-/// The turns of its event loop for which a thread gathers. Under a steady stream, every turn finds more.
+/// The most turns of its event loop for which a thread gathers commands. Under a steady stream of
+/// requests every turn finds more, so without a limit the thread would never hand them over.
 const GATHER_TURNS_MAX: usize = 4;
-/// How long a free log waits for a thread that gathers. That is usually far shorter, but a thread
-/// with costly policies must not hold up the commands of other threads.
+/// After a batch has finished, the next one waits at most this long for a thread that is still
+/// gathering commands.
+///
+/// Gathering is usually far shorter, but a thread that evaluates costly policies must not hold up
+/// the commands of other threads.
 const GATHER_MAX: Duration = Duration::from_millis(10);
 
 impl Batcher {
-    /// Kicks as soon as this thread has served the requests that have already arrived. While
-    /// commands come alone, it kicks at once.
+    /// Hands the queued commands to Raft once this thread has served the requests that have already
+    /// arrived, so that they share a batch.
+    ///
+    /// If the last batch had only one command, the node is not busy, and this hands over at once.
     pub(crate) fn gather(self: &Arc<Self>) {
         if !self.is_busy.load(Ordering::Relaxed) {
             return self.kick();
@@ -34,14 +41,17 @@ impl Batcher {
         runtime::spawn(Gathering { batcher: self.clone(), thread }.run());
     }
 
-    /// Makes the next command gather, although the last batch had only one.
+    /// Announces that several commands are about to be queued. The first of them then waits for the
+    /// others, even if the last batch had only one command.
     pub(crate) fn expect_company(&self) {
         self.is_busy.store(true, Ordering::Relaxed);
     }
 
-    /// Kicks after a batch has settled.
+    /// Hands over the next batch after one has finished, unless a thread is still gathering
+    /// commands for it.
     pub(super) fn kick_unless_gathering(self: &Arc<Self>, now: Instant) {
-        // A thread that gathers is about to kick, with more commands.
+        // A gathering thread will soon hand over a larger batch, so leave it to that thread. The
+        // alarm covers the case that the thread takes too long.
         let is_gathering = !self.gathering.lock().is_empty();
         if is_gathering {
             self.kick_by(&mut self.flight.lock(), now + GATHER_MAX);
@@ -51,18 +61,21 @@ impl Batcher {
     }
 }
 
-/// A thread that gathers. Dropping it kicks, also if the thread's event loop has stopped.
+/// Marks a thread as gathering commands. Dropping this value hands the queued commands to Raft, so
+/// they are not stranded if the thread's event loop stops.
 struct Gathering {
     batcher: Arc<Batcher>,
     thread: ThreadId,
 }
 
 impl Gathering {
-    /// Ends with the first turn that adds nothing to the queue.
+    /// Lets the event loop run until a turn adds no command to the queue, or for `GATHER_TURNS_MAX`
+    /// turns. Then `self` is dropped, which hands the commands over.
     async fn run(self) {
         let mut queued = self.batcher.queued();
         for _ in 0..GATHER_TURNS_MAX {
-            // The thread looks at its sockets without waiting, and runs what is ready.
+            // Yielding makes the event loop poll its sockets without blocking, and run the requests
+            // that are ready.
             runtime::yield_now().await;
             let before = std::mem::replace(&mut queued, self.batcher.queued());
             if queued <= before {

@@ -1,14 +1,17 @@
-//! Hands batches to Raft, on the thread that queued a command or finished the previous batch.
+//! Groups proposed commands into batches, and hands each batch to Raft as one log entry.
 //!
-//! No other thread stands between a request and Raft. On an idle node this saves one wake-up per
-//! request, a large part of the cost beside the sync.
+//! Commands queue in the *gate*, which is admission control. A *kick* takes the next batch from the
+//! gate and hands it to Raft, if one is ready. It runs on the thread that queued a command or
+//! finished the previous batch, so no other thread stands between a request and Raft. On an idle
+//! node this saves one wake-up per request, a large part of the cost beside the sync.
 //!
-//! The next batch builds up in the gate while one is synced, so the disk sets the pace without a timer.
-//! Between distant nodes the gate lets several batches travel at once.
-//! Nothing queues inside Raft, whose large channel would hide seconds of latency from the gate.
+//! The next batch builds up in the gate while one is synced, so the disk sets the pace without a
+//! timer. Between distant nodes the gate lets several batches be in flight at once. Nothing queues
+//! inside Raft, whose large channel would hide seconds of latency from the gate.
 //!
-//! A batch never follows while Raft may still refuse the one before it. An acquire that can only queue
-//! waits a millisecond for other commands to share its batch.
+//! A batch is never handed over while Raft may still refuse the one before it, because the retry of
+//! that one would then be logged out of order. An acquire that can only join a lock's queue waits a
+//! millisecond for other commands to share its batch.
 
 mod admission;
 mod gathering;
@@ -45,10 +48,12 @@ const RETRY_AFTER: Duration = Duration::from_millis(10);
 type Written = openraft::raft::ClientWriteResult<TypeConfig>;
 
 pub(crate) struct Batcher {
-    /// Taken after `flight`.
+    /// The queue of commands, with admission control. Code that needs both mutexes locks `flight`
+    /// first.
     gate: Mutex<Gate<Proposal>>,
     pub(crate) queue_max: usize,
-    /// Set by a refusal, and cleared when the gauges are.
+    /// Whether the gate may be refusing requests, readable without locking it. Each refusal sets
+    /// this flag, and [`Batcher::status`] clears it once the gate is back to normal.
     is_shedding: AtomicBool,
     refusals: IntCounter,
     hub: Arc<Hub>,
@@ -56,37 +61,42 @@ pub(crate) struct Batcher {
     metrics: Metrics,
     shared: Arc<Shared>,
     network: SharedNetworkState,
-    /// A lower bound of the command version, which never falls. It saves a read of the table.
+    /// The cluster's command version when it was last read, cached to save a read of the table. The
+    /// version never falls, so a command that fits this value fits the current one too.
     command_version: AtomicU16,
-    /// The leadership to propose under, if there is one.
+    /// The term in which this node serves as the leader; `None` while it does not.
     leading: watch::Receiver<Option<CommittedLeader>>,
-    /// Held while a batch is cut and handed over, so that batches enter Raft in the order in
-    /// which they were cut.
+    /// The state of the hand-over to Raft. This mutex is held from taking a batch out of the gate
+    /// until Raft has it, so that batches enter the log in the order in which they were formed.
     flight: Mutex<Flight>,
-    /// The threads that gather.
+    /// The threads that are collecting more commands before they kick. See the module `gathering`.
     gathering: Mutex<Vec<ThreadId>>,
-    /// Whether the last batch had several commands. Only then does gathering promise more.
+    /// Whether the last batch had several commands. Only then is it worth waiting for more commands
+    /// before handing over the next batch.
     is_busy: AtomicBool,
     alarm_set: Notify,
-    /// Raft is done with a batch.
+    /// Notified whenever Raft has applied a batch, or has failed it for good.
     settled: Notify,
     spawner: runtime::Spawner,
 }
 
 #[derive(Debug, Default)]
 struct Flight {
-    /// Raft has not yet taken the last batch, or may still refuse it; nothing may overtake it.
+    /// Whether Raft has not yet taken the last batch, or may still refuse it. No other batch is
+    /// handed over meanwhile, because it could overtake that one.
     blocked: bool,
-    /// The batch that Raft has refused and gets again; nothing may overtake that either.
+    /// The number of a batch that Raft has refused and that is being retried. No other batch is
+    /// handed over meanwhile, because it would overtake that one.
     retried: Option<u64>,
-    /// Nothing is handed over while leadership changes hands.
+    /// Whether a [`Held`] guard has paused all hand-overs, as it does during a leadership transfer.
     held: bool,
     last_commit: Option<Instant>,
-    /// When the task looks for commands that had to wait.
+    /// When the background task, [`Batcher::run`], must next kick for commands that had to wait.
     alarm: Option<Instant>,
 }
 
-/// While it lives, commands stay in the queue.
+/// A guard that pauses the batcher. Until it is dropped, commands stay in the queue and no new
+/// batch goes to Raft.
 pub(crate) struct Held(Arc<Batcher>);
 
 impl Held {
@@ -105,17 +115,19 @@ impl Drop for Held {
     }
 }
 
-/// A batch that Raft has.
+/// A batch that was handed to Raft, with what is needed to retry it.
 #[derive(Clone)]
 struct Handed {
     batch: Arc<Batch>,
     leader: CommittedLeader,
-    /// When it was cut. Commit latency and the retry limit count from here.
+    /// When the batch was taken out of the gate. The commit latency and `RETRY_FOR` count from
+    /// here.
     cut: Instant,
 }
 
 impl Batcher {
-    /// Must be called on the node's own runtime.
+    /// Creates the batcher. Call this on the node's own runtime, because the batcher spawns its
+    /// later tasks on the runtime that is current here.
     pub(crate) fn new(
         settings: Settings,
         hub: Arc<Hub>,
@@ -143,7 +155,10 @@ impl Batcher {
         })
     }
 
-    /// The last renewals of the leases whose grants this batch may end, for the history.
+    /// The time of the last renewal of each lease that these proposals may end, or end a grant of.
+    ///
+    /// Only the leader knows these times. It adds them to the batch, so that every node can show
+    /// them in its history.
     fn last_renewals(&self, proposals: &[Proposal], now_ms: u64) -> Vec<(LeaseId, u64)> {
         if self.command_version.load(Ordering::Relaxed) < Command::SECOND {
             return Vec::new();
@@ -160,7 +175,7 @@ impl Batcher {
         self.gate.lock().queued()
     }
 
-    /// The requests in flight, and the limit.
+    /// How many requests admission control counts as in flight, and how many it currently allows.
     pub(crate) fn in_flight_and_limit(&self) -> (usize, usize) {
         self.gate.lock().in_flight_and_limit(runtime::now())
     }
@@ -179,8 +194,11 @@ impl Batcher {
         }
     }
 
-    /// Hands over what is ready, as far as there is room in flight. Raft then runs on this thread,
-    /// so neither the table nor the hub may be locked here, or around a `commit` or `propose`.
+    /// Hands the queued commands to Raft, as far as the gate allows more batches in flight.
+    ///
+    /// Raft may then run on this thread and apply entries, which locks the table and the hub. So
+    /// the caller must hold neither lock, or it would deadlock. The same goes for callers of
+    /// `commit` and `propose`, which kick.
     pub(crate) fn kick(self: &Arc<Self>) {
         debug_assert!(runtime::held::is_none(), "a kick under the lock of table or hub");
         runtime::inline::scope(|| self.hand_over_ready());
@@ -192,7 +210,7 @@ impl Batcher {
         (!was_held).then(|| Held(self.clone()))
     }
 
-    /// Whether a transfer of leadership is in progress.
+    /// Whether a [`Held`] guard has paused the batcher, as it does during a leadership transfer.
     pub(crate) fn is_held(&self) -> bool {
         self.flight.lock().held
     }
@@ -200,7 +218,8 @@ impl Batcher {
     fn hand_over_ready(self: &Arc<Self>) {
         let mut flight = self.flight.lock();
         loop {
-            // Checked first: without a leader, nothing may wait for a batch of an earlier term.
+            // Check the leadership first. If this node no longer leads, queued commands must fail
+            // at once, and not wait behind a batch of the lost term.
             let Some(leader) = *self.leading.borrow() else {
                 return self.fail_queued(&Failure::NoLeader);
             };
@@ -208,7 +227,8 @@ impl Batcher {
                 return;
             }
             let (now, mut gate) = (runtime::now(), self.gate.lock());
-            // Without room in flight, the next kick follows when a batch has settled.
+            // Nothing is queued, or no more batches may be in flight. In the second case, the next
+            // batch that finishes kicks again.
             let Some(at) = gate.ready_at() else { return };
             if at > now {
                 drop(gate);
@@ -225,7 +245,7 @@ impl Batcher {
         }
     }
 
-    /// Has the task kick at this time, or before.
+    /// Makes the background task kick no later than `at`.
     fn kick_by(&self, flight: &mut Flight, at: Instant) {
         if flight.alarm.is_none_or(|set| at < set) {
             flight.alarm = Some(at);
@@ -258,19 +278,23 @@ impl Batcher {
         }
         self.metrics.batch_commands.observe(commands.len() as f64);
         let batch = Arc::new(Batch { proposer: self.hub.proposer, seq, at_ms, commands });
-        // The anchor of every validity in this batch: read before Raft can have it.
+        // Every lease that this batch starts or renews counts its TTL from `handed`. The time is
+        // read before Raft has the batch, so it precedes the quorum's acknowledgement, and thus the
+        // election of any later leader (invariant 17).
         self.hub.memory().batches.insert(seq, InFlight { handed: runtime::now(), replies });
         let mut write = self.write(Handed { batch, leader, cut });
         if self.gate.lock().pipelines() {
             let raft = self.raft.clone();
             write = Box::pin(async move {
                 write.await;
-                // Raft works in order. When it answers this, it has appended the batch or refused it.
+                // Raft handles its requests in order. Once it has answered this empty one, it has
+                // appended or refused the batch, and the next batch may follow.
                 let _ = raft.with_raft_state(|_| ()).await;
             });
         }
         if write.as_mut().now_or_never().is_none() {
-            // The calling request may be dropped at any time, so a task finishes the write.
+            // The write could not finish at once. The request on this thread may be cancelled at
+            // any time, so a task of its own finishes the write.
             flight.blocked = true;
             let this = self.clone();
             self.spawner.spawn(async move {
@@ -290,7 +314,8 @@ impl Batcher {
             let respond = CallBack::new(move |written| back.settle(handed, written));
             let sent = this.raft.write(batch).with_leader(leader).responder(respond).await;
             if let Err(fatal) = sent {
-                // A proposal may cross an ordinary shutdown.
+                // A proposal may race with an ordinary shutdown, which is not worth an error in the
+                // log.
                 if !matches!(fatal, openraft::errors::Fatal::Stopped) {
                     tracing::error!(error = %fatal, "raft has stopped");
                 }
@@ -299,21 +324,26 @@ impl Batcher {
         })
     }
 
-    /// Handles Raft's result. The hub already resolved an applied batch; this fails the others.
+    /// Handles Raft's result for a batch, and lets the next batch go.
+    ///
+    /// If the batch was applied, the hub has already answered its requests. Otherwise the batch is
+    /// retried, or its requests fail here.
     fn settle(self: &Arc<Self>, handed: Handed, written: Written) {
         let (now, seq, applied) = (runtime::now(), handed.batch.seq, written.is_ok());
         match written {
             Ok(_) => {
                 let took = now - handed.cut;
                 self.metrics.committed.observe(took.as_secs_f64());
-                // The batches in flight have waited through the same outage.
+                // Several batches in flight may have waited through the same outage. Counting only
+                // the time since the previous commit adds that outage to the metric once.
                 let before = self.flight.lock().last_commit.replace(now);
                 let silence = before.map_or(took, |before| took.min(now - before));
                 if silence > SILENT {
                     self.metrics.outage_seconds.inc_by(silence.as_secs_f64());
                 }
             }
-            // The leader is unchanged, but its last quorum is too old: retry.
+            // This node still leads, but has not heard from a quorum lately, so Raft refused the
+            // batch without appending it. That usually passes, so retry.
             Err(ClientWriteError::ForwardToLeader(forward))
                 if forward.reason == ForwardReason::LeaseExpired
                     && now < handed.cut + RETRY_FOR =>
@@ -333,13 +363,16 @@ impl Batcher {
         self.kick_unless_gathering(now);
     }
 
+    /// Tells the gate that batch `seq` is no longer in flight.
     fn make_room(&self, seq: u64, applied: bool, now: Instant) {
         let round_trip = self.network.lock().round_trip;
         let mut flight = self.flight.lock();
         flight.retried.take_if(|retried| *retried == seq);
         let mut gate = self.gate.lock();
         gate.settle(seq, applied, now);
-        // Only here, so that pipelining never begins behind a batch that Raft may still refuse.
+        // A long round trip makes the gate allow several batches in flight. It is updated only
+        // here, when a batch has finished. At another time, a second batch could follow one that
+        // Raft may still refuse.
         if let Some(round_trip) = round_trip {
             gate.set_round_trip(round_trip);
         }
@@ -350,7 +383,8 @@ impl Batcher {
         self.spawner.spawn(async move {
             runtime::sleep(RETRY_AFTER).await;
             let seq = handed.batch.seq;
-            // It was refused before it was appended, so its anchor may move to now.
+            // Raft refused the batch before appending it, so no follower has seen it. Its leases
+            // may therefore count their TTL from this new attempt.
             if let Some(batch) = this.hub.memory().batches.get_mut(&seq) {
                 batch.handed = runtime::now();
             }
@@ -358,6 +392,7 @@ impl Batcher {
         });
     }
 
+    /// Fails all requests of batch `seq`, unless they have been answered already.
     fn give_up(&self, seq: u64, failure: &Failure) {
         let Some(batch) = self.hub.memory().batches.remove(&seq) else { return };
         for reply in batch.replies {
@@ -365,7 +400,8 @@ impl Batcher {
         }
     }
 
-    /// Hands over commands that had to wait, and those queued around a leader change, until the node stops.
+    /// The batcher's background task, which runs until the node stops. It kicks when commands that
+    /// had to wait become due, and whenever this node gains or loses the leadership.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut leading = self.leading.clone();
         self.kick();

@@ -1,5 +1,5 @@
-//! Times tickets and grants on the monotonic clock, and counts their events. Only metrics and the
-//! prediction of waits read it.
+//! Measures the ages of tickets and grants on the monotonic clock, and counts their events. The
+//! ages serve metrics, reports and the prediction of waits. No deadline depends on them.
 
 use super::blockers::Blockers;
 use crate::metrics::{EndedWait, Ending, LockEvents};
@@ -13,24 +13,28 @@ use leasehold_gate::{Holds, Prediction};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// The search for the oldest waiter holds the table lock.
+/// The most tickets that the search for the oldest waiter looks at. The search holds the table
+/// lock, so it must stay short.
 const TICKETS_SEARCHED: usize = 20_000;
 
-/// When tickets and grants began. Their numbers rise with time, so the first is the oldest.
+/// When each ticket and grant began. Ticket ids and tokens rise with time, so the first entry of
+/// each map is the oldest.
 ///
-/// The grants of earlier leaders are not listed: there may be millions, and the takeover would wait
-/// for them. Their time stamps give their age.
+/// Grants made by earlier leaders are not listed, because copying millions of them would delay a
+/// new leader. Their age is computed from their time stamps instead.
 #[derive(Debug, Default)]
 pub(crate) struct Ages {
     tickets: BTreeMap<TicketId, Instant>,
-    /// Those of the tickets that wait in an election.
+    /// The tickets of standbys, which wait in a client's leader election. A long wait is normal for
+    /// them.
     standbys: BTreeSet<TicketId>,
     grants: BTreeMap<Token, Instant>,
     takeover: Option<Takeover>,
     holds: Holds<ResourceName>,
 }
 
-/// One moment on both clocks.
+/// The moment at which this node began to lead, on the monotonic clock and on the wall clock. It
+/// translates the time stamps of earlier leaders into instants.
 #[derive(Debug, Clone, Copy)]
 struct Takeover {
     at: Instant,
@@ -133,7 +137,7 @@ impl Ages {
         self.standbys.len()
     }
 
-    /// The age of a ticket, over all requests that have waited on it.
+    /// The time since a ticket was created, which spans all attempts that have waited on it.
     pub(crate) fn of_ticket(&self, ticket: TicketId) -> Option<Duration> {
         self.tickets.get(&ticket).copied().map(runtime::since)
     }
@@ -143,7 +147,8 @@ impl Ages {
         self.grants.get(&grant.token).copied().or_else(|| self.inherited(grant)).map(runtime::since)
     }
 
-    /// The wait for a lock behind these holds.
+    /// Predicts how long a request would wait for `resource` behind the holders and waiters in
+    /// `ahead`, from how long that lock has been held in the past.
     pub(crate) fn predict(
         &self,
         table: &LockTable,
@@ -180,7 +185,10 @@ impl Ages {
     }
 }
 
-/// The highest ages; zero where there is nothing. Standbys and domains with long waits are left out.
+/// The ages of the oldest waiter and the oldest grant; zero if there is none.
+///
+/// Waiters that are expected to wait long are left out: standbys, and those in a domain with the
+/// setting `long_waits`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Oldest {
     pub(crate) waiter: Option<TicketId>,

@@ -1,7 +1,7 @@
 //! Updates the leader's memory for each applied entry: starts and stops deadlines, wakes waiters.
 //!
-//! It runs under the table lock and in log order, so a waiter is registered before a later entry
-//! can grant to it.
+//! This code runs under the table lock and in log order. So a waiter is always registered before a
+//! later entry can grant it the lock, and no grant misses its request.
 
 use super::cell::{Acquirer, Committed, GrantedAt, Phase, ReplyTo, Resolution};
 use super::due::{Due, PassOn};
@@ -72,25 +72,28 @@ impl Sink for Hub {
     }
 }
 
+/// The work of updating the leader's memory for one applied entry.
 struct Step<'a> {
     memory: &'a mut Memory,
     handed: Instant,
     table: &'a LockTable,
     events: &'a [Event],
-    /// Grants of this entry that reached no live request, and when they pass on.
+    /// The grants of this entry that reached no connected request, each with the time at which it
+    /// passes on to the next waiter.
     unclaimed: BTreeMap<Token, (Instant, Arc<Grant>)>,
-    /// Grants of this entry that a repeat gets too, without having waited for the ticket.
+    /// The grants that this entry also returns directly to a repeat of their request. If an earlier
+    /// attempt waits for such a grant, its hang-up must not end the grant.
     repeated: BTreeSet<Token>,
 }
 
-/// Whom the earlier attempts of a request may have given its grant.
+/// Whether an earlier attempt of a request may have delivered the grant to the client.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reached {
-    Nobody {
-        kept_until: Instant,
-    },
-    /// A client that has yet to claim it with a renewal.
+    /// No attempt has delivered the grant. It must not pass on before `kept_until`.
+    Nobody { kept_until: Instant },
+    /// The client may have the grant, but must still claim it with a renewal.
     Claimant,
+    /// The client may have the grant, and needs to do nothing more to keep it.
     Holder,
 }
 
@@ -122,6 +125,8 @@ impl Step<'_> {
         }
     }
 
+    /// Registers a request as waiting on its ticket. If its client has hung up already, schedules
+    /// the ticket to be detached or removed instead.
     fn enqueue(&mut self, waiter: Acquirer, ticket: TicketId, attachment: u32) {
         if waiter.cell.advance(Phase::Queued { ticket, attachment }) {
             let waiters = self.memory.waiting.entry(ticket).or_default();
@@ -170,6 +175,8 @@ impl Step<'_> {
         }
     }
 
+    /// Starts the deadline of a new grant's own lease, and gives the grant to the requests that
+    /// wait on its ticket. If none of them is still connected, the grant will pass on.
     fn on_granted(&mut self, grant: &Arc<Grant>, ttl_ms: u64) {
         if grant.single {
             self.memory.clock.start(grant.lease, self.handed, ttl_ms);
@@ -185,7 +192,8 @@ impl Step<'_> {
             }
             _ => true,
         });
-        // With several requests, one that disconnects must not end a grant that another received.
+        // A hang-up may end the grant only if a single attempt receives it. With several attempts,
+        // one could hang up after another has delivered the grant to the client (invariant 18).
         let alone = waiters.len() == 1 && !self.repeated.contains(&grant.token);
         let mut delivered = false;
         for waiter in waiters {
@@ -198,6 +206,10 @@ impl Step<'_> {
         }
     }
 
+    /// Sends a grant to a request. Returns false if its client has hung up, in which case the
+    /// caller must arrange for the grant to pass on.
+    ///
+    /// `alone` says that no other attempt has the grant, so that a later hang-up may still end it.
     fn deliver(&mut self, waiter: Acquirer, grant: &Arc<Grant>, ttl_ms: u64, alone: bool) -> bool {
         if self.table.grant(grant.token).is_none() {
             self.answer_ended(waiter, grant);
@@ -211,12 +223,16 @@ impl Step<'_> {
         waiter.answer.send(answer).is_ok()
     }
 
-    /// `unclaimed`: a claim window, if the client asked for one, starts or starts again.
+    /// Computes how long a grant is valid, for the response to its request.
+    ///
+    /// If the grant is still `unclaimed` and the client asked for `claim_ms`, this also starts or
+    /// restarts the timer that passes the grant on unless the client renews in that time.
     fn start_validity(&mut self, grant: &Arc<Grant>, ttl_ms: u64, unclaimed: bool) -> GrantedAt {
         let (mut promised, mut deadline) = self.ends_of(grant, ttl_ms);
         let claim = grant.claim_ms.filter(|claim_ms| unclaimed && *claim_ms < ttl_ms);
         if let Some(claim_ms) = claim {
-            // The promise must not outlast the claim window.
+            // The grant passes on at the end of the claim window unless it is renewed, so the
+            // client must not be promised any time beyond that.
             let at = self.handed + Duration::from_millis(claim_ms);
             (promised, deadline) = (promised.min(at), deadline.min(at));
             self.memory.due.add(at, Due::PassOn(PassOn::of(grant, true)));
@@ -231,17 +247,21 @@ impl Step<'_> {
         }
     }
 
+    /// Until when the client may rely on a grant, and when the service may end it.
     fn ends_of(&self, grant: &Grant, ttl_ms: u64) -> (Instant, Instant) {
         if grant.draining {
-            // Earlier promises stand, but there is no new one.
+            // A grant that is being drained gets no new validity. What its holder was promised
+            // earlier still holds.
             return (self.handed, self.handed);
         }
         let full = self.handed + Duration::from_millis(ttl_ms);
         let clock = &self.memory.clock;
         match (clock.promised(grant.lease), clock.deadline(grant.lease)) {
             (Some(promised), Some(deadline)) => (promised, deadline),
-            // A deposed leader has no deadlines. It can promise the TTL of a lease that this entry
-            // opened, and nothing for any other.
+            // A leader that has just been deposed has no deadlines. It can still promise the full
+            // TTL of a lease that this entry opened, because any successor starts that TTL later.
+            // It does not know when another lease was last renewed, so it promises no time for
+            // that.
             _ if grant.single => (full, full),
             _ => (self.handed, self.handed),
         }
@@ -258,8 +278,9 @@ impl Step<'_> {
                     ReplyTo::Acquire(waiter).fail(Failure::Denied);
                     continue;
                 }
-                // The attempt that has given up builds its own response. Another attempt of the same
-                // request, which that one has overtaken, still wants the lock and should repeat.
+                // The attempt that timed out or hung up does not need this answer. But another
+                // attempt of the same request may still wait on the ticket. That one still wants
+                // the lock, and an unknown outcome makes its client repeat the request.
                 LeftHow::TimedOut | LeftHow::Disconnected => {
                     ReplyTo::Acquire(waiter).finish(Resolution::Failed(Failure::UNKNOWN));
                     continue;
@@ -281,14 +302,17 @@ impl Step<'_> {
         }
     }
 
+    /// Answers an acquire whose own command returned a grant. With `repeat`, the grant was made for
+    /// an earlier attempt with the same request id.
     fn answer_grant(&mut self, acquirer: Acquirer, grant: &Arc<Grant>, ttl_ms: u64, repeat: bool) {
         if self.table.grant(grant.token).is_none() {
             return self.answer_ended(acquirer, grant);
         }
         let ends = self.memory.clock.get(grant.lease).is_some_and(|timed| timed.ends_soon());
         if repeat && grant.single && !grant.draining && !ends {
-            // The entry was committed after the request arrived, which confirms leadership like a
-            // quorum round. A lease whose end is already proposed is not renewed.
+            // A repeat renews the grant's own lease. That is safe without a quorum round: the entry
+            // was committed after the request arrived, which proves just as well that this node
+            // still led. A lease whose end is already proposed is not renewed.
             self.memory.clock.renew(grant.lease, self.handed);
         }
         let reached = if repeat {
@@ -305,24 +329,28 @@ impl Step<'_> {
             }
             return;
         }
-        // A client may have the grant, so it makes no difference if this repeat hangs up.
+        // An earlier attempt may have delivered the grant, so a hang-up of this repeat must not end
+        // it (invariant 18). That is why the phase is `Over` and not `Granted`.
         let validity = self.start_validity(grant, ttl_ms, reached == Reached::Claimant);
         if acquirer.cell.advance(Phase::Over) {
             let _ = acquirer.answer.send(Resolution::Granted(validity));
         }
     }
 
-    /// Cancels the timer of a grant that a repeat has just attached to, and tells what it stood for.
+    /// Cancels the pass-on timer of a grant that a repeat has just taken over. Returns whether an
+    /// earlier attempt may have delivered the grant, judging by that timer.
     fn take_over_timer(&mut self, grant: &Grant) -> Reached {
         let timer = self.memory.due.cancel_pass_on(grant.token);
         if grant.single {
-            // Whatever was proposed for an earlier attempt is void now, and may never be answered.
+            // A `PassOn` that was proposed for an earlier attempt is void now, so renewals need not
+            // wait for it. Its outcome may never arrive, so the flag is cleared here.
             self.memory.set_passing_on(grant.lease, false);
         }
         if let Some((kept_until, _)) = self.unclaimed.remove(&grant.token) {
             return Reached::Nobody { kept_until };
         }
-        // The hang-up of an older attempt says nothing of those that came after it.
+        // Only a timer of the attempt just before this one counts. If an older attempt hung up, an
+        // attempt in between may still have delivered the grant.
         match timer.filter(|(_, pass_on)| pass_on.attachment.saturating_add(1) >= grant.attachment)
         {
             Some((_, pass_on)) if pass_on.claim => Reached::Claimant,
@@ -331,7 +359,10 @@ impl Step<'_> {
         }
     }
 
-    /// The grant began and ended within one entry. Responses reflect the state after the entry.
+    /// Tells a request that its grant has already ended, in the same entry that returned it.
+    ///
+    /// A response reflects the state after the whole entry, so the client never gets a grant that
+    /// is known to be over.
     fn answer_ended(&mut self, acquirer: Acquirer, grant: &Grant) {
         let how = self.events.iter().find_map(|event| match &event.kind {
             EventKind::Ended(record) if record.grant.token == grant.token => Some(record.how),
@@ -345,8 +376,11 @@ impl Step<'_> {
         self.answer(ReplyTo::Acquire(acquirer), Outcome::Refused(refusal));
     }
 
-    /// An attempt can still wait for a ticket that a later one has detached. It would get no grant, so
-    /// it is told to repeat while the ticket has its place.
+    /// Fails the requests that still wait on a ticket which this batch has detached.
+    ///
+    /// That happens when a later attempt of the same request ends while an earlier one still waits.
+    /// A detached ticket gets no grant, so the earlier attempt would wait in vain. An unknown
+    /// outcome makes its client repeat the request while the ticket still has its place.
     fn answer_detached(&mut self, batch: &Batch) {
         for command in &batch.commands {
             if let Command::Detach { ticket, .. } = command
@@ -359,6 +393,7 @@ impl Step<'_> {
         }
     }
 
+    /// Schedules the next step for each large lease that this batch has only partly ended.
     fn continue_ending(&mut self, batch: &Batch) {
         for command in &batch.commands {
             if let Command::Continue { lease } = command
@@ -370,7 +405,8 @@ impl Step<'_> {
     }
 }
 
-/// Debug builds check every invariant while the state is small enough for that.
+/// Checks the invariants of the lock table at every 16th log index, in debug builds. The check
+/// reads the whole state, so a large state is skipped.
 fn check_now_and_then(index: u64, table: &LockTable) {
     let counts = table.counts();
     if index.is_multiple_of(16) && counts.grants + counts.tickets + counts.ended < 2_000 {
@@ -384,14 +420,20 @@ fn phase_of(grant: &Grant) -> Phase {
 }
 
 impl Memory {
-    /// The newest attempt answers a call. If that is gone, its ticket is about to be detached.
+    /// Wakes the newest request that waits on a called ticket, so that the policies evaluate it
+    /// again.
+    ///
+    /// Older attempts need not be woken. If the newest one has hung up, the ticket is about to be
+    /// detached anyway.
     fn wake_for_call(&self, ticket: TicketId) {
         if let Some(newest) = self.waiting.get(&ticket).and_then(|waiters| waiters.last()) {
             newest.cell.call.notify_one();
         }
     }
 
-    /// A waiter disconnected. Its ticket leaves, or with a request id stays for the claim window.
+    /// Handles the hang-up of a waiter. Without a request id, its ticket is removed at once. With
+    /// one, the ticket is detached and keeps its place for `window_ms`, so that a repeat can resume
+    /// it.
     pub(crate) fn disconnect(
         &mut self,
         ticket: TicketId,

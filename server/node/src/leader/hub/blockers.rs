@@ -1,26 +1,35 @@
-//! Who held a lock while others waited for it. Every node notes that, so a new leader knows it too.
+//! Records who held a lock while others waited for it, so that a report of a long wait can name the
+//! client that caused it. Every node keeps this record, so a new leader has it too.
 
 use foldhash::{HashMap, HashSet};
 use leasehold_core::outcome::{Event, EventKind};
 use leasehold_core::{ClientId, LockTable, ResourceName, Token};
 use std::time::Duration;
 
-/// Of one lock. A hold that is not among so many explains little of any wait.
+/// The most holds that are remembered for one lock. A hold that is not among the 16 most
+/// significant explains little of any wait.
 const HOLDS_MAX: usize = 16;
-/// So many locks without waiters may stay, so that they are swept out only now and then.
+/// How many locks that no longer have waiters may stay in the record. This slack makes the sweep
+/// that removes them rare.
 const IDLE_MAX: usize = 256;
-/// Raft's own entries do not come here. If more are missing, a snapshot has replaced them.
+/// The largest gap between log indexes that is taken for Raft's own blank and membership entries,
+/// which are not reported here.
+///
+/// A larger gap means that a snapshot has replaced the entries. Holds may then have been missed, so
+/// the record starts afresh.
 const SKIPPED_MAX: u64 = 8;
 
-/// The ended holds of the locks that have waiters. All times are stamps of the log.
+/// The past holds of each lock that has waiters. All times are time stamps from the log.
 #[derive(Debug, Default)]
 pub(crate) struct Blockers {
     holds: HashMap<ResourceName, Vec<Hold>>,
-    /// It has seen all entries from this time on.
+    /// The time from which this record has seen every log entry. Holds that ended earlier are
+    /// unknown.
     since_ms: Option<u64>,
     last_index: u64,
 }
 
+/// A period in which one client held a lock.
 #[derive(Debug)]
 struct Hold {
     client: ClientId,
@@ -29,7 +38,7 @@ struct Hold {
 }
 
 impl Blockers {
-    /// Notes the holds that an applied entry has ended.
+    /// Records the grants that an applied entry has ended, for locks that have or just had waiters.
     pub(crate) fn record(&mut self, index: u64, table: &LockTable, events: &[Event]) {
         if index > self.last_index + SKIPPED_MAX {
             *self = Self::default();
@@ -60,8 +69,11 @@ impl Blockers {
         }
     }
 
-    /// The client that held a lock longest during a wait that ends now, with the grant `granted` or
-    /// with none. `None` if a hold that this process has not seen may have been longer.
+    /// The client that held `resource` longest during a wait that lasted `waited` and ends now.
+    ///
+    /// `granted` is the waiter's own token, if it got the lock. That grant and later ones did not
+    /// delay the waiter, and are left out. Returns `None` if so much of the wait lies before this
+    /// record began that an unknown holder may have held the lock longer.
     pub(crate) fn longest<'a>(
         &'a self,
         table: &'a LockTable,
@@ -93,7 +105,12 @@ impl Blockers {
     }
 }
 
-/// A full list drops the hold that can be the smallest share of a wait that still goes on.
+/// Appends `hold`, or merges it into the last hold if the same client held the lock without a
+/// break.
+///
+/// If the list is full, the least significant hold is dropped: the one whose length is the smallest
+/// fraction of the time since it began. That hold can explain the least of any wait that is still
+/// going on.
 fn add(holds: &mut Vec<Hold>, hold: Hold) {
     let now_ms = hold.to_ms;
     if let Some(last) = holds.last_mut()

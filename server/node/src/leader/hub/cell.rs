@@ -1,7 +1,8 @@
 //! The state that a request shares with the hub.
 //!
-//! The client may disconnect while the log grants. The side that acts second sees here what the
-//! first did.
+//! A client can hang up just as a log entry grants its lock. The request and the hub both record
+//! what they do in a shared [`Cell`], and whichever acts second sees what the first did. So a grant
+//! that reached nobody is always noticed, and passes on to the next waiter.
 
 use crate::answer::Failure;
 use crate::leader::hub::due::PassOn;
@@ -13,28 +14,34 @@ use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::{Notify, oneshot};
 
-/// How far a request has come.
+/// How far an acquire has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Its command is in the queue of proposals or in the log.
+    /// The request's command is queued for the log or written to it, but not yet applied.
     Proposed,
-    /// It waits in the resource's queue.
+    /// The request waits in the lock's queue. `attachment` numbers the attempts that have waited on
+    /// the ticket, so that a late command of an earlier attempt can be told apart.
     Queued { ticket: TicketId, attachment: u32 },
-    /// Granted but not yet delivered. The grant passes on if the client leaves first.
+    /// The lock is granted, but the response has not been handed out. If the client hangs up now,
+    /// the grant passes on to the next waiter.
     Granted(PassOn),
-    /// It was answered, or its grant went to several attempts. A hang-up ends nothing.
+    /// A hang-up no longer ends anything. Either the request was answered, or its grant also went
+    /// to another attempt of the same request, which may have delivered it.
     Over,
-    /// The client is gone.
+    /// The client hung up at this time.
     Abandoned { at: Instant },
 }
 
-/// Shared by the request's future and the hub.
+/// The progress of one acquire, shared by the request's future and the hub.
 #[derive(Debug)]
 pub(crate) struct Cell {
-    /// The request counts against its client's quota until its command has an outcome.
+    /// The phase of the request, and its entry in the quota's count of requests in flight. That
+    /// entry is dropped as soon as the command has an outcome, because from then on the lock table
+    /// counts the grant or ticket.
     progress: Mutex<(Phase, Option<Counted>)>,
     changed: Notify,
-    /// Its ticket was called.
+    /// Notified when the request's ticket is called: its turn has come, but the policies must
+    /// evaluate the request again before it gets the lock.
     pub(crate) call: Notify,
 }
 
@@ -64,12 +71,14 @@ impl Cell {
         true
     }
 
-    /// Waits for an advance. One before this call counts too.
+    /// Waits until [`Self::advance`] changes the phase. Returns at once if that has happened since
+    /// the last wait.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }
 
-    /// Marks the client as gone. Returns the previous phase.
+    /// Marks the client as gone, unless the request is already over. Returns the previous phase,
+    /// which tells the caller whether there is a ticket or a grant to give up.
     pub(crate) fn abandon(&self, at: Instant) -> Phase {
         match &mut self.progress.lock().0 {
             Phase::Over => Phase::Over,
@@ -81,11 +90,11 @@ impl Cell {
 /// How a proposal ended.
 #[derive(Debug)]
 pub(crate) enum Resolution {
-    /// A grant, and the anchor of its validity.
+    /// The lock was granted. The value also tells how long the grant is valid.
     Granted(GrantedAt),
     /// Any other outcome of a command.
     Outcome(Committed),
-    /// There is no outcome, or none is known.
+    /// The command was not committed, or it is unknown whether it was.
     Failed(Failure),
 }
 
@@ -104,19 +113,19 @@ pub(crate) struct GrantedAt {
     pub(crate) ttl_ms: u64,
     /// When the granting entry was handed to Raft.
     pub(crate) handed: Instant,
-    /// Until when the client may count on it.
+    /// Until when the client may rely on the grant.
     pub(crate) promised: Instant,
-    /// When the service may end it.
+    /// When the service may end the grant. This is never before `promised`.
     pub(crate) deadline: Instant,
     pub(crate) revision: u64,
 }
 
-/// Where an outcome goes.
+/// The request that waits for the outcome of a command.
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
     /// A request that ends with its command's outcome.
     Once(oneshot::Sender<Resolution>),
-    /// The same, for a command that counts against a quota until then.
+    /// A request that ends with its command's outcome, and counts against a quota until then.
     Counted(oneshot::Sender<Resolution>, Box<Counted>),
     /// An acquire, which may wait in a queue first.
     Acquire(Acquirer),
@@ -127,7 +136,8 @@ pub(crate) enum ReplyTo {
 pub(crate) struct Acquirer {
     pub(crate) cell: Arc<Cell>,
     pub(crate) answer: oneshot::Sender<Resolution>,
-    /// With a request id, its ticket stays for the claim window.
+    /// Whether the acquire has a request id. If so, its ticket or grant is kept for the claim
+    /// window after a hang-up, so that a repeat of the request can take it over.
     pub(crate) has_request_id: bool,
 }
 
@@ -149,7 +159,7 @@ impl ReplyTo {
                 acquirer.answer
             }
         };
-        // Fails only if the client is gone.
+        // Sending fails only if the client is gone, and then nobody needs the answer.
         let _ = answer.send(resolution);
     }
 }

@@ -1,16 +1,18 @@
-//! Deadlines of all leases, in the leader's memory, on its monotonic clock.
+//! The deadlines of all leases, in the leader's memory and on its monotonic clock (invariant 15).
 //!
-//! A renewal changes one entry and touches no heap: the heap holds lower bounds, and an entry
-//! whose bound comes up early is put back with its true deadline. So a renewal costs O(1) and a
-//! million idle leases cost nothing between their ends.
+//! A heap tells which lease may expire next, but it holds only lower bounds of the deadlines. A
+//! renewal updates the lease and leaves the heap alone. When a bound is reached and the lease turns
+//! out to have been renewed, it is put back with its true deadline. So a renewal costs O(1), and a
+//! million idle leases cost nothing until they are due.
 //!
-//! Time in which the service could not do its part (it could not commit, could not confirm its
-//! leadership, or was frozen) is added to every deadline. It is kept as one growing sum, which
-//! each entry compares with the sum at its last renewal.
+//! An *outage* is time in which clients could not renew through no fault of their own: the leader
+//! could not commit, could not confirm its leadership, or was frozen. Outages are added to every
+//! deadline, by at most 30 s between two renewals. To avoid visiting every lease, the clock keeps
+//! one growing sum of outages, and each lease remembers that sum at its last renewal.
 //!
-//! Outages extend a deadline by at most 30 s between two renewals. A new leader gives every lease its
-//! full TTL from the moment of its election, and ends nothing before it has applied an entry of its own
-//! term. If that takes over a second, the delay counts as an outage.
+//! A new leader gives every lease its full TTL from the moment of its election, and ends nothing
+//! before it has applied an entry of its own term. If that takes over a second, the delay counts as
+//! an outage.
 
 use crate::runtime;
 use foldhash::{HashMap, HashMapExt as _};
@@ -22,22 +24,28 @@ use std::time::{Duration, Instant};
 
 /// The most that outages add to one deadline between two renewals.
 const ADDED_MAX: Duration = Duration::from_secs(30);
-/// After an outage each lease has a third of its TTL to renew, but at most this.
+/// After a long outage, every lease lasts for at least a third of its TTL more, so that its client
+/// has time to reconnect and renew. This constant caps that extra time.
 const FAIR_CHANCE_MAX: Duration = Duration::from_secs(5);
-/// Shorter outages only add their length, or a busy machine could keep a dead lease alive.
+/// An outage must last this long to give every lease extra time to renew (see `FAIR_CHANCE_MAX`).
+///
+/// A shorter outage adds only its own length. Otherwise the frequent short stalls of a busy machine
+/// could keep the lease of a dead client alive for ever.
 const FAIR_CHANCE_AFTER: Duration = Duration::from_secs(1);
 
-/// The delay before an expiry that a renewal holds back is checked again.
+/// If a lease is overdue but a renewal of it is in progress, it is checked again after this delay.
 const POSTPONED_BY: Duration = Duration::from_millis(50);
 
-/// Room for so many leases is never given back, so that ordinary bursts allocate nothing.
+/// The clock never shrinks its capacity below this many leases, so that ordinary bursts need no
+/// allocation.
 const ROOM_KEPT: usize = 16_384;
 
-/// Any fixed instant will do.
+/// The instant from which every [`Moment`] is measured. Its value does not matter, as long as it
+/// never changes.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(runtime::now);
 
-/// An [`Instant`] in half the bytes: the nanoseconds from [`ORIGIN`]. It is exact for 292 years to
-/// either side, and stops there.
+/// An [`Instant`] stored in half the bytes, as nanoseconds from [`ORIGIN`]. It is exact for 292
+/// years in either direction, and saturates beyond that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Moment(i64);
 
@@ -59,27 +67,33 @@ fn nanos(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// A lease as the leader's clock sees it. There may be millions, so each time takes 8 bytes.
+/// The timing of one lease. There may be millions of leases, so each time is stored in 8 bytes.
 #[derive(Debug, Clone)]
 pub(crate) struct Timed {
-    /// The anchor: receipt of the last renewal, or hand-over of the granting entry.
+    /// The time from which the TTL counts: when the last renewal arrived, when the entry that
+    /// opened the lease was handed to Raft, or when this leader was elected.
     base: Moment,
-    /// Whether `base` is a renewal, and not the grant or the takeover of this leader.
+    /// Whether `base` is the time of a renewal, rather than of the lease's start or this leader's
+    /// election.
     renewed: bool,
     ttl_ms: u64,
-    /// The sum of outages at `base`.
+    /// The clock's sum of outages when `base` was set. Only later outages extend the deadline.
     outages_ns: i64,
-    /// A deadline that was promised before and is later than what `base` gives.
+    /// The deadline before the last renewal. The deadline never falls below this, so a renewal with
+    /// a shorter TTL cannot take back time that the client was already promised.
     floor: Moment,
-    /// The key of its heap entry. Entries with other keys are stale.
+    /// The time in this lease's current heap entry. A heap entry for this lease with any other time
+    /// is stale, and is ignored.
     queued: Moment,
-    /// Renewals received whose round has not ended: they hold the expiry back.
+    /// How many renewals of this lease are waiting for their quorum round. The lease does not
+    /// expire while there are any.
     pub(crate) renewing: u32,
-    /// Its expiry is proposed.
+    /// Whether the lease's expiry has been proposed, or the lease is being ended in several steps.
     pub(crate) expiring: bool,
-    /// The pass-on of its only grant is proposed.
+    /// Whether a `PassOn` command has been proposed for the lease's only grant, which would end the
+    /// lease too.
     pub(crate) passing_on: bool,
-    /// An operator drains its only grant.
+    /// Whether an operator is draining the lease's only grant, so that the lease cannot be renewed.
     pub(crate) draining: bool,
 }
 
@@ -88,7 +102,10 @@ impl Timed {
         Duration::from_millis(self.ttl_ms)
     }
 
-    /// Whether its end is proposed, which forbids a renewal from memory.
+    /// Whether a command that ends this lease has been proposed.
+    ///
+    /// Such a lease must not be renewed from memory. The command cannot be withdrawn, and would end
+    /// the lease within the time that the renewal had just promised.
     pub(crate) fn ends_soon(&self) -> bool {
         self.expiring || self.passing_on
     }
@@ -97,11 +114,15 @@ impl Timed {
 #[derive(Debug, Default)]
 pub(crate) struct LeaseClock {
     leases: HashMap<LeaseId, Timed>,
-    /// Lower bounds of deadlines. An entry without a lease is dropped when it comes up.
+    /// A lower bound of each lease's deadline, earliest first. The entry of a lease that has ended
+    /// stays until it reaches the top, or the heap is cleaned up.
     due: BinaryHeap<Reverse<(Moment, LeaseId)>>,
+    /// The sum of all outages in this term.
     outages: Duration,
+    /// The end of the last outage that lasted at least `FAIR_CHANCE_AFTER`.
     last_outage_end: Option<Instant>,
-    /// Until when outages are counted, so that two reports of one stall count once.
+    /// The end of the latest outage that was counted. Several parts of the leader can report the
+    /// same stall, so only time after this instant is added to `outages`.
     counted_until: Option<Instant>,
 }
 
@@ -119,7 +140,10 @@ impl LeaseClock {
         self.leases.get_mut(&id)
     }
 
-    /// Starts a lease at its anchor, or restarts it with another TTL. Never shortens a deadline.
+    /// Starts the TTL of a lease at `base`, or restarts a known lease with another TTL.
+    ///
+    /// The deadline never moves earlier, because the client may still rely on what it was promised
+    /// before.
     pub(crate) fn start(&mut self, id: LeaseId, base: Instant, ttl_ms: u64) {
         let ttl = Duration::from_millis(ttl_ms);
         let before = self.deadline(id);
@@ -134,7 +158,7 @@ impl LeaseClock {
             floor: Moment::of(before.unwrap_or(base)),
             queued,
             renewing: old.map_or(0, |old| old.renewing),
-            // A proposal cannot be withdrawn.
+            // An end that has been proposed cannot be withdrawn, so a new TTL keeps these flags.
             expiring: old.is_some_and(|old| old.expiring),
             passing_on: old.is_some_and(|old| old.passing_on),
             draining: old.is_some_and(|old| old.draining),
@@ -145,7 +169,8 @@ impl LeaseClock {
         self.leases.insert(id, timed);
     }
 
-    /// Renews a lease from `received` on.
+    /// Restarts the TTL of a lease at `received`, when the renewal arrived. A renewal that a later
+    /// one has overtaken changes nothing.
     pub(crate) fn renew(&mut self, id: LeaseId, received: Instant) {
         let before = self.deadline(id);
         let received = Moment::of(received);
@@ -161,14 +186,16 @@ impl LeaseClock {
 
     pub(crate) fn remove(&mut self, id: LeaseId) {
         self.leases.remove(&id);
-        // Leases that end early leave stale heap entries.
+        // A lease that ends before its deadline leaves a stale entry in the heap. Remove those once
+        // they far outnumber the live leases.
         if self.due.len() > 1_024 && self.due.len() > 4 * self.leases.len() {
             let leases = &self.leases;
             self.due.retain(|Reverse((at, id))| {
                 leases.get(id).is_some_and(|timed| timed.queued == *at)
             });
         }
-        // After a flood. A table that has just grown is nearly half full, far from this bound.
+        // Give memory back after a flood of leases has ended. A map that has just grown is nearly
+        // half full, far from this threshold, so it does not grow and shrink in turn.
         let room = (2 * self.leases.len()).max(ROOM_KEPT);
         if self.leases.capacity() > 4 * room {
             self.leases.shrink_to(room);
@@ -187,7 +214,8 @@ impl LeaseClock {
         Some(now_ms().saturating_sub(runtime::ms(runtime::since(timed.base.instant()))))
     }
 
-    /// Until when the client may act. Outages do not extend this.
+    /// Until when the client may rely on the lease: one TTL after its last renewal. Outages extend
+    /// only the deadline, and not this promise.
     pub(crate) fn promised(&self, id: LeaseId) -> Option<Instant> {
         self.leases.get(&id).map(|timed| timed.base.instant() + timed.ttl())
     }
@@ -201,13 +229,16 @@ impl LeaseClock {
         if let Some(end) = self.last_outage_end.filter(|end| *end > base) {
             deadline = deadline.max(end + (ttl / 3).min(FAIR_CHANCE_MAX));
         }
-        // A renewal received in the middle of an outage gains no more than it lost.
+        // Cap the deadline at one TTL after the last outage. Otherwise a lease that was renewed
+        // during an outage would also gain the part of that outage which came before the renewal.
         let end = self.counted_until.map_or(base, |until| until.max(base));
         deadline.min(end + ttl).max(floor)
     }
 
-    /// Adds an outage that ended at `end`. Never puts a deadline beyond `end` + TTL, because the
-    /// time before the outage has already been counted.
+    /// Extends every deadline by an outage of this `length` that ended at `end`.
+    ///
+    /// Time that an earlier call has counted is not added again. No deadline moves beyond `end`
+    /// plus the lease's TTL.
     pub(crate) fn add_outage(&mut self, length: Duration, end: Instant) {
         let new = self
             .counted_until
@@ -223,12 +254,15 @@ impl LeaseClock {
         self.outages
     }
 
-    /// A lower bound of the next deadline.
+    /// A time before which no lease expires; `None` if the heap is empty.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         self.due.peek().map(|Reverse((at, _))| at.instant())
     }
 
-    /// Marks overdue leases as expiring and returns them. Pops at most `at_most` heap entries.
+    /// Marks overdue leases as expiring and returns them, for the caller to propose their expiry.
+    ///
+    /// It looks at no more than `at_most` heap entries, so more leases may be overdue even if the
+    /// result is empty.
     pub(crate) fn expired(&mut self, now: Instant, at_most: usize) -> Vec<LeaseId> {
         let mut expired = Vec::new();
         for _ in 0..at_most {
@@ -242,12 +276,14 @@ impl LeaseClock {
             if timed.queued != at {
                 continue;
             }
-            // A drain has its own timer, so that the end is recorded as forced.
+            // An expiring lease must not be proposed twice. A draining lease is ended by its own
+            // timer, so that the history records its end as forced rather than as an expiry.
             if timed.expiring || timed.draining {
                 continue;
             }
             if deadline > now || timed.renewing > 0 {
-                // Check again soon if a renewal holds the expiry back.
+                // Put the lease back with its true deadline. If it is overdue but a renewal is in
+                // progress, check again soon.
                 let again_at = if deadline > now { deadline } else { now + POSTPONED_BY };
                 timed.queued = Moment::of(again_at);
                 self.due.push(Reverse((timed.queued, id)));
@@ -259,7 +295,7 @@ impl LeaseClock {
         expired
     }
 
-    /// The expiry did not reach the log: it is due again.
+    /// Makes a lease due again at `again_at`, because its proposed expiry was not applied.
     pub(crate) fn retry_expiry(&mut self, id: LeaseId, again_at: Instant) {
         if let Some(timed) = self.leases.get_mut(&id) {
             timed.expiring = false;

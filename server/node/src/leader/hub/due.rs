@@ -6,30 +6,39 @@ use leasehold_core::{LeaseId, TicketId, Token};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+/// What the leader proposes when a timer fires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Due {
     /// Remove a disconnected ticket whose claim window is over.
     Leave { ticket: TicketId, attachment: u32 },
-    /// Record that a ticket is disconnected and keeps its position.
+    /// Record that a ticket's client has disconnected. The ticket keeps its place until
+    /// `window_ends`, and is then removed unless the client has come back.
     Detach { ticket: TicketId, attachment: u32, window_ends: Instant },
-    /// End an undelivered or unclaimed grant, unless a newer `attachment` picked it up. With
-    /// `claim` it was delivered, and a renewal of its lease keeps it.
+    /// End a grant that its client never received or never claimed, so that the next waiter gets
+    /// the lock. This has no effect if a repeat of the request has taken the grant over meanwhile.
     PassOn(PassOn),
-    /// A draining grant's deadline.
+    /// End a grant that an operator drains. `outages` is the sum of all outages when the timer was
+    /// set, so that later outages can postpone the end.
     EndDrained { token: Token, outages: Duration },
-    /// End the next piece of a large lease.
+    /// Take the next step in ending a lease that has too many grants and tickets for one command.
     Continue(LeaseId),
-    /// The grant pause after a restore is over.
+    /// End the grant pause that followed a restore or a possible loss of log entries.
     EndGrantPause,
 }
 
-/// A grant that passes to the next waiter.
+/// A grant that will be ended and passed to the next waiter, unless its client turns out to have
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PassOn {
     pub(crate) token: Token,
+    /// The number of the attempt that got the grant. A repeat of the request raises the grant's
+    /// number, which makes this pass-on void.
     pub(crate) attachment: u32,
     pub(crate) lease: LeaseId,
+    /// Whether the lease exists only for this grant, and ends with it.
     pub(crate) single: bool,
+    /// Whether the grant was sent to a client that asked for `claim_ms`. That client keeps the
+    /// grant by renewing its lease before the timer fires.
     pub(crate) claim: bool,
 }
 
@@ -42,19 +51,23 @@ impl PassOn {
 
 type Key = (Instant, u64);
 
-/// A list ordered by instant, and within one by arrival.
+/// The leader's timers, ordered by when they fire. Timers for the same instant fire in the order in
+/// which they were added.
 #[derive(Debug, Default)]
 pub(crate) struct DueList {
     list: BTreeMap<Key, Due>,
     seq: u64,
     /// Pass-on timers by token, for cancellation.
     passing_on: HashMap<Token, Key>,
-    /// Grants with a claim window, by the lease whose renewal claims them.
+    /// For each lease, the grants that pass on unless that lease is renewed in time.
     claims: HashMap<LeaseId, Vec<Token>>,
 }
 
 impl DueList {
-    /// A grant has one timer to pass it on: that of the newest attempt.
+    /// Adds a timer that fires at `at`.
+    ///
+    /// A grant has at most one pass-on timer. A new one replaces the existing one, unless the
+    /// existing one belongs to a later attempt of the request.
     pub(crate) fn add(&mut self, at: Instant, due: Due) {
         self.seq += 1;
         if let Due::PassOn(pass_on) = due {
@@ -71,21 +84,22 @@ impl DueList {
         self.list.insert((at, self.seq), due);
     }
 
-    /// Cancels the claim windows of a renewed lease.
+    /// Cancels the timers of the grants that wait to be claimed by a renewal of `lease`. The
+    /// renewal shows that the client has received them.
     pub(crate) fn claim(&mut self, lease: LeaseId) {
         for token in self.claims.remove(&lease).unwrap_or_default() {
             self.cancel_pass_on(token);
         }
     }
 
-    /// The timer of a grant, and when it comes up.
+    /// The pass-on timer of a grant, and when it fires.
     pub(crate) fn pass_on_of(&self, token: Token) -> Option<(Instant, PassOn)> {
         let key = self.passing_on.get(&token)?;
         let Due::PassOn(pass_on) = self.list.get(key)? else { return None };
         Some((key.0, *pass_on))
     }
 
-    /// As [`Self::pass_on_of`], and removes that timer.
+    /// Removes the pass-on timer of a grant. Returns that timer, and when it would have fired.
     pub(crate) fn cancel_pass_on(&mut self, token: Token) -> Option<(Instant, PassOn)> {
         let key = self.passing_on.remove(&token)?;
         let Due::PassOn(pass_on) = self.list.remove(&key)? else { return None };

@@ -1,7 +1,9 @@
-//! The lost and draining grants that a renewal reports.
+//! The lost and draining grants that the response to a renewal reports.
 //!
-//! A response can get lost, so every renewal repeats a loss for one TTL. A client that received
-//! none of those responses has no validity left.
+//! A grant is lost if it was ended while its lease lives on, for example by an operator. The
+//! response that reports this may never arrive, so every renewal repeats the report for one TTL.
+//! Then the loss can be forgotten: a client that received none of those responses has not renewed
+//! for a whole TTL, and no longer relies on any grant of the lease.
 
 use foldhash::HashMap;
 use leasehold_core::outcome::Grant;
@@ -16,7 +18,8 @@ pub(crate) struct Losses {
 }
 
 impl Losses {
-    /// Records that `tokens` are reported now. Returns those first reported over a TTL ago.
+    /// Records that a response now reports `tokens` as lost. Returns those that were first reported
+    /// more than `ttl` ago, which need not be reported any more.
     pub(crate) fn report(
         &mut self,
         lease: LeaseId,
@@ -42,14 +45,14 @@ impl Losses {
     }
 }
 
-/// A grant that runs out while its lease may live on.
+/// A grant that an operator drains: renewals no longer extend it, although its lease may live on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Draining {
     pub(crate) resource: ResourceName,
     pub(crate) token: Token,
-    /// The end of the last promise to its holder.
+    /// Until when the holder was told that it may rely on the grant.
     pub(crate) promised: Instant,
-    /// When it ends.
+    /// When the service may end the grant.
     pub(crate) ends: Instant,
 }
 

@@ -1,7 +1,11 @@
-//! The leader's memory: deadlines, waiting requests, batches in flight.
+//! The hub, which is the leader's memory: deadlines, waiting requests and batches in flight.
 //!
-//! All of it belongs to one term and is rebuilt for the next. A command decided from it carries
-//! that term. Lock order: the table before the hub.
+//! None of this is replicated. It belongs to one term, and the next leader rebuilds it from the
+//! lock table. A command that is decided from it, such as an expiry, carries that term, and has no
+//! effect if it is logged in another term (invariant 16). Otherwise a delayed expiry could end a
+//! lease that a later leader has renewed.
+//!
+//! Code that needs both locks takes the lock table's before the hub's.
 
 pub(crate) mod ages;
 pub(crate) mod applied;
@@ -31,23 +35,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// A quorum round or a commit that takes longer than this counts as an outage.
+/// A quorum round or a commit that takes longer than this counts as an outage. Clients may have
+/// been unable to renew in that time, so it is added to the deadline of every lease.
 pub(crate) const SILENT: Duration = Duration::from_secs(1);
 
-/// A new leader keeps an absent waiter for its TTL, but no longer than this, since it holds back those
-/// behind it. No request waits for longer, so every live client has noticed the change by then.
+/// The longest time for which a new leader keeps the ticket of a waiter that has not reconnected.
+///
+/// A ticket is normally kept for the TTL of its lease. That is capped, because an absent waiter can
+/// hold back those behind it. No request waits for longer than this, so by then every live client
+/// has noticed the change of leader.
 const RECONNECT_MAX_MS: u64 = 60_000;
 
-/// The leader's memory.
+/// What only the leader knows: the deadlines of leases, and the requests that wait for an outcome.
 #[derive(Debug)]
 pub(crate) struct Hub {
-    /// A random id of this process, stored in every batch that it proposes.
+    /// A random id of this process, stored in every batch that it proposes. When a batch is
+    /// applied, the id tells whether requests in this process wait for its outcomes.
     pub(crate) proposer: u64,
     memory: Mutex<Memory>,
-    /// It outlasts the terms. Locked before `memory`.
+    /// Who held each lock while others waited. Unlike `memory`, this is kept when a term ends. Code
+    /// that needs both mutexes locks this one first.
     blockers: Mutex<Blockers>,
     pub(crate) groups: Arc<Groups>,
-    /// Wakes the lease timer when something is due earlier.
+    /// Wakes the lease timer when a timer has been added, which may be due before its next wake-up.
     pub(crate) changed: Notify,
     leaving: AtomicBool,
     /// The latest time in which this leader stood still, until the statistics take it.
@@ -56,9 +66,11 @@ pub(crate) struct Hub {
     events: LockEvents,
 }
 
+/// The part of the hub that belongs to one term, and is dropped when that term ends.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
-    /// The term in which this node leads and has applied everything before it.
+    /// The term in which this node serves as the leader; `None` while it does not. It is set only
+    /// after all entries of earlier terms are applied.
     pub(crate) term: Option<u64>,
     pub(crate) clock: LeaseClock,
     pub(crate) waiting: HashMap<TicketId, Vec<Acquirer>>,
@@ -80,7 +92,10 @@ pub(crate) struct InFlight {
     pub(crate) replies: Vec<ReplyTo>,
 }
 
-/// A renewal that waits for its round. Dropping it lets the expiry go on.
+/// A renewal that waits for a quorum to confirm the leader.
+///
+/// While this value lives, the lease does not expire, so a renewal that arrived in time cannot lose
+/// to a slow quorum round. Dropping the value lets the lease expire again.
 #[derive(Debug)]
 pub(crate) struct Renewing<'a> {
     hub: &'a Hub,
@@ -89,16 +104,19 @@ pub(crate) struct Renewing<'a> {
     received: Instant,
 }
 
-/// Why a renewal cannot start from memory.
+/// Why the leader cannot renew a lease from its memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CannotRenew {
     /// This node does not lead.
     NotLeading,
-    /// The lease has no deadline here: check the confirmed state.
+    /// The leader has no deadline for the lease. The caller confirms the leadership, and then looks
+    /// in the lock table to see whether the lease has ended.
     NotTimed,
-    /// Its end is proposed: wait for the outcome.
+    /// A command that ends the lease has been proposed, and cannot be withdrawn. The caller waits
+    /// for its outcome.
     Expiring,
-    /// An operator drains its only grant.
+    /// An operator is draining the lease's only grant: it runs until its deadline, and cannot be
+    /// renewed.
     Draining,
 }
 
@@ -125,22 +143,27 @@ impl Hub {
         self.memory().term
     }
 
-    /// `None` unless this node leads.
+    /// The ages of the oldest waiter and the oldest grant; `None` unless this node leads.
     pub(crate) fn oldest(&self, table: &LockTable) -> Option<Oldest> {
         let memory = self.memory();
         memory.term.map(|_| memory.ages.oldest(table))
     }
 
-    /// Makes waiters fail with `ShuttingDown` when the leadership ends.
+    /// Notes that the node is shutting down. When its leadership ends, open requests then fail with
+    /// `ShuttingDown` instead of an unknown outcome.
     pub(crate) fn leave(&self) {
         self.leaving.store(true, Ordering::Release);
     }
 
-    /// Starts `term`. Every lease gets its full TTL from `won_at`; a long delay since then counts
-    /// as an outage. The caller holds the table lock, so nothing is applied meanwhile.
+    /// Builds the leader's memory for `term` from the lock table.
+    ///
+    /// The previous leader's deadlines are unknown, so every lease gets its full TTL from `won_at`,
+    /// the moment of the election. Clients could not renew between then and now, so a long delay is
+    /// added as an outage. The caller holds the table lock, so no entry is applied meanwhile.
     pub(crate) fn begin(&self, term: u64, won_at: Instant, table: &LockTable) {
         let now = runtime::now();
-        // A snapshot may have replaced the table since they were counted.
+        // The counts of groups follow the events of applied entries. A snapshot replaces the table
+        // without any events, so the counts may be wrong, and must be taken again.
         self.groups.forget();
         let mut memory = self.memory();
         memory.forget();
@@ -173,8 +196,9 @@ impl Hub {
                 Some(at)
             }
         };
-        // The old leader's connections are gone. A ticket with a request id stays, and gets no grant
-        // until its client reconnects.
+        // The connections of all waiters ended with the previous leader. A ticket without a request
+        // id can never be resumed, so it leaves at once. A ticket with one is detached: it keeps
+        // its place for a while, but gets no grant until its client repeats the request.
         for ticket in table.tickets() {
             let (id, attachment) = (ticket.id, ticket.attachment);
             let ttl_ms = table.lease(ticket.lease).map_or(0, |(_, ttl_ms)| ttl_ms);
@@ -211,7 +235,8 @@ impl Hub {
         }
     }
 
-    /// Holds back the expiry of a lease until the renewal's round has ended.
+    /// Begins a renewal that arrived at `received`. The lease cannot expire until the returned
+    /// value is completed or dropped.
     pub(crate) fn start_renewal(
         &self,
         lease: LeaseId,
@@ -235,7 +260,8 @@ impl Hub {
         self.memory().clock.deadline(lease)
     }
 
-    /// The last renewal of a lease, which only the leader knows.
+    /// The wall-clock time of a lease's last renewal. Only the leader knows it, because renewals
+    /// are not written to the log.
     pub(crate) fn renewed_at_ms(&self, lease: LeaseId) -> Option<u64> {
         self.memory().clock.renewed_at_ms(lease, runtime::wall_clock_ms)
     }
@@ -267,17 +293,24 @@ impl Hub {
 
 /// What the leader's memory adds to the response to a renewal.
 pub(crate) struct Renewal {
+    /// Until when the client may rely on the lease.
     pub(crate) promised: Instant,
+    /// When the service may end the lease. This is never before `promised`.
     pub(crate) deadline: Instant,
     /// Lost grants that were reported for a full TTL and can be forgotten.
     pub(crate) reported: Vec<Token>,
-    /// A grant that is drained later ends no earlier than `promised`.
+    /// The grants of the lease that are being drained, and which this renewal does not extend. A
+    /// grant whose drain begins after this renewal ends no earlier than `promised`.
     pub(crate) draining: Vec<Draining>,
 }
 
 impl Renewing<'_> {
-    /// Renews the lease after a quorum confirmed `term` in a round that began after the receipt.
-    /// The response will report `lost`. Returns `None` if the term is over or the lease is ending.
+    /// Extends the lease by its TTL, counted from when the renewal arrived. Returns `None` if the
+    /// term is over, or the lease is ending or being drained.
+    ///
+    /// A quorum must have confirmed `term` in a round that began after the renewal arrived
+    /// (invariant 17). Otherwise a deposed leader could promise time that its successor does not
+    /// know of. `lost` lists the lost grants that the response will report.
     pub(crate) fn complete(self, term: u64, lost: &[LostGrant]) -> Option<Renewal> {
         let Self { hub, lease, received, .. } = self;
         let mut memory = hub.memory();
@@ -288,7 +321,7 @@ impl Renewing<'_> {
         if timed.ends_soon() || timed.draining {
             return None;
         }
-        // The work of `drop`, without taking the lock again.
+        // Do the work of `drop` here, and skip `drop` itself, which would lock the memory again.
         timed.renewing = timed.renewing.saturating_sub(1);
         std::mem::forget(self);
         let ttl = timed.ttl();
@@ -323,7 +356,8 @@ impl Memory {
         proposed.chain(waiting.into_values().flatten().map(ReplyTo::Acquire)).collect()
     }
 
-    /// Whether a batch has been in flight for so long that commits must be stalled.
+    /// Whether a batch has been in flight for longer than `SILENT`, which means that commits are
+    /// stalled.
     pub(crate) fn is_stalled(&self, now: Instant) -> bool {
         self.batches.values().any(|batch| now.saturating_duration_since(batch.handed) > SILENT)
     }
@@ -332,14 +366,18 @@ impl Memory {
         self.clock.get(lease).is_some_and(|timed| timed.renewing > 0)
     }
 
-    /// While its only grant passes on, a renewal of the lease waits for the outcome.
+    /// Sets whether a `PassOn` command for the only grant of `lease` is in flight.
+    ///
+    /// That command would end the lease. So while the flag is set, a renewal waits for the
+    /// command's outcome instead of promising more time.
     pub(crate) fn set_passing_on(&mut self, lease: LeaseId, passing_on: bool) {
         if let Some(timed) = self.clock.get_mut(lease) {
             timed.passing_on = passing_on;
         }
     }
 
-    /// Counts a slow entry as an outage: nothing else could commit meanwhile.
+    /// Counts an outage if an entry took longer than `SILENT` from `handed` until now, when it is
+    /// applied. Entries commit in order, so nothing after it could commit in that time.
     pub(crate) fn count_stall(&mut self, handed: Instant) {
         let now = runtime::now();
         self.applied_at = Some(now);
@@ -355,7 +393,10 @@ impl Memory {
         Some(self.applied_at.map_or(oldest, |applied_at| applied_at.max(oldest)))
     }
 
-    /// A draining grant ends at the deadline that its lease has now.
+    /// Schedules the end of a grant that an operator drains, for the current deadline of its lease.
+    ///
+    /// The holder keeps all the time that it was promised, but later renewals do not extend the
+    /// grant.
     pub(crate) fn drain(&mut self, grant: &leasehold_core::outcome::Grant) {
         let at = self.clock.deadline(grant.lease).unwrap_or_else(runtime::now);
         let promised = self.clock.promised(grant.lease).unwrap_or(at);

@@ -15,7 +15,7 @@ pub enum TransferError {
         /// The node's id.
         id: u64,
     },
-    /// It has no vote.
+    /// The target is a learner, which cannot lead.
     #[error("node {id} is a learner, and only a voter can lead: promote it first")]
     Learner {
         /// The node's id.
@@ -32,7 +32,7 @@ pub enum TransferError {
     Behind {
         /// The node's id.
         id: u64,
-        /// Its lag.
+        /// How many log entries the target lacks.
         entries: u64,
     },
     /// The target can run fewer policies than the leader.
@@ -57,7 +57,7 @@ pub enum TransferError {
     NotDone {
         /// The node's id.
         id: u64,
-        /// How long it had, in milliseconds.
+        /// How long this node waited for the target to take over, in milliseconds.
         within_ms: u64,
     },
     /// Another node won the election.

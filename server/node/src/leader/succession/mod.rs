@@ -1,14 +1,15 @@
-//! Chooses the next leader, whenever the present one gives up its role.
+//! Chooses the next leader, whenever the current one gives up its role.
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | this one | what the leader knows of the voters; transfers on request and before a shutdown |
 //! | `rank` | which voters are eligible on each occasion, and their order |
-//! | `watch` | the troubles for which a leader hands over by itself |
+//! | `watch` | the problems for which a leader hands over by itself |
 //! | `pace` | the pause between those hand-overs |
 //! | `transfer` | the ways to pass the role on |
 //!
-//! A leader that dies or loses its quorum chooses nobody. Then the voters elect one (`cluster::failover`).
+//! A leader that dies or loses its quorum chooses nobody. Then the voters elect one
+//! (`cluster::failover`).
 
 mod error;
 mod pace;
@@ -34,12 +35,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-/// Tells which enforced policies the members cannot run. The node itself knows no policies.
+/// Tells which enforced policies each member cannot run, so that the leadership goes to a member
+/// that can. A higher layer implements this, because the node crate knows nothing of policies.
 pub trait PolicyLacks: Send + Sync {
-    /// What this node lacks; `None` if no policy is in use.
+    /// The enforced bindings that this node cannot run; `None` if no policy is in use.
     fn own(&self) -> Option<Lacks>;
 
-    /// What each member that answers lacks, by its id.
+    /// Asks the members which enforced bindings they cannot run. Members that do not answer are
+    /// left out of the result.
     fn of_members(&self) -> BoxFuture<'_, BTreeMap<u64, Lacks>>;
 }
 
@@ -54,7 +57,8 @@ pub(crate) struct Succession {
 }
 
 impl Succession {
-    /// Hands over to the voter that an operator has named, or to the best one. Returns the new leader.
+    /// Transfers the leadership to the voter that an operator has `named`, or else to the best one.
+    /// Returns the new leader.
     pub(crate) async fn transfer(&self, named: Option<u64>) -> Result<u64, TransferError> {
         self.term()?;
         if named == Some(self.replica.id) {
@@ -74,7 +78,7 @@ impl Succession {
         self.candidates().await.on_request(named)
     }
 
-    /// Hands over before a shutdown, if this node leads other voters.
+    /// Transfers the leadership before a shutdown, if this node leads and there are other voters.
     pub(crate) async fn depart(&self) {
         if self.term().is_err() || self.replica.is_sole_voter() {
             return;
@@ -97,7 +101,8 @@ impl Succession {
         leading.ok_or_else(|| TransferError::NotLeader { leader: self.replica.leader() })
     }
 
-    /// Asks the voters how they are. A silent member delays that by a second, in which the leader serves on.
+    /// Asks the other voters for their status, to rank them as successors. A member that does not
+    /// answer delays this by a second, during which the leader keeps serving.
     async fn candidates(&self) -> Candidates {
         let policies = self.policies().filter(|policies| policies.own().is_some());
         let asking = OptionFuture::from(policies.as_ref().map(|policies| policies.of_members()));
@@ -130,6 +135,8 @@ impl Succession {
         }
     }
 
+    /// Describes voter `id` for the ranking, from Raft's replication metrics and from the voter's
+    /// own `report`, if it has answered.
     fn voter(&self, id: u64, report: Option<&Report>, lacks: Option<Lacks>) -> Voter {
         let raft = self.replica.raft.data_metrics().borrow_watched().clone();
         let lease = Duration::from_millis(self.replica.timing.election_max_ms);
@@ -148,7 +155,9 @@ impl Succession {
         let reaches_quorum = network.is_some_and(|it| it.round_trip_us.is_some());
         let uncallable = network.and_then(|it| it.uncallable_leader);
         let is_disk_idle = network.is_some_and(|it| !it.is_syncing);
-        // A new leader commits nothing before its own first entry, which is the last of its log.
+        // Whether the voter lacks the entry whose commit the leader waits for. For a leader that
+        // serves, that is its oldest unapplied entry. A new leader commits nothing before its own
+        // first entry, which is the last of its log, so any lag counts.
         let lacks_entry = if self.replica.is_leading() {
             status.log_index < self.awaited_index()
         } else {
@@ -173,7 +182,8 @@ impl Succession {
         }
     }
 
-    /// How many other voters the sender of the report reaches. Releases before 0.5.0 tell of none.
+    /// How many other voters the sender of `report` can reach. Releases before 0.5.0 do not report
+    /// this, and count as reaching none.
     fn reach_of(&self, report: &Report) -> usize {
         report.notes.as_ref().map_or(0, |notes| self.count_voters(&notes.reached))
     }
@@ -182,7 +192,8 @@ impl Succession {
         reached.iter().filter(|member| self.replica.is_voter(member.id)).count()
     }
 
-    /// The oldest entry that this node, as the leader, has not applied.
+    /// The index of the oldest log entry that this leader has not applied; `None` if it has applied
+    /// all, or does not lead.
     fn awaited_index(&self) -> Option<u64> {
         let last = self.replica.raft.data_metrics().borrow_watched().last_log?.index;
         let next = self.replica.shared.applied()?.index + 1;
@@ -190,7 +201,8 @@ impl Succession {
     }
 }
 
-/// Whether a member has answered in this round, or a voter that has answered reaches it.
+/// Whether member `id` is known to be running: it has answered in this round, or a voter that
+/// answered can reach it.
 fn is_running(round: &Round, id: u64) -> bool {
     let has_answered = round.get(&id).is_some_and(|one| one.reply.is_ok());
     let voters = round.values().filter(|one| one.voter);

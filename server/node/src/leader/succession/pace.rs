@@ -1,12 +1,15 @@
-//! Spaces out the hand-overs that nobody asked for, because each interrupts all clients.
+//! Spaces out automatic leadership transfers, because each one interrupts all clients.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long a voter must have been better off than the leader. Nodes that share a disk see it fill a
-/// moment apart, and nodes that compile a policy together finish a moment apart.
+/// How long a voter must have been a better leader than this node before it gets the leadership.
+///
+/// A brief advantage means nothing: nodes that share a disk see it fill a moment apart, and nodes
+/// that compile the same policy finish a moment apart.
 const STEADY: Duration = Duration::from_secs(1);
-/// The pause after an attempt. It is longer than a failed transfer takes under any profile.
+/// The least time between two automatic transfers. It is longer than a failed transfer takes under
+/// any Raft profile.
 const PAUSE: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -16,8 +19,11 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Takes the voters that could relieve this node now, best first. Returns the one to hand over to, if
-    /// it is time.
+    /// Returns the voter to hand over to now, if any. `ranked` lists the voters that would solve
+    /// the leader's problem, best first.
+    ///
+    /// The result is the best voter that has been in that list for `STEADY`. After each choice,
+    /// nobody is chosen for `PAUSE`.
     pub(super) fn choose(&mut self, ranked: &[u64], now: Instant) -> Option<u64> {
         self.eligible_since.retain(|id, _| ranked.contains(id));
         for id in ranked {

@@ -1,10 +1,10 @@
 //! The ranking, through all kinds of leaders and voters.
 
-use super::Trouble::{DiskFull, EntriesLost, PolicyMissing, Uncallable, VoterCutOff};
+use super::Problem::{DiskFull, EntriesLost, PolicyMissing, Uncallable, VoterCutOff};
 use super::*;
 
-const RELIEFS: [Occasion; 3] =
-    [Occasion::Trouble(DiskFull), Occasion::Trouble(PolicyMissing), Occasion::Trouble(VoterCutOff)];
+const TRANSFERS: [Occasion; 3] =
+    [Occasion::Problem(DiskFull), Occasion::Problem(PolicyMissing), Occasion::Problem(VoterCutOff)];
 
 fn lacking(names: &str) -> Fitness {
     let lacks = names.split_whitespace().map(|name| (Some(name.into()), name.to_owned()));
@@ -37,7 +37,7 @@ fn of_three(leader: Fitness, voters: &[Voter]) -> Candidates {
 #[test]
 fn on_every_occasion_a_sound_voter_comes_before_a_flawed_one_with_a_longer_log() {
     let sound = Voter { lag: 9, cannot_call: true, ..voter(3, lacking("")) };
-    let others = [Occasion::Request, Occasion::Departure, Occasion::Trouble(Uncallable)];
+    let others = [Occasion::Request, Occasion::Departure, Occasion::Problem(Uncallable)];
     let mut flawed: Vec<Voter> = every_fitness().into_iter().map(|it| voter(2, it)).collect();
     // That is the one fitness without a flaw.
     flawed[1].is_healthy = false;
@@ -46,7 +46,7 @@ fn on_every_occasion_a_sound_voter_comes_before_a_flawed_one_with_a_longer_log()
         for leader in every_fitness() {
             let candidates = of_three(leader, &voters);
             assert_eq!(candidates.rank(Occasion::Departure), [3, 2]);
-            for occasion in RELIEFS.into_iter().chain(others) {
+            for occasion in TRANSFERS.into_iter().chain(others) {
                 assert_ne!(candidates.rank(occasion).first(), Some(&2), "{candidates:?}");
             }
         }
@@ -55,22 +55,22 @@ fn on_every_occasion_a_sound_voter_comes_before_a_flawed_one_with_a_longer_log()
 
 #[test]
 fn hand_overs_that_nobody_asked_for_come_to_an_end() {
-    let relieves = |leader: &Fitness, next: &Fitness| {
+    let solves = |leader: &Fitness, next: &Fitness| {
         let candidates = of_three(leader.clone(), &[voter(2, next.clone())]);
-        RELIEFS.iter().any(|occasion| !candidates.rank(*occasion).is_empty())
+        TRANSFERS.iter().any(|occasion| !candidates.rank(*occasion).is_empty())
     };
     let mut leaders = every_fitness();
     for _ in every_fitness() {
         let mut successors = every_fitness();
-        successors.retain(|next| leaders.iter().any(|leader| relieves(leader, next)));
+        successors.retain(|next| leaders.iter().any(|leader| solves(leader, next)));
         leaders = successors;
     }
     assert!(leaders.is_empty(), "these are in a circle: {leaders:?}");
 }
 
 #[test]
-fn a_trouble_is_relieved_only_by_a_voter_that_can_grant() {
-    let troubled = Fitness { is_full: true, reaches: 1, ..lacking("a") };
+fn a_problem_is_solved_only_by_a_voter_that_can_grant() {
+    let impaired = Fitness { is_full: true, reaches: 1, ..lacking("a") };
     let sound = voter(2, lacking(""));
     let unable = [
         Voter { is_healthy: false, ..sound.clone() },
@@ -78,9 +78,9 @@ fn a_trouble_is_relieved_only_by_a_voter_that_can_grant() {
         Voter { lag: LAG_MAX + 1, ..sound.clone() },
         voter(2, Fitness { is_full: true, ..lacking("") }),
     ];
-    for occasion in RELIEFS {
-        assert_eq!(of_three(troubled.clone(), &[voter(2, lacking(""))]).rank(occasion), [2]);
-        assert!(of_three(troubled.clone(), &unable).rank(occasion).is_empty());
+    for occasion in TRANSFERS {
+        assert_eq!(of_three(impaired.clone(), &[voter(2, lacking(""))]).rank(occasion), [2]);
+        assert!(of_three(impaired.clone(), &unable).rank(occasion).is_empty());
     }
 }
 
@@ -89,11 +89,11 @@ fn a_leader_resigns_only_for_a_quorum_that_would_elect_the_successor() {
     let stuck =
         |id, lag| Voter { lag, cannot_call: true, awaits_entry: true, ..voter(id, lacking("")) };
     let one = of_three(lacking(""), &[stuck(2, 5), voter(3, lacking(""))]);
-    assert!(one.rank(Occasion::Trouble(Uncallable)).is_empty());
-    assert!(one.rank(Occasion::Trouble(EntriesLost)).is_empty());
+    assert!(one.rank(Occasion::Problem(Uncallable)).is_empty());
+    assert!(one.rank(Occasion::Problem(EntriesLost)).is_empty());
     let both = of_three(lacking(""), &[stuck(2, 5), stuck(3, 4)]);
-    assert_eq!(both.rank(Occasion::Trouble(Uncallable)), [3, 2]);
-    assert_eq!(both.rank(Occasion::Trouble(EntriesLost)), [3]);
+    assert_eq!(both.rank(Occasion::Problem(Uncallable)), [3, 2]);
+    assert_eq!(both.rank(Occasion::Problem(EntriesLost)), [3]);
 }
 
 #[test]
@@ -101,9 +101,9 @@ fn a_voter_that_is_cut_off_counts_for_that_quorum_and_a_dead_one_does_not() {
     let stuck = Voter { lag: 5, awaits_entry: true, cannot_call: true, ..voter(2, lacking("")) };
     let dead = Voter { id: 3, lag: 5, ..Voter::default() };
     let cut_off = Voter { is_cut_off: true, ..dead.clone() };
-    for trouble in [EntriesLost, Uncallable] {
+    for problem in [EntriesLost, Uncallable] {
         let rank =
-            |voters: &[Voter]| of_three(lacking(""), voters).rank(Occasion::Trouble(trouble));
+            |voters: &[Voter]| of_three(lacking(""), voters).rank(Occasion::Problem(problem));
         assert_eq!(rank(&[stuck.clone(), cut_off.clone()]), [2]);
         assert!(rank(&[stuck.clone(), dead.clone()]).is_empty());
         assert!(rank(&[voter(2, lacking("")), cut_off.clone()]).is_empty(), "a quorum serves");
@@ -115,7 +115,7 @@ fn a_leader_stays_if_each_node_can_call_only_the_next() {
     let next = Voter { cannot_call: true, ..voter(2, lacking("")) };
     let previous = Voter { id: 3, is_cut_off: true, calls_leader: true, ..Voter::default() };
     let ring = of_three(lacking(""), &[next, previous]);
-    assert!(ring.rank(Occasion::Trouble(Uncallable)).is_empty());
+    assert!(ring.rank(Occasion::Problem(Uncallable)).is_empty());
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_voter_that_needs_a_snapshot_counts_for_that_quorum_but_is_no_successor() {
     let far_behind = Voter { id: 3, lag: 5_000, needs_snapshot: true, ..stuck.clone() };
     let cut_off = Voter { id: 2, is_cut_off: true, ..Voter::default() };
     let rank =
-        |voters: &[Voter]| of_three(lacking(""), voters).rank(Occasion::Trouble(EntriesLost));
+        |voters: &[Voter]| of_three(lacking(""), voters).rank(Occasion::Problem(EntriesLost));
     assert_eq!(rank(&[stuck, far_behind.clone()]), [2]);
     assert!(rank(&[cut_off, far_behind]).is_empty());
 }

@@ -11,7 +11,8 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::pin::pin;
 use std::time::Duration;
 
-/// For this many elections a leader that has resigned does not stand. Its log is the longest, and would win.
+/// For this many election time-outs, a leader that has resigned does not stand for election. Its
+/// log is the longest, so it would win and bring its problem back.
 const ELECTIONS_SAT_OUT: u32 = 3;
 
 /// How long a leader that has left its term waits for the next one. The voters save four votes in a
@@ -19,15 +20,20 @@ const ELECTIONS_SAT_OUT: u32 = 3;
 const ELECTED_WITHIN: Duration = Duration::from_secs(10);
 
 impl Succession {
-    /// Pauses the proposals, finishes those in flight, and then triggers the target's election. Returns the
-    /// new leader. Requests that queue meanwhile fail with `NoLeader`, so they are safe to retry.
+    /// Transfers the leadership to `target`. Returns the new leader, which may be another node.
+    ///
+    /// It pauses new proposals, waits briefly for those in flight, and then has the target start an
+    /// election. Requests that queue meanwhile fail with `NoLeader`. They never reached the log, so
+    /// they are safe to retry.
     pub(crate) async fn transfer_to(&self, target: u64) -> Result<u64, TransferError> {
         let leader = self.term()?;
         let held = self.batcher.hold().ok_or(TransferError::UnderWay)?;
-        // Raft would stand against the target after one election time-out, and split the vote.
+        // Keep this node from standing for election. Otherwise Raft would stand against the target
+        // after one election time-out, and split the vote.
         let _sitting_out = self.replica.guard.sit_out();
         let began = runtime::now();
-        // An entry that is still uncommitted then stays in the log for the next leader.
+        // Wait up to half an election time-out for the batches in flight. An entry that is still
+        // uncommitted after that stays in the log for the next leader.
         let election = self.replica.timing.election();
         let _ = runtime::timeout_at(began + election / 2, held.idle()).await;
         let trigger = self.replica.raft.trigger();
@@ -40,8 +46,9 @@ impl Succession {
         {
             return successor;
         }
-        // Raft takes no entry after a transfer, so this node must leave its term. It votes for the
-        // target, whose request may still be waiting for a slow disk.
+        // The target has not taken over in time. Raft accepts no more entries once a transfer has
+        // begun, so this node cannot go on leading, and must leave its term. It votes for the
+        // target, whose vote request may only be delayed by a slow disk.
         step_down(&self.replica, leader, Some(target)).await;
         tokio::select! {
             biased;
@@ -53,8 +60,11 @@ impl Succession {
         }
     }
 
-    /// Whether the target runs and has this node's whole log. Otherwise this node may be the only one
-    /// that can be elected.
+    /// Whether `target` can still win the election: it is running, and is not known to lack any of
+    /// this node's log.
+    ///
+    /// If it cannot, this node must stop waiting for it and stand again, because it may be the only
+    /// one that can be elected.
     fn can_win(&self, target: u64, round: &Round) -> bool {
         let own_last = self.replica.identity.log.last_id().map(|id| id.index);
         let report = round.get(&target).and_then(Surveyed::report);
@@ -64,7 +74,8 @@ impl Succession {
 
     /// Waits until another node leads a term after `before`.
     async fn await_successor(&self, before: CommittedLeader) -> Result<u64, TransferError> {
-        // Raft knows first. A caller that is told of the successor must not find this node leading.
+        // Raft learns of the successor before this node stops serving. Wait for that stop first, so
+        // that a caller who is told of the successor never finds this node still leading.
         let mut leading = self.replica.leading.clone();
         leading.wait_for(|now| *now != Some(before)).await.map_err(|_| TransferError::Stopping)?;
         let mut metrics = self.replica.raft.server_metrics();
@@ -81,7 +92,9 @@ impl Succession {
         }
     }
 
-    /// Hands over after this node's removal. No successor will tell it of its election, so it waits for none.
+    /// Hands the leadership over after this node has been removed from the cluster.
+    ///
+    /// It does not wait for the election, because the new leader sends nothing to a removed node.
     pub(super) async fn retire(&self, successor: Option<u64>) {
         let trigger = self.replica.raft.trigger();
         // These calls fail only if Raft has stopped.
@@ -92,7 +105,11 @@ impl Succession {
         let _ = trigger.refresh_server_state(None, None).await;
     }
 
-    /// Steps down, and asks the successor to stand. Unlike a transfer, this needs no entry to reach it.
+    /// Steps down, and asks `successor` to stand for election. Unlike a transfer, this works even
+    /// if no log entry can reach the successor.
+    ///
+    /// This node then stays out of the elections for a while, as long as the other voters are a
+    /// quorum without it.
     pub(super) async fn resign(&self, successor: u64) {
         let Ok(leader) = self.replica.raft.as_leader() else { return };
         self.metrics.step_downs.inc();
@@ -111,11 +128,13 @@ impl Succession {
         let Some(member) = self.replica.members().get_node(&successor).cloned() else { return };
         let mut client = PeerClient::new(self.replica.identity.clone(), successor, &member);
         let message = codec::encode_transfer(&TransferRequest::new(vote, successor, None));
-        // If it is lost, the election begins after Raft's time-out.
+        // A failure is ignored. If the message is lost, the voters begin an election anyway after
+        // Raft's time-out.
         let _ = client.call(message, self.replica.timing.awake()).await;
     }
 
-    /// Asks the members how they are, again and again, until `holds` fails or the time is over.
+    /// Polls the members' status once per heartbeat interval, until `holds` is false for a round or
+    /// `time` has passed.
     async fn wait_while(&self, time: Duration, holds: impl Fn(&Round) -> bool) {
         let until = runtime::now() + time;
         while runtime::now() < until && holds(&*self.survey.round().await) {

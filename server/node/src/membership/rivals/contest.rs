@@ -1,10 +1,14 @@
-//! Decides whether a node gives way to its rivals, from plain values.
+//! Decides whether a node gives way to its rivals. There is no I/O here. The rules R1 to R5 are at
+//! the top of the parent module.
 
 use crate::cluster_id::Lineage;
 use crate::codec::Standing;
 use std::time::Duration;
 
-/// The time for two looks of the rival, each of which may wait for a silent address.
+/// How long a node waits for a weaker rival to give way, before it gives way itself (R2).
+///
+/// That is enough for the rival to look for its own rivals twice, even if each look waits for an
+/// address that does not answer.
 const GIVES_WAY_WITHIN: Duration = Duration::from_secs(10);
 
 /// A node of another cluster.
@@ -12,7 +16,8 @@ const GIVES_WAY_WITHIN: Duration = Duration::from_secs(10);
 pub(super) struct Rival {
     pub(super) address: String,
     pub(super) standing: Standing,
-    /// False for a node that this one knows of only by its call.
+    /// Whether the rival's address is in this node's `--peers` or `--join`. If not, this node knows
+    /// of the rival only because the rival has called it.
     pub(super) is_listed: bool,
 }
 
@@ -22,41 +27,48 @@ pub(super) enum Phase {
     Serving,
 }
 
-/// The node that decides.
+/// This node, with the facts that decide whether it gives way to a rival.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Contestant {
     pub(super) phase: Phase,
     pub(super) standing: Standing,
     pub(super) is_sole_voter: bool,
-    /// It was restored or recovered, is still alone, and has granted nothing.
+    /// Whether the node was restored or recovered, is still the only member, and has granted
+    /// nothing since.
     pub(super) is_unused_restore: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     GoOn,
-    /// This rival is weaker, and still has time to give way.
+    /// This rival is expected to give way, and still has time to do so. The node looks again later.
     Await(Rival),
     GiveWay(Rival),
 }
 
 impl Contestant {
-    /// Weighs this node against its strongest rival (R2), for which it has `waited` so far.
+    /// Decides whether this node gives way, by comparing it with the strongest rival that can stop
+    /// it (R2). `waited` is how long it has already waited for a rival to give way.
     pub(super) fn decide(&self, rivals: &[Rival], waited: Duration) -> Verdict {
         let strongest = rivals.iter().filter(|it| self.heeds(it)).max_by_key(|it| it.standing);
         let Some(rival) = strongest.cloned() else { return Verdict::GoOn };
-        // The quorum of a starting cluster comes and goes. An unused rival may have seen it, and
-        // be giving way already.
+        // A node that is in use never gives way at once to an unused rival, even if only the rival
+        // has a quorum now. The quorum of a starting cluster comes and goes. The rival may have
+        // seen this node with a quorum and be giving way already, and then both would stop.
         let has_more_to_lose = self.standing.is_used && !rival.standing.is_used;
         let is_outranked = self.standing < rival.standing && !has_more_to_lose;
-        // A node without a quorum does not get far enough in its start to look for rivals.
+        // Waiting for a rival without a quorum is pointless. It does not get far enough in its
+        // start to look for rivals, so it will never give way.
         let will_stay = !rival.standing.has_quorum || waited >= GIVES_WAY_WITHIN;
         if is_outranked || will_stay { Verdict::GiveWay(rival) } else { Verdict::Await(rival) }
     }
 
-    /// Whether the rival can stop this node at all (R1, R3, R4 and R5).
+    /// Whether `rival` can make this node give way at all, whatever their standings (R1, R3, R4 and
+    /// R5).
     pub(super) fn heeds(&self, rival: &Rival) -> bool {
-        // A stale address in another cluster must not stop a service that is in use.
+        // A rival that has only called this node can stop nothing but an unused restore (R3).
+        // Otherwise an outdated address in another cluster's settings could stop a service that is
+        // in use.
         if !rival.is_listed && !self.is_unused_restore {
             return false;
         }

@@ -1,20 +1,26 @@
 //! Keeps two clusters from serving the same clients.
 //!
-//! A start without peers, a restore or a recovery makes a cluster of one. Under the settings of
-//! another cluster it would grant the locks of that one. A *rival* is a node of another cluster at an
-//! address that this node was given.
+//! A start without peers, a restore or a recovery makes a cluster of one node. If that node has the
+//! settings of another cluster's member, clients reach both clusters, and both grant the same
+//! locks. A *rival* is a node of another cluster at an address in this node's `--peers` or
+//! `--join`. To *give way* to a rival is to stop serving and exit.
 //!
-//! - **R1** A sole voter can give way at any time. Any other node can do so only at its start, if no
-//!   member of its own cluster serves yet. Every node keeps looking for rivals, and reports them.
-//! - **R2** It gives way at once to a rival of a higher [`Standing`]. One of a lower standing has a
-//!   few seconds to give way first, which it cannot if it knows no address of this node.
-//! - **R3** A restored directory that has granted nothing gives way for good: it is barred. It also
-//!   takes a node of another cluster that calls it for a rival. Any other node only exits.
-//! - **R4** A rival without a quorum stops only a sole voter that is starting. It may be a lost node
-//!   that has come back, which must not end the service that has replaced it.
-//! - **R5** A cluster of several voters gives way only to one that may be its successor, by their ids.
+//! - **R1** A sole voter can give way at any time. Any other node can do so only at its start, if
+//!   no member of its own cluster serves yet. Every node keeps looking for rivals, and reports
+//!   them.
+//! - **R2** A node gives way at once to a rival of a higher [`Standing`], unless the node is in use
+//!   and the rival is not. Otherwise a rival with a quorum has a few seconds to give way first. If
+//!   it stays, for example because it knows no address of this node, this node gives way after all.
+//! - **R3** A restored directory that has granted nothing gives way for good: it is barred from
+//!   starting again. Such a node also treats any node of another cluster that calls it as a rival.
+//!   Any other node that gives way only exits.
+//! - **R4** A rival without a quorum stops only a sole voter that is starting. That rival may be a
+//!   lost node that has come back, which must not end the service that has replaced it.
+//! - **R5** A cluster of several voters gives way only to a cluster that may be its successor, that
+//!   is, restored or recovered to replace it. The ids of the clusters tell their ancestry.
 //!
-//! Every node listens before it looks, so of two that start together at least one sees the other.
+//! Every node listens for peers before it looks for rivals. So of two nodes that start together, at
+//! least one sees the other.
 
 mod contest;
 
@@ -35,13 +41,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longer than a lookup and a connection to a node that answers.
+/// How long a node waits for an answer from a possible rival. This is longer than a DNS lookup and
+/// a connection to a running node take.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
-/// Two clusters that come within reach of each other both serve for this long.
+/// How often a sole voter that serves looks for rivals. Two clusters that come within reach of each
+/// other may both serve for this long before one notices.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The same for a node that only reports its rivals.
+/// How often a serving node in a cluster of several voters looks for rivals. It never gives way,
+/// and only reports them (R1).
 const REPORT_EVERY: Duration = Duration::from_secs(5);
-/// The pause of a starting node, which waits for a rival to give way.
+/// How often a starting node looks again while it waits for a rival to give way.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// What a node has found at the addresses that it was given.
@@ -58,9 +67,10 @@ pub struct Surroundings {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct OtherCluster {
-    /// Where it is.
+    /// The address at which the node of the other cluster answers.
     pub address: String,
-    /// Whether this node may give way to it after a cold start.
+    /// Whether this node could give way to the other cluster at its next start, if no member of its
+    /// own cluster is serving then.
     pub may_stop_a_start: bool,
 }
 
@@ -73,7 +83,8 @@ pub(crate) struct Rivals<'a> {
 }
 
 impl Rivals<'_> {
-    /// Returns once no rival is in the way of this node's start.
+    /// Looks for rivals at this node's start. Returns once the node may serve, or fails if it has
+    /// given way.
     pub(crate) async fn clear(&self) -> Result<(), StartError> {
         let is_sole_voter = self.replica.is_sole_voter();
         if !is_sole_voter && self.own_cluster_serves() {
@@ -103,7 +114,8 @@ impl Rivals<'_> {
         Ok(())
     }
 
-    /// Returns when this node, which serves, has given way.
+    /// Keeps looking for rivals while this node serves. Returns only if the node has given way,
+    /// with the error that it must exit with.
     pub(crate) async fn watch(&self) -> StartError {
         let mut met_at = None;
         loop {
@@ -153,14 +165,17 @@ impl Rivals<'_> {
         })
     }
 
-    /// Whether this node looks only for its report, because no rival can stop it any more.
+    /// Whether no rival can stop this node any more, because it has finished its start and is not
+    /// the sole voter (R1). It then looks for rivals only to report them.
     fn only_reports(&self) -> bool {
         !self.replica.is_sole_voter() && self.replica.membership.waits_for().is_none()
     }
 
-    /// Stops serving, and bars a restored directory that has granted nothing (R3).
+    /// Stops serving because of a rival, and returns the error to exit with. A restored directory
+    /// that has granted nothing is also barred from starting again (R3).
     async fn give_way(&self, Rival { address, standing, .. }: Rival) -> StartError {
-        // No grant may be on its way while this node decides that it has made none.
+        // Refuse new requests, and wait for the batches in flight. Otherwise a grant could be
+        // committed just after this node has found that it has granted nothing.
         self.replica.refusing.set();
         let held = self.batcher.hold();
         let is_idle = match &held {
@@ -170,7 +185,8 @@ impl Rivals<'_> {
         if is_idle.is_none() || !self.replica.is_unused_restore() {
             return StartError::Rival { address };
         }
-        // Nor may one follow while the node shuts down.
+        // Leak the guard, so that the batcher stays paused. Otherwise a queued acquire could still
+        // be granted while the barred node shuts down.
         std::mem::forget(held);
         self.batcher.fail_queued(&Failure::ShuttingDown);
         let advice = if standing.has_quorum {
@@ -200,6 +216,8 @@ impl Rivals<'_> {
         all.into_iter().filter(|address| **address != own).cloned().collect()
     }
 
+    /// Finds the rivals at the addresses of `--peers` and `--join`, and at the address of any node
+    /// of another cluster that has called lately.
     async fn look(&self) -> Vec<Rival> {
         let mut listed = self.listed();
         if self.only_reports() {
@@ -214,11 +232,14 @@ impl Rivals<'_> {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// The standing of the node at this address, if it is of another cluster.
+    /// The standing of the node at `address`, which is a peer address or a URL; `None` unless a
+    /// node of another cluster answers there.
     async fn ask(&self, address: &str) -> Option<Standing> {
         let own = self.replica.standing()?;
         if !is_url(address) {
-            // An earlier release tells nothing, and will not give way. It may be a lost node.
+            // A node of an earlier release reports no standing and never gives way, so it gets the
+            // highest standing. But it may be a lost node that has come back. So if this node is in
+            // use, that rival counts as having no quorum, which limits what it can stop (R4).
             let of_earlier_release = Standing {
                 has_quorum: !own.is_used,
                 is_used: true,
@@ -233,10 +254,14 @@ impl Rivals<'_> {
             if let Some(standing) = self.ask_peer(peer).await.into_iter().flatten().max() {
                 return Some(standing);
             }
-            // It may have given way between the two questions. A node closes its URL first.
+            // The peer address told no standing, perhaps because the node has given way since its
+            // URL answered. A node closes its URL before its peer port, so asking the URL again
+            // shows whether it still runs.
             there = self.ask_url(address, own.cluster).await?;
         }
-        // If each of two took the other for used, both would give way.
+        // The URL does not tell whether a lone node has granted anything. So it counts as used only
+        // if it has other members, or this node is used too. If two unused nodes each took the
+        // other for used, both would give way.
         let is_used = there.has_members || own.is_used;
         let NodeAtUrl { has_quorum, serves, cluster, .. } = there;
         Some(Standing { has_quorum, is_used, serves, cluster })
@@ -247,9 +272,12 @@ impl Rivals<'_> {
         runtime::timeout_at(runtime::now() + ANSWERED_WITHIN, asking).await?
     }
 
-    /// One item for each node of another cluster at this address: its standing, if it tells it.
+    /// Greets every node that the peer address resolves to. Returns one item for each node of
+    /// another cluster: its standing, or `None` if its release reports none.
     async fn ask_peer(&self, address: &str) -> Vec<Option<Standing>> {
-        // A look that is only for the report must not bar a restored node, which may be the real successor.
+        // A restored node that learns the caller's address treats the caller as a rival, and may
+        // bar itself (R3). It may be the real successor of this cluster, so a node that only
+        // reports rivals does not tell its address.
         let introduction = if self.only_reports() {
             Introduction::WithoutAddress
         } else {

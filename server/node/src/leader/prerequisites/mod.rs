@@ -1,10 +1,15 @@
-//! What a new leader commits before any other command: a grant pause, and a token jump.
+//! What a new leader must commit before it grants anything: a grant pause, and a token jump.
 //!
-//! Even a release could issue a token to a waiter. And any other command would stamp the state with
-//! the present time, while the jump is measured from its last stamp.
+//! - The **grant pause** is needed if the end of the log may have been lost. The lost entries may
+//!   have granted locks that clients still use, so new grants wait until those leases are over.
+//! - The **token jump** is needed after a [cold start](crate::cluster::witness), when the state may
+//!   be an old copy. The cluster may have gone on after that copy was made, and issued tokens that
+//!   the copy knows nothing of. It issued fewer than 1,000 a millisecond, so a jump of 1,000 for
+//!   each millisecond of the state's age passes them all.
 //!
-//! After a [cold start](crate::cluster::witness), the state may be an old copy. Its lost future has
-//! issued fewer than 1,000 tokens a millisecond, so a jump by the age of the state passes them all.
+//! Both must come before every other command, not only before acquires. A release could hand its
+//! lock to a waiter, which issues a token. And every command stamps the state with the current
+//! time, which would erase the age from which the jump is computed.
 
 mod plan;
 
@@ -19,15 +24,18 @@ use plan::{Plan, Winner};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Returns whether the winner of this term may serve. If not, it may try again.
+/// Commits the grant pause and the token jump, if this leader needs them. Returns whether it may
+/// serve. If not, the caller may try again for as long as this node leads.
 ///
-/// The commit has no time limit but `term_ends`: each new try would owe a new jump, and be as slow.
-pub(crate) async fn pay(
+/// The commit has no time-out, and is abandoned only when `term_ends` completes. With a time-out, a
+/// leader on slow disks might never serve: the state ages during each attempt, so the next attempt
+/// would need a new jump, and be just as slow.
+pub(crate) async fn fulfil(
     replica: &Replica,
     leader: CommittedLeader,
     term_ends: impl Future<Output = ()>,
 ) -> bool {
-    let owes_jump = owes_jump(replica, leader).await;
+    let needs_jump = needs_jump(replica, leader).await;
     let snapshot = replica.raft.data_metrics().borrow_watched().snapshot;
     let snapshot_term = snapshot.map_or(0, |id| id.leader_id.term);
     let winner = Winner {
@@ -35,8 +43,8 @@ pub(crate) async fn pay(
         term: leader.term,
         stamped_term: replica.shared.stamped_term.load(Ordering::Relaxed).max(snapshot_term),
         has_other_members: replica.members().nodes().count() > 1,
-        owes_jump,
-        pause: replica.guard.log_end().owed,
+        needs_jump,
+        pause: replica.guard.log_end().required_pause,
         now_ms: runtime::wall_clock_ms(),
     };
     let plan = winner.plan(&replica.shared.table.read());
@@ -58,12 +66,15 @@ pub(crate) async fn pay(
     }
 }
 
-async fn owes_jump(replica: &Replica, leader: CommittedLeader) -> bool {
+/// Whether the token jump is switched on, and this leader's election was a cold start.
+async fn needs_jump(replica: &Replica, leader: CommittedLeader) -> bool {
     let is_on = TokenJump::of(&replica.shared.table.read()) == TokenJump::On;
     let within = replica.timing.awake();
     is_on && replica.witnesses.is_cold_start(leader.term, &replica.quorum(), within).await
 }
 
+/// Writes `batch` straight to Raft, because the batcher proposes nothing until this node serves.
+/// Returns whether the batch was applied before `term_ends` completed.
 async fn commit(replica: &Replica, batch: Batch, term_ends: impl Future<Output = ()>) -> bool {
     let last_token = || replica.shared.table.read().last_token().0;
     if let Some(Command::RaiseTokenFloor { floor }) = batch.commands.last() {
@@ -74,14 +85,16 @@ async fn commit(replica: &Replica, batch: Batch, term_ends: impl Future<Output =
         );
     }
     let was_unused = replica.restored.is_unused(&replica.shared.table.read());
-    let is_paid = tokio::select! {
+    let is_committed = tokio::select! {
         written = replica.raft.client_write(Arc::new(batch)) => written.is_ok(),
         () = term_ends => false,
     };
-    if is_paid && was_unused {
+    // A restored directory counts as unused while its last token equals a saved mark. This batch
+    // has raised the last token without granting anything, so the mark must follow.
+    if is_committed && was_unused {
         let mark = Arc::clone(&replica.restored);
         let last_token = last_token();
         runtime::blocking(move || mark.follow_jump(last_token)).await;
     }
-    is_paid
+    is_committed
 }

@@ -1,11 +1,12 @@
-//! Decides what the winner of an election owes, from plain values.
+//! Decides what the winner of an election must do before it serves. There is no I/O here.
 
 use crate::log_end::GrantPause;
 use leasehold_core::command::{Action, Administer};
 use leasehold_core::restore::JUMP_A_MS;
 use leasehold_core::{Command, LockTable, Principal};
 
-/// Terms are skipped at ten a second, which no cluster keeps up by elections.
+/// After a cold start, the leader skips one term for this many tokens of the jump. That is ten
+/// terms for each second of the state's age, more than any cluster uses up by elections.
 const TOKENS_A_TERM: u64 = 100 * JUMP_A_MS;
 
 /// What the winner of an election knows beside its lock table.
@@ -13,12 +14,13 @@ const TOKENS_A_TERM: u64 = 100 * JUMP_A_MS;
 pub(super) struct Winner {
     pub(super) id: u64,
     pub(super) term: u64,
-    /// The term of the last entry that has stamped the state.
+    /// The term of the last entry that set the state's time stamp. Skipped terms count from here.
     pub(super) stamped_term: u64,
     pub(super) has_other_members: bool,
-    /// The token jump is on, and the start was cold.
-    pub(super) owes_jump: bool,
-    /// The pause that the vote guard has agreed to, which may have been paid long ago.
+    /// Whether the token jump is switched on, and the election was a cold start.
+    pub(super) needs_jump: bool,
+    /// The newest grant pause that the vote guard has agreed to after a possible loss of log
+    /// entries. It may have been committed long ago, which `GrantPause::is_pending` tells.
     pub(super) pause: GrantPause,
     pub(super) now_ms: u64,
 }
@@ -27,9 +29,12 @@ pub(super) struct Winner {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Plan {
     Serve,
-    /// It commits these in one batch, because a pause counts as paid once the tokens have passed its floor.
+    /// Commit these commands in a single batch, and then serve.
+    ///
+    /// A grant pause counts as committed once the last token has reached its floor. If the jump
+    /// were committed by itself, it could pass that floor, and the pause would never be made.
     Commit(Vec<Command>),
-    /// It stands for the term after this one.
+    /// Give up the current term, move on to `term`, and stand for election in the term after it.
     SkipTo {
         term: u64,
     },
@@ -38,18 +43,21 @@ pub(super) enum Plan {
 impl Winner {
     pub(super) fn plan(&self, table: &LockTable) -> Plan {
         let floor = table.token_floor_by_age(self.now_ms);
-        let jump = if self.owes_jump { floor.saturating_sub(table.last_token().0) } else { 0 };
+        let jump = if self.needs_jump { floor.saturating_sub(table.last_token().0) } else { 0 };
         if let Some(term) = self.term_to_skip_to(jump) {
             return Plan::SkipTo { term };
         }
         let mut commands = Vec::new();
         if self.pause.is_pending(table) {
-            // Every voter has agreed to the pause, and so knows its command version.
+            // The pause needs the fourth command version. Raising the version without asking the
+            // members is safe: every voter has agreed to the pause, so its release knows that
+            // version.
             commands.push(Command::RaiseCommandVersion { to: Command::FOURTH });
             commands.push(self.pause_grants());
         }
         if jump > 0 {
-            // A new cluster stays at the first version while one of its members is away.
+            // The jump needs the second command version. A new cluster may still be at the first,
+            // because it does not raise the version while one of its members is unreachable.
             if table.command_version() < Command::SECOND {
                 commands.push(Command::RaiseCommandVersion { to: Command::SECOND });
             }
@@ -58,14 +66,22 @@ impl Winner {
         if commands.is_empty() { Plan::Serve } else { Plan::Commit(commands) }
     }
 
-    /// The lost future has had terms too. If this leader wrote in one of them, a member that returns
-    /// from there would take other entries for its own. If it stayed below them, that member would
-    /// depose it. So terms jump as tokens do. So far the leader has written only a blank entry.
+    /// The term that this leader must skip to after a cold start; `None` if it can keep its term.
+    ///
+    /// If the state is an old copy, the cluster went through further terms after the copy was made,
+    /// and a member that still has those terms may come back. If this leader had written entries in
+    /// one of the same terms, that member would mistake them for its own, because Raft identifies
+    /// an entry by term and index. If this leader stayed below those terms, that member would
+    /// depose it. So terms jump with the age of the state, as tokens do.
+    ///
+    /// Leaving the current term loses nothing, since the leader has written only a blank entry in
+    /// it.
     fn term_to_skip_to(&self, jump: u64) -> Option<u64> {
         let terms = jump / TOKENS_A_TERM;
-        // The state ages during the next election, whose winner must not skip again.
+        // Half of the distance counts as having skipped. The state keeps ageing during the election
+        // that follows a skip, so with the full distance each winner would skip again.
         let has_skipped = self.term >= self.stamped_term + terms / 2;
-        (self.owes_jump && self.has_other_members && !has_skipped)
+        (self.needs_jump && self.has_other_members && !has_skipped)
             .then_some(self.stamped_term + terms)
     }
 
@@ -92,13 +108,13 @@ mod tests {
         let mut all = Vec::new();
         for pause in [GrantPause::default(), GrantPause { floor: 70, ttl_ms: 9_000 }] {
             for now_ms in [0, WRITTEN_MS, WRITTEN_MS + 1, WRITTEN_MS + 900, 86_400_000] {
-                for owes_jump in [false, true] {
+                for needs_jump in [false, true] {
                     all.extend([false, true].map(|has_other_members| Winner {
                         id: 1,
                         term: 4,
                         stamped_term: 3,
                         has_other_members,
-                        owes_jump,
+                        needs_jump,
                         pause,
                         now_ms,
                     }));
@@ -109,7 +125,7 @@ mod tests {
     }
 
     /// Follows the plans until the winner serves.
-    fn pay(winner: &mut Winner, election_ms: u64) -> LockTable {
+    fn follow_plans(winner: &mut Winner, election_ms: u64) -> LockTable {
         let mut table = LockTable::default();
         table.apply(Header { term: winner.stamped_term, at_ms: WRITTEN_MS }, &[]);
         for _ in 0..4 {
@@ -129,15 +145,15 @@ mod tests {
     }
 
     #[test]
-    fn every_winner_pays_just_what_it_owes_however_slow_its_elections_are() {
+    fn every_winner_commits_just_its_prerequisites_however_slow_its_elections_are() {
         for election_ms in [0, 100, 60_000] {
             for mut winner in every_winner() {
-                let table = pay(&mut winner, election_ms);
+                let table = follow_plans(&mut winner, election_ms);
                 let age_ms = winner.now_ms.saturating_sub(WRITTEN_MS);
-                let jump = if winner.owes_jump { age_ms * JUMP_A_MS } else { 0 };
+                let jump = if winner.needs_jump { age_ms * JUMP_A_MS } else { 0 };
                 assert_eq!(table.last_token().0, jump.max(winner.pause.floor), "{winner:?}");
                 assert_eq!(table.pause_ms(), winner.pause.ttl_ms, "{winner:?}");
-                if winner.owes_jump && winner.has_other_members {
+                if winner.needs_jump && winner.has_other_members {
                     assert!(winner.term > age_ms / 200, "{winner:?}");
                 } else {
                     assert_eq!(winner.term, 4, "{winner:?}");
