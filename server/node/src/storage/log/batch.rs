@@ -8,7 +8,8 @@ use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// These limits keep a long backlog from delaying the first acknowledgement.
+/// The most operations in one commit. Together with `BYTES_MAX`, this splits a long queue into
+/// several commits, so that the first operations are acknowledged without waiting for all others.
 const OPS_MAX: usize = 8192;
 const BYTES_MAX: usize = 8 << 20;
 
@@ -30,6 +31,7 @@ impl Waiting {
 #[derive(Default)]
 pub(super) struct WriteBatch {
     pub(super) waiting: Vec<Waiting>,
+    /// The id and the encoded size of each entry in the batch.
     pub(super) written: Vec<(LogId, usize)>,
     pub(super) purged: bool,
     /// The newest `committed` in the batch.
@@ -60,7 +62,8 @@ impl WriteBatch {
         self.written.iter().any(|(written, _)| *written == id)
     }
 
-    /// A truncation may remove entries of the same batch.
+    /// Forgets the batch's entries from index `next` on. A truncation may follow their append
+    /// within one batch, and they must not be marked as durable then.
     pub(super) fn truncate(&mut self, next: u64) {
         self.written.retain(|(id, _)| id.index < next);
     }

@@ -1,4 +1,7 @@
-//! What the durable frames add up to. The writer and a restart both apply them here.
+//! The durable state of the log: its vote, its bounds, and where each entry is in the file.
+//!
+//! The writer applies each frame here after its sync, and a restart applies the stored frames with
+//! the same code. So both arrive at the same state.
 
 use super::record::Record;
 use crate::codec;
@@ -8,35 +11,41 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
-/// The limits of one read from the file.
+/// The most entries in one read from the file. `PIECE_BYTES` limits the size of that read.
 pub(super) const PIECE_COUNT: usize = 1024;
 const PIECE_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) incarnation: u128,
-    /// The node's id, once it has run.
+    /// The id of the node that owns the log. `None` until a node has started on it.
     pub(crate) node: Option<u64>,
     pub(crate) vote: Option<Vote>,
     pub(super) was_member: bool,
     pub(super) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
-    /// Consecutive entries.
+    /// Where each entry is stored, in the order of the indexes and without gaps.
     entries: VecDeque<Place>,
+    /// Records that end at or before this position are skipped, because the last checkpoint already
+    /// includes their effect.
     replay_from: u64,
 }
 
-/// The positions of an entry and of its frame.
+/// Where an entry is in the write-ahead log: the position of its frame, and the range of its own
+/// bytes.
 #[derive(Debug)]
 struct Place {
     id: LogId,
+    /// The command version that a release must know to read the entry.
     needs: u16,
     frame: u64,
     bytes: Range<u64>,
 }
 
 impl Contents {
-    /// Applies the body of the frame at position `frame`, or a checkpoint to empty contents.
+    /// Applies the records in `body`, which is the body of the frame at position `frame`.
+    ///
+    /// At a start, the first call passes the note of the last checkpoint, with position 0.
     pub(super) fn apply(&mut self, frame: u64, mut body: &[u8]) -> io::Result<()> {
         let body_end = frame + (HEAD_BYTES + body.len()) as u64;
         while !body.is_empty() {
@@ -62,7 +71,8 @@ impl Contents {
     }
 
     fn append(&mut self, entry: &[u8], frame: u64, end: u64) -> io::Result<()> {
-        // An unpurged log may start at any index; openraft chooses it.
+        // Each entry must follow the previous one. Only a log without entries and without a purge
+        // accepts any index, because openraft chooses the first.
         let expected = self.last().map(|id| id.index + 1);
         let bad =
             |what| io::Error::other(format!("Raft log entry {} {what}", expected.unwrap_or(0)));
@@ -75,8 +85,11 @@ impl Contents {
         Ok(())
     }
 
-    /// The first frame that a log with this `end` still needs, and the records that replace all
-    /// before its first entry.
+    /// Computes a checkpoint, which lets the write-ahead log reuse the space of purged entries.
+    ///
+    /// Returns the position of the oldest frame that is still needed, and a note whose records
+    /// restate what the earlier records said, such as the vote. A log without entries needs no
+    /// frame before its `end`.
     pub(super) fn checkpoint(&self, end: u64) -> (u64, Vec<u8>) {
         let (frame, from) =
             self.entries.front().map_or((end, end), |it| (it.frame, it.bytes.start));
@@ -87,7 +100,8 @@ impl Contents {
             self.vote.map(Record::Vote),
             self.committed.map(Record::Committed),
             self.purged.map(Record::Purge),
-            // Last, or it would hide the others.
+            // `ReplayFrom` must come last. Once `apply` has read it, it skips records at low
+            // positions, which would include the rest of this note.
             Some(Record::ReplayFrom(from)),
         ];
         let mut note = Vec::new();
@@ -95,7 +109,7 @@ impl Contents {
         (frame, note)
     }
 
-    /// The highest version of commands in an entry.
+    /// The command version that a release must know to read all entries of the log.
     pub(crate) fn needs(&self) -> u16 {
         self.entries.iter().map(|place| place.needs).max().unwrap_or(0)
     }
@@ -112,7 +126,8 @@ impl Contents {
         index.saturating_sub(self.first_index()).min(self.entries.len() as u64) as usize
     }
 
-    /// Whether exactly this entry is in the file, or was and is purged.
+    /// Whether the file has an entry with exactly this index and term, or the index has been
+    /// purged.
     pub(super) fn holds(&self, id: LogId) -> bool {
         self.purged.is_some_and(|purged| id.index <= purged.index)
             || self.entries.get(self.count_below(id.index)).is_some_and(|place| place.id == id)
@@ -124,7 +139,8 @@ impl Contents {
         ends.map_or(0, |(first, last)| last.bytes.end - first.bytes.start)
     }
 
-    /// The positions of the first entries of `from..to`, as many as make one read.
+    /// The byte ranges of the first entries with indexes in `from..to`, as many as one read may
+    /// fetch (`PIECE_COUNT`, `PIECE_BYTES`).
     pub(super) fn piece(&self, from: u64, to: u64) -> Vec<Range<u64>> {
         let places = self.entries.range(self.count_below(from)..).take(PIECE_COUNT);
         let limit = places.clone().next().map_or(0, |first| first.bytes.start + PIECE_BYTES);

@@ -1,4 +1,4 @@
-//! Reads a whole log without changing it, and builds a new one.
+//! Reads an existing log without changing it (`Found`), and builds a new log (`Image`).
 
 use super::contents::Contents;
 use super::record::Record;
@@ -11,17 +11,19 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The size of the frames in a new log, and its spare space.
+/// The size at which a frame of a new log is closed, and also the spare space that the log starts
+/// with.
 const IMAGE_STEP: usize = 256 << 10;
 
-/// A log that is read and checked.
+/// An existing log that has been read and checked, but is not yet open for writing.
 pub(crate) struct Found {
     pub(crate) contents: Contents,
     pub(crate) wal: Recovered,
 }
 
 impl Found {
-    /// Reads all entries, so that a gap or damage is refused at the start.
+    /// Reads and checks the whole log, so that a missing or damaged entry is found at the start of
+    /// the node, and not when it is needed.
     pub(crate) fn read(medium: Arc<dyn Medium>) -> io::Result<Self> {
         let (replay, mut contents) = (Replay::begin(medium)?, Contents::default());
         contents.apply(0, replay.note())?;
@@ -29,7 +31,8 @@ impl Found {
         Ok(Self { contents, wal })
     }
 
-    /// Reads the entries up to the first damage.
+    /// Reads a damaged log up to the first damage, and ignores the rest. The result cannot be
+    /// written to.
     pub(crate) fn salvage(medium: Arc<dyn Medium>) -> io::Result<Self> {
         let (replay, mut contents) = (Replay::begin(medium)?, Contents::default());
         contents.apply(0, replay.note())?;
@@ -48,7 +51,8 @@ impl Found {
     }
 }
 
-/// The entries at these positions, or none if a purge has freed the first.
+/// Reads and decodes the entries in the byte ranges `places`. Returns none if a purge has meanwhile
+/// freed the space of the first.
 pub(super) fn read_piece(stream: &Stream, places: &[Range<u64>]) -> io::Result<Vec<Entry>> {
     let Some((first, last)) = places.first().zip(places.last()) else { return Ok(Vec::new()) };
     let Some(bytes) = stream.read(first.start..last.end)? else { return Ok(Vec::new()) };
@@ -57,7 +61,7 @@ pub(super) fn read_piece(stream: &Stream, places: &[Range<u64>]) -> io::Result<V
     entries.map(|entry| codec::decode_entry(entry).map_err(io::Error::other)).collect()
 }
 
-/// A new log, in memory.
+/// A new log that is built in memory, and then saved as a whole.
 pub(crate) struct Image {
     memory: Arc<Memory>,
     wal: Wal,
@@ -73,7 +77,8 @@ impl Image {
         Ok(image)
     }
 
-    /// The log of a restored node, whose state ends with `last`.
+    /// The log of a restored node, whose snapshot ends with the entry `last`. It has no entries,
+    /// counts as purged up to `last`, and has a vote for `node` in the term of `last`.
     pub(crate) fn after(incarnation: u128, node: u64, last: LogId) -> io::Result<Self> {
         let leader_id = LeaderId { term: last.leader_id.term, voted_for: node };
         let mut image = Self::new(incarnation)?;
@@ -97,7 +102,7 @@ impl Image {
         Ok(self.memory)
     }
 
-    /// Writes the file and syncs it.
+    /// Writes the new log to a file at `path`, and syncs it.
     pub(crate) fn save(self, path: &Path) -> io::Result<()> {
         let mut file = File::create(path)?;
         file.write_all(&self.finish()?.0.lock())?;

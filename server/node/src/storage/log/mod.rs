@@ -1,8 +1,12 @@
 //! The Raft log: one file and one writer thread.
 //!
-//! `storage` puts openraft's operations into `queue`. `writer` commits them one `batch` at a time.
-//! `reader` reads from `tail` in memory, then from the `file`. That is a `wal` of `record`s, which
-//! add up to its `contents`.
+//! `storage` puts openraft's operations into the `queue`, and the `writer` thread writes and syncs
+//! them one `batch` at a time. The `reader` takes new entries from the `tail` in memory, and older
+//! ones from the `file`. The file is a write-ahead log (`wal`) of `record`s. Replaying the records
+//! gives the log's `contents`.
+//!
+//! A *commit* here is one write and sync of the file. `committed` is something else: the id of the
+//! newest entry that Raft knows to be on a quorum.
 //!
 //! Invariants:
 //!
@@ -10,10 +14,12 @@
 //!   is acknowledged any more.
 //! - **L2** Votes, appends, truncations and purges take effect in the order in which openraft
 //!   asked for them.
-//! - **L3** The stored `committed` names an entry that the file holds, or one before them all.
+//! - **L3** The stored `committed` names an entry that is in the file or has been purged. openraft
+//!   could not start otherwise.
 //! - **L4** An entry is in memory or in the file at any moment between its append and its purge.
-//! - **L5** A commit is acknowledged only after the watermark has it.
-//! - **L6** No committed entry is truncated.
+//! - **L5** A commit is acknowledged only after it has been written to the watermark file, by which
+//!   a restart notices that the log has lost its end.
+//! - **L6** No entry that Raft has committed is truncated.
 
 mod batch;
 mod contents;
@@ -52,31 +58,36 @@ use writer::Writer;
 
 pub(crate) const FILE: &str = "log.wal";
 
-/// Measurements of one durable commit.
+/// The size and the timings of one write and sync of the log, for metrics.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LogSync {
     pub(crate) entries: usize,
     /// Bytes of the encoded entries.
     pub(crate) bytes: usize,
-    /// How long its oldest request had waited.
+    /// How long the oldest operation in the commit had waited in the queue.
     pub(crate) queued: Duration,
-    /// Encoding and writing.
+    /// The time spent on encoding and writing, before the sync.
     pub(crate) write: Duration,
     pub(crate) sync: Duration,
 }
 
-/// The last save of a vote.
+/// When this node last saved a vote, and how long that took.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct VoteSaved {
     pub(crate) at: Instant,
     took: Duration,
-    /// As `took`, if the vote or the commit before it was as slow. One stall does not make a disk slow.
+    /// An estimate of how long this disk needs to save a vote, so that elections can wait for it.
+    ///
+    /// This equals `took` only if the previous vote or the preceding sync was similarly slow, or if
+    /// this is the first vote. Otherwise it is lower, so that a single stall does not count as a
+    /// slow disk.
     pub(crate) usually_takes: Duration,
 }
 
 /// Called on the writer thread after each durable commit, before any acknowledgement.
 pub(crate) trait LogObserver: Send + Sync + 'static {
-    /// Must be quick: the next commit waits for it.
+    /// Receives the measurements of a commit. It must return quickly, because the next commit waits
+    /// for it.
     fn synced(&self, sync: &LogSync);
 }
 
@@ -84,13 +95,15 @@ pub(crate) trait LogObserver: Send + Sync + 'static {
 pub(crate) struct LogSetup {
     pub(crate) observer: Arc<dyn LogObserver>,
     pub(crate) fatal: Fatal,
-    /// Bytes of durable entries kept in memory for readers.
+    /// How many bytes of entries stay in memory after their sync, so that readers need not go to
+    /// the file.
     pub(crate) tail_bytes: usize,
-    /// `None` for a log that is not in a data directory.
+    /// The file that records how far the log has been acknowledged. `None` for a log that is not in
+    /// a data directory.
     pub(crate) watermark: Option<Arc<Watermark>>,
 }
 
-/// A shared handle. Dropping the last clone stops the writer.
+/// A shared handle to the Raft log. Dropping the last clone stops the writer thread.
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     core: Arc<Core>,
@@ -103,29 +116,31 @@ struct Core {
     writer: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Shared between the writer and the handles.
+/// The state that the writer thread shares with the handles and the readers.
 struct View {
     tail: Mutex<Tail>,
     contents: Mutex<Contents>,
     stream: Arc<Stream>,
     spare_bytes: AtomicU64,
-    /// The newest `committed` that was saved or found.
+    /// The newest committed entry that openraft has reported, or else the one read at the start. It
+    /// may not be on disk yet.
     committed: Mutex<Option<LogId>>,
-    /// When the commit began that is being written.
+    /// When the writer began its current write and sync. `None` while it is idle.
     writing_since: Mutex<Option<Instant>>,
     vote_saved: Mutex<Option<VoteSaved>>,
     /// How long the last commit has waited for the disk.
     last_sync: Mutex<Duration>,
-    /// The node is known to have been a member of its cluster.
+    /// Whether this node is known to have been a member of its cluster.
     was_member: AtomicBool,
 }
 
 impl LogStore {
-    /// Marks the file as that of `node`, and starts the writer.
+    /// Records in the log that it belongs to `node`, and starts the writer thread.
     pub(crate) fn start(found: Found, node: u64, setup: LogSetup) -> io::Result<Self> {
         let Found { mut contents, wal } = found;
         contents.node = Some(node);
-        // openraft cannot start with a `committed` beyond the end of the log.
+        // openraft cannot start with a `committed` that the log lacks, so fall back to the last
+        // purged entry. A lower value is safe, because Raft learns again what is committed.
         let committed = contents.committed.filter(|id| contents.holds(*id)).or(contents.purged);
         let stream = Arc::clone(wal.stream());
         let mut wal = wal.resume()?;
@@ -158,17 +173,19 @@ impl LogStore {
         self.core.view.contents.lock().bytes_from(index.map_or(0, |index| index + 1))
     }
 
-    /// What can be written even on a full disk.
+    /// How many bytes the log can still write into the space that its file has allocated, even if
+    /// the disk is full.
     pub(crate) fn spare_bytes(&self) -> u64 {
         self.core.view.spare_bytes.load(Ordering::Relaxed)
     }
 
-    /// The least that [`Self::grow`] adds.
+    /// The smallest number of bytes by which [`Self::grow`] extends the file.
     pub(crate) fn step_bytes(&self) -> u64 {
         self.core.view.stream.step_bytes()
     }
 
-    /// Adds at least `bytes` of spare space, or nothing. Blocks.
+    /// Extends the file by at least `bytes` of spare space. If the disk lacks the space, it fails
+    /// and adds none. Blocks the calling thread.
     pub(crate) fn grow(&self, bytes: u64) -> io::Result<()> {
         let (done, grown) = mpsc::channel();
         self.submit(Op::Grow { bytes, done })?;
@@ -179,22 +196,28 @@ impl LogStore {
         self.last_id().map(|id| id.index)
     }
 
-    /// The newest entry, synced or not. Raft compares this one in a vote.
+    /// The id of the newest entry, whether synced or not. Raft compares a candidate's log with this
+    /// id when it decides on a vote.
     pub(crate) fn last_id(&self) -> Option<LogId> {
         self.core.view.tail.lock().last()
     }
 
-    /// Whether this entry is in the file, or its index is purged.
+    /// Whether the file contains the entry `id`. Any id at a purged index counts as contained.
     pub(crate) fn holds(&self, id: LogId) -> bool {
         self.core.view.contents.lock().holds(id)
     }
 
-    /// Rises whenever the log may have lost an entry to a leader that lacks it.
+    /// A counter that rises whenever a leader truncates this log, or sends a snapshot that is newer
+    /// than its last entry.
+    ///
+    /// Either may remove an entry that the leader lacks. So what a caller has learnt about the
+    /// log's content holds only while the counter stays the same.
     pub(crate) fn rewrites(&self) -> u64 {
         self.core.view.tail.lock().rewrites
     }
 
-    /// Persists beside the vote that this node has been a member. Only the first call writes.
+    /// Records in the log's file that this node has been a member of its cluster. Only the first
+    /// call writes, and it does not wait for the sync.
     pub(crate) fn note_member(&self) {
         if !self.core.view.was_member.swap(true, Ordering::Relaxed)
             && let Err(error) = self.submit(Op::Member)
@@ -203,12 +226,13 @@ impl LogStore {
         }
     }
 
-    /// Whether the node is known to have been a member, in this run or one before.
+    /// Whether this node is known to have been a member of its cluster, in this run or an earlier
+    /// one.
     pub(crate) fn was_member(&self) -> bool {
         self.core.view.was_member.load(Ordering::Relaxed)
     }
 
-    /// For how long the disk has been busy with the current commit.
+    /// How long the current write and sync has been running. Zero while the writer is idle.
     pub(crate) fn busy_for(&self) -> Duration {
         self.core.view.writing_since.lock().map_or(Duration::ZERO, crate::runtime::since)
     }
@@ -222,7 +246,8 @@ impl LogStore {
         self.core.queue.len()
     }
 
-    /// Writes the queue and the newest `committed`, and stops the writer. Blocks.
+    /// Writes all queued operations and the newest `committed`, and stops the writer thread. Blocks
+    /// the calling thread.
     pub(crate) fn close(&self) -> Result<(), StorageFault> {
         self.core.stop();
         self.core.queue.fault().map_or(Ok(()), Err)
@@ -236,11 +261,12 @@ impl LogStore {
 impl Core {
     fn stop(&self) {
         self.queue.close();
-        // The writer runs Raft's tasks, so it may drop the last handle itself.
+        // Raft's tasks can run on the writer thread, so that thread may drop the last handle. It
+        // must not join itself.
         let is_other =
             |thread: &mut JoinHandle<()>| thread.thread().id() != std::thread::current().id();
         if let Some(thread) = self.writer.lock().take_if(is_other) {
-            // A panic of the writer was reported by its sentinel.
+            // If the writer has panicked, its `Sentinel` has already reported that as a fault.
             let _ = thread.join();
         }
     }

@@ -18,13 +18,14 @@ pub(super) enum Op {
         vote: Vote,
         done: oneshot::Sender<io::Result<()>>,
     },
-    /// Queued with the appends, so that its entry is written first.
+    /// Stores the id of the newest committed entry. It passes through the same queue as the
+    /// appends, so it is never written ahead of an earlier append.
     Committed(LogId),
-    /// The node is a member of its cluster.
+    /// Records that this node has been a member of its cluster.
     Member,
     TruncateAfter(Option<LogId>),
     Purge(LogId),
-    /// Adds spare space.
+    /// Extends the file by at least `bytes` of spare space.
     Grow {
         bytes: u64,
         done: mpsc::Sender<io::Result<()>>,
@@ -32,12 +33,13 @@ pub(super) enum Op {
 }
 
 impl Op {
-    /// Whether it wakes the writer.
+    /// Whether the operation wakes the writer. `Committed` does not: it is not worth a sync of its
+    /// own, and is written with the next other operation.
     pub(super) fn is_urgent(&self) -> bool {
         !matches!(self, Self::Committed(_))
     }
 
-    /// Fails the operation's callback.
+    /// Reports `fault` to the caller that waits for this operation, if there is one.
     pub(super) fn fail(self, fault: &StorageFault) {
         match self {
             Self::Append { done, .. } => done.io_completed(Err(fault.to_io())),
@@ -90,13 +92,15 @@ impl Queue {
         Ok(())
     }
 
-    /// Moves all operations to `into`. Blocks for an urgent one, without `patience` for ever.
-    /// Returns whether the queue is closed.
-    pub(super) fn take(&self, into: &mut VecDeque<Queued>, patience: Option<Duration>) -> bool {
+    /// Waits for an urgent operation or for the close, and then moves all queued operations to
+    /// `into`. Returns whether the queue is closed.
+    ///
+    /// The wait ends after `timeout` at the latest, if one is given.
+    pub(super) fn take(&self, into: &mut VecDeque<Queued>, timeout: Option<Duration>) -> bool {
         let mut state = self.state.lock();
         let is_idle = |state: &mut Backlog| state.urgent == 0 && !state.closed;
-        match patience {
-            Some(patience) => _ = self.ready.wait_while_for(&mut state, is_idle, patience),
+        match timeout {
+            Some(timeout) => _ = self.ready.wait_while_for(&mut state, is_idle, timeout),
             None => self.ready.wait_while(&mut state, is_idle),
         }
         state.urgent = 0;
@@ -105,7 +109,8 @@ impl Queue {
     }
 
     pub(super) fn len(&self) -> usize {
-        // A `committed` only rides along with other operations.
+        // `Committed` is not counted, because it stays queued on an idle log until another
+        // operation comes.
         self.state.lock().ops.iter().filter(|queued| queued.op.is_urgent()).count()
     }
 
@@ -118,7 +123,8 @@ impl Queue {
         self.state.lock().fault.clone()
     }
 
-    /// Refuses further operations and returns the queued ones.
+    /// Makes every later `push` fail with `fault`. Returns the operations that were still queued,
+    /// so that the caller can fail them too.
     pub(super) fn fail(&self, fault: &StorageFault) -> VecDeque<Queued> {
         let mut state = self.state.lock();
         state.fault = Some(fault.clone());

@@ -14,10 +14,13 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-/// A truncation may run between reading memory and reading the file.
+/// How often a read is attempted before missing entries count as a storage fault.
+///
+/// An attempt can fail harmlessly if the log is truncated between the look at memory and the read
+/// from the file.
 const TRIES: usize = 8;
 
-/// Reads concurrently with the writer.
+/// Reads entries of the log while the writer thread goes on writing.
 #[derive(Clone)]
 pub(crate) struct LogReader {
     pub(super) view: Arc<View>,
@@ -45,7 +48,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
         self.read(start, end, PIECE_COUNT).await
     }
 
-    /// Reads in pieces: at a restart the range is the whole log since the snapshot.
+    /// Streams the entries piece by piece, to bound the memory. At a restart, the range can be the
+    /// whole log since the snapshot.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -86,7 +90,9 @@ impl LogReader {
                 entries.extend(then);
                 return Ok(entries);
             }
-            // A purge explains the failure, however often it happens.
+            // If the log has meanwhile been purged beyond `from`, that explains the missing
+            // entries, and the attempt is not counted. Otherwise frequent purges could use up the
+            // attempts and stop a healthy node.
             tries += usize::from(self.view.tail.lock().first_index() <= from);
         }
         let cause = format!("log entries are missing between {start} and {end} (exclusive)");
@@ -100,13 +106,15 @@ impl LogReader {
         read.map_err(|cause| self.fail(cause.into()))
     }
 
-    /// A read error is fatal: the entry can be neither replicated nor applied.
+    /// Stops the node after a read error, because an unreadable entry can be neither replicated nor
+    /// applied.
     fn fail(&self, cause: AnyError) -> io::Error {
         self.fatal.raise(FILE, "read", cause).to_io()
     }
 }
 
-/// Whether the entries are consecutive from `from`, and reach `to` unless the count is limited.
+/// Whether a read of `from..to` has succeeded: the entries are consecutive from `from`, and reach
+/// `to`. A read with a `count_max` may end earlier, but needs at least one entry.
 fn is_whole(entries: &[Entry], from: u64, to: u64, count_max: usize) -> bool {
     let in_order = entries.iter().zip(from..).all(|(entry, index)| entry.log_id.index == index);
     let next = entries.last().map_or(from, |entry| entry.log_id.index + 1);
@@ -114,7 +122,8 @@ fn is_whole(entries: &[Entry], from: u64, to: u64, count_max: usize) -> bool {
 }
 
 fn read_range(view: &View, mut from: u64, to: u64, count_max: usize) -> io::Result<Vec<Entry>> {
-    // All under one lock: a truncation between two pieces would mix two logs.
+    // Locate all pieces under one lock. Otherwise a truncation between two pieces could make the
+    // result mix entries from before and after it.
     let (contents, mut pieces) = (view.contents.lock(), Vec::new());
     while from >= contents.first_index()
         && let piece = contents.piece(from, to)

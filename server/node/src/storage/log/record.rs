@@ -24,13 +24,15 @@ pub(crate) enum Record<'a> {
     Truncate(u64),
     /// Removes the entries up to this one.
     Purge(LogId),
-    /// The node has seen itself in the membership.
+    /// Says that the node has seen itself in the cluster's membership.
     Member,
     /// The id under which the node votes.
     Node(u64),
-    /// Created with the file, so a node that loses its vote loses its incarnation too.
+    /// A random id that is created with the file. If a node loses this file, and with it its vote,
+    /// it gets a new incarnation, so peers can tell that it is no longer the same member.
     Incarnation(u128),
-    /// In a checkpoint: it replaces all records that end by this position.
+    /// Appears only in a checkpoint. A replay skips all records that end at or before this
+    /// position, because the checkpoint includes their effect.
     ReplayFrom(u64),
 }
 
@@ -80,7 +82,8 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Encodes an entry in place. Returns its size.
+/// Appends an entry's record to `out`, encoding it there without a copy. Returns the size of the
+/// encoded entry.
 pub(super) fn write_entry(entry: &Entry, out: &mut Vec<u8>) -> usize {
     write_with(ENTRY, out, |out| codec::encode_entry(entry, out))
 }

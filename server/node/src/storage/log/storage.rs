@@ -24,14 +24,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        /// The log has one, and the watermark two.
+        /// Saving a vote takes one sync of the log, and one for each of the watermark's two copies.
         const SYNCS_OF_A_VOTE: u32 = 3;
         let expected = SYNCS_OF_A_VOTE * *self.core.view.last_sync.lock();
         let began = runtime::now();
         let (done, durable) = oneshot::channel();
         self.submit(Op::Vote { vote: *vote, done })?;
         durable.await.unwrap_or_else(|_| {
-            // The writer ended before it reached the vote.
+            // The sender was dropped: the writer thread ended without answering this vote.
             let closed = || StorageFault::new(super::FILE, "write", "the Raft log is closed");
             Err(self.core.queue.fault().unwrap_or_else(closed).to_io())
         })?;
@@ -43,7 +43,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    /// Written with a later batch: its own commit would double the syncs.
+    /// Queues the id of the newest committed entry, to be written with the next batch.
+    ///
+    /// Syncing it separately would double the number of syncs. If a crash loses it, Raft learns
+    /// again what is committed.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         let Some(id) = committed else { return Ok(()) };
         *self.core.view.committed.lock() = Some(id);
@@ -60,13 +63,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        // The tail first: an entry must be readable when this returns, and the writer marks it
-        // there as durable.
+        // Add the entries to the tail in memory before queueing them. openraft may read them as
+        // soon as this returns, and the writer must find them there to mark them as durable.
         self.core.view.tail.lock().append(&entries)?;
         self.submit(Op::Append { entries, done: callback })
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
+        // A committed entry is never truncated (L6). A leader asks for that only if its log has
+        // diverged from this node's, for example after a majority has lost data. This node may have
+        // applied the entry and cannot undo that, so it stops.
         let committed = *self.core.view.committed.lock();
         if let Some(lost) = committed.filter(|id| Some(id.index) > last_log_id.map(|id| id.index)) {
             let why = format!(

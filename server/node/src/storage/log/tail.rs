@@ -1,6 +1,7 @@
 //! The newest entries in memory, and the bounds of the log.
 //!
-//! This is openraft's view. It is ahead of the file by the queued operations.
+//! This is the log as openraft sees it. It already includes the operations that are still queued
+//! for the writer, so it is ahead of the file.
 
 use super::contents::Contents;
 use crate::types::{Batch, Entry, LogId, Payload};
@@ -13,14 +14,16 @@ use std::io;
 const SHARED_TEXT_BYTES: usize = 40;
 
 pub(super) struct Tail {
-    /// How often a leader has cut off the end of the log, or has replaced it with a snapshot.
+    /// How often a leader has truncated the log, or has sent a snapshot that is newer than the
+    /// log's last entry.
     pub(super) rewrites: u64,
-    /// Consecutive entries through `last`.
+    /// The newest entries, without gaps and ending with `last`.
     slots: VecDeque<Slot>,
-    /// The memory that the durable ones among them take.
+    /// The memory that the durable entries in `slots` take. Above `bytes_max`, the oldest are
+    /// evicted.
     bytes: usize,
     bytes_max: usize,
-    /// The first index ever written, which need not be 0.
+    /// The index of the first entry while nothing has been purged. It need not be 0.
     origin: u64,
     last: Option<LogId>,
     purged: Option<LogId>,
@@ -28,15 +31,18 @@ pub(super) struct Tail {
 
 struct Slot {
     entry: Entry,
-    /// Its size in memory once it is durable. Until then it must not leave memory.
+    /// The entry's size in memory, set once the entry is synced. While this is `None`, the file may
+    /// lack the entry, so it must not be evicted (L4).
     durable: Option<usize>,
 }
 
 /// Where the entries of a range are.
 pub(super) enum Plan {
-    /// All are in memory. A count limit may shorten the list.
+    /// The whole range is in memory, and these are its entries. A count limit may have shortened
+    /// the list.
     Memory(Vec<Entry>),
-    /// `start..end` is only in the file; `then` follows it.
+    /// The entries `start..end` must be read from the file. `then` has the entries from memory that
+    /// follow them.
     File { start: u64, end: u64, then: Vec<Entry> },
 }
 
@@ -103,7 +109,8 @@ impl Tail {
             let slot = self.slots.pop_front();
             self.forget(slot);
         }
-        // A snapshot can reach beyond the end of the log.
+        // `upto` is newer than the last entry: a leader's snapshot replaces this log's end, and may
+        // lack entries that were in it.
         if self.last.is_some() && self.last < Some(upto) {
             self.rewrites += 1;
         }
@@ -113,7 +120,11 @@ impl Tail {
         }
     }
 
-    /// Marks written entries, except those replaced meanwhile, and evicts the oldest.
+    /// Marks the `written` entries as durable, and then evicts the oldest durable entries until the
+    /// tail fits `bytes_max`.
+    ///
+    /// An entry that a truncation has replaced during the write has another id, so its replacement
+    /// is not marked.
     pub(super) fn mark_durable(&mut self, written: &[(LogId, usize)]) {
         for (id, encoded) in written {
             let Some(at) = id.index.checked_sub(self.first_in_memory()) else { continue };
@@ -135,7 +146,8 @@ impl Tail {
         self.bytes -= slot.and_then(|slot| slot.durable).unwrap_or(0);
     }
 
-    /// Locates the existing entries of `start..end`.
+    /// Tells which entries of `start..end` are in memory, and which only in the file. Indexes
+    /// outside the log are left out.
     pub(super) fn plan(&self, start: u64, end: u64, count_max: usize) -> Plan {
         let start = start.max(self.first_index());
         let end = end.min(self.next_index());
@@ -159,7 +171,8 @@ impl Tail {
     }
 }
 
-/// Estimates the memory of a decoded entry. Its encoded size stands for its texts and lists.
+/// Estimates the memory that a decoded entry takes. The `encoded` size serves as the estimate for
+/// its strings and lists.
 fn held_bytes(entry: &Entry, encoded: usize) -> usize {
     let Payload::Normal(batch) = &entry.payload else { return size_of::<Slot>() + encoded };
     let commands = batch.commands.capacity() * size_of::<Command>();
@@ -167,7 +180,8 @@ fn held_bytes(entry: &Entry, encoded: usize) -> usize {
     size_of::<Slot>() + size_of::<Batch>() + commands + boxed + encoded
 }
 
-/// What a frequent command keeps behind pointers, without the texts themselves.
+/// Estimates the heap overhead of an acquire or of opening a lease, without the bytes of the
+/// strings. Other commands count as 0.
 fn boxed_bytes(command: &Command) -> usize {
     let (own, metadata) = match command {
         Command::Acquire(acquire) => (size_of::<Acquire>(), &acquire.metadata),

@@ -20,9 +20,9 @@ pub(super) struct Writer {
     queue: Arc<Queue>,
     view: Arc<View>,
     setup: LogSetup,
-    /// Taken from the queue and not yet written.
+    /// Operations that have been taken from the queue, but are not yet written.
     backlog: VecDeque<Queued>,
-    /// Those who wait for a growth that has begun.
+    /// The callers of `grow` that wait for the new space to become usable.
     growing: Vec<mpsc::Sender<io::Result<()>>>,
 }
 
@@ -40,16 +40,19 @@ impl Writer {
 
     fn write_until_closed(&mut self) -> Result<(), StorageFault> {
         loop {
-            let patience = self.patience();
-            let is_closed = self.queue.take(&mut self.backlog, patience);
+            let timeout = self.idle_timeout();
+            let is_closed = self.queue.take(&mut self.backlog, timeout);
             if is_closed && self.backlog.is_empty() && !self.wal.is_rewriting() {
                 break;
             }
             let mut batch = WriteBatch::default();
-            // Raised before openraft sees the error, so that the node stops with this cause.
+            // Raise a failure as the node's fault before openraft sees it, so that the node stops
+            // with this cause, and not with a later error from openraft.
             let result = self.commit(&mut batch).map_err(|cause| self.raise(cause));
             let purged = batch.purged;
-            // Raft commits and applies right here, and proposes the next batch.
+            // The Raft tasks that the acknowledgements wake run on this thread at the end of the
+            // scope. They commit and apply the entries and propose the next batch, without waking
+            // another thread.
             inline::scope(|| batch.acknowledge(result.as_ref().copied()));
             result?;
             if purged {
@@ -63,11 +66,13 @@ impl Writer {
         closed.map_err(|cause| self.raise(cause))
     }
 
-    /// How long to wait for an operation before the next commit.
+    /// How long the writer waits for an operation before it commits anyway. `None` means for ever.
     ///
-    /// On an idle log, commits without a frame finish a rewrite of the header. A log is idle once it has
-    /// rested for as long as a sync takes: the entries of a busy cluster come with shorter pauses.
-    fn patience(&self) -> Option<Duration> {
+    /// A rewrite of the file's header needs further syncs. A busy log gets them for free from its
+    /// next commits, but an idle log must run empty commits for them. The log counts as idle after
+    /// a pause as long as its last sync, because the entries of a busy cluster arrive with shorter
+    /// pauses.
+    fn idle_timeout(&self) -> Option<Duration> {
         if !self.backlog.is_empty() {
             return Some(Duration::ZERO);
         }
@@ -84,7 +89,8 @@ impl Writer {
 
     fn commit(&mut self, batch: &mut WriteBatch) -> io::Result<()> {
         let (started, mut frame) = (crate::runtime::now(), Frame::new());
-        // From here on, because a growth already uses the disk.
+        // The disk counts as busy from here on, because an `Op::Grow` in the loop below already
+        // uses it.
         *self.view.writing_since.lock() = Some(started);
         while !batch.is_full()
             && let Some(queued) = self.backlog.pop_front()
@@ -97,8 +103,9 @@ impl Writer {
             }
             self.add(queued.op, batch, frame.buffer());
         }
-        // openraft may commit an entry that a quorum synced before this node did. Storing that id
-        // would keep the node from starting after a crash (L3).
+        // Store `committed` only if this frame or the file has that entry (L3). openraft may commit
+        // an entry that a quorum has synced before this node. After a crash, the stored id would
+        // then point beyond the log, and openraft could not start with it.
         if let Some(id) = batch.committed
             && (batch.holds(id) || self.view.contents.lock().holds(id))
         {
@@ -111,7 +118,8 @@ impl Writer {
         let write = crate::runtime::since(started);
         self.wal.sync()?;
         self.publish_space();
-        // Before the tail may drop the entries (L4).
+        // Make the entries readable from the file before `mark_durable` lets the tail drop them
+        // from memory (L4).
         let mut contents = self.view.contents.lock();
         contents.apply(at, frame.body())?;
         let (last, vote) = (contents.last(), contents.vote);
@@ -177,7 +185,8 @@ impl Writer {
 }
 
 impl Drop for Writer {
-    /// After a panic, nobody may go on waiting for an operation. The sentinel has raised the fault.
+    /// If the writer thread panics, fails all queued operations, so that no caller waits for ever.
+    /// The `Sentinel` in `run` has already raised the fault.
     fn drop(&mut self) {
         if std::thread::panicking()
             && let Some(fault) = self.setup.fatal.get()

@@ -1,4 +1,4 @@
-//! One commit in the stream. Integers are little-endian.
+//! A frame holds the bytes of one commit. Integers are little-endian.
 //!
 //! ```text
 //! tag     u64   the frame's position, xor the salt of the file
@@ -7,13 +7,15 @@
 //! body          padded with zeros to a multiple of 8 bytes
 //! ```
 //!
-//! The tag tells a frame from an older one in reused space, and from bytes that a client chose.
+//! The tag depends on the position, so an old frame in reused space is not taken for a new one. It
+//! also depends on the random salt, so bytes that a client has chosen are not taken for a frame.
 //!
-//! An *end mark* follows the last frame: the complement of the tag that will replace it.
+//! An *end mark* follows the last frame. It is the bitwise complement of the tag with which the
+//! next frame will overwrite it.
 
 use std::io;
 
-/// The bytes before the body.
+/// The size of a frame's head: its tag, checksum and length.
 pub(crate) const HEAD_BYTES: usize = 16;
 pub(super) const ALIGN: usize = 8;
 
@@ -30,7 +32,8 @@ impl Frame {
         Self { bytes, padding: 0 }
     }
 
-    /// Append the body to this.
+    /// The buffer to which the caller appends the frame's body. It already begins with room for the
+    /// head.
     pub(crate) fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }
@@ -50,7 +53,7 @@ impl Frame {
         Ok(&self.bytes)
     }
 
-    /// The sealed frame, followed by `mark`.
+    /// Appends the end mark `mark` to the sealed frame, and returns all the bytes to write.
     pub(super) fn ending_in(&mut self, mark: [u8; ALIGN]) -> &[u8] {
         self.padding += ALIGN;
         self.bytes.extend_from_slice(&mark);
@@ -73,13 +76,15 @@ fn checksum(frame: &[u8]) -> [u8; 4] {
     crc.finalize().to_le_bytes()
 }
 
-/// The size without padding that a head claims, if it has the tag of this position.
+/// The size of a frame without its padding, according to the length in `head`. `None` if `head`
+/// does not begin with the tag for position `at`. The checksum is not verified.
 pub(super) fn size(head: &[u8], at: u64, salt: u64) -> Option<usize> {
     let length = head.strip_prefix(&tag(at, salt))?.get(4..)?.first_chunk()?;
     Some(HEAD_BYTES + u32::from_le_bytes(*length) as usize)
 }
 
-/// The body of the frame that `bytes` begin with, if it is whole.
+/// The body of the frame at the start of `bytes`. `None` if the frame is incomplete, or has a wrong
+/// tag or checksum.
 pub(super) fn body(bytes: &[u8], at: u64, salt: u64) -> Option<&[u8]> {
     let frame = bytes.get(..size(bytes, at, salt)?)?;
     (frame[8..12] == checksum(frame)).then(|| &frame[HEAD_BYTES..])

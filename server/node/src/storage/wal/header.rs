@@ -6,27 +6,31 @@ use super::ring::{RING_OFFSET, Ring};
 use serde::{Deserialize, Serialize};
 use std::io;
 
-/// The tag of a header. Its last byte is the version of the file.
+/// Identifies a header, and takes the place of a frame's tag. Its last byte is the version of the
+/// file's format.
 const MAGIC: u64 = u64::from_le_bytes(*b"LHOLDWL\x01");
 const COPY_BYTES: u64 = RING_OFFSET / 2;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Header {
+    /// A random number that is mixed into the tag of every frame, so that a client cannot send
+    /// bytes that look like a tag.
     pub(super) salt: u64,
     /// All frames before this position are durable.
     pub(super) end: u64,
     pub(super) ring: Ring,
-    /// The user's summary of the freed frames.
+    /// What the caller of the last checkpoint gave as its summary of the freed frames.
     pub(super) note: Vec<u8>,
 }
 
 impl Header {
     pub(super) fn new(note: Vec<u8>) -> Self {
-        // Positions are even, so an odd salt never makes a tag of zeros.
+        // A tag is `position ^ salt`, and positions are even. With an odd salt no tag is 0, so
+        // zeroed space never looks like a frame.
         Self { salt: crate::runtime::random() as u64 | 1, end: 0, ring: Ring::default(), note }
     }
 
-    /// The first whole copy, and its number.
+    /// Reads the first intact copy of the header. Also returns which copy that is, 0 or 1.
     pub(super) fn read(medium: &dyn Medium) -> io::Result<(Self, u64)> {
         let mut bytes = vec![0; RING_OFFSET.min(medium.size()?) as usize];
         medium.load(0, &mut bytes)?;

@@ -13,10 +13,12 @@ pub(crate) trait Medium: Send + Sync {
     fn load(&self, at: u64, into: &mut [u8]) -> io::Result<()>;
     fn store(&self, at: u64, bytes: &[u8]) -> io::Result<()>;
     fn sync(&self) -> io::Result<()>;
-    /// Backs this part, which may be past the end, with blocks that no other program can take.
+    /// Allocates disk blocks for the range `part`, extending the file if needed, so that other
+    /// programs cannot take that space.
     fn allocate(&self, part: Range<u64>) -> io::Result<()>;
 
-    /// Page by page: a larger write makes the kernel cache larger units, which cost more to sync.
+    /// Fills `part` with zeros, one page per write. A larger write would make the kernel cache the
+    /// file in larger units, which makes later syncs slower.
     fn store_zeros(&self, part: Range<u64>) -> io::Result<()> {
         const PAGE: u64 = 4 << 10;
         (part.start / PAGE..part.end.div_ceil(PAGE)).try_for_each(|page| {
@@ -49,12 +51,13 @@ impl Medium for File {
             Err(Errno::OPNOTSUPP) => self.store_zeros(before.min(part.end)..part.end),
             other => other.map_err(Into::into),
         };
-        // A failed allocation keeps what it got, which is the rest of the disk.
+        // A failed allocation keeps the blocks that it has got, which may be all the free space of
+        // the disk. Give them back by restoring the file's length.
         allocated.inspect_err(|_| drop(self.set_len(before)))
     }
 }
 
-/// A log that is not a file yet.
+/// A medium in memory, in which a new log is built before it is saved as a file.
 #[derive(Default)]
 pub(crate) struct Memory(pub(crate) Mutex<Vec<u8>>);
 

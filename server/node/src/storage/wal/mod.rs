@@ -1,27 +1,33 @@
-//! A write-ahead log in one preallocated file. A commit is one frame and one sync. Only in new
-//! space does a commit now and then also write zeros ahead.
+//! A write-ahead log in one preallocated file. A commit writes one frame and syncs once.
 //!
-//! The file has two copies of a `header`, then a `ring` that holds a stream of `frame`s. Positions
-//! in the stream only rise, while its space is reused.
+//! The file has two copies of a `header`, followed by a `ring` that holds a stream of `frame`s. A
+//! *position* is a byte count in that stream. Positions only rise, while the space in the file is
+//! reused.
 //!
 //! Invariants:
 //!
-//! - **W1** At most one frame is not synced. So a bad frame is a torn write only if it is the last.
-//! - **W2** Frames go only into space that both durable headers call spare. So either header works.
-//! - **W3** A header is overwritten only while the other one is whole.
-//! - **W4** After a failed write or sync, nothing is written.
-//! - **W5** A frame's tag replaces the end mark, and is written last. So a log that ends in the
-//!   mark has lost no synced frame, and a killed process always leaves such a log.
+//! - **W1** At most one frame is not synced. So only the last frame can be torn by a power cut, and
+//!   a bad frame before it is damage.
+//! - **W2** Frames are written only into space that is free according to both copies of the header.
+//!   So a restart finds every frame, whichever copy it reads.
+//! - **W3** One copy of the header is overwritten only while the other is intact and synced. So a
+//!   power cut never destroys both.
+//! - **W4** After a failed write or sync, nothing is written, because the content of the file is
+//!   unknown.
+//! - **W5** An end mark follows the last frame. The next frame's tag overwrites that mark, and is
+//!   written after the rest of the frame. So a log that ends in the mark has lost no synced frame,
+//!   and a killed process always leaves such a log.
 //!
-//! Frames share sectors. So the disk must not, in a power cut, harm bytes that a write left equal.
+//! Frames share sectors. So a power cut during a write must not harm the bytes of a sector that the
+//! write did not change.
 //!
-//! The header is rewritten only at start and stop, and when the ring grows or a purge frees a part.
-//! That takes up to three syncs, and those of the next commits serve for it. A commit waits for further
-//! syncs only if two rewrites meet, or if its frame does not fit.
+//! The header is rewritten only at start and stop, when the ring grows, and when a purge frees a
+//! part of it. A rewrite takes up to three syncs, for which it uses the syncs of the next commits.
+//! A commit waits for extra syncs only if two rewrites overlap, or if its frame does not fit.
 //!
-//! New space is zeroed ahead of the frames, so that a sync writes no metadata. The ring's spare space is
-//! the reserve for a full disk. The crate `chunked-wal` appends to growing files, so it could not hold
-//! such a reserve.
+//! Now and then a commit also fills new space ahead with zeros, so that later syncs write no
+//! metadata of the file. The ring's spare space is the reserve for a full disk. The crate
+//! `chunked-wal` appends to growing files, so it could not hold such a reserve.
 
 mod frame;
 mod header;
@@ -42,24 +48,27 @@ use ring::Ring;
 use std::io;
 use std::sync::Arc;
 
-/// Spare space that is zeroed at once.
+/// How much spare space `zero_ahead` fills with zeros at a time.
 const ZEROED_BYTES: u64 = 256 << 10;
 
-/// The writing end.
+/// A write-ahead log that is open for writing.
 pub(crate) struct Wal {
     stream: Arc<Stream>,
-    /// Its `end` is ahead of the stored one.
+    /// The header in force. Its `end` moves with every frame, so it is ahead of the `end` on disk.
     header: Header,
-    /// The copy of the header that was whole at the start.
+    /// Which copy of the header, 0 or 1, was found intact at the start. A rewrite overwrites it
+    /// last, because the other copy may be damaged (W3).
     whole_copy: u64,
-    /// The header that is on its way to the disk. Frames follow the old one until it is there (W2).
+    /// A new header that is not yet durable in both copies. Until it is, frames are placed
+    /// according to the old header (W2).
     rewrite: Option<Rewrite>,
-    /// Why nothing more is written.
+    /// Set after a failure (W4) or the close. Every later write fails with this reason.
     stopped: Option<String>,
-    /// A frame that ends after this position zeroes more space.
+    /// The position up to which space has been zeroed. A frame that ends beyond it triggers the
+    /// next `zero_ahead`.
     zeroed: u64,
-    /// The highest offset zeroed since the start. New space is used in the order of its offsets, so
-    /// all below has been written.
+    /// The highest file offset that this process has zeroed. New space is used in the order of its
+    /// offsets, so all blocks below have been written once, and need no zeros when they are reused.
     zeroed_offset: u64,
 }
 
@@ -69,13 +78,16 @@ struct Rewrite {
     unsynced: Unsynced,
 }
 
-/// What the next sync makes durable.
+/// The step of a header rewrite that has been written, and that the next sync makes durable.
 #[derive(Clone, Copy)]
 enum Unsynced {
-    /// The new space. No header may name space that a crash could take back.
+    /// The newly allocated space. It is synced before any header refers to it, or a crash could
+    /// leave a header that describes a longer file than exists.
     Space,
+    /// The copy of the header that is not `whole_copy`.
     OtherCopy,
-    /// It is written last (W3).
+    /// The copy of the header that was intact at the start. It is overwritten last, once the other
+    /// copy is durable (W3).
     WholeCopy,
 }
 
@@ -106,12 +118,13 @@ impl Wal {
         self.header.end
     }
 
-    /// What can be appended without growing.
+    /// How many bytes of frames fit without growing the file. Room for the end mark is left out.
     pub(crate) fn spare_bytes(&self) -> u64 {
         (self.header.ring.limit() - self.end()).saturating_sub(ALIGN as u64)
     }
 
-    /// Writes a frame, which counts once [`Self::sync`] has returned. Returns its position.
+    /// Writes a frame, growing the file if needed, and returns its position. The frame is durable
+    /// only once [`Self::sync`] has returned.
     pub(crate) fn append(&mut self, frame: &mut Frame) -> io::Result<u64> {
         let (at, salt) = (self.end(), self.header.salt);
         let size = frame.seal(at, salt)?.len() as u64;
@@ -121,6 +134,8 @@ impl Wal {
         if size > self.spare_bytes() {
             self.grow(size + ALIGN as u64)?;
         }
+        // The tag overwrites the old end mark, so it is written last. A process that is killed
+        // between the two writes leaves a log that still ends in that mark (W5).
         let (tag, rest) = frame.ending_in(frame::end_mark(at + size, salt)).split_at(ALIGN);
         self.guarded(|wal| wal.stream.write(at + ALIGN as u64, rest))?;
         self.guarded(|wal| wal.stream.write(at, tag))?;
@@ -131,8 +146,10 @@ impl Wal {
         Ok(at)
     }
 
-    /// The first write to an allocated block changes the file's metadata, which doubles the time of
-    /// its sync. This makes one sync pay for the blocks of many frames.
+    /// Fills the spare space after the last frame with zeros, unless it has been written before.
+    ///
+    /// The first write to a preallocated block changes the file's metadata, which doubles the time
+    /// of the sync. Zeroing many blocks at once makes one sync slow instead of all.
     fn zero_ahead(&mut self) -> io::Result<()> {
         let after_mark = self.end() + ALIGN as u64;
         self.zeroed = after_mark + ZEROED_BYTES.min(self.spare_bytes());
@@ -140,7 +157,8 @@ impl Wal {
             if part.end > self.zeroed_offset {
                 let new = part.start.max(self.zeroed_offset)..part.end;
                 self.guarded(|wal| match wal.stream.medium.store_zeros(new) {
-                    // A sparse copy on a full disk. The frame itself has fitted.
+                    // The file is a sparse copy, and the disk is full. That is no reason to fail:
+                    // the frame itself has been written, and the zeros are only an optimisation.
                     Err(cause) if cause.kind() == io::ErrorKind::StorageFull => Ok(()),
                     written => written,
                 })?;
@@ -150,7 +168,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Makes the last frame durable, and takes a rewrite of the header one step further.
+    /// Makes the last frame durable. If the header is being rewritten, this also completes one step
+    /// of the rewrite and begins the next.
     pub(crate) fn sync(&mut self) -> io::Result<()> {
         self.guarded(|wal| wal.stream.medium.sync())?;
         let Some(Rewrite { ring, note, unsynced }) = self.rewrite.take() else { return Ok(()) };
@@ -166,7 +185,7 @@ impl Wal {
         }
     }
 
-    /// Whether a growth or a checkpoint needs further syncs.
+    /// Whether a growth or a checkpoint has begun, and needs further syncs to take effect.
     pub(crate) fn is_rewriting(&self) -> bool {
         self.rewrite.is_some()
     }
@@ -179,19 +198,20 @@ impl Wal {
         Ok(())
     }
 
-    /// Adds at least `bytes` of spare space at once.
+    /// Adds at least `bytes` of spare space, and syncs until that space can be used.
     pub(crate) fn grow(&mut self, bytes: u64) -> io::Result<()> {
         self.begin_growth(bytes)?;
         self.finish_rewrite()
     }
 
-    /// Adds at least `bytes` of spare space within three syncs. A lack of disk space leaves the log
-    /// usable.
+    /// Begins to add at least `bytes` of spare space, which can be used after three more syncs. If
+    /// the disk lacks the space, this fails, but the log stays usable.
     pub(crate) fn begin_growth(&mut self, bytes: u64) -> io::Result<()> {
         self.finish_rewrite()?;
         let mut ring = self.header.ring.clone();
         ring.grow(bytes);
-        // Only the new part: a file system may want free space for all that is named.
+        // Allocate only the added part. Some file systems demand free space for the whole range,
+        // even where it is allocated already.
         let added = self.header.ring.file_bytes()..ring.file_bytes();
         self.guarded(|wal| Ok(wal.stream.medium.allocate(added)))??;
         let note = self.header.note.clone();
@@ -199,8 +219,11 @@ impl Wal {
         Ok(())
     }
 
-    /// Frees all before the frame at `start` within two syncs. `note` must replace what those
-    /// frames said.
+    /// Begins to free the space before the frame at `start`, which can be reused after two more
+    /// syncs.
+    ///
+    /// `note` is stored in the header, and a restart reads it instead of the freed frames. So it
+    /// must restate all of their content that is still needed.
     pub(crate) fn begin_checkpoint(&mut self, start: u64, note: Vec<u8>) -> io::Result<()> {
         self.finish_rewrite()?;
         let mut ring = self.header.ring.clone();
@@ -208,7 +231,10 @@ impl Wal {
         self.write_copy(ring, note, Unsynced::OtherCopy)
     }
 
-    /// Records the end, so that damage to the last frame cannot pass as a torn write.
+    /// Stores the position of the log's end in the header, and refuses further writes.
+    ///
+    /// The next start then knows that the last frame was synced. If that frame is bad, it reports
+    /// damage instead of dropping the frame as a torn write.
     pub(crate) fn close(&mut self) -> io::Result<()> {
         let written = self.record_end();
         self.stopped = Some("the Raft log is closed".to_owned());
@@ -221,7 +247,10 @@ impl Wal {
         self.finish_rewrite()
     }
 
-    /// All frames must be synced, because the copy says so.
+    /// Writes the copy of the header that `unsynced` names, without a sync.
+    ///
+    /// All frames must be synced before, because the header declares everything before its `end` to
+    /// be durable.
     fn write_copy(&mut self, ring: Ring, note: Vec<u8>, unsynced: Unsynced) -> io::Result<()> {
         let is_last = matches!(unsynced, Unsynced::WholeCopy);
         let copy = if is_last { self.whole_copy } else { 1 - self.whole_copy };
@@ -231,6 +260,7 @@ impl Wal {
         Ok(())
     }
 
+    /// Runs `write` unless the log has stopped, and stops the log if `write` fails (W4).
     fn guarded<T>(&mut self, write: impl FnOnce(&Self) -> io::Result<T>) -> io::Result<T> {
         if let Some(why) = &self.stopped {
             return Err(io::Error::other(why.clone()));

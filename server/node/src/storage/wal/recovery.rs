@@ -1,4 +1,5 @@
-//! Reads a log from its start, and tells a torn write from damage.
+//! Reads a log after a restart. It distinguishes a last frame that a power cut has torn, which is
+//! dropped, from damage to synced frames, which is refused.
 
 use super::Wal;
 use super::frame::{self, ALIGN, HEAD_BYTES};
@@ -10,32 +11,35 @@ use std::sync::Arc;
 
 const WINDOW_BYTES: usize = 256 << 10;
 
-/// A log whose header is read.
+/// A log whose header has been read, and whose frames are to be read next.
 pub(crate) struct Replay {
     wal: Wal,
     window: Vec<u8>,
     window_at: u64,
-    /// The end of the frames that were read.
+    /// The position after the last frame that has been read.
     at: u64,
     synced: u64,
 }
 
-/// A log that is read to its end, and still unchanged.
+/// A log that has been read to its end. Nothing has been written to it yet.
 pub(crate) struct Recovered {
     wal: Wal,
-    /// All before this position is known to be durable.
+    /// Everything before this position is known to be durable. The last frame may lie after it, and
+    /// be only in the kernel's cache.
     synced: u64,
     pub(crate) end: End,
 }
 
-/// What follows the last whole frame.
+/// What the recovery has found after the last intact frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
-    /// The end mark: no later frame was ever synced.
+    /// The end mark, which proves that no later frame was ever synced (W5).
     Mark,
-    /// The tag of a frame that a power cut tore, or that is damaged.
+    /// The tag of a frame that is not intact. Either a power cut tore it before its sync, or it was
+    /// synced and damaged later.
     BadFrame,
-    /// Neither: a torn or damaged tag, or the log of a release that wrote no mark.
+    /// Neither an end mark nor a tag. These bytes are torn or damaged, or the log is from a release
+    /// that wrote no end mark.
     Unmarked,
 }
 
@@ -47,12 +51,15 @@ impl Replay {
         Ok(Self { wal, window: Vec::new(), window_at: 0, at, synced })
     }
 
-    /// The note of the last checkpoint.
+    /// The summary of the freed frames, as stored by the last checkpoint.
     pub(crate) fn note(&self) -> &[u8] {
         &self.wal.header.note
     }
 
-    /// Visits the position and body of each frame. Refuses a log that has provably lost one.
+    /// Calls `each` with the position and the body of every frame.
+    ///
+    /// Fails if a synced frame is provably lost: the file is shorter than its header says, the
+    /// frames end before the header's `end`, or a later frame follows a bad one.
     pub(crate) fn run(
         mut self,
         each: impl FnMut(u64, &[u8]) -> io::Result<()>,
@@ -79,7 +86,8 @@ impl Replay {
         Ok(Recovered { wal: self.wal, synced: self.synced, end })
     }
 
-    /// Like [`Self::run`], but takes the first fault for the end. The result is only for reading.
+    /// Like [`Self::run`], but treats the first damage or error as the end of the log. The result
+    /// can only be read.
     pub(crate) fn salvage(mut self, each: impl FnMut(u64, &[u8]) -> io::Result<()>) -> Recovered {
         let _ = self.visit(each);
         self.wal.stopped = Some("the log is damaged".to_owned());
@@ -99,7 +107,10 @@ impl Replay {
         Ok(())
     }
 
-    /// Even the tag of a later frame proves that all before it were synced (W1).
+    /// Whether the tag of any frame appears at position `at` or later.
+    ///
+    /// A frame is written only after all earlier ones are synced (W1). So a later tag, even without
+    /// its frame, proves that a bad frame before it is damage and not a torn write.
     fn has_tag_from(&mut self, mut at: u64) -> io::Result<bool> {
         let (salt, limit) = (self.wal.header.salt, self.wal.header.ring.limit());
         while at + ALIGN as u64 <= limit {
@@ -113,7 +124,8 @@ impl Replay {
         Ok(false)
     }
 
-    /// At least `len` bytes from `at`, unless the ring ends before. `at` must not fall.
+    /// Returns at least `len` bytes from position `at`, or fewer if the ring ends before. It reads
+    /// ahead into a buffer, so `at` must never be lower than in the previous call.
     fn look(&mut self, at: u64, len: usize) -> io::Result<&[u8]> {
         if at + len as u64 > self.window_at + self.window.len() as u64 {
             let end = self.wal.header.ring.limit().min(at + len.max(WINDOW_BYTES) as u64);
@@ -129,7 +141,7 @@ impl Recovered {
         &self.wal.stream
     }
 
-    /// The size of the file, which bounds what a lost end can have held.
+    /// The size of the file. It is an upper bound on how much a lost end of the log can have held.
     pub(crate) fn file_bytes(&self) -> u64 {
         self.wal.header.ring.file_bytes()
     }
@@ -137,12 +149,17 @@ impl Recovered {
     /// Makes what was read durable, and opens the log for writing.
     pub(crate) fn resume(self) -> io::Result<Wal> {
         let Self { mut wal, synced, .. } = self;
-        // Fills the holes of a sparse copy. A full disk is no reason not to start.
+        // If the file is a sparse copy, allocate its holes, so that the spare space is really
+        // reserved. A failure is ignored, because a full disk must not prevent the start.
         let _ = wal.stream.medium.allocate(0..wal.header.ring.file_bytes());
-        // After a failed sync, the kernel may cache a frame that it will never write.
+        // Write the frame that is not known to be durable again. If its sync failed in the previous
+        // process, the kernel may still return it from its cache, but will never write it to the
+        // disk.
         let last = wal.stream.read(synced..wal.end())?.unwrap_or_default();
         wal.stream.write(synced, &last)?;
-        // The zeros erase the rest of a torn head, which the tag of the next frame could complete.
+        // Write the end mark, and zeros over the checksum and length of any torn frame. Otherwise a
+        // second power cut could keep only the next frame's tag, which is the same at this
+        // position, and make the old torn frame valid.
         let head = [frame::end_mark(wal.end(), wal.header.salt), [0; ALIGN]].concat();
         let room = (wal.header.ring.limit() - wal.end()).min(HEAD_BYTES as u64) as usize;
         wal.stream.write(wal.end(), &head[..room])?;

@@ -1,6 +1,7 @@
 //! Maps positions of the stream to offsets in the file.
 //!
-//! Freed and new space both join at the end, so a position never moves.
+//! Freed space and new space are both added at the end of the ring, so the offset of a position
+//! never changes.
 
 use super::medium::Medium;
 use parking_lot::RwLock;
@@ -9,7 +10,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The bytes before the ring, which hold the headers.
+/// The file offset at which the ring begins. The two copies of the header come before it.
 pub(super) const RING_OFFSET: u64 = 16 << 10;
 const STEP_MIN: u64 = 64 << 10;
 
@@ -17,7 +18,8 @@ const STEP_MIN: u64 = 64 << 10;
 pub(super) struct Ring {
     /// The position of the oldest frame.
     pub(super) start: u64,
-    /// Parts of the file, in the order of the stream from `start`.
+    /// The ranges of file offsets that make up the ring, in the order in which the stream uses them
+    /// from `start` on.
     extents: Vec<Range<u64>>,
 }
 
@@ -26,7 +28,7 @@ impl Ring {
         self.extents.iter().map(|extent| extent.end - extent.start).sum()
     }
 
-    /// The first position that has no space.
+    /// The position at which the ring's space ends. Nothing can be written from there on.
     pub(super) fn limit(&self) -> u64 {
         self.start + self.size()
     }
@@ -35,7 +37,10 @@ impl Ring {
         RING_OFFSET + self.size()
     }
 
-    /// A growth adds up to two extents. With this least step, those of any file fit the header.
+    /// The smallest growth: an eighth of the ring, rounded up to a multiple of `STEP_MIN`.
+    ///
+    /// Each growth adds up to two extents, and the header must list them all. Growing in proportion
+    /// keeps their number small enough for the header, however large the file gets.
     fn step(&self) -> u64 {
         (self.size() / 8).max(1).next_multiple_of(STEP_MIN)
     }
@@ -58,7 +63,7 @@ impl Ring {
         }
     }
 
-    /// The parts of the file that hold these positions.
+    /// The ranges of file offsets that hold the positions `wanted`, in the order of the stream.
     pub(super) fn locate(&self, wanted: Range<u64>) -> impl Iterator<Item = Range<u64>> {
         let mut next = self.start;
         self.extents.iter().filter_map(move |extent| {
@@ -70,10 +75,11 @@ impl Ring {
     }
 }
 
-/// The bytes of the log by position. Readers share it with the writer.
+/// Reads and writes the bytes of the log by their position. Readers share it with the writer.
 pub(crate) struct Stream {
     pub(super) medium: Arc<dyn Medium>,
-    /// Held during a read, so that its space is not reused meanwhile.
+    /// A read holds this lock throughout, so that the writer cannot free and reuse the space that
+    /// is being read.
     ring: RwLock<Ring>,
 }
 
@@ -86,12 +92,13 @@ impl Stream {
         *self.ring.write() = ring;
     }
 
-    /// The least by which the file grows.
+    /// The smallest number of bytes by which the file grows.
     pub(crate) fn step_bytes(&self) -> u64 {
         self.ring.read().step()
     }
 
-    /// Returns `None` if a position is freed, or beyond the ring.
+    /// Reads the bytes at the positions `wanted`. Returns `None` if any of them has been freed, or
+    /// lies beyond the ring.
     pub(crate) fn read(&self, wanted: Range<u64>) -> io::Result<Option<Vec<u8>>> {
         let ring = self.ring.read();
         if wanted.start < ring.start || wanted.end > ring.limit() {
