@@ -1,7 +1,8 @@
 //! Retention by size, so that the history does not fill its volume.
 //!
-//! The budget never follows free space: another program that fills the disk must not cost records.
-//! It counts the pages of ended grants and changes. Audit records are neither counted nor dropped.
+//! The budget does not depend on the free space, so no records are deleted when another program
+//! fills the disk. It counts the pages of ended grants and changes. Audit records are neither
+//! counted nor deleted.
 
 use super::FILE;
 use super::reserve::{HistoryReserve, Rescue};
@@ -17,16 +18,22 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-/// The default is this part of what the disk reserve leaves. The log and the snapshots need room too,
-/// and the file outgrows its content because redb copies on write.
+/// The default budget is the volume's size, less the reserved disk space, divided by this.
+///
+/// The log and the snapshots need room too, and the file is larger than its content, because redb
+/// copies on write.
 const VOLUME_PARTS: u64 = 4;
-/// A partition is closed at this part of the budget, so that records go in small steps.
+/// A partition is closed when it exceeds the budget divided by this, so that old records are
+/// deleted in small steps.
 const PARTITION_PARTS: u64 = 16;
-/// A partition above this part of the budget loses single rows: dropping it would cost too many.
+/// A partition that exceeds the budget divided by this is trimmed row by row, because deleting all
+/// of it would lose too many records at once.
 const OVERSIZED_PARTS: u64 = 4;
-/// Changes give way to ended grants until they have only this part of the budget.
+/// When the history is over its budget, old changes are deleted before ended grants. But the
+/// changes may always keep the budget divided by this.
 const CHANGES_PARTS: u64 = 4;
-/// A file of more than this many budgets is mostly free pages, so a start compacts it.
+/// A start compacts the file if it is more than this many times the budget, because it then
+/// consists mostly of free pages.
 const COMPACT_ABOVE: u64 = 2;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
@@ -34,44 +41,54 @@ const BLOCK_BYTES: u64 = 512;
 #[derive(Debug, Clone)]
 pub(crate) struct BudgetSetup {
     pub(crate) dir: PathBuf,
-    /// `None` follows the size of the volume.
+    /// The configured budget in bytes. With `None`, the budget is derived from the size of the
+    /// volume.
     pub(crate) max_bytes: Option<u64>,
     pub(crate) reserve_bytes: u64,
 }
 
 pub(super) struct Budget {
     setup: BudgetSetup,
-    /// It only rises: on ZFS a volume seems to shrink when others fill the pool.
+    /// The budget in force. It never falls while the node runs: on ZFS, a volume seems to shrink
+    /// when others fill the pool, and that must not delete records.
     max_bytes: AtomicU64,
-    /// The sizes of closed partitions. To measure one reads all of its pages.
+    /// A cache of the sizes of closed partitions, by number, because measuring a partition reads
+    /// all of its pages.
     measured: Mutex<BTreeMap<u64, Size>>,
-    /// The size of the history's reserve, and the `dropped_ms` at which it was measured.
+    /// The cached size of the history's reserve, with the `dropped_ms` at which it was measured. A
+    /// trim changes `dropped_ms`, and so invalidates it.
     reserve_size: Mutex<Option<(u64, Size)>>,
     dropped_at: Mutex<Option<Instant>>,
 }
 
-/// Outdated once the partition has lost rows.
+/// The measured size of a partition. It is valid only while the partition still has this number of
+/// `rows`.
 struct Size {
     rows: u64,
     bytes: u64,
 }
 
 impl BudgetSetup {
-    /// `None` if the file system reports no size.
+    /// The configured budget, or else the default for this volume. `None` if neither exists,
+    /// because the file system reports no size.
     fn wanted_bytes(&self) -> Option<u64> {
         if self.max_bytes.is_some() {
             return self.max_bytes;
         }
         let volume = rustix::fs::statvfs(&self.dir).ok()?;
         let total = volume.f_blocks.saturating_mul(volume.f_frsize);
-        // One reserve is in the log and one must stay free. Together they take at most half.
+        // Subtract the disk reserve twice: it is allocated once inside the log, and as much again
+        // must stay free for the node to accept acquires. On a small volume, subtract at most half.
         let reserved = self.reserve_bytes.saturating_mul(2).min(total / 2);
         (total > 0).then_some((total - reserved) / VOLUME_PARTS)
     }
 }
 
 impl Budget {
-    /// Fits the file to its budget. Only a start can shrink it: compaction allows no readers.
+    /// Determines the budget at the node's start, and trims and compacts the file if it is too
+    /// large. Returns `None` if there is no budget.
+    ///
+    /// The file can be compacted only now, because redb allows no readers during a compaction.
     pub(super) fn open(
         db: &mut Database,
         setup: BudgetSetup,
@@ -94,7 +111,8 @@ impl Budget {
         let changes = table_bytes(&txn.open_table(tables::CHANGES)?)?;
         let found = budget.records_bytes(&txn, &layout)? + changes;
         if budget.setup.max_bytes.is_none() {
-            // The default stops growth. Only an operator makes a history smaller.
+            // Without a configured budget, raise the default to the size that the history already
+            // has. The default only stops growth: shrinking a history takes an explicit setting.
             budget.max_bytes.fetch_max(found, Ordering::Relaxed);
         }
         if found > budget.max_bytes() {
@@ -116,7 +134,8 @@ impl Budget {
         self.max_bytes.load(Ordering::Relaxed)
     }
 
-    /// A batch is in the file before older records make room for it, so it must be small.
+    /// The size of unwritten records that triggers a write. A batch is written before older records
+    /// are deleted to make room, so it must be a small part of the budget.
     pub(super) fn batch_bytes(&self) -> u64 {
         self.max_bytes() / PARTITION_PARTS
     }
@@ -133,7 +152,7 @@ impl Budget {
         layout: &mut Layout,
         rescue: &Rescue<'_>,
     ) -> Result<(), redb::Error> {
-        // The volume may have been enlarged.
+        // Compute the default again, because the volume may have been enlarged.
         self.max_bytes.fetch_max(self.setup.wanted_bytes().unwrap_or(0), Ordering::Relaxed);
         if self.file_fits() {
             return Ok(());
@@ -151,7 +170,8 @@ impl Budget {
         Ok(())
     }
 
-    /// The usual case, in which nothing has to be measured.
+    /// Whether the whole file is within the budget. That is the usual case, and spares measuring
+    /// the partitions.
     fn file_fits(&self) -> bool {
         self.setup.dir.join(FILE).metadata().is_ok_and(|file| file.len() <= self.max_bytes())
     }
@@ -191,7 +211,8 @@ impl Budget {
         Ok(bytes)
     }
 
-    /// Drops the oldest partition, or about `excess` bytes of it, and notes what is missing.
+    /// Deletes the oldest partition, or only about `excess` bytes of it if it is oversized. Raises
+    /// `dropped_ms`, so that readers know which records are missing.
     fn drop_oldest(
         &self,
         txn: &WriteTransaction,
@@ -214,7 +235,8 @@ impl Budget {
             last.map(|(ms, _)| ms)
         };
         if let Some(last_ms) = last_ms {
-            // That millisecond itself is incomplete.
+            // Add 1, because the millisecond `last_ms` has lost records too. The history is
+            // complete only from the next one.
             layout.dropped_ms = layout.dropped_ms.max(last_ms.saturating_add(1));
             let is_first = self.dropped_at.lock().replace(runtime::now()).is_none();
             if is_first {
@@ -235,7 +257,8 @@ fn fit_changes(txn: &WriteTransaction, max: u64) -> Result<u64, redb::Error> {
     let mut blocks = txn.open_table(tables::CHANGES)?;
     let mut bytes = table_bytes(&blocks)?;
     while bytes > max && blocks.len()? > 1 {
-        // A block may take a page of twice its length.
+        // Delete blocks for only half of the excess, and then measure again. A block may occupy a
+        // page of twice its length, so deleting more could free too much.
         let mut left = (bytes - max).div_ceil(2);
         while left > 0 && blocks.len()? > 1 {
             let dropped = blocks.pop_first()?.map_or(0, |(_, block)| block.value().len());

@@ -1,7 +1,7 @@
 //! The history file and its write transactions.
 //!
-//! The writer thread and an intake both write to it. Each transaction holds the lock of the books,
-//! so each sees the other's changes.
+//! Two parties write to the file: the writer thread, and a transfer from a peer (`intake`). Each
+//! transaction holds the lock of the `Bookkeeping`, so each party sees the other's changes.
 
 use super::budget::Budget;
 use super::pending::Retention;
@@ -18,7 +18,8 @@ use std::sync::Arc;
 pub(super) struct HistoryFile {
     db: Database,
     view: RwLock<Arc<View>>,
-    /// Locked for the whole of a transaction.
+    /// The file's layout and the state of a transfer. This lock is held for the whole of each write
+    /// transaction.
     books: Mutex<Bookkeeping>,
     fatal: Fatal,
     pub(super) keep_changes: u64,
@@ -27,15 +28,19 @@ pub(super) struct HistoryFile {
     pub(super) reserve: HistoryReserve,
 }
 
-/// The file's layout and the state of the intake, in memory.
+/// What is kept in memory about the history file: its layout, and the state of a transfer from a
+/// peer.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Bookkeeping {
     pub(super) layout: Layout,
-    /// Rises when an intake starts or is cancelled. An intake of an older epoch may not write.
+    /// Identifies the current transfer from a peer. It rises when a transfer starts or ends, so
+    /// that a superseded transfer, which has an older epoch, can no longer write.
     pub(super) epoch: u64,
-    /// The snapshot index up to which a peer's history has arrived completely.
+    /// The log index of the snapshot whose history has completely arrived from a peer, and waits to
+    /// be installed.
     pub(super) whole: Option<u64>,
-    /// How often the transfer has met a gap since the last snapshot was installed.
+    /// How often a transfer has started over since the last installed snapshot, because the peer
+    /// had deleted records that this node lacks.
     pub(super) start_overs: u8,
 }
 
@@ -82,7 +87,8 @@ impl HistoryFile {
         Ok(())
     }
 
-    /// Changes the file and the books durably and atomically. A failure stops the node.
+    /// Runs `change` in one durable write transaction. Its changes to the bookkeeping take effect
+    /// only if the transaction commits. A failure stops the node.
     pub(super) fn transact<T>(
         &self,
         change: impl FnOnce(&WriteTransaction, &mut Bookkeeping) -> Result<T, redb::Error>,

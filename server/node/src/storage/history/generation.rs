@@ -6,10 +6,11 @@ use leasehold_core::Token;
 use leasehold_core::outcome::GrantRecord;
 use std::sync::Arc;
 
-/// Ends a chain.
+/// The link that marks the end of a linked list in `Chains`.
 const NONE: u32 = u32::MAX;
 
-/// Records in the order of their end, indexed by token, resource and client.
+/// A set of unwritten records in the order in which their grants ended, indexed by token, resource
+/// and client.
 #[derive(Default)]
 pub(super) struct Generation {
     records: Vec<Arc<GrantRecord>>,
@@ -18,8 +19,10 @@ pub(super) struct Generation {
     clients: Chains,
 }
 
-/// One linked list per key, newest first. It avoids an allocation per record, because it is filled
-/// under the lock of the table.
+/// An index from a key to its records, as one linked list per key, newest first.
+///
+/// All links are in one vector, so adding a record needs no allocation of its own. That matters
+/// because records are added under the lock table's write lock.
 #[derive(Default)]
 struct Chains {
     newest: HashMap<u64, u32>,
@@ -40,7 +43,8 @@ impl Chains {
 
 impl Generation {
     pub(super) fn push(&mut self, record: &Arc<GrantRecord>) {
-        // Back-pressure keeps the length far below `NONE`.
+        // The length stays far below `NONE`, because applying waits when too many records are
+        // unwritten.
         let at = u32::try_from(self.records.len()).unwrap_or(NONE);
         self.tokens.insert(record.grant.token.0, at);
         self.resources.push(resource_key(&record.grant.resource), at);
@@ -48,7 +52,7 @@ impl Generation {
         self.records.push(Arc::clone(record));
     }
 
-    /// Oldest first.
+    /// All records, the one that ended first at the front.
     pub(super) fn records(&self) -> &[Arc<GrantRecord>] {
         &self.records
     }
@@ -57,12 +61,14 @@ impl Generation {
         self.tokens.get(&token.0).and_then(|at| self.records.get(*at as usize))
     }
 
-    /// Newest first. Includes hash collisions.
+    /// The records whose resource has the hash `key`, newest first. Other resources with the same
+    /// hash are included, so the caller must compare names.
     pub(super) fn by_resource(&self, key: u64) -> impl Iterator<Item = &Arc<GrantRecord>> + '_ {
         self.resources.walk(key).filter_map(|at| self.records.get(at))
     }
 
-    /// Newest first. Includes hash collisions.
+    /// The records whose client has the hash `key`, newest first. Other clients with the same hash
+    /// are included, so the caller must compare names.
     pub(super) fn by_client(&self, key: u64) -> impl Iterator<Item = &Arc<GrantRecord>> + '_ {
         self.clients.walk(key).filter_map(|at| self.records.get(at))
     }

@@ -19,7 +19,7 @@ type Groups = BTreeMap<Vec<u8>, Group>;
 
 #[derive(Debug, Default)]
 struct Index {
-    /// The newest change that was compared with the filters.
+    /// The revision of the newest change that has been compared with the filters.
     newest: u64,
     all: Groups,
     resources: Groups,
@@ -27,7 +27,8 @@ struct Index {
     domains: Groups,
 }
 
-/// Watchers with the same filter. The group leaves the index when it is woken.
+/// The idle watchers that have the same filter. The group is removed from the index when it is
+/// woken.
 #[derive(Debug, Default)]
 struct Group {
     members: usize,
@@ -35,7 +36,8 @@ struct Group {
 }
 
 impl IdleWatchers {
-    /// Adds a watcher that has read up to `at`, unless there are newer changes.
+    /// Registers a watcher that has read up to revision `at`. Returns `None` if there are newer
+    /// changes, which the watcher must read first.
     pub(super) fn add(&self, filter: &WatchFilter, at: u64) -> Option<Idle> {
         let mut index = self.0.lock();
         if at < index.newest {
@@ -48,7 +50,8 @@ impl IdleWatchers {
         Some(Idle { watchers: self.clone(), filter: filter.clone(), resume_after })
     }
 
-    /// Wakes the watchers of these changes, which must be readable already.
+    /// Wakes the watchers whose filters match one of `changes`, or all watchers if revisions were
+    /// skipped. The changes must already be readable, because a woken watcher reads them at once.
     pub(super) fn announce(&self, changes: &[Change]) {
         let mut index = self.0.lock();
         for change in changes {
@@ -61,7 +64,8 @@ impl IdleWatchers {
         }
     }
 
-    /// Wakes all watchers: the state reached `newest` by changes that were not announced.
+    /// Wakes all watchers, because the state has jumped to revision `newest`, and the changes in
+    /// between were never compared with their filters.
     pub(super) fn jump(&self, newest: u64) {
         let mut index = self.0.lock();
         index.wake_all();
@@ -92,7 +96,9 @@ impl Index {
         let Some(resource) = change.resource() else { return };
         let mut name = resource.as_str().as_bytes();
         wake(&mut self.resources, name);
-        // Every watched prefix of the name is also a prefix of the last key up to the name.
+        // Wake every watched prefix of the name without trying each length. Take the greatest key
+        // that sorts at or before the name: any watched prefix of the name is also a prefix of that
+        // key. So cut the name to the part that both share, wake that group, and repeat.
         while let Some((key, _)) =
             self.prefixes.range::<[u8], _>((Bound::Unbounded, Bound::Included(name))).next_back()
         {
@@ -119,15 +125,18 @@ pub(crate) struct Idle {
 }
 
 impl Idle {
-    /// No change up to this revision has matched since the watcher became idle.
+    /// The revision after which the watcher can resume reading. No change up to it has matched the
+    /// filter since the watcher became idle.
     pub(crate) fn skipped_to(&self) -> u64 {
         let index = self.watchers.0.lock();
         self.resume_after.borrow().unwrap_or(index.newest)
     }
 
-    /// Returns when the change after [`Idle::skipped_to`] may match.
+    /// Waits until there is a change that may match the filter. It is the one after
+    /// [`Idle::skipped_to`].
     pub(crate) async fn woken(&mut self) {
-        // Cannot fail: a group with members is dropped only after it was woken.
+        // The wait cannot fail: the sender of a group with members is dropped only after it has
+        // woken them.
         let _ = self.resume_after.wait_for(Option::is_some).await;
     }
 }
@@ -136,7 +145,8 @@ impl Drop for Idle {
     fn drop(&mut self) {
         let mut index = self.watchers.0.lock();
         let (groups, key) = index.groups(&self.filter);
-        // After a wake-up, a group under the same key consists of other watchers.
+        // Leave the group only if this watcher has not been woken. A wake-up removes its group, so
+        // a group that now has the same key consists of other watchers.
         if self.resume_after.borrow().is_none()
             && let Some(group) = groups.get_mut(key)
         {

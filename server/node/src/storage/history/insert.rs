@@ -1,7 +1,8 @@
 //! Inserts a batch of records into a partition.
 //!
-//! A batch costs by the pages that it touches. So each index is filled in key order, and
-//! neighbouring rows share one page copy.
+//! redb copies every page that a transaction changes, so the cost of a batch depends on how many
+//! pages it touches. Each index is therefore filled in key order, so that neighbouring rows share
+//! one copy.
 
 use super::tables::{Key, PartitionMut, client_key, resource_key};
 use crate::codec;
@@ -17,7 +18,8 @@ pub(super) fn insert_records(
     records: &[Arc<GrantRecord>],
 ) -> Result<(), redb::Error> {
     let mut records: Vec<_> = records.iter().map(Arc::as_ref).collect();
-    // Nearly sorted already: tokens rise, and most locks are held for a similar time.
+    // This sort is cheap. The records come in the order of their end, which is nearly the order of
+    // their tokens, because most locks are held for a similar time.
     records.sort_by_key(|record| record.grant.token);
     let encode = |record: &&GrantRecord| {
         let mut bytes = Vec::with_capacity(256);
@@ -36,8 +38,10 @@ pub(super) fn insert_records(
     insert_run(&mut target.by_time, sorted(&records, |it| it.ended_at_ms).into_iter(), |_| ())
 }
 
-/// Inserts ascending rows that mostly have no stored row between them. A cursor builds their pages
-/// at once, where single inserts would search the tree for each.
+/// Inserts `rows`, whose keys must ascend.
+///
+/// Usually no stored row lies between them, so a cursor can insert them in a run, without searching
+/// the tree for each. Where a stored row does lie between, a new cursor starts.
 fn insert_run<K, V: Value + 'static, T>(
     table: &mut Table<'_, K, V>,
     rows: impl ExactSizeIterator<Item = (K, T)>,
@@ -46,7 +50,7 @@ fn insert_run<K, V: Value + 'static, T>(
 where
     K: for<'a> Value<SelfType<'a> = K> + redb::Key + Copy + 'static,
 {
-    /// Fewer rows do not pay for a cursor.
+    /// With fewer rows left than this, single inserts are cheaper than opening a cursor.
     const RUN_MIN: usize = 4;
     let mut rows = rows.peekable();
     while let Some((first, row)) = rows.next() {
@@ -70,8 +74,8 @@ where
 /// A record with its key in one index.
 type Row<'a> = (Key, &'a GrantRecord);
 
-/// The rows of an index, in its order. `records` are in the order of their tokens, which a stable
-/// sort keeps.
+/// Returns the rows of one index, sorted by `key` and then by token. `records` must already be
+/// sorted by token, because the stable sort compares only `key`.
 fn sorted<'a>(records: &[&'a GrantRecord], key: fn(&GrantRecord) -> u64) -> Vec<Row<'a>> {
     let mut rows: Vec<_> = records.iter().map(|it| ((key(it), it.grant.token.0), *it)).collect();
     rows.sort_by_key(|((first, _), _)| *first);

@@ -9,8 +9,9 @@
 //! - At installation, one transaction publishes the staged partitions and advances the applied
 //!   index. Only then does the snapshot's slot become valid.
 //!
-//! If the peer has dropped grants that this node lacks, an older record could pass for the newest of
-//! its lock. So the transfer starts over, and all of the peer's records replace those of this node.
+//! If the peer has deleted grants that this node lacks, the two histories do not join up. An old
+//! record of this node could then pass for the newest of its lock. So the transfer starts over from
+//! the beginning, and the peer's records replace all those of this node.
 //!
 //! A later transfer supersedes an earlier one. A snapshot without its history leaves a visible gap:
 //! watchers get a gap event, and [`History::complete_since_ms`] rises.
@@ -30,9 +31,12 @@ use leasehold_core::{LockTable, Token};
 use redb::{ReadableTable, WriteTransaction};
 use std::sync::Arc;
 
-/// Bytes to collect before a write. A sync per parcel would be slow.
+/// How many received bytes are collected before they are written. A sync for each parcel would be
+/// slow.
 const BATCH_BYTES: usize = 2 << 20;
-/// A busy peer may overtake every transfer over a slow link, and the member must still catch up.
+/// How often a transfer starts over because of a gap, before the gap is accepted. Over a slow link,
+/// a busy peer may always delete records faster than it sends them, and the member must still catch
+/// up.
 const START_OVERS_MAX: u8 = 3;
 
 /// Why a parcel is refused.
@@ -50,14 +54,16 @@ pub(crate) enum IntakeError {
     Storage(#[from] StorageFault),
 }
 
-/// One incoming transfer. Its methods block.
+/// One transfer of history from a peer to this node. Its methods block.
 pub(crate) struct Intake {
     history: History,
     epoch: u64,
-    /// The log index of its snapshot.
+    /// The log index of the snapshot that this history belongs to.
     upto: u64,
     at: Reach,
-    /// Nothing that has arrived lacks a later record, unless the peer drops grants after this instant.
+    /// The time up to which the peer may have deleted records without causing a new gap. If a
+    /// parcel reports deletions beyond it, records may be missing after those that this node
+    /// already has.
     sound_until_ms: u64,
     batch: Batch,
     batch_bytes: usize,
@@ -76,10 +82,12 @@ struct Batch {
 }
 
 impl History {
-    /// Starts a transfer for the snapshot at index `upto`, superseding any other. Also returns how
-    /// far this history reaches. Blocks.
+    /// Starts receiving the history for the snapshot at index `upto`, and supersedes any earlier
+    /// transfer. Also returns how far this node's history reaches, which is where the peer must
+    /// continue. Blocks the calling thread.
     pub(crate) fn begin_intake(&self, upto: u64) -> Result<(Intake, Reach), StorageFault> {
-        // So that the peer does not resend rows that are still in memory here.
+        // Write this node's pending records first. The reach is read from the file, so the peer
+        // would otherwise send them again.
         self.flush(u64::MAX)?;
         let (epoch, at, staged) = self.core.file.transact(|txn, books| {
             books.epoch += 1;
@@ -115,7 +123,8 @@ impl History {
         ))
     }
 
-    /// Whether the history is complete up to the snapshot at this index.
+    /// Whether this node has all the history for the snapshot at index `upto`, either from a
+    /// finished transfer or from its own log.
     pub(crate) fn is_whole(&self, upto: u64) -> bool {
         let books = self.core.file.books();
         books.whole == Some(upto) || books.layout.applied >= upto
@@ -126,9 +135,12 @@ impl History {
         self.core.file.books().layout.staged.count
     }
 
-    /// Durably publishes the received history for `table`, the snapshot at index `upto`. Blocks.
+    /// Makes the received history visible and durable, when the snapshot `table` at index `upto` is
+    /// installed. If the history has not arrived completely, records a gap instead. Blocks the
+    /// calling thread.
     pub(crate) fn adopt(&self, upto: u64, table: &LockTable) -> Result<(), StorageFault> {
-        // The snapshot may keep more than the state that it replaces.
+        // Take the snapshot's claims and record limit first. They may keep more than those of the
+        // old state, by which the trim below would delete too much.
         self.follow_claims(table);
         self.keep_at_most(table.limits().history_max, upto);
         self.flush(u64::MAX)?;
@@ -140,7 +152,8 @@ impl History {
             books.start_overs = 0;
             let leaves_gap = layout.staged.dropped_ms > layout.staged.from_ms;
             if leaves_gap && layout.applied >= upto {
-                // This node has all that the snapshot covers, and without a gap.
+                // The received records leave a gap, but this node's own history already reaches the
+                // snapshot. So keep its own, and discard the received ones.
                 discard(txn, &mut layout.staged)?;
             } else if whole {
                 if leaves_gap {
@@ -156,7 +169,8 @@ impl History {
             }
             layout.applied = layout.applied.max(upto);
             let before_ms = layout.before_ms.max(retention.before_ms);
-            // After a crash, a start would take the excess for its default budget.
+            // Trim in this same transaction. If the node crashed with an oversized history, its
+            // next start would raise the default budget to that size.
             self.core.file.trim(txn, layout, Retention { before_ms, ..retention })?;
             Ok(before_ms)
         })?;
@@ -171,12 +185,16 @@ impl Intake {
         Self { batch_bytes, ..self }
     }
 
-    /// Whether the last parcel is written.
+    /// Whether the transfer's last parcel has been received and written.
     pub(crate) fn is_whole(&self) -> bool {
         self.is_whole
     }
 
-    /// Adds a parcel, unless grants before it are missing. The next transfer then asks for everything.
+    /// Adds a parcel from a peer, after checking that the peer has not deleted records which should
+    /// have come before it.
+    ///
+    /// On such a gap, this discards the staged records and fails, and the next transfer asks for
+    /// the peer's whole history. After `START_OVERS_MAX` such restarts, the gap is accepted.
     pub(crate) fn add_from_peer(&mut self, parcel: Parcel) -> Result<(), IntakeError> {
         let file = &self.history.core.file;
         let has_earlier_records = self.at.ended != Key::default();
@@ -274,7 +292,10 @@ impl Intake {
     }
 }
 
-/// Returns the key to resume after. Discards the staged rows if they end before `from_ms`.
+/// Returns the key after which the peer must continue to send records.
+///
+/// If the records staged by an interrupted transfer reach `from_ms`, the transfer resumes after
+/// them. Otherwise they are discarded, and it begins at `from_ms`.
 fn resume(txn: &WriteTransaction, staged: &mut Staged, from_ms: u64) -> Result<Key, redb::Error> {
     let end = match staged.count.checked_sub(1) {
         Some(last) => last_ended(&PartitionMut::open(txn, Shelf::Staged, last)?)?,
@@ -313,8 +334,9 @@ fn stage(
     insert_records(PartitionMut::open(txn, Shelf::Staged, staged.count - 1)?, generation.records())
 }
 
-/// Discards the staged rows of a broken transfer once the log has passed them.
-pub(super) fn drop_outrun(
+/// Discards the staged records of a transfer, and cancels that transfer, once this node has got
+/// newer records by applying its own log.
+pub(super) fn discard_obsolete_transfer(
     txn: &WriteTransaction,
     books: &mut Bookkeeping,
 ) -> Result<(), redb::Error> {
@@ -322,7 +344,9 @@ pub(super) fn drop_outrun(
     let Some(last) = layout.staged.count.checked_sub(1) else { return Ok(()) };
     let staged = last_ended(&PartitionMut::open(txn, Shelf::Staged, last)?)?;
     let known = last_ended(&PartitionMut::open(txn, Shelf::Kept, layout.current)?)?;
-    // A transfer that has started over is behind this node while it brings the peer's reserve.
+    // Count the staged records as reaching at least the peer's `dropped_ms`. A transfer that has
+    // started over first brings the peer's reserve, whose records are older than this node's, and
+    // it must not be cancelled for that.
     if known.map(|(ms, _)| ms) > staged.map(|(ms, _)| ms.max(layout.staged.dropped_ms)) {
         discard(txn, &mut layout.staged)?;
         books.epoch += 1;
@@ -332,6 +356,8 @@ pub(super) fn drop_outrun(
     Ok(())
 }
 
+/// Deletes all of this node's visible records, including the reserve, so that the peer's can
+/// replace them.
 fn forget_own(txn: &WriteTransaction, layout: &mut tables::Layout) -> Result<(), redb::Error> {
     for partition in layout.first..=layout.current {
         tables::delete(txn, Shelf::Kept, partition)?;
@@ -340,8 +366,8 @@ fn forget_own(txn: &WriteTransaction, layout: &mut tables::Layout) -> Result<(),
     Ok(tables::delete_reserve(txn)?)
 }
 
-/// Removes staged duplicates: records from the transfer's first millisecond, and those that the log
-/// delivered meanwhile.
+/// Removes staged records that this node already has. These are the records of the millisecond at
+/// which the transfer began, and those that the log has delivered during the transfer.
 fn forget_known(txn: &WriteTransaction, layout: &tables::Layout) -> Result<(), redb::Error> {
     let mut known = Vec::new();
     for partition in layout.first..=layout.current {
@@ -357,7 +383,8 @@ fn forget_known(txn: &WriteTransaction, layout: &tables::Layout) -> Result<(), r
     Ok(())
 }
 
-/// Removes staged records of grants that had not ended at the snapshot.
+/// Removes staged records of grants that had not yet ended in the snapshot `table`. Applying the
+/// log after the snapshot will record them, so they would appear twice.
 fn forget_later(
     txn: &WriteTransaction,
     staged: Staged,

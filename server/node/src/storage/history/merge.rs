@@ -3,7 +3,8 @@
 use super::tables::{Key, Partition};
 use redb::{Range, StorageError, Value};
 
-/// A value of an index, which is read by copy.
+/// The type of an index's values. It borrows nothing from the database, so a value can be kept
+/// after its row has been read.
 pub(super) trait IndexValue: for<'a> Value<SelfType<'a> = Self> + 'static {}
 
 impl<V: for<'a> Value<SelfType<'a> = V> + 'static> IndexValue for V {}

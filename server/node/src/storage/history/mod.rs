@@ -11,19 +11,22 @@
 //! | `outgoing`, `intake` | sending and receiving the history that goes with a snapshot |
 //! | `file`, `tables`, `insert` | write transactions; the layout; fast inserts |
 //!
-//! Writing late loses nothing: the log keeps every entry until a snapshot covers it, and a snapshot
-//! becomes valid only after [`History::flush`]. Large sorted batches make four indexes affordable.
+//! Records are written late and in large sorted batches, which keeps the cost of the indexes low. A
+//! crash loses nothing by that, because a restart rebuilds the records from the log: the log keeps
+//! every entry until a snapshot covers it, and a snapshot becomes valid only after
+//! [`History::flush`].
 //!
 //! On a full disk, a write is durable only once it has left `storage::backlog`.
 //!
 //! Each write also stores the log index up to which the file is complete. That index has meaning
 //! only in the same cluster's log, so a restore starts a new file.
 //!
-//! Ended grants are indexed by token, resource and client. Live grants are in the state, so a grant
-//! costs one row. Tokens rise with time, so a binary search finds the grants of an instant. Only the
-//! leader knows of renewals, so the entry that ends a grant carries its last one. Retention by count
-//! and age is replicated, but the budget in bytes is each node's own. A node that installs a peer's
-//! snapshot first fetches the history that it lacks.
+//! Ended grants are indexed by token, resource and client. Live grants are in the lock table, so
+//! each grant is written only once, when it ends. Tokens rise with time, so a binary search finds
+//! the grants that were valid at a given time. Only the leader knows of renewals, so the entry that
+//! ends a grant carries its last renewal. The limits on count and age are replicated, but each node
+//! has its own budget in bytes. A node that installs a peer's snapshot first fetches the history
+//! that it lacks.
 
 mod budget;
 mod file;
@@ -79,7 +82,8 @@ use tokio::sync::watch;
 
 pub(crate) const FILE: &str = "history.redb";
 
-/// For [`History::mark_lost_until`]: until the restored node first leads.
+/// A placeholder time for [`History::mark_lost_until`]. It says that grants may be missing up to
+/// the moment at which the restored node first leads. [`History::begin`] replaces it then.
 pub(crate) const UNTIL_FIRST_LEADER: u64 = u64::MAX;
 
 #[derive(Clone)]
@@ -91,19 +95,20 @@ pub(crate) struct HistorySetup {
     pub(crate) batch: usize,
     /// The longest delay before a record is written.
     pub(crate) settle: Duration,
-    /// Records kept in the file.
+    /// How many records of ended grants the file keeps, until [`History::keep_at_most`] sets
+    /// another limit.
     pub(crate) keep: u64,
-    /// Changes kept in the file, for watchers.
+    /// How many changes the file keeps for watchers.
     pub(crate) keep_changes: u64,
-    /// Audit records kept in the file.
+    /// How many audit records the file keeps.
     pub(crate) keep_audits: u64,
-    /// `None` lets the file take any size.
+    /// The limit on the file's size. `None` lets the file take any size.
     pub(crate) budget: Option<BudgetSetup>,
     pub(crate) find_readers: FindReaders,
 }
 
 impl HistorySetup {
-    /// Trims nothing and never makes a push wait.
+    /// A setup without limits: nothing is trimmed, and applying never waits for the writer.
     pub(crate) fn unbounded() -> Self {
         Self {
             fatal: Fatal::new(),
@@ -145,7 +150,7 @@ impl Effects {
     }
 }
 
-/// A shared handle. Dropping the last clone stops the writer.
+/// A shared handle to the history. Dropping the last clone stops the writer thread.
 #[derive(Clone, Debug)]
 pub(crate) struct History {
     core: Arc<Core>,
@@ -163,7 +168,11 @@ impl History {
         Self::start_with_claims(db, setup, || Ok(Claims::default()))
     }
 
-    /// The same for a file that may exceed its budget. Only then are the claims read.
+    /// Starts the writer on a checked file that may exceed its budget, and trims the file if it
+    /// does.
+    ///
+    /// `read_claims` tells who has a share of the history's reserve. It is slow, so it is called
+    /// only if the file must be trimmed.
     pub(crate) fn start_with_claims(
         db: Database,
         setup: HistorySetup,
@@ -180,18 +189,22 @@ impl History {
         Ok(Self { core: Arc::new(Core { file, pending, writer: Mutex::new(Some(thread)) }) })
     }
 
-    /// Waits for room in memory. Call it before locking the table, so that a slow disk stalls
-    /// applying but not readers.
+    /// Waits until the number of unwritten records is below its limit.
+    ///
+    /// Call this before locking the table. A slow disk then stalls applying, but not the readers of
+    /// the table.
     pub(crate) async fn room(&self) {
         self.core.pending.room().await;
     }
 
-    /// Adds the effects of the entry at index `applied`. A replayed entry adds nothing.
+    /// Queues for writing what the log entry at index `applied` adds to the history. An entry that
+    /// the history already has, as in a replay after a restart, adds nothing.
     pub(crate) fn push(&self, effects: Effects, applied: u64) {
         self.core.pending.push(effects, applied);
     }
 
-    /// Pushes the events of the log entry at `index`, after any trim that they order.
+    /// Adds the events of the log entry at `index` to the history. If one of them orders a trim by
+    /// age, that takes effect first.
     pub(crate) fn record(&self, events: &[Event], index: u64) {
         for event in events {
             if let EventKind::HistoryTrimmed { before_ms } = &event.kind {
@@ -206,13 +219,15 @@ impl History {
         self.core.pending.follow()
     }
 
-    /// Lets a watcher sleep until a change matches its filter; `None` if it has changes after `at`
-    /// to read first.
+    /// Registers a watcher that has read up to revision `at`, so that it can sleep until a change
+    /// matches `filter`. Returns `None` if there are newer changes, which the watcher must read
+    /// first.
     pub(crate) fn idle(&self, filter: &WatchFilter, at: u64) -> Option<Idle> {
         self.core.pending.idle.add(filter, at)
     }
 
-    /// Wakes all subscribers and watchers: the state has reached this revision.
+    /// Wakes all subscribers and watchers, because the state has jumped to revision `newest`, as it
+    /// does when a snapshot is installed.
     pub(crate) fn wake(&self, newest: u64) {
         self.core.pending.wake(newest);
     }
@@ -222,22 +237,24 @@ impl History {
         self.core.pending.durable()
     }
 
-    /// Makes all pushed entries up to `upto` durable. Blocks.
+    /// Waits until the history of all log entries up to index `upto` is written and synced. Entries
+    /// that have not been pushed yet are not waited for. Blocks the calling thread.
     pub(crate) fn flush(&self, upto: u64) -> Result<(), StorageFault> {
         self.core.pending.flush(upto)
     }
 
-    /// Every grant that ended at or after this instant is on record.
+    /// The time since which the history is complete: every grant that ended after it is on record.
     pub(crate) fn complete_since_ms(&self) -> u64 {
         self.view().dropped_ms.max(self.core.pending.before_ms())
     }
 
-    /// Whether grants are missing that had not reached the age limit.
+    /// Whether records are missing that the age limit alone would have kept, because another limit
+    /// has deleted them or they were lost.
     pub(crate) fn lacks_young_records(&self) -> bool {
         self.view().dropped_ms > self.core.pending.before_ms()
     }
 
-    /// The budget in force.
+    /// The size limit of the history in bytes, or `None` if it has none.
     pub(crate) fn max_bytes(&self) -> Option<u64> {
         self.core.file.budget.as_ref().map(budget::Budget::max_bytes)
     }
@@ -247,7 +264,8 @@ impl History {
         self.core.file.budget.as_ref()?.dropped_at()
     }
 
-    /// Records that grants which ended up to this instant may be missing. Blocks.
+    /// Records that grants which ended up to the time `ms` may be missing from the history. Blocks
+    /// the calling thread.
     pub(crate) fn mark_lost_until(&self, ms: u64) -> Result<(), StorageFault> {
         self.core.file.transact(|_, books| {
             books.layout.dropped_ms = books.layout.dropped_ms.max(ms);
@@ -255,8 +273,11 @@ impl History {
         })
     }
 
-    /// The log has lost its entries after `upto` for good, and others will take their indexes. What
-    /// the lost ones have recorded stays. Blocks.
+    /// Lowers the history's applied index to `upto`, after the cluster has lost its log entries
+    /// beyond that index for good. Blocks the calling thread.
+    ///
+    /// New entries will reuse those indexes. Without this, the history would take them for a replay
+    /// and ignore them. The records that the lost entries have added are kept.
     pub(crate) fn rewind(&self, upto: u64) -> Result<(), StorageFault> {
         self.flush(u64::MAX)?;
         self.core.pending.rewind(upto);
@@ -266,8 +287,11 @@ impl History {
         })
     }
 
-    /// Replaces [`UNTIL_FIRST_LEADER`] with this instant: the old cluster may have run until now.
-    /// Does nothing otherwise. Blocks.
+    /// Replaces the placeholder [`UNTIL_FIRST_LEADER`] with the time `ms`, when a restored node
+    /// first leads. Does nothing if the placeholder is not set. Blocks the calling thread.
+    ///
+    /// The old cluster may have granted locks until now, so the history is complete only from now
+    /// on.
     pub(crate) fn begin(&self, ms: u64) -> Result<(), StorageFault> {
         if self.view().dropped_ms != UNTIL_FIRST_LEADER {
             return Ok(());
@@ -278,10 +302,12 @@ impl History {
         })
     }
 
-    /// Retains this many records. The oldest are dropped about a sixteenth at a time.
+    /// Sets the limit on the number of records to `count`. The oldest are deleted about a sixteenth
+    /// of the limit at a time.
     ///
-    /// `index` is that of the state which has this limit. The history is ahead of the state while
-    /// a snapshot is installed and after a crash, and an outdated limit must not trim it then.
+    /// `index` is the log index of the state that has this limit, and the call is ignored if that
+    /// state is outdated. The history is ahead of the state while a snapshot is installed, and
+    /// after a crash. An old, lower limit would then delete records that the current limit keeps.
     pub(crate) fn keep_at_most(&self, count: u64, index: u64) {
         self.core.pending.set_retention(|retention| {
             if index >= retention.keep_index {
@@ -291,13 +317,18 @@ impl History {
         });
     }
 
-    /// The entry at `index` raises the limit from `count`. A node that catches up passes the lower
-    /// limit between two writes, and would keep what the others have deleted.
+    /// Makes the next write enforce the old record limit `count` once more, although the entry at
+    /// `index` raises it.
+    ///
+    /// Limits are enforced only when a batch is written. A node that catches up may apply both the
+    /// lowering and the raising of the limit between two writes, and would otherwise keep records
+    /// that the other nodes have deleted.
     pub(crate) fn finish_limit(&self, count: u64, index: u64) {
         self.core.pending.keep_once(count, index);
     }
 
-    /// Shares the reserve among the domains and bindings of this state, from the next trim on.
+    /// Takes from `table` the domains and bindings that have a share of the history's reserve. The
+    /// new shares apply from the next trim on.
     pub(crate) fn follow_claims(&self, table: &LockTable) {
         *self.core.file.reserve.claims.lock() = Claims::of(table);
     }
@@ -310,24 +341,27 @@ impl History {
         *self.core.file.reserve.finder.lock() = Arc::new(find);
     }
 
-    /// By binding, when this process last dropped the newest record of one of its locks.
+    /// For each binding, when this process last deleted the newest record of a lock that the
+    /// binding covers. Its policy can no longer see that lock's previous grant.
     pub(crate) fn previous_dropped_at(&self) -> BTreeMap<String, Instant> {
         self.core.file.reserve.losses.lock().clone()
     }
 
-    /// Writes only for a flush or a full batch, which keeps the backlog of a full disk small.
+    /// While `put_off` is set, the history is written only for a flush or a full batch, and not
+    /// after a delay. On a full disk, fewer writes then pile up in memory.
     pub(crate) fn put_off_writes(&self, put_off: bool) {
         self.core.pending.set_put_off(put_off);
     }
 
-    /// Drops grants that ended before this instant, by the proposers' wall clocks.
+    /// Hides, and later deletes, the grants that ended before the time `ms`. End times come from
+    /// the clocks of the leaders that proposed the entries.
     pub(crate) fn trim_before(&self, ms: u64) {
         self.core.pending.set_retention(|retention| {
             retention.before_ms = retention.before_ms.max(ms);
         });
     }
 
-    /// Writes the pending records and stops the writer. Blocks.
+    /// Writes the pending records and stops the writer. Blocks the calling thread.
     pub(crate) fn close(&self) -> Result<(), StorageFault> {
         self.core.stop();
         self.core.pending.fault().map_or(Ok(()), Err)
@@ -342,7 +376,7 @@ impl Core {
     fn stop(&self) {
         self.pending.close();
         if let Some(thread) = self.writer.lock().take() {
-            // A panic of the writer was reported by its sentinel.
+            // If the writer has panicked, its `Sentinel` has already reported that as a fault.
             let _ = thread.join();
         }
     }

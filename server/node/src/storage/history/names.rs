@@ -1,8 +1,8 @@
 //! Finds the resources and clients of the history by a part of their name.
 //!
-//! An index keeps the rows of a name together, so the search reads one record and skips the rest.
-//! Its cost grows with the number of names, not of grants. Of two names with the same 64-bit hash
-//! in one partition, it sees only one.
+//! An index keeps the rows of one name together, so the search reads one record per name and skips
+//! the rest. Its cost therefore grows with the number of names, not of grants. If two names in one
+//! partition have the same 64-bit hash, it sees only one of them.
 
 use super::History;
 use super::merge::IndexValue;
@@ -16,12 +16,15 @@ use redb::ReadOnlyTable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A client may work in several scopes, so this many of its grants outside the caller's are read in
-/// each partition. Reading all would let one busy client of another team use up the time.
+/// How many of a client's grants outside the caller's scope are read in each partition, before the
+/// search skips that client.
+///
+/// A client may work in several scopes, so one such grant does not rule it out. But reading all of
+/// them would let one busy client of another team use up the search's time.
 const FOREIGN_GRANTS_MAX: usize = 16;
 
 pub(crate) struct NameSearch {
-    /// A part of a name, in any case.
+    /// The text to find within a name. Upper and lower case are treated alike.
     pub(crate) text: String,
     pub(crate) scope: Scope,
     pub(crate) limit: usize,
@@ -29,11 +32,11 @@ pub(crate) struct NameSearch {
 
 #[derive(Default)]
 pub(crate) struct Matches {
-    /// The last grant of each name, by token.
+    /// The newest grant found for each matching name, keyed by its token.
     pub(crate) records: BTreeMap<u64, Arc<GrantRecord>>,
-    /// More match than the limit.
+    /// Whether more names match than the limit allows.
     pub(crate) more: bool,
-    /// Older names were not searched.
+    /// Whether the search ran out of time, so that older records were not searched.
     pub(crate) timed_out: bool,
 }
 
@@ -54,7 +57,9 @@ struct Scan<'a> {
 }
 
 impl History {
-    /// Searches from the newest partition back, and asks `has_time` before each read. Blocks.
+    /// Finds resources and clients whose names contain the search text, from the newest records to
+    /// the oldest. It stops early when `has_time`, which is called before each read of the file,
+    /// returns `false`. Blocks the calling thread.
     pub(crate) fn search_names(
         &self,
         search: &NameSearch,
@@ -68,8 +73,9 @@ impl History {
             seen: BTreeSet::new(),
             matches: Matches::default(),
         };
-        // Memory first: a record that moves to the file meanwhile is seen twice, never missed.
-        // It is copied, because applying waits for this lock.
+        // Read memory before the file, so that a record that moves to the file in between is seen
+        // twice instead of being missed. The records are copied and searched afterwards, because
+        // applying waits for the lock that `read` holds.
         let (newer, older) = self.core.pending.read(|generation| generation.records().to_vec());
         let older = older.unwrap_or_default();
         for record in older.iter().chain(&newer).rev() {
@@ -110,7 +116,9 @@ impl Scan<'_> {
             let is_settled = match record {
                 None => false,
                 Some(record) if self.is_in_scope(&record) => self.offer(field, &record),
-                // The text plays no part here, or the time of a search would reveal foreign names.
+                // The record is outside the caller's scope, so do not compare its name with the
+                // text. Otherwise the duration of a search could reveal names that the caller may
+                // not see.
                 Some(_) => {
                     foreign_grants += 1;
                     field == Field::Resource || foreign_grants >= FOREIGN_GRANTS_MAX
@@ -125,8 +133,8 @@ impl Scan<'_> {
         self.search.scope.covers(record.grant.resource.as_str())
     }
 
-    /// Takes the record if its name matches and is new. Returns whether the earlier records of that
-    /// name can be skipped.
+    /// Adds the record to the matches if its name contains the text and has not been found before.
+    /// Returns whether the older records of that name can be skipped.
     fn offer(&mut self, field: Field, record: &Arc<GrantRecord>) -> bool {
         let grant = &record.grant;
         let name = match field {

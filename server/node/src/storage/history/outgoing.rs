@@ -1,8 +1,9 @@
 //! Reads the history that a peer or a backup needs, in parcels.
 //!
-//! The peer sends its [`Reach`] and gets everything from there to the snapshot: grants in the order
-//! of their end, then audit records, then changes. Each parcel reads the newest commit, so a slow
-//! peer pins nothing. A parcel reports what was trimmed since the previous one.
+//! The peer sends its [`Reach`], which says how far its history goes, and gets everything from
+//! there to the snapshot: grants in the order of their end, then audit records, then changes. Each
+//! parcel is read in a fresh view of the file, so a slow peer does not keep redb from reusing
+//! pages. Records can therefore be trimmed during a transfer, and the next parcel reports that.
 //!
 //! Changes and audit records beyond the snapshot are excluded by revision. A grant that ended after
 //! the snapshot, but in the same millisecond, may be sent; the receiver filters it by the table.
@@ -18,10 +19,12 @@ use leasehold_core::row::Head;
 
 /// The size limit of a parcel. A single row may exceed it.
 const PARCEL_BYTES: usize = 192 << 10;
-/// Changes per row of a parcel. This many of the largest changes still fit.
+/// How many changes are encoded in one row of a parcel. Even this many of the largest changes fit
+/// into a parcel.
 const PIECE: usize = 32;
 
-/// The last row sent.
+/// How far a transfer has come: the kind of row that is being sent, and the key of the last one
+/// sent.
 #[derive(Debug, Clone, Copy)]
 enum At {
     Records(Key),
@@ -30,7 +33,7 @@ enum At {
     Done,
 }
 
-/// One outgoing transfer. Its methods block.
+/// One transfer of history from this node to a peer or a backup. Its methods block.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     history: History,
@@ -41,13 +44,14 @@ pub(crate) struct Outgoing {
 }
 
 impl History {
-    /// The history from `from` to the snapshot with the head `upto`.
+    /// Starts a transfer of the history after `from`, up to the snapshot whose head row is `upto`.
     pub(crate) fn outgoing(&self, from: Reach, upto: Head) -> Outgoing {
         let (history, at) = (self.clone(), At::Records(from.ended));
         Outgoing { history, from, upto, at, parcel_bytes: PARCEL_BYTES }
     }
 
-    /// The whole retained history up to the state with this head.
+    /// Starts a transfer of the whole retained history, up to the snapshot whose head row is
+    /// `upto`.
     pub(crate) fn everything(&self, upto: Head) -> Outgoing {
         self.outgoing(Reach::default(), upto)
     }
@@ -64,12 +68,14 @@ impl Outgoing {
         matches!(self.at, At::Done)
     }
 
-    /// The next parcel. There is at least one.
+    /// Reads the next parcel. Every transfer has at least one parcel, even if there is nothing to
+    /// send.
     pub(crate) fn next(&mut self) -> Result<Parcel, StorageFault> {
         self.read_parcel().map_err(unreadable)
     }
 
-    /// Each kind of row either fills the parcel or runs out and lets the next kind begin.
+    /// Fills one parcel with ended grants, then audit records, then changes, continuing where the
+    /// previous parcel stopped. A kind of row begins only when the one before it is exhausted.
     fn read_parcel(&mut self) -> Result<Parcel, AnyError> {
         let view = &self.history.view();
         let mut parcel = Parcel { before_ms: view.before_ms, ..Parcel::default() };
@@ -93,7 +99,8 @@ impl Outgoing {
     }
 }
 
-/// Bytes that still fit.
+/// The space that is left in a parcel. The first row is always accepted, however large, so that a
+/// transfer makes progress.
 struct Room {
     left: usize,
     begun: bool,
@@ -110,7 +117,8 @@ impl Room {
     }
 }
 
-/// Adds grants that ended after `after`. If the parcel fills, returns the key to resume after.
+/// Adds to the parcel the grants whose end time and token come after the key `after`. Returns the
+/// key to resume after if the parcel is full, or `None` if all have been added.
 fn add_records(
     view: &View,
     mut after: Key,

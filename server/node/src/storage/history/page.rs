@@ -14,41 +14,43 @@ pub(crate) use narrow::Narrow;
 use std::fmt;
 use std::sync::Arc;
 
-/// Records that one page reads and rejects before it ends early, so that it frees its thread.
+/// The most non-matching records that are read from the file for one page. Beyond that, the page
+/// ends early with a cursor, so that one request does not occupy a thread for long.
 pub(super) const MISSES_MAX: usize = 10_000;
 
 /// Selects the index and the order of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Filter {
-    /// Of one resource, the highest token first.
+    /// The grants of one resource, the highest token first.
     Resource(ResourceName),
-    /// Of one client, the highest token first.
+    /// The grants of one client, the highest token first.
     Client {
         client: ClientId,
         /// `None` matches any principal.
         principal: Option<Principal>,
     },
-    /// Those that ended at this instant or before, the last to end first.
+    /// The grants that ended at or before this time, the last to end first.
     EndedUntil(u64),
-    /// Those that ended after this instant, the last to end first.
+    /// The grants that ended after this time, the last to end first.
     EndedAfter(u64),
 }
 
-/// Where a page ended.
+/// The place at which a page ended. The next page continues with the records below it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Cursor {
-    /// The end time in pages by time, otherwise 0.
+    /// The grant's end time if the pages are ordered by time, and 0 if they are ordered by token.
     major: u64,
     token: u64,
 }
 
 impl Cursor {
-    /// In a list by time, the place before all grants that ended at `ms` or earlier.
+    /// A cursor for pages ordered by time, from which the next page begins with the grants that
+    /// ended at `ms` or earlier.
     pub(crate) fn above(ms: u64) -> Self {
         Self { major: ms, token: u64::MAX }
     }
 
-    /// Whether it belongs to a list ordered by time.
+    /// Whether this cursor belongs to pages that are ordered by end time, and not by token.
     pub(crate) fn by_time(self) -> bool {
         self.major > 0
     }
@@ -67,7 +69,8 @@ impl fmt::Display for Cursor {
     }
 }
 
-/// One page. With `next` there is more, even if this page is short or empty.
+/// One page of ended grants. If `next` is set, the caller must continue there, even if this page is
+/// short or empty.
 #[derive(Debug, Clone)]
 pub(crate) struct HistoryPage {
     pub(crate) records: Vec<Arc<GrantRecord>>,
@@ -92,8 +95,10 @@ impl Filter {
         Cursor { major, token: record.grant.token.0 }
     }
 
-    /// Whether no lower token can match: an exclusive grant begins only after all earlier grants of
-    /// its resource have ended.
+    /// Whether a scan of one resource's grants, from high tokens to low, can stop at `record`.
+    ///
+    /// It can if `record` is exclusive and had ended by `narrow.from_ms`. An exclusive grant begins
+    /// only after all earlier grants of its resource have ended, so those are too old as well.
     fn ends_at(&self, record: &GrantRecord, narrow: &Narrow) -> bool {
         matches!(self, Self::Resource(resource) if record.grant.resource == *resource)
             && record.grant.mode == Mode::Exclusive
@@ -105,15 +110,17 @@ impl Filter {
     }
 }
 
-/// The file's share of a page.
+/// The records that the file contributes to a page, before they are merged with those in memory.
 struct Slice {
     records: Vec<Arc<GrantRecord>>,
-    /// Where the scan stopped early, inclusive.
+    /// Set if the scan gave up after `MISSES_MAX` records that did not match. It has examined
+    /// everything down to and including this cursor.
     down_to: Option<Cursor>,
 }
 
 impl History {
-    /// Up to `limit` records below `before`. Blocks.
+    /// Returns up to `limit` records that match `filter`, newest first, continuing after the cursor
+    /// `before`. Blocks the calling thread.
     pub(crate) fn page(
         &self,
         filter: &Filter,
@@ -123,7 +130,8 @@ impl History {
         self.page_where(filter, before, limit, &Narrow::default())
     }
 
-    /// Like [`History::page`], but only grants that `narrow` takes.
+    /// Like [`History::page`], but returns only the grants that also meet the conditions in
+    /// `narrow`.
     pub(crate) fn page_where(
         &self,
         filter: &Filter,
@@ -132,7 +140,8 @@ impl History {
         narrow: &Narrow,
     ) -> Result<HistoryPage, StorageFault> {
         let limit = limit.max(1);
-        // Memory first: a record that moves to the file meanwhile is seen twice, never missed.
+        // Read memory before the file. A record that moves to the file in between is then seen
+        // twice and deduplicated. In the other order it would be missed.
         let mut records = self.pending_matches(filter, before, limit, narrow);
         let slice = self.slice(filter, before, limit, narrow).map_err(unreadable)?;
         records.extend(slice.records);
@@ -228,7 +237,8 @@ impl History {
         }
     }
 
-    /// Reads the records behind the rows of an index whose tokens are below `ceiling`.
+    /// Follows the index `rows` and reads their records, until it has `limit + 1` matches or has
+    /// met too many that do not match. Rows with a token of `ceiling` or more are skipped.
     fn collect<V: IndexValue>(
         &self,
         filter: &Filter,
@@ -267,8 +277,11 @@ impl History {
     }
 }
 
-/// The first `limit + 1` records, plus all with the same end time as the last of them: within one
-/// millisecond, memory is not in token order.
+/// Takes the first `limit + 1` of `records`, which come newest first, and all further ones with the
+/// same end time as the last of these.
+///
+/// Pages are ordered by end time and then by token. Within one millisecond, the records in memory
+/// are not in token order, so cutting there could drop one that belongs on the page.
 fn newest<'a>(
     records: impl Iterator<Item = &'a Arc<GrantRecord>>,
     limit: usize,

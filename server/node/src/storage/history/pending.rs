@@ -14,11 +14,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
-/// How many records to keep, and the end time below which none is kept.
+/// The limits on ended grants: at most `keep` records, and none that ended before `before_ms`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Retention {
     pub(super) keep: u64,
-    /// A state from before this log index may not change `keep`.
+    /// The log index as of which `keep` is valid. A limit from an earlier state is outdated, and is
+    /// ignored.
     pub(super) keep_index: u64,
     pub(super) before_ms: u64,
 }
@@ -33,9 +34,11 @@ pub(super) struct Pending {
     /// Wakes callers of `room`.
     room: Notify,
     durable: AtomicU64,
-    /// A copy outside the lock, because every reader needs it.
+    /// A copy of `retention.before_ms` that can be read without the lock, because every read of the
+    /// history needs it.
     before_ms: AtomicU64,
-    /// Has its own lock, so that watchers do not delay applying.
+    /// The newest changes, for watchers. They have a lock of their own, so that watchers do not
+    /// delay applying by holding `state`.
     tail: Mutex<Tail>,
     newest: watch::Sender<u64>,
     pub(super) idle: IdleWatchers,
@@ -43,28 +46,32 @@ pub(super) struct Pending {
     max: usize,
     batch: usize,
     settle: Duration,
-    /// Age alone triggers no write.
+    /// While this is set, records are not written just because they have waited for `settle`. A
+    /// full batch or a flush still triggers a write.
     put_off: AtomicBool,
 }
 
 #[derive(Default)]
 struct Unwritten {
     current: Generation,
-    /// Being written; readable until it is in the file.
+    /// The records that the writer is writing now. They stay readable here until they are in the
+    /// file.
     writing: Option<Arc<Generation>>,
     since: Option<Instant>,
     applied: u64,
     changes: Vec<Arc<[Change]>>,
     changes_len: usize,
-    /// An estimate of what the records will take in the file.
+    /// An estimate of how many bytes the records in `current` will take in the file.
     bytes: u64,
-    /// This many of them trigger a write.
+    /// A write is triggered when `bytes` exceeds this. `None` if the history has no size limit.
     batch_bytes: Option<u64>,
     audits: Vec<Audited>,
     flush: bool,
     closed: bool,
     retention: Retention,
-    /// What a limit that has since risen would have left, with the records that came after it.
+    /// A record limit for the next write only, set when the limit has been raised. It is the old
+    /// limit plus the number of records added since the raise, so it deletes just what the old
+    /// limit would have deleted.
     keep_once: Option<u64>,
     fault: Option<StorageFault>,
 }
@@ -76,7 +83,7 @@ pub(super) struct Job {
     pub(super) audits: Vec<Audited>,
     pub(super) applied: u64,
     pub(super) retention: Retention,
-    /// The writer stops after this batch.
+    /// Whether the history is closing, so that the writer stops after this batch.
     pub(super) last: bool,
 }
 
@@ -116,8 +123,9 @@ impl Pending {
 
     pub(super) fn push(&self, effects: Effects, applied: u64) {
         let mut state = self.state.lock();
-        // A replayed entry is stored already, but watchers follow the state and still need waking.
-        // Skipping index 0 loses nothing: that entry is the first membership.
+        // An entry that is replayed after a restart is in the history already. But watchers follow
+        // the state, so they must still be woken. Index 0 is always skipped here, which loses
+        // nothing, because that entry is the first membership.
         if applied <= state.applied {
             drop(state);
             self.announce(&effects.changes);
@@ -158,19 +166,23 @@ impl Pending {
         self.newest.send_replace(newest);
     }
 
-    /// Advances to an installed snapshot, whose history is already in the file.
+    /// Moves the applied and the durable index forward to an installed snapshot, whose history is
+    /// already in the file.
     pub(super) fn jump(&self, applied: u64, before_ms: u64) {
         {
             let mut state = self.state.lock();
             state.applied = state.applied.max(applied);
             self.durable.fetch_max(applied, Ordering::AcqRel);
-            // The old tail would make a watcher at its end look up to date.
+            // Drop the changes in memory, which end before the snapshot. A watcher that has read
+            // them all would otherwise seem up to date, and would not read the newer ones from the
+            // file.
             *self.tail.lock() = Tail::default();
         }
         self.set_retention(|retention| retention.before_ms = retention.before_ms.max(before_ms));
     }
 
-    /// Takes the entries after `applied` for new ones again.
+    /// Lowers the applied index to `applied`, so that `push` treats later indexes as new entries
+    /// and not as a replay.
     pub(super) fn rewind(&self, applied: u64) {
         let mut state = self.state.lock();
         state.applied = state.applied.min(applied);
@@ -188,14 +200,16 @@ impl Pending {
         change(&mut state.retention);
         self.before_ms.store(state.retention.before_ms, Ordering::Release);
         if state.retention.keep != before.keep || state.retention.before_ms != before.before_ms {
-            // Schedule a write, as a new record does.
+            // The limits are enforced only during a write, so schedule one even if no record
+            // arrives.
             state.since.get_or_insert_with(crate::runtime::now);
         }
     }
 
     pub(super) fn keep_once(&self, count: u64, index: u64) {
         let mut state = self.state.lock();
-        // A replayed entry has had its effect.
+        // Ignore an entry that is replayed after a restart: the file already reflects the old
+        // limit.
         if index > state.applied {
             state.keep_once = Some(state.keep_once.map_or(count, |earlier| earlier.min(count)));
             state.since.get_or_insert_with(crate::runtime::now);
@@ -243,7 +257,8 @@ impl Pending {
         Ok(())
     }
 
-    /// Blocks until a write or trim is due.
+    /// Blocks until a write or a trim is due, and returns everything unwritten as one job for the
+    /// writer.
     pub(super) fn next(&self) -> Job {
         let mut state = self.state.lock();
         while !state.is_due(self.batch, self.write_delay()) {
@@ -300,7 +315,8 @@ impl Pending {
         self.work.notify_one();
     }
 
-    /// Runs `look` on the current generation under the lock, then on the one being written.
+    /// Runs `look` on the unwritten records: first on the newest, under the lock, and then on those
+    /// that are being written, if any. Returns both results in that order.
     pub(super) fn read<T>(&self, look: impl Fn(&Generation) -> T) -> (T, Option<T>) {
         let state = self.state.lock();
         let writing = state.writing.clone();
@@ -311,7 +327,7 @@ impl Pending {
 }
 
 fn estimate_bytes(record: &GrantRecord) -> u64 {
-    /// Stands for the short fields and the rows of the indexes.
+    /// An allowance for a record's short fields and for its rows in the indexes.
     const FIXED_BYTES: usize = 256;
     let metadata = record.grant.metadata.iter().chain(&record.lease_metadata);
     let pairs = metadata.flat_map(|pairs| pairs.iter());
@@ -319,14 +335,18 @@ fn estimate_bytes(record: &GrantRecord) -> u64 {
     (FIXED_BYTES + record.grant.resource.as_str().len() + notes) as u64
 }
 
-/// A first record wakes nobody, so the wait after it is only the rest of its time.
+/// How long the writer sleeps before it checks again whether a write is due.
+///
+/// The first unwritten record, which arrived at `since`, does not wake the writer. So when the
+/// writer finds one, it sleeps only for the rest of that record's delay. Otherwise it sleeps for
+/// the whole of `settle`.
 pub(super) fn time_left(settle: Duration, since: Option<Instant>, now: Instant) -> Duration {
     settle - since.map(|since| now - since).filter(|it| *it < settle).unwrap_or_default()
 }
 
 impl Unwritten {
     fn is_full(&self, batch: usize) -> bool {
-        // A grant makes two changes and one record.
+        // A grant makes two changes but only one record, so the limit on changes is higher.
         self.current.records().len() >= batch
             || self.changes_len >= 4 * batch
             || self.batch_bytes.is_some_and(|max| self.bytes > max)

@@ -11,7 +11,8 @@ use leasehold_core::{ResourceName, Token};
 use redb::ReadableTableMetadata;
 use std::sync::Arc;
 
-/// How many shared grants in a row are compared to find the one that ended last. It takes a few milliseconds.
+/// The most records of one resource that are read in a partition to find the grant that ended last.
+/// Only a long run of shared grants reaches this limit, and reading it takes a few milliseconds.
 const OVERLAPPING_MAX: usize = 4_096;
 
 impl History {
@@ -47,7 +48,10 @@ impl History {
         Ok(newer.max(older.flatten()).max(stored))
     }
 
-    /// The highest exclusive token among them, or `None` if a later grant may have been lost.
+    /// The highest token among a resource's ended exclusive grants.
+    ///
+    /// Returns `None` if there is no such record, or if it ended in the period from which records
+    /// have been deleted or lost, because a later grant may then be missing.
     pub(crate) fn highest_token_of(
         &self,
         resource: &ResourceName,
@@ -58,7 +62,8 @@ impl History {
         Ok(record.filter(|record| record.ended_at_ms > lost_until_ms).map(|_| token))
     }
 
-    /// The retained record of a resource that ended last. Among shared grants, it need not be the newest.
+    /// The retained record of a resource whose grant ended last. With shared grants, that need not
+    /// be the one with the highest token.
     pub(crate) fn last_ended_of(
         &self,
         resource: &ResourceName,
@@ -84,7 +89,7 @@ impl History {
         lens.sum::<Result<u64, _>>().map_err(|cause| unreadable(cause.into()))
     }
 
-    /// How many of them are in the reserve.
+    /// How many records are in the history's reserve.
     pub(crate) fn reserved(&self) -> u64 {
         self.view().reserved
     }

@@ -1,8 +1,10 @@
-//! The history's reserve: one more partition, which keeps some of what the count and the budget drop.
+//! The history's reserve: an extra partition that keeps some of the records which the limits on
+//! count and size would delete. So a busy domain does not push all records of a quiet one out of
+//! the history.
 //!
-//! Its records are older than all others, and are read and sent like them. Each trim chooses them anew,
-//! from the reserve and the records that it drops. A share keeps its newest records, so a lock never
-//! has an older record without all its later ones.
+//! The reserve's records are older than all others, and are read and sent to peers like them. Each
+//! trim chooses them anew, from the reserve and from the records that it deletes. A share keeps its
+//! newest records, so a lock never has an older record without all its later ones.
 
 use super::insert::insert_records;
 use super::shares::{Candidate, Claims, Shares};
@@ -17,15 +19,20 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-/// The reserve has at most this part of the record limit, and of the budget.
+/// The reserve may take at most the record limit divided by this, and the byte budget divided by
+/// this.
 const PARTS: u64 = 4;
-/// Every trim reads the whole reserve, so it stops growing where the partitions do.
+/// The most records in the reserve, however high the record limit is. Every trim reads the whole
+/// reserve, so it must stay bounded. This cap applies at about the same record limit as the cap on
+/// a partition's size.
 const RECORDS_MAX: u64 = 250_000;
 /// What a record takes in the file beyond its own bytes: its key, and a row in each index.
 const INDEX_BYTES: u64 = 64;
-/// Pages that are filled in random order may be half empty.
+/// The factor from a record's bytes to its estimated space in the file. Pages that are filled in
+/// random order may be half empty.
 const PAGE_SLACK: u64 = 2;
-/// Records that are in memory at once while they move.
+/// How many records are copied to the reserve in one step, which bounds the memory that a trim
+/// needs.
 const MOVED_AT_ONCE: usize = 4_096;
 
 pub(super) type Finder = Arc<dyn Fn(&Catalog) -> Vec<PreviousReader> + Send + Sync>;
@@ -33,11 +40,13 @@ pub(super) type Finder = Arc<dyn Fn(&Catalog) -> Vec<PreviousReader> + Send + Sy
 pub(super) struct HistoryReserve {
     pub(super) claims: Mutex<Claims>,
     pub(super) finder: Mutex<Finder>,
-    /// By binding, when this process last dropped the newest record of one of its locks.
+    /// For each binding, when this process last deleted the newest record of a lock that the
+    /// binding covers.
     pub(super) losses: Mutex<BTreeMap<String, Instant>>,
 }
 
-/// The reserve under the limits of one trim.
+/// Moves records into the reserve during one trim. It holds the limits on count and size that the
+/// reserve has in that trim.
 pub(super) struct Rescue<'a> {
     reserve: &'a HistoryReserve,
     records_max: u64,
@@ -54,7 +63,8 @@ impl HistoryReserve {
     }
 
     pub(super) fn within(&self, keep: u64, budget_bytes: Option<u64>) -> Rescue<'_> {
-        /// More than any reserve takes, and little enough that costs can be added up.
+        /// A cap on the reserve's bytes, for a history without a budget. It is more than any
+        /// reserve takes, and small enough that sums of costs do not overflow.
         const AMPLE_BYTES: u64 = 1 << 40;
         let bytes_max = (budget_bytes.unwrap_or(u64::MAX) / PARTS).min(AMPLE_BYTES);
         let fitting = bytes_max / (PAGE_SLACK * INDEX_BYTES);
@@ -64,7 +74,8 @@ impl HistoryReserve {
 }
 
 impl Rescue<'_> {
-    /// Applies the age limit, and a record limit that has fallen.
+    /// Deletes the reserve's records that have passed the age limit. If the reserve still has too
+    /// many, because the record limit was lowered, chooses anew which of them stay.
     pub(super) fn trim(&self, txn: &WriteTransaction, layout: &Layout) -> Result<(), redb::Error> {
         let mut reserve = PartitionMut::reserve(txn)?;
         let expired = reserve.by_time.range(..(layout.before_ms, 0))?.count();
@@ -77,7 +88,8 @@ impl Rescue<'_> {
         Ok(())
     }
 
-    /// Refills the reserve before the first `count` records of the oldest partition are dropped.
+    /// Chooses the reserve's records anew, from its present ones and the first `count` records of
+    /// the oldest partition. The caller deletes those `count` records afterwards.
     pub(super) fn take_from_oldest(
         &self,
         txn: &WriteTransaction,
@@ -116,7 +128,8 @@ impl Rescue<'_> {
         copy_to_reserve(txn, oldest, &leaving, &allotment.kept)
     }
 
-    /// Every record costs at least this many bytes, so that one measure keeps both limits.
+    /// The fewest bytes that a record is charged. With this minimum, records that fit the reserve's
+    /// limit in bytes also fit its limit on the count.
     fn least_cost(&self) -> u64 {
         self.bytes_max / self.records_max.max(1)
     }
@@ -164,7 +177,8 @@ fn read(partition: &PartitionMut<'_>, token: u64) -> Result<Option<GrantRecord>,
     row.map(|row| codec::decode_record(row.value()).map_err(damaged)).transpose()
 }
 
-/// Whether one of these records of the reserve or the oldest partition is the newest of its lock.
+/// Whether any record with one of these `tokens` is the newest of its lock, so that deleting it
+/// loses the lock's previous grant. The records are in the reserve or in the oldest partition.
 fn is_any_newest(
     tokens: &[u64],
     reserve: &PartitionMut<'_>,

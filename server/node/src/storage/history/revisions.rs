@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Changes in one block of the file: a reader decodes a block at a time.
+/// The most changes in one block of the file. A reader always decodes a whole block.
 pub(super) const BLOCK: usize = 256;
 
 /// An audit record with its revision and time.
@@ -40,8 +40,8 @@ impl Tail {
         self.audits.extend(audits.iter().cloned());
     }
 
-    /// The file is complete up to the revision `upto`. The newest `kept` changes stay in memory even
-    /// so, for watchers that lag a little.
+    /// Frees memory now that the file has everything up to revision `upto`. About the newest `kept`
+    /// changes stay in memory anyway, so that a watcher that lags a little need not read the file.
     pub(super) fn mark_written(&mut self, upto: u64, kept: usize) {
         while self.len > kept
             && let Some(front) = self.batches.front()
@@ -59,7 +59,8 @@ impl Tail {
         self.batches.front().and_then(|batch| batch.first()).map(|change| change.revision)
     }
 
-    /// Consecutive changes after `after`, or `None` if the first is not in memory.
+    /// Up to `limit` consecutive changes after revision `after`. `None` if the first of them is not
+    /// in memory, so that the caller must read the file.
     fn after(&self, after: u64, limit: usize) -> Option<Vec<Change>> {
         if self.first()? > after + 1 {
             return None;
@@ -69,7 +70,7 @@ impl Tail {
         let rest = self.batches.range(from..).flat_map(|batch| batch.iter());
         let mut changes: Vec<Change> = Vec::new();
         for change in rest.filter(|change| change.revision > after).take(limit) {
-            // An installed snapshot skipped the revisions between.
+            // Stop at a gap in the revisions, which an installed snapshot can leave.
             if changes.last().is_some_and(|last| last.revision + 1 != change.revision) {
                 break;
             }
@@ -81,19 +82,19 @@ impl Tail {
         }
     }
 
-    /// The next revision in memory, even across a gap.
+    /// The lowest revision in memory above `after`, even if revisions in between are missing.
     fn next_after(&self, after: u64) -> Option<u64> {
         let mut all = self.batches.iter().flat_map(|batch| batch.iter());
         all.find(|change| change.revision > after).map(|change| change.revision)
     }
 }
 
-/// What follows a revision.
+/// What a watcher gets when it asks for the changes after a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Next {
     /// Consecutive changes. Empty if there are no newer ones.
     Changes(Vec<Change>),
-    /// The following changes are no longer retained.
+    /// The changes that come next have been deleted, so the watcher must skip them.
     Gap {
         /// The last missing revision.
         to: u64,
@@ -106,14 +107,19 @@ impl History {
         self.core.pending.tail().after(after, limit)
     }
 
-    /// Reads what follows `after`. The caller has seen revision `newest` applied. Blocks.
+    /// Reads up to `limit` changes after revision `after`, or reports a gap if they are no longer
+    /// retained. Blocks the calling thread.
+    ///
+    /// `newest` is a revision that the caller has seen applied. If it is above `after` and no later
+    /// change is found, that is a gap too.
     pub(crate) fn changes(
         &self,
         after: u64,
         newest: u64,
         limit: usize,
     ) -> Result<Next, StorageFault> {
-        // Memory first: a change that leaves memory meanwhile is already in the file.
+        // Look in memory before the file. A change leaves memory only after it has been written, so
+        // in this order none is missed.
         if let Some(changes) = self.recent(after, limit) {
             return Ok(Next::Changes(changes));
         }
@@ -163,7 +169,7 @@ impl History {
         Ok(first.map(|(key, _)| key.value()).or(in_memory))
     }
 
-    /// Audit records below revision `before`, newest first. Blocks.
+    /// Audit records below revision `before`, newest first. Blocks the calling thread.
     pub(crate) fn audit(
         &self,
         before: Option<u64>,
@@ -181,13 +187,14 @@ impl History {
         Ok(found)
     }
 
-    /// The newest audit records of these dates. The others cost only a binary search. Blocks.
+    /// Up to `limit` audit records whose dates lie in `dates_ms`, newest first. Later records are
+    /// skipped by a binary search, and not read one by one. Blocks the calling thread.
     pub(crate) fn audit_of(
         &self,
         dates_ms: &Range<u64>,
         limit: usize,
     ) -> Result<Vec<Audited>, StorageFault> {
-        /// Most periods have fewer records.
+        /// How many audit records are read at a time. Most periods have fewer.
         const PAGE: usize = 64;
         let mut before = self.audit_boundary(dates_ms.end)?;
         let mut found = Vec::new();
@@ -200,11 +207,13 @@ impl History {
         }
     }
 
-    /// A revision below which lie exactly the audit records from before a date.
+    /// Finds by binary search the revision that separates the audit records by date: those below it
+    /// are from before `date_ms`, and the others are not.
     fn audit_boundary(&self, date_ms: u64) -> Result<u64, StorageFault> {
         let mut low = 0;
         let mut high = u64::MAX;
-        // The first probe settles it for a period that ends now.
+        // Probe the newest record first. If it is from before `date_ms`, as for a period that ends
+        // now, the search is over at once.
         let mut probe = high;
         while low < high {
             match self.audit(Some(probe), 1)?.pop() {

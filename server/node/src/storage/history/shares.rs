@@ -1,4 +1,7 @@
-//! Who has a share of the history's reserve, and which records the shares have room for.
+//! Divides the history's reserve into shares, and chooses the records that each share keeps.
+//!
+//! Each domain with settings of its own has a share for its newest records. Each binding whose
+//! policy reads previous grants has a share for the newest record of each lock that it covers.
 
 use crate::previous_reader::PreviousReader;
 use leasehold_core::{Catalog, LockTable, ResourceName};
@@ -6,11 +9,12 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
-/// The most records in one domain's share. A busy domain replaces its whole share at every trim, so
-/// a share must be small beside a partition.
+/// The most records in one domain's share of the reserve. A busy domain replaces its whole share at
+/// every trim, so a share must be small compared with a partition, or trims would be slow.
 const DOMAIN_RECORDS_MAX: usize = 10_000;
 
-/// The part of the replicated state that says who has a share.
+/// The part of the replicated state that decides who has a share of the history's reserve: the
+/// domains, and the catalog with the bindings.
 #[derive(Clone, Default)]
 pub(crate) struct Claims {
     /// The domains with settings of their own, sorted.
@@ -28,28 +32,30 @@ impl Claims {
     }
 }
 
-/// A record that asks for room.
+/// A record that may be kept in the reserve, with the bytes that it would be charged there.
 #[derive(Clone, Copy)]
 pub(super) struct Candidate {
     pub(super) token: u64,
     pub(super) cost: u64,
 }
 
-/// The candidates of each share, newest first.
+/// Collects, for each domain and each binding, the records that its share could keep, newest first.
 pub(super) struct Shares<'a> {
     domains: &'a [Arc<str>],
     readers: &'a [PreviousReader],
     of_domains: Vec<Vec<Candidate>>,
     of_readers: Vec<Vec<Candidate>>,
-    /// Hashes of the bound locks that were offered. They are keyed, so no name can hide another.
+    /// Hashes of the locks whose newest record a binding's share already has as a candidate. The
+    /// hash has a random key, so a client cannot choose a name that collides with another lock and
+    /// displaces its record.
     seen_locks: HashSet<u64>,
     hasher: RandomState,
 }
 
 pub(super) struct Allotment {
-    /// The tokens of the records that have room.
+    /// The tokens of the records that the reserve keeps.
     pub(super) kept: HashSet<u64>,
-    /// For each reader, the tokens of its candidates that have none.
+    /// For each binding, in the order of `readers`, the tokens of its candidates that did not fit.
     pub(super) turned_away: Vec<Vec<u64>>,
 }
 
@@ -65,7 +71,10 @@ impl<'a> Shares<'a> {
         }
     }
 
-    /// Takes the records one by one, the last to end first.
+    /// Adds a record as a candidate to its domain's share. If it is the first one offered for its
+    /// lock, also adds it to the share of each binding that covers the lock.
+    ///
+    /// The caller must offer the records newest first.
     pub(super) fn offer(&mut self, resource: &ResourceName, candidate: Candidate) {
         let domain = self.domains.binary_search_by(|name| (**name).cmp(resource.domain()));
         if let Ok(at) = domain
@@ -85,7 +94,8 @@ impl<'a> Shares<'a> {
         }
     }
 
-    /// Divides the room equally. What a share does not need goes to the larger ones.
+    /// Divides `room` bytes equally among the shares, and chooses the records that fit. What a
+    /// small share does not need is divided among the larger ones.
     ///
     /// Source: max-min fairness.
     pub(super) fn allot(self, mut room: u64) -> Allotment {
@@ -98,7 +108,8 @@ impl<'a> Shares<'a> {
                 if kept.contains(&candidate.token) {
                     continue;
                 }
-                // An older record must not stay in place of this one, even if it is smaller.
+                // Stop at the first record that does not fit, even if an older one would. That
+                // older record could otherwise pass for the newest of its lock.
                 if candidate.cost > own_room {
                     break;
                 }

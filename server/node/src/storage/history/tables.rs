@@ -1,7 +1,8 @@
 //! The layout of `history.redb`: partitions, each with a table of records and three indexes.
 //!
-//! Records go into the newest partition in the order of their end. Trimming deletes the oldest
-//! partition whole. So a batch works on small trees, and only an oversized one is trimmed by rows.
+//! Records go into the newest partition, in the order in which their grants ended. So a batch works
+//! on small trees. Trimming normally deletes the oldest partition as a whole, and deletes single
+//! rows only from an oversized partition.
 //!
 //! A peer's records are staged in partitions named `incoming.*`. Installing its snapshot renames
 //! them, which makes them visible.
@@ -14,14 +15,16 @@ use redb::{
 };
 use std::ops::RangeInclusive;
 
-/// Numbers by name; see [`Layout`].
+/// The table that stores the fields of [`Layout`], each as a number under its name.
 const META: TableDefinition<'_, &str, u64> = TableDefinition::new("meta");
 const APPLIED: &str = "applied";
 const FIRST: &str = "first";
 const CURRENT: &str = "current";
 const BEFORE_MS: &str = "before_ms";
 const DROPPED_MS: &str = "dropped_ms";
-/// What [`FIRST`] and [`DROPPED_MS`] were when the reserve was last written.
+/// The key for the value that [`FIRST`] had at the last write by a release that maintains the
+/// reserve. `RESERVE_AS_OF_MS` does the same for [`DROPPED_MS`]. If either differs from the current
+/// value, an older release has trimmed the history since.
 const RESERVE_AS_OF_FIRST: &str = "reserve_as_of_first";
 const RESERVE_AS_OF_MS: &str = "reserve_as_of_ms";
 const STAGED: &str = "incoming";
@@ -35,7 +38,7 @@ pub(super) const CHANGES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new
 /// Audit records by revision.
 pub(super) const AUDIT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("audit");
 
-/// A hash or an end time, and a token.
+/// The key of an index row: the hash of a name or an end time, followed by the grant's token.
 pub(super) type Key = (u64, u64);
 
 /// The content of the meta table.
@@ -43,51 +46,56 @@ pub(super) type Key = (u64, u64);
 pub(super) struct Layout {
     /// The newest log entry whose ended grants are all in this file.
     pub(super) applied: u64,
-    /// The oldest partition.
+    /// The number of the oldest partition.
     pub(super) first: u64,
-    /// The partition that grows.
+    /// The number of the newest partition, into which new records go.
     pub(super) current: u64,
     /// Records that ended before this instant are hidden, even if still stored.
     pub(super) before_ms: u64,
-    /// Records that ended up to this instant may be trimmed or lost. After a restore it is
-    /// [`super::UNTIL_FIRST_LEADER`].
+    /// Records of grants that ended up to this time may have been deleted or lost. After a restore,
+    /// this is [`super::UNTIL_FIRST_LEADER`] until the node first leads.
     pub(super) dropped_ms: u64,
     pub(super) staged: Staged,
 }
 
-/// Hidden partitions from a peer. They hold its records from `from_ms` on, in the order of their
-/// end.
+/// Describes the hidden partitions that a transfer from a peer has filled so far. They hold the
+/// peer's records that ended from `from_ms` on, in the order of their end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Staged {
-    /// How many there are, numbered from 0.
+    /// The number of staged partitions. They are numbered from 0.
     pub(super) count: u64,
     pub(super) from_ms: u64,
-    /// The peer trimmed records up to this instant before it could send them.
+    /// The peer had deleted records that ended up to this time before it could send them.
     pub(super) dropped_ms: u64,
-    /// The peer's retention cut-off.
+    /// The peer's age limit: it hides records that ended before this time.
     pub(super) before_ms: u64,
 }
 
 /// The kind of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shelf {
+    /// The ordinary partitions, which readers see.
     Kept,
+    /// Records from a peer, which are hidden until its snapshot is installed.
     Staged,
-    /// It has only partition 0.
+    /// Old records that are kept beyond the limits on count and size. There is only one such
+    /// partition, with number 0.
     Reserve,
 }
 
 /// The tables of one partition, for writing.
 pub(super) struct PartitionMut<'t> {
-    /// By token.
+    /// The encoded records, by token.
     pub(super) records: Table<'t, u64, &'static [u8]>,
-    /// Hash of the resource, token; the value says whether the grant was exclusive.
+    /// The index by resource. Its key is the hash of the resource's name and the token, and its
+    /// value says whether the grant was exclusive.
     ///
-    /// The hash keeps a row at 17 bytes instead of up to 520. Readers compare the record's name.
+    /// The hash keeps a row at 17 bytes instead of up to 520. Hashes can collide, so readers
+    /// compare the name in the record.
     pub(super) by_resource: Table<'t, Key, bool>,
-    /// Hash of the client's label, token.
+    /// The index by client. Its key is the hash of the client's label and the token.
     pub(super) by_client: Table<'t, Key, ()>,
-    /// End time, token.
+    /// The index by time. Its key is the grant's end time and the token.
     pub(super) by_time: Table<'t, Key, ()>,
 }
 
@@ -97,13 +105,14 @@ pub(super) struct Partition {
     pub(super) by_resource: ReadOnlyTable<Key, bool>,
     pub(super) by_client: ReadOnlyTable<Key, ()>,
     pub(super) by_time: ReadOnlyTable<Key, ()>,
-    /// Its lowest and highest token.
+    /// The lowest and the highest token in the partition.
     pub(super) tokens: RangeInclusive<u64>,
 }
 
-/// The file at one commit, newest partition first. The optional tables appear with the first write.
+/// A read-only view of the history file as of one commit. The tables `changes` and `audit` are
+/// `None` until the first write creates them.
 pub(super) struct View {
-    /// The reserve is the last of them.
+    /// The partitions that have records, newest first. The reserve comes last.
     pub(super) partitions: Vec<Partition>,
     /// How many records the reserve has.
     pub(super) reserved: u64,
@@ -178,7 +187,11 @@ pub(super) fn delete_reserve(txn: &WriteTransaction) -> Result<(), TableError> {
     delete(txn, Shelf::Reserve, 0)
 }
 
-/// Release 0.5.0 trims without regard to the reserve, whose records may then have lost later ones.
+/// Deletes the history's reserve if an older release has trimmed the history since the reserve was
+/// written.
+///
+/// Release 0.5.0 does not know the reserve. It may have deleted a lock's newer records while an
+/// older one stayed in the reserve, which would then pass for the lock's previous grant.
 pub(super) fn delete_outdated_reserve(db: &redb::Database) -> Result<(), redb::Error> {
     let Layout { first, dropped_ms, .. } = read_layout(db)?;
     let meta = db.begin_read()?.open_table(META)?;
@@ -318,8 +331,8 @@ pub(super) fn client_key(client: &ClientId) -> u64 {
     hash(client.as_str())
 }
 
-/// FNV-1a with a final mix for its weak high bits. It is stored, so it must never change. A
-/// collision only costs a reader extra comparisons.
+/// Hashes a name for an index, by FNV-1a with a final mix for its weak high bits. The hashes are
+/// stored, so this function must never change. A collision only costs a reader extra comparisons.
 ///
 /// Source: Fowler, Noll and Vo 1991; the last steps after Appleby's MurmurHash3.
 fn hash(text: &str) -> u64 {
@@ -348,7 +361,8 @@ pub(super) fn remove(target: &mut PartitionMut<'_>, token: u64) -> Result<(), re
     Ok(())
 }
 
-/// Drops the records that ended first. Returns when the last of them ended.
+/// Deletes the `count` records of the partition that ended first. Returns the end time of the last
+/// one deleted.
 pub(super) fn drop_rows(
     partition: &mut PartitionMut<'_>,
     count: u64,

@@ -5,17 +5,25 @@ use super::reserve::Rescue;
 use super::tables::{self, Layout, PartitionMut, Shelf};
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 
-/// A partition is closed at this part of the record limit.
+/// A partition is closed when it holds the record limit divided by this, so that old records are
+/// deleted in small steps.
 const PARTITIONS: u64 = 16;
-/// The file may exceed its record limit by this part. That is two partitions, so single rows go
-/// only from one that a large batch filled, or that was filled under a higher limit.
+/// The file may exceed its record limit by the limit divided by this, before single rows are
+/// deleted.
+///
+/// That allowance is two normal partitions, so deleting whole partitions is usually enough. Single
+/// rows are deleted only from a partition that a large batch has filled, or that was filled under a
+/// higher limit.
 const EXCESS_PARTS: u64 = 8;
-/// Larger partitions have deeper trees, so random inserts touch more pages.
+/// The most records at which a partition is closed, however high the record limit is. A larger
+/// partition has deeper trees, so its inserts would touch more pages.
 const PARTITION_MAX: u64 = 65_536;
-/// A slowly filling partition rolls over after this span, so that it can expire.
+/// A partition is also closed when its end times span more than this, four days. Otherwise one that
+/// fills slowly would keep getting new records, and could never be deleted by age.
 const SPAN_MS: u64 = 4 * 24 * 3_600_000;
 
-/// Starts a new partition if the current one is full, and deletes the oldest ones.
+/// Starts a new partition if the current one is full, and deletes the oldest records that exceed
+/// the limits on count and age.
 pub(super) fn trim(
     txn: &WriteTransaction,
     layout: &mut Layout,
@@ -50,7 +58,8 @@ pub(super) fn trim(
     }
     let excess = total.saturating_sub(retention.keep);
     if excess > retention.keep / EXCESS_PARTS {
-        // The loop has stopped at a partition with more rows than that.
+        // The loop above has stopped at a partition with more than `excess` rows, so all of them
+        // can be taken from that partition.
         rescue.take_from_oldest(txn, layout, excess)?;
         let mut oldest = PartitionMut::open(txn, Shelf::Kept, layout.first)?;
         let last_ms = tables::drop_rows(&mut oldest, excess)?;
@@ -69,7 +78,7 @@ pub(super) fn is_full(
         || span.is_some_and(|(first, last)| last - first > SPAN_MS || last < retention.before_ms))
 }
 
-/// When the first and the last of its grants ended.
+/// The earliest and the latest end time in the partition. `None` if it is empty.
 fn span_ms(target: &PartitionMut<'_>) -> Result<Option<(u64, u64)>, redb::Error> {
     let first = target.by_time.first()?.map(|(key, _)| key.value().0);
     let last = target.by_time.last()?.map(|(key, _)| key.value().0);

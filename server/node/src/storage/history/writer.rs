@@ -2,7 +2,7 @@
 
 use super::file::HistoryFile;
 use super::insert::insert_records;
-use super::intake::drop_outrun;
+use super::intake::discard_obsolete_transfer;
 use super::pending::{Job, Pending};
 use super::revisions::BLOCK;
 use super::tables::{self, PartitionMut, Shelf, damaged};
@@ -38,14 +38,15 @@ fn write(file: &HistoryFile, job: &Job) -> Result<(), StorageFault> {
         )?;
         append_changes(txn, job.changes.iter().flat_map(|batch| batch.iter()))?;
         insert_audits(txn, &job.audits)?;
-        drop_outrun(txn, books)?;
+        discard_obsolete_transfer(txn, books)?;
         trim::trim_changes(txn, file.keep_changes)?;
         file.trim(txn, &mut books.layout, job.retention)?;
         trim::trim_audits(txn, file.keep_audits)
     })
 }
 
-/// Skips stored revisions: a peer and the log may deliver the same changes.
+/// Appends `changes` to the file in blocks. Revisions up to the newest stored one are skipped,
+/// because both a peer and the log may deliver the same changes.
 pub(super) fn append_changes<'a>(
     txn: &WriteTransaction,
     changes: impl Iterator<Item = &'a Change>,
@@ -54,7 +55,8 @@ pub(super) fn append_changes<'a>(
     let mut table = txn.open_table(tables::CHANGES)?;
     let newest = newest_change(&table)?;
     let new: Vec<_> = changes.filter(|change| change.revision > newest).cloned().collect();
-    // An installed snapshot may leave a gap in the revisions.
+    // A block must hold consecutive revisions, so start a new one at each gap. An installed
+    // snapshot can leave such a gap.
     for run in new.chunk_by(|a, b| a.revision.checked_add(1) == Some(b.revision)) {
         for block in run.chunks(BLOCK) {
             scratch.clear();

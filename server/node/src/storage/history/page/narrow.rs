@@ -1,7 +1,9 @@
 //! Narrows a search to the tokens of a partition that can match.
 //!
-//! Tokens rise with the time of the grant, and partitions follow the time of the end. So the grants
-//! that were valid at an instant are the lowest tokens of the partitions that end after it.
+//! Tokens rise with the time at which a grant began, while partitions are filled in the order in
+//! which grants ended. So a search for the grants that were valid at some time can skip the
+//! partitions that end before it. In the other partitions, it needs only the tokens up to the last
+//! one granted by then.
 
 use crate::codec;
 use crate::storage::fatal::AnyError;
@@ -12,7 +14,7 @@ use leasehold_core::{ClientId, Scope};
 use redb::ReadableTable as _;
 use std::ops::Range;
 
-/// Conditions in addition to the one that selects the index.
+/// Further conditions on the grants of a page, besides the `Filter` that selects the index.
 #[derive(Default)]
 pub(crate) struct Narrow {
     /// Only grants of the resources in this scope.
@@ -25,7 +27,7 @@ pub(crate) struct Narrow {
     pub(crate) from_ms: Option<u64>,
     /// Only grants that were valid at this instant or earlier.
     pub(crate) to_ms: Option<u64>,
-    /// Only grants that ended so.
+    /// Only grants that ended in this way, such as by release or by expiry.
     pub(crate) how: Option<EndedHow>,
 }
 
@@ -62,7 +64,11 @@ impl Narrow {
     }
 }
 
-/// Binary search. It probes the lowest token first, which settles most partitions.
+/// Finds by binary search the bound in `tokens` below which the partition's grants began at or
+/// before `at_ms`.
+///
+/// It probes the lowest token first. In most partitions even that grant began later, which ends the
+/// search at once.
 fn first_granted_after(
     partition: &Partition,
     mut tokens: Range<u64>,
