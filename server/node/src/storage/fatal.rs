@@ -24,7 +24,8 @@ impl StorageFault {
         Self { file, doing, cause: Arc::from(cause.into()) }
     }
 
-    /// No node may run on this data directory again.
+    /// The fault of a data directory that contradicts its cluster, so that no node may run on it
+    /// again.
     pub(crate) fn barred(why: String) -> Self {
         Self::new("the data directory", BARRED, why)
     }
@@ -35,37 +36,41 @@ impl StorageFault {
         self.doing == BARRED
     }
 
-    /// openraft's traits return `io::Error`.
+    /// Wraps the fault in an `io::Error`, which openraft's storage traits must return.
     pub(crate) fn to_io(&self) -> io::Error {
         io::Error::other(self.clone())
     }
 }
 
-/// Holds the first fault, which stops the node. A retry is unsafe: after a failed sync the kernel
-/// may drop the dirty pages, and the next sync would succeed without them.
+/// Holds the first storage fault, and signals it so that the node stops.
+///
+/// A failed operation is never retried. After a failed sync the kernel may drop the dirty pages,
+/// and the next sync would report success without having written them.
 #[derive(Debug, Clone)]
 pub(crate) struct Fatal {
     first: watch::Sender<Option<StorageFault>>,
-    last_will: Arc<OnceLock<Arc<dyn LastWill>>>,
+    recorder: Arc<OnceLock<Arc<dyn FaultRecorder>>>,
 }
 
-/// Runs before anybody learns of a fault, since the process then exits at once.
-pub(crate) trait LastWill: std::fmt::Debug + Send + Sync {
+/// Leaves a note of a storage fault for the next start. It runs before the fault is signalled,
+/// because the process may exit as soon as it is.
+pub(crate) trait FaultRecorder: std::fmt::Debug + Send + Sync {
     fn note_fault(&self);
 }
 
 impl Fatal {
     pub(crate) fn new() -> Self {
-        Self { first: watch::Sender::new(None), last_will: Arc::default() }
+        Self { first: watch::Sender::new(None), recorder: Arc::default() }
     }
 
-    pub(crate) fn leave_to(&self, will: Arc<dyn LastWill>) {
-        let _ = self.last_will.set(will);
+    pub(crate) fn set_recorder(&self, recorder: Arc<dyn FaultRecorder>) {
+        let _ = self.recorder.set(recorder);
     }
 
-    /// Keeps only the first fault; later ones usually follow from it.
+    /// Signals `fault`, which stops the node. Only the first fault is kept and logged, because
+    /// later ones usually follow from it.
     pub(crate) fn report(&self, fault: &StorageFault) {
-        self.last_will.get().inspect(|will| will.note_fault());
+        self.recorder.get().inspect(|recorder| recorder.note_fault());
         let is_first = self.first.send_if_modified(|first| {
             let empty = first.is_none();
             first.get_or_insert_with(|| fault.clone());
@@ -77,7 +82,7 @@ impl Fatal {
         }
     }
 
-    /// Reports a failed step and returns its fault.
+    /// Builds the fault for a failed operation on `file`, reports it, and returns it.
     pub(crate) fn raise(
         &self,
         file: &'static str,
@@ -93,13 +98,14 @@ impl Fatal {
         self.first.borrow().clone()
     }
 
-    /// Changes once, from `None` to the fault.
+    /// Returns a receiver whose value changes once, from `None` to the first fault.
     pub(crate) fn subscribe(&self) -> watch::Receiver<Option<StorageFault>> {
         self.first.subscribe()
     }
 }
 
-/// Reports a panic as a fault, so that nothing waits for a dead thread.
+/// A guard that reports a storage fault if it is dropped during a panic. The node then stops,
+/// instead of waiting for ever for a dead thread.
 #[derive(Debug)]
 pub(crate) struct Sentinel {
     pub(crate) fatal: Fatal,

@@ -1,7 +1,7 @@
 //! The file of the dashboard's journal: opaque rows, within a budget of bytes.
 //!
-//! No lock depends on it. So unlike the other files, it never stops the node: each failure is
-//! returned, and so is a panic, which redb may raise on a damaged file.
+//! No lock depends on the journal. So unlike the other files, this one never stops the node. Every
+//! failure is returned as an error, even a panic, which redb may raise on a damaged file.
 
 use parking_lot::RwLock;
 use redb::{Database, ReadOnlyTable, ReadableDatabase as _, TableDefinition};
@@ -17,16 +17,17 @@ const PAGE_BYTES: u64 = 4_096;
 /// A row is stored in pieces that fit a page. redb would round a larger value up to a power of two,
 /// and could fail to find room for it in a file that has many free pages.
 const PIECE_BYTES: usize = 4_000;
-/// The rest of a file stays free for redb, which copies what it changes.
+/// Rows may fill this percentage of the file. The rest stays free, because redb copies each page
+/// that it changes.
 const FULL_PERCENT: u64 = 85;
-/// It holds the rows of a week's chart.
+/// The size of redb's cache, which is enough for the rows behind a chart of one week.
 const CACHE_BYTES: usize = 4 << 20;
 /// How long a reader waits while the file is opened and checked.
 const OPENED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The key of a row. Rows are read in its order.
 pub type JournalKey = (u8, u64, u64, u64);
-/// Looks at one row, and says whether it wants the next.
+/// A callback that receives one row, and returns whether to continue with the next.
 pub type JournalVisitor<'a> =
     dyn FnMut(JournalKey, &[u8]) -> Result<ControlFlow<()>, JournalFault> + 'a;
 type PieceKey = (JournalKey, u16);
@@ -37,10 +38,10 @@ const PIECES: TableDefinition<'_, PieceKey, &[u8]> = TableDefinition::new("piece
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JournalFault {
-    /// It will never be readable again.
+    /// The file is damaged, and trying again will not help.
     #[error("{FILE} is damaged: {0}")]
     Damaged(String),
-    /// It may work later.
+    /// The file cannot be used now, for example after an I/O error, but may work later.
     #[error("{FILE} cannot be used: {0}")]
     Unavailable(String),
 }
@@ -72,19 +73,20 @@ pub struct JournalFile {
     db: RwLock<Option<Database>>,
 }
 
-/// The rows at one moment.
+/// A read-only view of the journal's rows, as they were when the read began.
 #[derive(Debug)]
 pub struct JournalRows(ReadOnlyTable<PieceKey, &'static [u8]>);
 
 impl JournalFile {
-    /// The file in a data directory. Nothing is opened yet.
+    /// Names the journal's file in the data directory `dir`, with a size limit of `max_bytes`. The
+    /// file is not opened yet.
     #[must_use]
     pub fn new(dir: &Path, max_bytes: u64) -> Self {
         let max_bytes = max_bytes - max_bytes % PAGE_BYTES;
         Self { path: dir.join(FILE), max_bytes, db: RwLock::default() }
     }
 
-    /// The budget.
+    /// The size limit of the file, in bytes.
     #[must_use]
     pub fn max_bytes(&self) -> u64 {
         self.max_bytes
@@ -101,7 +103,7 @@ impl JournalFile {
         self.reopen(|| Ok(()))
     }
 
-    /// Opens an empty file in the place of the present one.
+    /// Deletes the file, and opens an empty one in its place.
     pub fn replace(&self) -> Result<(), JournalFault> {
         self.reopen(|| match fs::remove_file(&self.path) {
             Err(cause) if cause.kind() != ErrorKind::NotFound => Err(cause),
@@ -112,7 +114,7 @@ impl JournalFile {
     /// Closes the file, so that the next start need not repair it.
     pub fn close(&self) {
         let db = self.db.write().take();
-        // Closing writes, which a damaged file may not survive.
+        // redb writes when it closes a file, and may panic if the file is damaged.
         let _ = catch_unwind(AssertUnwindSafe(|| drop(db)));
     }
 
@@ -137,7 +139,8 @@ impl JournalFile {
         guarded(|| work(db.as_ref().ok_or_else(JournalFault::closed)?))
     }
 
-    /// Reads the rows as they are now. A file without any gives `None`.
+    /// Calls `look` with a consistent view of the current rows. Returns `None` if nothing has ever
+    /// been written to the file.
     pub fn read<T>(
         &self,
         look: impl FnOnce(&JournalRows) -> Result<T, JournalFault>,
@@ -173,11 +176,12 @@ impl JournalFile {
         self.with_open(|db| write(db).map_err(JournalFault::of))
     }
 
-    /// How many more bytes of pages fit into the budget. It is negative if rows must go. This reads
-    /// the whole file.
+    /// Returns how many more bytes fit within the size limit. A negative result means that the
+    /// caller must delete rows. This reads the whole file, and may compact or extend it.
     ///
-    /// redb doubles a file that is full. Where that would pass the budget, the file is extended
-    /// only to the budget, and must not become full again.
+    /// redb doubles the length of a file that is full. If that would exceed the limit, this method
+    /// extends the file exactly to the limit instead. The caller must then keep it from filling up,
+    /// or redb would double it after all.
     pub fn room(&self) -> Result<i64, JournalFault> {
         let used = self.with_open(|db| {
             let stats = db.begin_write().map_err(JournalFault::of)?.stats();
@@ -186,7 +190,8 @@ impl JournalFile {
         let room_in = |bytes: u64| (bytes / 100 * FULL_PERCENT).cast_signed() - used.cast_signed();
         let half = self.max_bytes / 2;
         if self.bytes() > self.max_bytes {
-            // The budget was lowered. A compacted file is full, so it must have room to double.
+            // The limit has been lowered, so the file must be compacted. A compacted file is full,
+            // and doubles at the next write. So the rows must first fit into half of the limit.
             if room_in(half) < 0 {
                 return Ok(room_in(half));
             }
@@ -194,7 +199,8 @@ impl JournalFile {
         }
         let bytes = self.bytes();
         if bytes <= half {
-            // It may double once more, and is then at least so long.
+            // The file can double once more within the limit, so count on the length that it will
+            // then have.
             return Ok(room_in(half.max(2 * bytes)));
         }
         let is_nearly_full = room_in(bytes) < (self.max_bytes / 50).cast_signed();
@@ -214,7 +220,7 @@ impl JournalFile {
 }
 
 impl JournalRows {
-    /// Shows each row of a range to `visit`, until that breaks off.
+    /// Calls `visit` for each row in the range `keys`, in order, until it returns `Break`.
     pub fn visit(
         &self,
         keys: Range<JournalKey>,

@@ -12,7 +12,8 @@ const BLOCK: u64 = 4096;
 
 type Block = Box<[u8; BLOCK as usize]>;
 
-/// Reads from the file, writes into memory, and reads back what it wrote.
+/// A view of a file that keeps all writes in memory. Reads return the file's content with these
+/// writes applied.
 #[derive(Debug)]
 pub(crate) struct Overlay {
     file: File,
@@ -22,7 +23,8 @@ pub(crate) struct Overlay {
 #[derive(Debug)]
 struct Changes {
     len: u64,
-    /// How much of the file is still visible: shrinking and regrowing must read as zeroes.
+    /// How many bytes of the real file are still visible. Shrinking the overlay lowers this, so
+    /// that the part that was cut off reads as zeros if the overlay grows again.
     file_len: u64,
     written: BTreeMap<u64, Block>,
 }
@@ -44,7 +46,8 @@ impl Overlay {
     }
 }
 
-/// For each block that a range touches: its number, the span in the block, and that in the range.
+/// Splits the `len` bytes at `offset` by block. Each item has the block's number, the part's range
+/// within that block, and its range within the caller's buffer.
 fn parts(offset: u64, len: usize) -> impl Iterator<Item = (u64, Range<usize>, Range<usize>)> {
     let end = offset + len as u64;
     (offset / BLOCK..end.div_ceil(BLOCK)).map(move |number| {
@@ -110,7 +113,8 @@ impl StorageBackend for Overlay {
         Ok(())
     }
 
-    // The overlay is private, and the directory is already locked.
+    // No file lock is needed: nobody else sees this overlay, and the data directory is already
+    // locked.
     fn try_lock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<bool, BackendError> {
         Ok(true)
     }

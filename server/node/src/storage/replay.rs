@@ -1,6 +1,7 @@
 //! Applies the committed log at a start, while another thread reads and decodes the next piece.
 //!
-//! openraft would apply it too, but reads only between its steps.
+//! openraft would apply these entries itself, but it alternates between reading and applying, which
+//! is slower.
 
 use super::log::LogStore;
 use super::state::StateMachine;
@@ -10,7 +11,10 @@ use openraft::LogIdOptionExt as _;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftStateMachine as _};
 use std::io;
 
-/// Stops where snapshot and log do not fit together, which openraft then refuses.
+/// Applies the committed entries that follow the snapshot.
+///
+/// If the log does not continue where the snapshot ends, this stops without an error. openraft
+/// finds the same mismatch afterwards, and refuses to start.
 pub(crate) async fn replay(mut log: LogStore, mut machine: StateMachine) -> io::Result<()> {
     let (applied, committed) = (machine.applied_state().await?.0, log.read_committed().await?);
     if committed <= applied {

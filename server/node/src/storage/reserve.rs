@@ -1,8 +1,9 @@
 //! Disk space reserved for commands that free locks.
 //!
 //! When space is low, acquires are refused while releases and expiries continue. The reserve is
-//! allocated space in the log's file. It is never freed, so no other program can take it. The other
-//! files need none: their writes wait in the [`Backlog`].
+//! spare space that is allocated inside the log's file. It is never freed, so no other program can
+//! take it. The snapshot and history files need no reserve, because their writes can wait in
+//! memory, in the [`Backlog`].
 
 use crate::metrics::Metrics;
 use crate::quorum::Quorum;
@@ -20,19 +21,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// With less free space than this many reserves, the disk may fill at any moment.
+/// A disk counts as nearly full when its free space is less than this many times the reserve.
 const LITTLE: u64 = 4;
 
-/// The reserve takes at most this part of a volume, or a small one would be full from the start.
+/// The reserve is limited to the volume's size divided by this. Otherwise a small volume would be
+/// full from the start.
 const VOLUME_PARTS: u64 = 4;
 
-/// With less room a node does not start: its first writes would fail.
+/// A node waits at its start until the log has this much room, or a sixteenth of the reserve if
+/// that is less. Otherwise its first writes, such as a vote, would fail.
 const START_MIN_BYTES: u64 = 256 << 10;
-/// Enough for the files of a new directory.
+/// The free space that a node waits for before it creates the files of a new data directory.
 const CREATE_MIN_BYTES: u64 = 1 << 20;
-/// The most that a follower keeps for entries in flight, votes and restarts.
+/// A follower that is short of space stops accepting entries when its log has less room than this,
+/// or than a quarter of the reserve if that is less. It keeps that room for entries in flight,
+/// votes and restarts.
 const KEPT_MAX_BYTES: u64 = 16 << 20;
-/// The interval of measurements. Other processes can fill a disk quickly.
+/// How often the free space is measured. The interval is short, because other processes can fill a
+/// disk quickly.
 const POLL: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
@@ -48,20 +54,21 @@ pub(crate) struct Reserve {
 #[derive(Default)]
 struct Status {
     full: AtomicBool,
-    /// No quorum of voters has space.
+    /// Whether some voters are short of space, and those that have space are no quorum.
     quorum_full: AtomicBool,
-    /// The last measurement failed, and that was logged.
+    /// Whether the last measurement failed. Only the first failure in a row is logged.
     failing: AtomicBool,
-    /// The log holds less than the reserve.
+    /// Whether the log's spare space is smaller than the configured reserve.
     incomplete: AtomicBool,
-    /// The bytes by which the log could grow.
+    /// How many bytes the log's file could still grow by: the free space of the disk, or 0 if it
+    /// cannot grow.
     growth: AtomicU64,
 }
 
 impl Reserve {
     pub(crate) fn new(dir: PathBuf, bytes: u64, metrics: Metrics, opened: &Opened) -> Self {
         let fitted = Space::of(&dir).map_or(0, |space| space.total / VOLUME_PARTS);
-        // Some file systems report no size.
+        // Some file systems report a size of 0. The configured reserve then stays as it is.
         let bytes = if (1..bytes).contains(&fitted) {
             tracing::info!(
                 bytes = fitted,
@@ -77,7 +84,8 @@ impl Reserve {
         Self { dir, bytes, metrics, log, backlog, status }
     }
 
-    /// Whether a node with these figures may soon run short.
+    /// Whether a node with `free` bytes on its disk and a reserve of `reserve` bytes may soon run
+    /// short of space.
     pub(crate) fn is_near(free: u64, reserve: u64) -> bool {
         free < reserve.saturating_mul(LITTLE)
     }
@@ -86,7 +94,7 @@ impl Reserve {
         self.bytes
     }
 
-    /// This node has little space left.
+    /// Whether this node is short of disk space, and so depends on its reserve.
     pub(crate) fn is_needed(&self) -> bool {
         self.status.full.load(Ordering::Acquire)
     }
@@ -100,9 +108,13 @@ impl Reserve {
         self.is_needed() || self.status.quorum_full.load(Ordering::Acquire)
     }
 
-    /// Takes the voters that report space, and the number that report a shortage, this node included.
+    /// Decides whether acquires must be refused because no quorum of voters has disk space.
+    ///
+    /// `with_space` are the voters that report enough space, and `short` is the number that report
+    /// a shortage. Both include this node.
     pub(crate) fn compare(&self, with_space: &BTreeSet<u64>, short: usize, quorum: &Quorum) {
-        // Silent voters alone are no reason to refuse; elections handle them.
+        // At least one voter must report a shortage. If the quorum is missed only because voters
+        // are silent, that is a matter for elections, and no reason to report a full disk.
         let needed = short > 0 && !quorum.is_met_by(|id| with_space.contains(&id));
         if self.status.quorum_full.swap(needed, Ordering::AcqRel) != needed {
             if needed {
@@ -123,18 +135,22 @@ impl Reserve {
         self.backlog.is_behind()
     }
 
-    /// Whether this node must take no more entries from a leader. A quorum that has space keeps
-    /// granting, which would use up any reserve.
+    /// Whether the reserve is nearly used up, so that this node must accept no more entries from a
+    /// leader.
+    ///
+    /// If a quorum of other nodes has space, the cluster keeps granting. Those entries would fill
+    /// any reserve, and this node would stop on a failed write.
     pub(crate) fn is_spent(&self) -> bool {
         self.is_needed() && self.room() < KEPT_MAX_BYTES.min(self.bytes / 4)
     }
 
-    /// The bytes that the log can still take.
+    /// How many more bytes the log can take: its spare space, plus what its file could grow by.
     fn room(&self) -> u64 {
         self.log.spare_bytes().saturating_add(self.status.growth.load(Ordering::Acquire))
     }
 
-    /// Measures for the first time, and waits until the log has room for an election.
+    /// Takes the first measurement of the disk, and waits until the log has enough room for an
+    /// election.
     pub(crate) async fn room_to_start(&self) {
         let mut logged = false;
         loop {
@@ -146,7 +162,8 @@ impl Reserve {
         }
     }
 
-    /// Watches the disk for ever. The lease timer does not, because writes would delay expiries.
+    /// Measures the disk and refills the reserve, for ever. This is a task of its own, because on
+    /// the lease timer its writes would delay expiries.
     pub(crate) async fn run(self, history: History) {
         loop {
             history.put_off_writes(self.has_backlog());
@@ -168,31 +185,37 @@ impl Reserve {
         }
     }
 
-    /// Gives free space to the log first and then to the backlog, and publishes what is left.
+    /// Uses free disk space first to refill the reserve, and then to write the backlog. Afterwards
+    /// it updates the status and the metrics from the space that is left.
     fn measure(&self) -> io::Result<()> {
         let refilled = self.refill();
         let incomplete = !matches!(refilled, Ok(true));
-        // The backlog reports its own faults.
+        // An error is ignored here, because `catch_up` has already reported any I/O error as a
+        // fault.
         let behind = matches!(self.backlog.catch_up(), Ok(false));
         let Space { free, total } = Space::of(&self.dir)?;
-        // Under a quota the log cannot grow although the disk has space.
+        // Free space alone does not prove that the log can grow: under a disk quota, the refill
+        // fails although the file system reports space.
         let grows = refilled.is_ok() && free >= self.log.step_bytes();
         self.status.growth.store(if grows { free } else { 0 }, Ordering::Release);
         self.status.incomplete.store(incomplete, Ordering::Release);
         let lacking = incomplete && self.log.spare_bytes() < self.bytes / 2;
-        // A small disk cannot keep as much free again as the log has reserved.
+        // The node is also short of space if less than one more reserve is free. A small volume
+        // cannot keep that much free, so the threshold is at most a sixth of its size.
         self.publish(free, behind || lacking || free < self.bytes.min(total / 6));
         self.publish_sizes(total);
         refilled.map(drop)
     }
 
-    /// Returns whether the log holds the whole reserve.
+    /// Grows the log until its spare space equals the reserve, if the disk has room. Returns
+    /// whether the reserve is complete.
     fn refill(&self) -> io::Result<bool> {
         let missing = self.bytes.saturating_sub(self.log.spare_bytes());
         if missing == 0 {
             return Ok(true);
         }
-        // A failing allocation would fill the disk for a moment.
+        // Do not try an allocation that cannot succeed. It would take all free space for a moment
+        // before it fails.
         if Space::of(&self.dir)?.free < missing.max(self.log.step_bytes()) {
             return Ok(false);
         }
@@ -227,7 +250,7 @@ impl Reserve {
     }
 }
 
-/// The bytes of a file system.
+/// The free and the total bytes of a file system.
 struct Space {
     free: u64,
     total: u64,
@@ -241,11 +264,13 @@ impl Space {
     }
 }
 
-/// Waits while the log or its watermark has yet to be created and the disk is full.
+/// Waits for free disk space if the log or the watermark has yet to be created. A directory that
+/// has both files does not wait here.
 pub(crate) async fn room_to_create(dir: &Path, metrics: &Metrics) {
     let is_full = || {
         let old = dir.join(OLD_RESERVE).metadata().map_or(0, |file| file.len());
-        // Opening the directory reports what else is wrong with it.
+        // If the space cannot be measured, do not wait. Opening the directory will report what is
+        // wrong with it.
         let short =
             |space: Space| space.free.saturating_add(old) < CREATE_MIN_BYTES.min(space.total);
         Space::of(dir).is_ok_and(short)

@@ -1,7 +1,9 @@
 //! The file `restored`, which tells whether a restored or recovered directory has granted anything.
 //!
-//! It holds the token counter as the restore has left it. Whatever else is in the file, or if it is
-//! missing, the directory counts as used: that mistake costs nobody any data.
+//! The file holds the last token as the restore has left it. While the table's last token still
+//! equals that number, nothing has been granted. If the file is missing or unreadable, the
+//! directory counts as used. That is the safe mistake, because an unused directory may be given up
+//! in favour of another cluster.
 
 use crate::storage::open::{OpenError, directory, io_error};
 use leasehold_core::LockTable;
@@ -17,7 +19,8 @@ pub(crate) struct RestoreMark {
     last_token: Mutex<Option<u64>>,
 }
 
-/// Marks a directory whose counter stands at `last_token` without a grant. Blocks.
+/// Writes the file `restored`, which says that the directory has reached `last_token` without
+/// granting anything. Blocks the calling thread.
 pub(crate) fn write(dir: &Path, last_token: u64) -> Result<(), OpenError> {
     let path = dir.join(FILE);
     durable::write_line(&path, &directory::unfinished(&path), &last_token.to_string())
@@ -25,7 +28,7 @@ pub(crate) fn write(dir: &Path, last_token: u64) -> Result<(), OpenError> {
 }
 
 impl RestoreMark {
-    /// Blocks.
+    /// Reads the file `restored` in `dir`, if there is one. Blocks the calling thread.
     pub(crate) fn read(dir: &Path) -> Self {
         let text = leasehold_util::file::text(&dir.join(FILE)).unwrap_or_default();
         Self { dir: dir.to_owned(), last_token: Mutex::new(text.trim().parse().ok()) }
@@ -35,7 +38,8 @@ impl RestoreMark {
         *self.last_token.lock() == Some(table.last_token().0)
     }
 
-    /// The counter of an unused directory has jumped, which is no grant. Blocks.
+    /// Updates the file after a token jump in an unused directory. The jump raises the last token
+    /// without a grant, so the directory must still count as unused. Blocks the calling thread.
     pub(crate) fn follow_jump(&self, last_token: u64) {
         *self.last_token.lock() = Some(last_token);
         if let Err(error) = write(&self.dir, last_token) {

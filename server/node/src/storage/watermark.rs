@@ -1,12 +1,13 @@
-//! A small file that says how far the log has come, so that a start can tell if the log went back.
+//! A small file that records how far the log has been acknowledged, so that a start can tell
+//! whether the log has lost its end or is an older copy.
 //!
-//! It is written after each sync of the log and before the acknowledgement, but synced only once a
-//! second, with each vote and with each raised token floor: a second sync would double the time of a
-//! commit. So it is exact while the machine keeps running. After a power cut its vote is, and the
-//! rest is a lower bound.
+//! The file is written after each sync of the log, before the acknowledgement. Syncing it each time
+//! would double the time of a commit, so it is synced only once a second, with each vote, and with
+//! each raised token floor. So it is exact as long as the machine keeps running, even if the
+//! process crashes. After a power cut only its vote is exact, and the rest is a lower bound.
 //!
-//! The file has two copies. Each commit overwrites the first. The second changes only while the
-//! first is durable, so a power cut never takes both.
+//! The file has two copies of its content, the *marks*. Each commit overwrites the first. The
+//! second is written only while the first is synced, so a power cut never destroys both.
 //!
 //! Source: the persist records of "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 
@@ -14,7 +15,7 @@ use crate::codec::{self, MARKS_BYTES, Marks};
 use crate::log_end::LogEnd;
 use crate::platform::{boot_id, inode};
 use crate::runtime;
-use crate::storage::fatal::{Fatal, LastWill};
+use crate::storage::fatal::{Fatal, FaultRecorder};
 use crate::storage::state::Shared;
 use crate::types::{Entry, LogId, Payload, Vote};
 use leasehold_core::Command;
@@ -30,31 +31,43 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub(crate) const FILE: &str = "watermark";
-/// The offsets of the copies, in different blocks.
+/// The file offsets of the two copies. They lie in different disk blocks, so that one torn write
+/// cannot damage both.
 const COPIES: [u64; 2] = [0, 4 << 10];
 const SYNC_EVERY: Duration = Duration::from_secs(1);
-/// A TTL is recent while its lease is open, and for one or two such periods.
+/// The period after which old TTLs are forgotten. A TTL counts as recent while its lease is open,
+/// and for one or two such periods after it was used.
 const TTL_PERIOD: Duration = Duration::from_secs(3_600);
-/// The time for a command that removes or replaces the directory to finish.
+/// How long the node waits after one of its files has left its path, before it writes the watermark
+/// there again. A command such as `rm -r` or `mv` should have finished by then, and so does not
+/// remove the new file too.
 const MOVE_ENDS_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Watermark {
     dir: PathBuf,
     file: File,
-    /// Held during a write.
+    /// The current marks. This lock is held while they are written to the file.
     marks: Mutex<Marks>,
-    /// A copy for readers, whom a disk that hangs must not block.
+    /// A copy of `marks.end` under a lock of its own, so that readers are not blocked while a write
+    /// hangs on the disk.
     end: Mutex<LogEnd>,
     unsynced: AtomicBool,
-    /// The next commit raises the token floor. Without it in the marks, the floor of a later grant
-    /// pause could lie below the tokens, and the pause would count as over.
+    /// Whether the commit that is being written raises the token floor, so that `advance` must sync
+    /// the marks.
+    ///
+    /// If a power cut lost both that raise in the marks and the end of the log, the next start
+    /// would compute the floor of its grant pause from the old bound on tokens. That floor could
+    /// lie below the tokens already issued, and the pause would then count as already committed.
     raises_floor: AtomicBool,
-    /// The open files of the node with their device and inode, the log first.
+    /// The path of each open data file, with the device and inode that it had at the start. The log
+    /// comes first.
     files: Vec<(PathBuf, (u64, u64))>,
 }
 
-/// The marks in `dir`, unless both copies are missing or damaged.
+/// Reads the marks in `dir`. `None` if both copies are missing or damaged.
+///
+/// If only the second copy is intact, it may be out of date, so it is returned as not exact.
 pub(crate) fn read(dir: &Path) -> Option<Marks> {
     let file = File::open(dir.join(FILE)).ok()?;
     let [newer, older] = COPIES.map(|at| {
@@ -65,13 +78,16 @@ pub(crate) fn read(dir: &Path) -> Option<Marks> {
     newer.or(older.map(|older| Marks { boot: 0, closed: false, ..older }))
 }
 
-/// Names this boot of the machine; 0 if it has no name.
+/// A hash that identifies the current boot of the machine, or 0 if the system provides no boot id.
 pub(crate) fn boot() -> u32 {
     boot_id().map_or(0, |id| crc32fast::hash(&id))
 }
 
 impl Marks {
-    /// Whether the log cannot have acknowledged more than this says.
+    /// Whether the marks are known to include everything that the log has acknowledged.
+    ///
+    /// That holds if the log was closed, or if the machine has not rebooted since they were
+    /// written, because the kernel then still has every unsynced write.
     pub(crate) fn is_exact(&self) -> bool {
         self.closed || (self.boot != 0 && self.boot == boot())
     }
@@ -80,7 +96,11 @@ impl Marks {
         self.ttl_ms[0].max(self.ttl_ms[1])
     }
 
-    /// Raises the bounds by all that `entry` may grant, and notes the id of a new cluster.
+    /// Raises the upper bounds on tokens and TTLs by what `entry` may grant. If the entry
+    /// bootstraps a cluster, also stores the cluster's id.
+    ///
+    /// Should the log lose entries, these bounds give the token floor and the length of the grant
+    /// pause.
     pub(crate) fn count(&mut self, entry: &Entry) {
         let Payload::Normal(batch) = &entry.payload else { return };
         for command in &batch.commands {
@@ -112,9 +132,11 @@ impl Marks {
 }
 
 impl Watermark {
-    /// Saves `marks` in `dir`. From now on, `files` must stay at their paths. Blocks.
+    /// Saves `marks` in `dir`, and remembers the inodes of `files`. If one of these files is later
+    /// moved or replaced, the node stops. Blocks the calling thread.
     pub(crate) fn open(dir: &Path, marks: Marks, files: &[&str]) -> io::Result<Self> {
-        // A relative path would follow a working directory that is moved.
+        // Use an absolute path. If the working directory were moved, a relative path would move
+        // with it, and `check_paths` would notice nothing.
         let dir = std::path::absolute(dir).ok().filter(|it| it.exists()).unwrap_or(dir.to_owned());
         let file = write_both(&dir, &marks)?;
         let paths = files.iter().chain(&[FILE]).map(|name| dir.join(name));
@@ -136,7 +158,7 @@ impl Watermark {
         *self.end.lock()
     }
 
-    /// Changes the marks durably. Blocks.
+    /// Applies `change` to the marks, and writes and syncs both copies. Blocks the calling thread.
     pub(crate) fn save(&self, change: impl FnOnce(&mut Marks)) -> io::Result<()> {
         let mut marks = self.marks.lock();
         let mut changed = marks.clone();
@@ -146,7 +168,8 @@ impl Watermark {
         Ok(())
     }
 
-    /// Takes note of entries that are about to be written.
+    /// Raises the bounds on tokens and TTLs in memory for entries that the log is about to write.
+    /// The next `advance` stores them.
     pub(super) fn count(&self, entries: &[Entry]) {
         let mut marks = self.marks.lock();
         entries.iter().for_each(|entry| marks.count(entry));
@@ -155,7 +178,11 @@ impl Watermark {
         }
     }
 
-    /// Records a synced commit. Fails if a restart would not find that commit.
+    /// Records the log's last entry and vote after a sync of the log, before the commit is
+    /// acknowledged.
+    ///
+    /// Fails if the log's file is no longer at its path, because a restart would not find the
+    /// commit.
     pub(super) fn advance(&self, last: Option<LogId>, vote: Option<Vote>) -> io::Result<()> {
         self.check_paths(&self.files[..1])?;
         let mut marks = self.marks.lock();
@@ -172,7 +199,10 @@ impl Watermark {
         Ok(())
     }
 
-    /// Syncs the file, watches the paths and forgets old TTLs, until a fault.
+    /// The background task of the watermark, which runs until a storage fault.
+    ///
+    /// Once a second, it checks that the data files are still at their paths, and syncs the
+    /// watermark if it has changed. Once per `TTL_PERIOD`, it forgets old TTLs.
     pub(crate) async fn keep(self: Arc<Self>, shared: Arc<Shared>, fatal: Fatal) {
         let mut period_began = runtime::now();
         while fatal.get().is_none() {
@@ -199,15 +229,20 @@ impl Watermark {
         *ttl_ms = [0, ttl_ms[0].max(longest_open_ms)];
     }
 
-    /// A restart goes by the paths. If they lead elsewhere, it finds the marks there, and so takes
-    /// neither an empty directory for a new node nor an older copy for the newest.
+    /// Fails if one of the open `files` has been moved, replaced or deleted.
+    ///
+    /// The node would go on writing to the open file, but a restart opens whatever is at the path.
+    /// So before it fails, this writes the current marks into the original directory, unless that
+    /// now belongs to another node. A restart there then mistakes neither an empty directory for a
+    /// new node, nor an older copy for the newest.
     fn check_paths(&self, files: &[(PathBuf, (u64, u64))]) -> io::Result<()> {
         let gone = files.iter().find(|(path, open)| inode(path).ok() != Some(*open));
         let Some((path, _)) = gone else { return Ok(()) };
         std::thread::sleep(MOVE_ENDS_WITHIN);
         let marks = self.marks.lock();
         if read(&self.dir).is_none_or(|there| there.incarnation == marks.incarnation) {
-            // Where nothing can be written, no node can start either.
+            // Errors are ignored: if the directory cannot be written, no node can start in it
+            // either.
             let _ = fs::create_dir_all(&self.dir);
             let _ = write_both(&self.dir, &marks);
         }
@@ -220,9 +255,11 @@ impl Watermark {
     }
 }
 
-impl LastWill for Watermark {
+impl FaultRecorder for Watermark {
     fn note_fault(&self) {
-        // The holder of the lock may hang in a sync. No sync here: the flag is about the cache.
+        // Wait for the lock only briefly, because its holder may hang in a sync. The flag needs no
+        // sync: it warns the next start about the kernel's cache, and a reboot that loses the flag
+        // also clears that cache.
         if let Some(mut marks) = self.marks.try_lock_for(SYNC_EVERY) {
             marks.failed = true;
             let _ = self.file.write_all_at(&codec::encode_marks(&marks), COPIES[0]);

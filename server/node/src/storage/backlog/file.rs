@@ -13,7 +13,8 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A longer queue stops the node. It is about the history of two million grants.
+/// If more bytes than this are queued for one file, its next write fails, which stops the node.
+/// This is about the history of two million grants.
 const QUEUE_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Debug)]
@@ -36,9 +37,10 @@ impl Step<'_> {
 #[derive(Debug, Default)]
 struct Queue {
     steps: VecDeque<Step<'static>>,
-    /// Bytes queued since the queue was last empty. The overlay keeps them until then.
+    /// The bytes queued since the queue was last empty. Steps that have been replayed still count,
+    /// because the overlay keeps their data until the queue is empty.
     bytes: usize,
-    /// Nothing may reach the file any more: it failed or was closed.
+    /// Whether the file has failed or was closed. No further operation may reach it then.
     ended: bool,
 }
 
@@ -47,9 +49,11 @@ pub(super) struct QueuedFile {
     pub(super) name: &'static str,
     file: File,
     disk: FileBackend,
-    /// Locked for each change of the file. Readers do not take it, so no sync delays them.
+    /// The operations that wait for space. This lock is held during each change of the file.
+    /// Readers do not take it, so a slow sync does not delay them.
     queue: Mutex<Queue>,
-    /// The file as it will be after the queued steps, while there are any.
+    /// The content that the file will have after the queued steps, which is what redb must read.
+    /// `None` while nothing is queued.
     overlay: RwLock<Option<Overlay>>,
     /// Makes operations fail, after this many more have succeeded.
     #[cfg(test)]
@@ -74,7 +78,8 @@ impl QueuedFile {
         self.overlay.read().is_some()
     }
 
-    /// Replays the steps that fit. Returns whether none is left.
+    /// Applies the queued steps to the file in order, until the disk is full again. Returns whether
+    /// the queue is now empty.
     pub(super) fn catch_up(&self) -> io::Result<bool> {
         if !self.is_behind() {
             return Ok(true);
@@ -87,7 +92,8 @@ impl QueuedFile {
             queue.steps.pop_front();
         }
         (queue.steps, queue.bytes) = Default::default();
-        // Freed outside the readers' lock.
+        // The variable keeps the overlay until the lock is released, so that readers do not wait
+        // while its memory is freed.
         let _written = self.overlay.write().take();
         Ok(true)
     }
@@ -119,7 +125,8 @@ impl QueuedFile {
         Ok(())
     }
 
-    /// Returns false if the step did not fit. A part of it may have been written.
+    /// Applies `step` to the file. Returns `false` if the disk is full, in which case a part may
+    /// have been written and the step can be repeated. A failed sync is always an error (B3).
     fn try_step(&self, step: &Step<'_>) -> io::Result<bool> {
         let Err(error) = self.apply(step) else { return Ok(true) };
         let full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
@@ -157,7 +164,8 @@ impl StorageBackend for Backend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // Raised here, because redb also syncs when it opens a file or is dropped.
+        // Raise the fault here, and do not leave it to redb's caller: redb also syncs when it opens
+        // a file or is dropped.
         let failed = |cause| self.1.raise(self.0.name, "write and sync", cause).to_io();
         self.0.change(Step::Sync).map_err(failed)
     }

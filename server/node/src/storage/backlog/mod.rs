@@ -1,13 +1,18 @@
 //! Writes to `state.redb` and `history.redb` that wait in memory for disk space.
 //!
-//! redb is unusable after an I/O error, and no size is known that a transaction, a repair or a
-//! close stays below. So redb never sees a full disk: from the first write that does not fit, its
-//! writes and syncs are queued, and replayed in order when there is space.
+//! redb is unusable after an I/O error. Nor can we check for space in advance, because there is no
+//! known bound on what a transaction, a repair or a close writes. So a full disk is hidden from
+//! redb: from the first write that does not fit, its writes and syncs are queued in memory, and are
+//! replayed in order when there is space.
 //!
-//! - **B1** A file has received a prefix of redb's operations, as after a crash at that point.
-//! - **B2** A commit is durable only after [`Backlog::wait`]. A snapshot waits for that before it
-//!   becomes valid, so the log keeps everything that these files lack.
-//! - **B3** A failed sync is never repeated, whatever its cause.
+//! Invariants:
+//!
+//! - **B1** The file on disk has received a prefix of redb's operations. So it looks as after a
+//!   crash at that point, from which redb can recover.
+//! - **B2** A commit of redb is durable only after [`Backlog::wait`]. A snapshot waits for that
+//!   before it becomes valid, so the log keeps everything that these files lack.
+//! - **B3** A failed sync is never repeated, even if its cause was a full disk. The kernel may have
+//!   dropped the pages, and a second sync would succeed without them.
 
 mod file;
 #[cfg(test)]
@@ -21,13 +26,13 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How often [`Backlog::wait`] tries again.
+/// How often [`Backlog::wait`] tries to write the queued operations.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// A shared handle to the queues of a node's files.
 #[derive(Debug, Clone)]
 pub(crate) struct Backlog {
-    /// `None` after the close.
+    /// The files that were opened through this backlog. `None` once it is closed.
     files: Arc<Mutex<Option<Vec<Weak<QueuedFile>>>>>,
     fatal: Fatal,
 }
@@ -37,7 +42,8 @@ impl Backlog {
         Self { files: Arc::new(Mutex::new(Some(Vec::new()))), fatal }
     }
 
-    /// Opens an existing database. That needs no free space, even after a crash.
+    /// Opens an existing database whose writes are queued while the disk is full. So opening needs
+    /// no free space, even if redb must repair the file after a crash.
     pub(crate) fn open(
         &self,
         dir: &Path,
@@ -55,7 +61,8 @@ impl Backlog {
         self.files().iter().flatten().any(|file| file.is_behind())
     }
 
-    /// Writes what fits, and returns whether that was all. An I/O error stops the node. Blocks.
+    /// Writes as many queued operations as fit on the disk, and returns whether none is left. Any
+    /// other I/O error stops the node. Blocks the calling thread.
     pub(crate) fn catch_up(&self) -> Result<bool, StorageFault> {
         let closed = || {
             StorageFault::new("the data directory", "write", "the data files are already closed")
@@ -75,7 +82,8 @@ impl Backlog {
         Ok(())
     }
 
-    /// Ends all waits. The next start rebuilds from the log what was not written.
+    /// Makes every current and future [`Backlog::wait`] fail, so that the node can stop on a full
+    /// disk. The next start rebuilds from the log what was not written.
     pub(crate) fn close(&self) {
         *self.files.lock() = None;
     }

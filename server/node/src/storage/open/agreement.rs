@@ -1,8 +1,9 @@
-//! Whether the files of a directory belong to one node and to one moment.
+//! Checks that the files of a data directory belong to the same node, and that none is an older
+//! copy.
 //!
 //! Each file has passed its own checks by now. A member whose log may have lost entries starts with
 //! a [`PossibleLoss`], which lasts until a leader has refilled the log. A sole voter has nobody to
-//! refill it, so it starts only if no other file proves a loss.
+//! refill its log, so it refuses to start if another file proves that entries are lost.
 
 use super::{OpenError, probe};
 use crate::codec::{Marks, SlotHead};
@@ -16,13 +17,16 @@ use redb::{Database, ReadableDatabase, TableDefinition, TableError};
 use std::io;
 use std::path::Path;
 
-/// The incarnation of the log that a redb file belongs to.
+/// A table with one row in each redb file: the incarnation of the log that the file belongs to. It
+/// reveals a file from another node.
 pub(crate) const OWNER: TableDefinition<'_, (), u128> = TableDefinition::new("owner");
-/// Every token takes an acquire in the log, which is longer than this. So a log file of `n` bytes
-/// cannot have issued more than `n / TOKEN_BYTES_MIN` tokens.
+/// A lower bound on the size of an acquire in the log. Every token needs an acquire, so a log file
+/// of `n` bytes cannot have issued more than `n / TOKEN_BYTES_MIN` tokens.
 const TOKEN_BYTES_MIN: u64 = 16;
-/// The grant pause if no TTL is on record. It is a compromise: a minute outlasts usual TTLs, and the
-/// longest TTL that the default limits allow would stop all grants for a day.
+/// The length of the grant pause after a possible loss, if the watermark knows no recent TTL.
+///
+/// This is a compromise. A minute outlasts the usual TTLs, while the longest TTL that the default
+/// limits allow would stop all grants for a day.
 const TTL_UNKNOWN_MS: u64 = 60_000;
 
 /// What `state.redb` holds.
@@ -36,12 +40,13 @@ pub(crate) struct StateFile {
 #[derive(Clone, Copy)]
 pub(crate) struct HistoryFile {
     pub(crate) owner: Option<u128>,
-    /// The log index up to which it is complete.
+    /// The log index up to which the history is complete.
     pub(crate) upto: u64,
 }
 
 impl StateFile {
-    /// Changes nothing. Refuses a snapshot with commands above version `knows`.
+    /// Reads and verifies `state.redb` without changing it. Refuses a snapshot whose command
+    /// version is higher than `knows`.
     pub(crate) fn read(dir: &Path, node: Option<u64>, knows: u16) -> Result<Self, OpenError> {
         let path = dir.join(state::FILE);
         let (owner, loaded) = probe::probe(&path, |db| {
@@ -51,7 +56,8 @@ impl StateFile {
             ))
         })?;
         let snapshot = loaded.map_err(|needs| OpenError::outdated(path, needs, knows))?;
-        // Earlier releases name no owner.
+        // Earlier releases did not store an owner in the file. In that case, use the incarnation
+        // that the snapshot's membership lists for this node.
         let members = snapshot.as_ref().map(|(head, _)| head.meta.last_membership.membership());
         let member = members.and_then(|members| members.get_node(&node?));
         Ok(Self { owner: owner.or(member.map(|member| member.incarnation)), snapshot })
@@ -59,7 +65,7 @@ impl StateFile {
 }
 
 impl HistoryFile {
-    /// Changes nothing.
+    /// Reads and verifies `history.redb` without changing it.
     pub(crate) fn read(dir: &Path) -> Result<Self, OpenError> {
         probe::probe(&dir.join(history::FILE), |db| {
             Ok::<_, redb::Error>(Self { owner: owner(db)?, upto: history::tables::check(db)? })
@@ -74,7 +80,7 @@ fn owner(db: &Database) -> Result<Option<u128>, redb::Error> {
     }
 }
 
-/// Names the owner of a file that has none.
+/// Stores `incarnation` as the owner of a redb file, unless the file already has an owner.
 pub(super) fn claim(db: &Database, incarnation: u128) -> Result<(), redb::Error> {
     if owner(db)?.is_none() {
         let txn = db.begin_write()?;
@@ -84,8 +90,11 @@ pub(super) fn claim(db: &Database, incarnation: u128) -> Result<(), redb::Error>
     Ok(())
 }
 
-/// Returns each file's name, and whether its incarnation differs from the majority's. The first file
-/// wins a tie. A file that names no incarnation is never flagged.
+/// Finds files that belong to another node. Returns each file's name, and whether its incarnation
+/// differs from the one that most files have.
+///
+/// In a tie, the incarnation of the earlier file in the list counts as the right one. A file that
+/// has no incarnation is never flagged.
 pub(crate) fn strangers(
     log: Option<&Found>,
     marks: Option<&Marks>,
@@ -103,14 +112,14 @@ pub(crate) fn strangers(
     owners.map(|(name, owner)| (name, owner.is_some() && owner != majority))
 }
 
-/// The earliest value wins a tie.
+/// The value that occurs most often. In a tie, the earliest wins.
 fn most_frequent(values: &[u128]) -> Option<u128> {
     let occurrences = |value: &u128| values.iter().filter(|other| *other == value).count();
     // Reversed, because `max_by_key` returns the last of equal maxima.
     values.iter().copied().rev().max_by_key(occurrences)
 }
 
-/// The files of a directory, read and unchanged.
+/// What has been read from the files of a data directory, before any of them is changed.
 pub(super) struct Files<'a> {
     pub(super) dir: &'a Path,
     pub(super) node: u64,
@@ -121,7 +130,8 @@ pub(super) struct Files<'a> {
 }
 
 impl Files<'_> {
-    /// Returns the marks to start with.
+    /// Checks that the files fit together, and returns the marks with which the node starts. These
+    /// include any possible loss of entries.
     pub(super) fn check(&self) -> Result<Marks, OpenError> {
         self.check_owners()?;
         if let Some(found) = self.log.contents.node.filter(|found| *found != self.node) {
@@ -158,8 +168,11 @@ impl Files<'_> {
         strange.map_or(Ok(()), |(name, _)| Err(self.refuse(name, what.to_owned())))
     }
 
-    /// A snapshot becomes valid after the history and the vote are durable up to it, and the log is
-    /// purged only after that.
+    /// Refuses a history, snapshot or log that is older than the other files allow.
+    ///
+    /// A snapshot becomes valid only after the history is durable up to its last entry, and a vote
+    /// of at least its term is saved. The log is purged only after that. So no crash can leave a
+    /// history or a vote behind the snapshot, or a snapshot behind the purge.
     fn check_snapshot(&self, marks: &Marks) -> Result<(), OpenError> {
         let last = self.state.snapshot.as_ref().and_then(|(head, _)| head.meta.last_log_id);
         let snapshot = last.map_or(0, |id| id.index);
@@ -188,8 +201,11 @@ impl Files<'_> {
         Err(self.refuse(name, what + ": this file is damaged, or older than the other files"))
     }
 
-    /// Says which file is ahead of the log, if one is. That proves a loss only on a sole voter: on a
-    /// member, an interrupted snapshot transfer also leaves the history ahead.
+    /// If the watermark or the history reaches further than the log, returns a phrase that says so,
+    /// for an error message.
+    ///
+    /// The caller refuses to start only as a sole voter. With other voters, a leader can refill the
+    /// log, and an interrupted snapshot transfer can leave the history ahead without any loss.
     fn proof_of_loss(&self) -> Option<String> {
         let last = self.log.contents.last();
         let marked = self.marks.as_ref().and_then(|marks| marks.end.last);
@@ -200,7 +216,8 @@ impl Files<'_> {
         }
     }
 
-    /// Goes by the latest membership in the log, or else by that of the snapshot.
+    /// Whether the cluster has a voter other than this node, according to the latest membership in
+    /// the log, or else to that of the snapshot.
     fn has_other_voters(&self) -> io::Result<bool> {
         let head = self.state.snapshot.as_ref().map(|(head, _)| head);
         let mut members: Option<Membership> =
@@ -214,10 +231,12 @@ impl Files<'_> {
         Ok(members.is_some_and(|members| !members.voter_ids().eq([self.node])))
     }
 
-    /// The watermark to start with: the stored one, updated from the log and the snapshot.
+    /// Computes the marks with which the node starts: the stored ones, updated from the log and the
+    /// snapshot.
     ///
-    /// The log is trusted unless it ends before the watermark, or has entries and an uncertain end.
-    /// In those cases the marks get a [`PossibleLoss`]. A restart never clears an earlier one.
+    /// The marks get a [`PossibleLoss`] if the log ends before the watermark, or if it has entries
+    /// and its end is uncertain. A possible loss from an earlier start is kept, because a restart
+    /// does not bring the entries back.
     fn next_marks(&self) -> io::Result<Marks> {
         let contents = &self.log.contents;
         let mut marks = self.marks.clone().unwrap_or_default();
@@ -226,7 +245,8 @@ impl Files<'_> {
             marks.end.possible_loss = Some(merge_losses(marks.end.possible_loss, possible_loss));
         }
         marks.end.last = self.last_synced();
-        // A vote that the log has lost was cast all the same.
+        // Take the newer of the two votes. If the log has lost a vote, that vote was still cast,
+        // and forgetting it could let this node vote twice in one term.
         let vote = if marks.vote > contents.vote { marks.vote } else { contents.vote };
         Ok(Marks {
             incarnation: contents.incarnation,
@@ -239,10 +259,12 @@ impl Files<'_> {
         })
     }
 
-    /// Raises the bounds on tokens and TTLs to cover the snapshot and the entries after the watermark.
+    /// Raises the bounds on tokens and TTLs to cover the snapshot and the entries after the
+    /// watermark.
     fn raise_bounds(&self, marks: &mut Marks) -> io::Result<()> {
         if let Some((_, table)) = &self.state.snapshot {
-            // Each waiter can get a token without another acquire in the log.
+            // Add one token for each waiter. Its acquire is already in the snapshot, so it can get
+            // a token without another acquire in the log.
             let highest_token = table.last_token().0 + table.counts().tickets as u64;
             marks.token = marks.token.max(highest_token);
         }
@@ -259,7 +281,9 @@ impl Files<'_> {
         if !is_behind && !may_be_cut {
             return None;
         }
-        // After a power cut the watermark itself may be behind, so the loss has no known end.
+        // The last lost entry is known only if the watermark is exact and ahead of the log. After a
+        // power cut the watermark itself may be behind, so even later entries may have been
+        // acknowledged.
         let upto = if is_behind && marks.is_exact() { marks.end.last } else { None };
         Some(PossibleLoss {
             upto,
@@ -268,23 +292,30 @@ impl Files<'_> {
         })
     }
 
-    /// Whether synced entries may have followed the last one that can be read.
+    /// Whether the log may have had synced entries after the last one that can be read.
     fn is_end_uncertain(&self) -> bool {
         match (&self.log.wal.end, &self.marks) {
-            // A torn write looks the same as damage to a synced frame.
+            // The bad frame may be a write that was torn before its sync, but it looks the same as
+            // a synced frame that was damaged later.
             (End::BadFrame, _) => true,
-            // Without its watermark, a log may be an older copy. The exception is a directory of an
-            // earlier release, which wrote no watermark, no end mark and no owner.
+            // If the watermark is missing, nothing shows whether the log is an older copy. The
+            // exception is a directory of an earlier release, which wrote no watermark. It is
+            // recognised by a history file without an owner.
             (_, None) => self.history.owner.is_some(),
             (End::Mark, Some(_)) => false,
-            // Only a clean stop at this very entry makes up for a missing end mark.
+            // Without an end mark, the end is certain only if the watermark shows that the node
+            // stopped cleanly at exactly this entry.
             (End::Unmarked, Some(marks)) => {
                 !marks.closed || marks.end.last != self.log.contents.last()
             }
         }
     }
 
-    /// The token floor and the grant pause that cover what lost entries may have granted.
+    /// The token floor and the length of the grant pause that make it safe to go on without the
+    /// lost entries.
+    ///
+    /// The floor is above every token that a full log file could have issued, and the pause lasts
+    /// for the longest recent TTL.
     fn bounds_of_loss(&self, marks: &Marks) -> GrantPause {
         let lost_tokens_max = self.log.wal.file_bytes() / TOKEN_BYTES_MIN;
         let ttl_ms = match marks.recent_ttl_ms() {
@@ -294,8 +325,10 @@ impl Files<'_> {
         GrantPause { floor: marks.token + lost_tokens_max, ttl_ms }
     }
 
-    /// The last entry that counts as synced. One beyond the watermark does not: it may only be in
-    /// the page cache until the log has started.
+    /// The last entry that is known to be synced: the lower of the log's end and the watermark.
+    ///
+    /// An entry beyond the watermark may be only in the kernel's cache, until starting the log
+    /// syncs it.
     fn last_synced(&self) -> Option<LogId> {
         let last = self.log.contents.last();
         match &self.marks {
@@ -313,9 +346,10 @@ impl Files<'_> {
 fn merge_losses(earlier: Option<PossibleLoss>, new: PossibleLoss) -> PossibleLoss {
     let Some(earlier) = earlier else { return new };
     PossibleLoss {
-        // The end of the loss is known only if both ends are.
+        // The last lost entry is known only if it is known for both losses.
         upto: new.upto.zip(earlier.upto).map(|(new, old)| new.max(old)),
-        // A watermark that was written after the first loss cannot know a vote that was lost then.
+        // Keep the earlier value. If the watermark was missing at the first loss, the one written
+        // since then does not contain the vote that may have been lost.
         has_vote: earlier.has_vote,
         cost: new.cost.max(earlier.cost),
     }

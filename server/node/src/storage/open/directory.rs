@@ -12,20 +12,22 @@ use std::path::{Path, PathBuf};
 const LOCK: &str = "lock";
 pub(crate) const FORMAT: &str = "format";
 const BARRED: &str = "barred";
-/// Present while the files of a new directory are made.
+/// The name of a marker file that exists only while the files of a new directory are being created.
 pub(super) const CREATING: &str = "creating";
-/// Held the reserve in data format 1.
+/// The name of the file that reserved disk space in data format 1. The reserve is now inside the
+/// log's file.
 pub(crate) const OLD_RESERVE: &str = "reserve";
-/// The most that is read of a barrier file.
+/// The most bytes that are read from a barrier file as its reason.
 const WHY_BYTES_MAX: u64 = 4_096;
-/// Appended to the name of a file until it is complete.
+/// The suffix of a file's temporary name while the file is being written.
 const UNFINISHED: &str = ".new";
 
-/// Raised when an older binary could not use what a newer one writes.
+/// The version of the data directory's format. It is raised when an older binary could not use what
+/// a newer one writes.
 pub const FORMAT_VERSION: u32 = 2;
 const FORMAT_PREFIX: &str = "leasehold data format ";
 
-/// The formats that open. They differ only in the log.
+/// The data formats that this release can open. They differ only in how the Raft log is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
     First,
@@ -43,13 +45,13 @@ fn has_log(dir: &Path) -> bool {
     [Format::First, Format::Current].iter().any(|format| dir.join(format.log_file()).exists())
 }
 
-/// Makes the tables of a new file.
+/// A function that creates the tables in a new redb file.
 pub(super) type Create = fn(&Database) -> Result<(), redb::Error>;
 
 /// The exclusive lock on the directory.
 #[derive(Debug)]
 pub(crate) struct DirLock {
-    /// The kernel releases it however the process ends.
+    /// The open lock file. The kernel releases its lock when the process ends, even after a crash.
     _lock: File,
 }
 
@@ -107,7 +109,8 @@ impl Barrier {
     }
 }
 
-/// Checks barrier, format and the presence of the log and `files`. Creates nothing.
+/// Checks that the directory is not barred, has a known format, and contains the log and all
+/// `files`. Returns the format, and creates nothing.
 fn check(dir: &Path, files: &[&str]) -> Result<Format, OpenError> {
     Barrier::check(dir)?;
     let format = read_format(dir)?;
@@ -128,7 +131,11 @@ pub(crate) fn complete(dir: &Path, files: &[&str]) -> Result<(), OpenError> {
         .map_err(|cause| io_error(dir, "could not sync the directory", cause))
 }
 
-/// Removes `files`, finished or not, and only then the barrier. Returns whether all are gone.
+/// Removes `files` under their final and temporary names, and then the format file, the barrier and
+/// the lock file. Returns whether all are gone.
+///
+/// It stops at the first failure. So the barrier stays as long as any data file does, and no node
+/// starts on the remains.
 pub(crate) fn clear(dir: &Path, files: &[&str]) -> bool {
     let data = files.iter().flat_map(|file| [dir.join(file), unfinished(&dir.join(file))]);
     let mut all = data.chain([FORMAT, BARRED, LOCK].map(|file| dir.join(file)));
@@ -137,8 +144,11 @@ pub(crate) fn clear(dir: &Path, files: &[&str]) -> bool {
 
 /// Checks the format and the presence of the files, or creates them in a new directory.
 ///
-/// The log is created last. The other files stay empty for a while after the first grants, so only
-/// [`CREATING`] tells a crash before that from a lost log. Format 1 had no such marker.
+/// A missing log has two possible causes. The log is created last, so a crash may have interrupted
+/// the creation, which can safely be resumed. Or the log was lost, and an empty one would make the
+/// node forget its grants. The other files cannot tell which, because they stay empty for a while
+/// after the first grants. So the creation is resumed only if the marker [`CREATING`] exists.
+/// Format 1 had no marker, so there it is enough that the other files are empty.
 pub(super) fn ensure_files(dir: &Path, files: [(&str, Create); 2]) -> Result<Format, OpenError> {
     let marker = dir.join(CREATING);
     if !has_log(dir) {
@@ -203,7 +213,8 @@ fn write_line(path: &Path, text: &str) -> Result<(), OpenError> {
         .map_err(|cause| io_error(path, "could not write the file", cause))
 }
 
-/// If another file has content, `last` was lost and must not be recreated empty.
+/// Fails with the file `last` as missing if the database at `path` has any rows. The node has run
+/// in that case, so `last` was lost, and must not be created again empty.
 fn refuse_used(path: &Path, last: &Path) -> Result<(), OpenError> {
     if probe::probe(path, probe::is_empty)? {
         return Ok(());
@@ -226,7 +237,7 @@ pub(super) fn make(
         }
         _ => {}
     }
-    // A part of the file would keep a full disk full.
+    // Delete a partly written file after a failure. If the disk is full, it would keep it full.
     let made = create(&unfinished).inspect_err(|_| drop(fs::remove_file(&unfinished)));
     made.map_err(|cause| io_error(&path, doing, cause))?;
     durable::rename(&unfinished, &path).map_err(|cause| io_error(&path, doing, cause))
@@ -247,8 +258,9 @@ pub(crate) fn unfinished(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Frees the reserve of data format 1 for the new log. The caller holds the directory's lock.
+/// Deletes the reserve file of data format 1, so that the new log can use its space. The caller
+/// holds the directory's lock.
 pub(super) fn remove_old_reserve(dir: &Path) {
-    // A file that stays only wastes space.
+    // An error is ignored, because a leftover file only wastes space.
     let _ = fs::remove_file(dir.join(OLD_RESERVE));
 }

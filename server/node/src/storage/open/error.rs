@@ -57,12 +57,12 @@ pub enum OpenError {
         /// The needed and the known version.
         outdated: Outdated,
     },
-    /// A barrier file forbids starting.
+    /// The directory contains the file `barred`, which forbids any node to start on it.
     #[error("{}: no node may start on this data directory: {why}", path.display())]
     Barred {
         /// The barrier file.
         path: PathBuf,
-        /// Its content.
+        /// The reason, as written in the barrier file.
         why: String,
     },
     /// There are data files but no format file.
@@ -78,7 +78,8 @@ pub enum OpenError {
         /// The file.
         path: PathBuf,
     },
-    /// The directory of a node that ran here is gone.
+    /// A node has run in this directory, but its data files were moved or deleted. Only the
+    /// watermark is left.
     #[error(
         "{0}: the files of this node were moved or deleted, and only the file `watermark` is left \
          in this data directory. Move them back with `mv -n PLACE/* {0}/`, or copy `watermark` to \
@@ -89,7 +90,7 @@ pub enum OpenError {
         /// The directory.
         path: PathBuf,
     },
-    /// Another node's files.
+    /// The files belong to a node with another id than the configured one.
     #[error(
         "{}: this data directory has the files of node {found}, but this node was started as node \
          {asked}. Nothing was changed. Give `--node-id {found}`, or another `--data-dir`",

@@ -10,7 +10,8 @@ use std::path::Path;
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
-/// The same log in today's format. Changes nothing.
+/// Reads the log of format 1 at `path`, and converts it to the current format in memory. The file
+/// is not changed.
 pub(super) fn read(path: &Path) -> Result<Image, OpenError> {
     probe::probe(path, convert)
 }
@@ -31,7 +32,7 @@ fn convert(db: &Database) -> Result<Image, AnyError> {
     if let Some(vote) = meta.get("vote")? {
         image.add(Record::Vote(codec::decode_vote(vote.value())?))?;
     }
-    // Purged entries may still be in the table.
+    // The table may still contain purged entries, so copy only those after the purge.
     let mut first = 0;
     if let Some(purged) = meta.get("purged")? {
         let purged = codec::decode_log_id(purged.value())?;

@@ -7,7 +7,8 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Changes nothing.
+/// Reads and checks the log in `dir`, without changing any file. A log of format 1 is converted in
+/// memory.
 pub(crate) fn read(dir: &Path, format: Format) -> Result<Found, OpenError> {
     let path = dir.join(format.log_file());
     let found = match format {
@@ -22,7 +23,8 @@ pub(crate) fn read(dir: &Path, format: Format) -> Result<Found, OpenError> {
     found.map_err(|cause| probe::refused(&path, "the Raft log (WAL) is damaged", cause))
 }
 
-/// Refuses a log with commands above version `knows`.
+/// Refuses a log that has commands of a higher version than `knows`, the highest that this release
+/// can apply.
 pub(crate) fn check_command_version(
     dir: &Path,
     found: &Found,
@@ -34,10 +36,12 @@ pub(crate) fn check_command_version(
     }
 }
 
-/// Returns the log as a file of the current format.
+/// Migrates the log from format 1 if needed, deletes the old file, and returns the log in the
+/// current format.
 ///
-/// The format file decides which log counts. Until it changes, the old release can still run here,
-/// so a migration that was cut begins again from the old log.
+/// The format file decides which of the two logs is valid, and is changed only when the new log is
+/// complete. Until then the old release can still run on the directory and extend the old log. So
+/// an interrupted migration starts again from the old log.
 pub(super) fn migrate(dir: &Path, format: Format, mut found: Found) -> Result<Found, OpenError> {
     let old = dir.join(Format::First.log_file());
     if format == Format::First {
@@ -49,7 +53,9 @@ pub(super) fn migrate(dir: &Path, format: Format, mut found: Found) -> Result<Fo
         })?;
         tracing::info!(?dir, format = directory::FORMAT_VERSION, "migrated the data directory");
     }
-    // A start that was killed may have left the name of the log or of the format file unsynced.
+    // Sync the directory before the old log is deleted. An earlier start may have been killed
+    // before it synced the rename of the new log or of the format file, and a power cut could still
+    // undo that.
     leasehold_util::durable::sync_parent(&old)
         .map_err(|cause| io_error(dir, "could not sync the directory", cause))?;
     if old.exists() {
@@ -61,7 +67,8 @@ pub(super) fn migrate(dir: &Path, format: Format, mut found: Found) -> Result<Fo
 
 fn convert(dir: &Path, old: &Path) -> Result<Found, OpenError> {
     let image = format1::read(old)?;
-    // The copy of an earlier try would take the room of this one.
+    // Delete the new log of an interrupted migration first, so that its disk space is available for
+    // this attempt.
     let _ = fs::remove_file(dir.join(log::FILE));
     directory::make(dir, log::FILE, |path| image.save(path))?;
     let found = read(dir, Format::Current)?;

@@ -11,8 +11,9 @@
 //! barred        if present, why no node may start here
 //! ```
 //!
-//! An unusable directory is refused unchanged. A redb file is first verified through an overlay
-//! that keeps all writes in memory, crash repair included. Only then is it opened for writing.
+//! If the directory cannot be used, the node refuses to start and leaves the files unchanged. For
+//! that, each redb file is first verified through an overlay that keeps all writes in memory,
+//! including those of a crash repair. Only then is it opened for writing.
 
 pub(crate) mod agreement;
 pub(crate) mod directory;
@@ -56,43 +57,49 @@ use std::time::Duration;
 
 pub(crate) struct Setup {
     pub(crate) dir: PathBuf,
-    /// May be [`NodeConfig::AUTO_ID`].
+    /// The node's id. With [`NodeConfig::AUTO_ID`], the id in the log is used, or else a random
+    /// one.
     pub(crate) node: u64,
-    /// The highest version of commands that it knows.
+    /// The highest command version that this release knows. Files that need a higher one are
+    /// refused.
     pub(crate) commands: u16,
-    /// The limits of a table that starts empty. Later ones are part of the table.
+    /// The limits for a new, empty lock table. A table from a snapshot has its own limits.
     pub(crate) seed: Limits,
     pub(crate) sink: Arc<dyn Sink>,
     pub(crate) observer: Arc<dyn LogObserver>,
     pub(crate) fatal: Fatal,
     pub(crate) sizes: Sizes,
-    /// Changes retained for watchers.
+    /// How many changes the history keeps for watchers.
     pub(crate) keep_changes: u64,
-    /// Audit records retained.
+    /// How many audit records the history keeps.
     pub(crate) keep_audits: u64,
     pub(crate) history_budget: Option<history::BudgetSetup>,
     pub(crate) find_readers: FindReaders,
-    /// Entries from one digest of the state to the next; 0 for none.
+    /// The number of log entries between two digests of the state. 0 turns digests off.
     pub(crate) digest_every: u64,
 }
 
 /// How much memory storage uses, and how lazily history is written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Sizes {
-    /// Bytes that redb caches of snapshots: they are read once and in order.
+    /// The size of redb's cache for the snapshot file. It can be small, because a snapshot is read
+    /// once and in order.
     pub(crate) state_cache_bytes: usize,
-    /// Bytes that redb caches of the history. The indexes must fit, or writes have to read pages.
+    /// The size of redb's cache for the history file. It should hold the indexes, or every write
+    /// must first read their pages from the disk.
     pub(crate) history_cache_bytes: usize,
     /// Bytes of durable log entries kept decoded for readers.
     pub(crate) tail_bytes: usize,
-    /// See [`HistorySetup`] for this field and the next two.
+    /// Applying waits while this many history records and changes are unwritten.
     pub(crate) pending_max: usize,
+    /// This many unwritten history records trigger a write.
     pub(crate) history_batch: usize,
+    /// The longest delay before a history record is written.
     pub(crate) history_settle: Duration,
 }
 
 impl Sizes {
-    /// All sizes grow and shrink together.
+    /// Derives all sizes in fixed proportions from one memory budget, `cache_bytes`.
     pub(crate) fn within(cache_bytes: usize) -> Self {
         let part = cache_bytes / 11;
         Self {
@@ -117,12 +124,13 @@ pub(crate) struct Opened {
     pub(crate) shared: Arc<Shared>,
     pub(crate) history: History,
     pub(crate) backlog: Backlog,
-    /// Declared last, so it is dropped last.
+    /// The lock on the data directory. It is the last field, so it is released only after the
+    /// others have been dropped.
     pub(crate) _hold: Arc<DirLock>,
 }
 
 impl Opened {
-    /// Flushes and stops the writers. Call it after Raft has stopped. Blocks.
+    /// Flushes and stops the writers. Call it after Raft has stopped. Blocks the calling thread.
     pub(crate) fn close(&self) -> Result<(), StorageFault> {
         self.backlog.close();
         let log = self.log.close();
@@ -130,7 +138,7 @@ impl Opened {
     }
 }
 
-/// Opens or creates the storage of a node. Blocks.
+/// Opens or creates the storage of a node. Blocks the calling thread.
 pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     let dir = &setup.dir;
     let hold = Arc::new(directory::take(dir)?);
@@ -140,7 +148,8 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         dir,
         [(state::FILE, slots::create), (history::FILE, history::tables::create)],
     )?;
-    // Probe all files first: opening one for writing may repair it.
+    // Check all files without changing them before any is opened through redb for writing. That may
+    // repair a file, and a refused directory must stay unchanged.
     let marks = watermark::read(dir);
     for file in [state::FILE, history::FILE] {
         rewrite::flush_cache(&path(file), marks.as_ref().is_some_and(|marks| marks.failed))?;
@@ -162,11 +171,12 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         found = log_file::read(dir, Format::Current)?;
     }
     found.contents.vote = marks.vote;
-    // Saved before the log starts, which erases the signs of a possible loss.
+    // Save the marks before the log is started. Starting it overwrites a torn or damaged end, so
+    // after a crash in between, nothing else would show that entries may have been lost.
     let unwritten = |cause| io_error(&path(watermark::FILE), "could not write the file", cause);
     let watermark = Watermark::open(dir, marks, &[log::FILE, state::FILE, history::FILE]);
     let watermark = Arc::new(watermark.map_err(unwritten)?);
-    setup.fatal.leave_to(watermark.clone());
+    setup.fatal.set_recorder(watermark.clone());
 
     let (sizes, incarnation) = (&setup.sizes, found.contents.incarnation);
     let backlog = Backlog::new(setup.fatal.clone());
@@ -199,13 +209,17 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     Ok(Opened { node, incarnation, log, watermark, machine, shared, history, backlog, _hold: hold })
 }
 
-/// Short enough to read and type. A cluster refuses an id that it has had.
+/// A random node id of six digits, short enough to read and type. A collision is noticed, because
+/// a cluster refuses an id that it has had before.
 fn random_id() -> u64 {
     100_000 + (crate::runtime::random() % 900_000) as u64
 }
 
-/// Replays the log on a copy of the state, because a start fits the history to its budget before the
-/// real replay.
+/// Finds out which domains and bindings have a share of the history's reserve, by replaying the log
+/// on a copy of the snapshot.
+///
+/// A start trims an oversized history before the real replay. With only the snapshot's claims, it
+/// would delete records that a newer domain or binding needs.
 fn newest_claims(
     setup: &Setup,
     snapshot: Option<&(SlotHead, LockTable)>,
@@ -231,7 +245,8 @@ fn history_setup(setup: &Setup) -> HistorySetup {
         pending_max: sizes.pending_max,
         batch: sizes.history_batch,
         settle: sizes.history_settle,
-        // The cluster's limit is known only after the replay, and may exceed the default.
+        // Trim nothing by count yet. The cluster's limit is known only after the replay, and may be
+        // higher than the default.
         keep: u64::MAX,
         keep_changes: setup.keep_changes,
         keep_audits: setup.keep_audits,

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-/// Enough for a sequential scan.
+/// The size of redb's cache during a probe. A sequential scan needs little.
 const CACHE_BYTES: usize = 4 << 20;
 
 /// Opens the file through an overlay, verifies every page checksum, and runs `look`.
@@ -27,7 +27,8 @@ pub(crate) fn probe<T, E: Into<AnyError>>(
             .create_with_backend(overlay)?;
         look(&db).map_err(Into::into)
     };
-    // redb may panic on an externally altered file. Only the overlay is lost, so report damage.
+    // redb may panic on a file that was altered from outside. It has written only to the overlay,
+    // so it is safe to catch the panic and report the file as damaged.
     match catch_unwind(AssertUnwindSafe(run)) {
         Ok(Ok(found)) => Ok(found),
         Ok(Err(cause)) => Err(refused(path, &cause.to_string(), cause)),
@@ -39,7 +40,7 @@ pub(crate) fn probe<T, E: Into<AnyError>>(
     }
 }
 
-/// Whether no table has a row.
+/// Whether all tables of the database are empty.
 pub(super) fn is_empty(db: &Database) -> Result<bool, redb::Error> {
     let txn = db.begin_read()?;
     for table in txn.list_tables()? {

@@ -1,4 +1,4 @@
-//! Writes a file again with the same bytes, where the file system would not keep its promises.
+//! Rewrites a data file with the same content: after a failed sync, and to turn off copy-on-write.
 
 use super::{OpenError, directory, io_error};
 use crate::platform;
@@ -9,16 +9,19 @@ use std::path::Path;
 
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// Makes durable what a read of the file returns.
+/// Makes sure that what a read of the file returns is also on the disk.
 ///
-/// After a `failed` sync, Linux keeps the pages in its cache and never writes them. redb would
-/// verify a commit that is not on the disk, and build on it. Source: "Can Applications Recover from
-/// fsync Failures?" (Rebello et al., ATC 2020).
+/// After a failed sync, Linux keeps the pages in its cache but never writes them. redb would read
+/// and verify a commit that is not on the disk, and build on it. So the whole file is written again
+/// if the previous process stopped on a fault (`failed`), or if a sync fails now.
+///
+/// Source: "Can Applications Recover from fsync Failures?" (Rebello et al., ATC 2020).
 pub(super) fn flush_cache(path: &Path, failed: bool) -> Result<(), OpenError> {
     let file = File::options().read(true).write(true).open(path);
     let file = file.map_err(|cause| io_error(path, "could not open the file", cause))?;
-    // This also reports a failure that the last process did not live to see. Linux reports it once, so
-    // this sync must come first: otherwise the old failure would pass for one of the rewrite.
+    // This sync also reveals a write error that occurred after the previous process had died. Linux
+    // reports such an error only once. So sync before the rewrite, or the old error would look like
+    // a failure of the rewrite.
     let is_synced = file.sync_data().is_ok();
     if is_synced && !failed {
         return Ok(());
@@ -27,7 +30,8 @@ pub(super) fn flush_cache(path: &Path, failed: bool) -> Result<(), OpenError> {
         .map_err(|cause| io_error(path, "could not rewrite the file after a disk error", cause))
 }
 
-/// Holes that the system reports stay, so that it takes no more space.
+/// Reads the file's data, writes it back in place, and syncs. The holes of a sparse file are
+/// skipped where the system reports them, so that the file takes no more space.
 fn rewrite(file: &File) -> io::Result<()> {
     let mut at = 0;
     while let Some(data) = platform::next_data(file, at)? {
@@ -42,8 +46,12 @@ fn rewrite(file: &File) -> io::Result<()> {
     file.sync_data()
 }
 
-/// Makes a file that Btrfs overwrites in place, which needs no free space. Only an empty file takes
-/// that flag, so the content is copied. Returns whether the path leads to a new file.
+/// Turns off copy-on-write for the file `name` on Btrfs, so that overwriting it needs no free
+/// space.
+///
+/// Only an empty file accepts that flag, so the content is copied into a new file that replaces the
+/// old one. Returns whether the file may have been replaced, in which case the caller must open it
+/// again.
 pub(super) fn stop_copy_on_write(dir: &Path, name: &str) -> bool {
     let old = File::open(dir.join(name));
     if !platform::can_stop_copy_on_write(dir, old.as_ref().ok()) {
@@ -66,6 +74,7 @@ pub(super) fn stop_copy_on_write(dir: &Path, name: &str) -> bool {
              will not work on a full disk until the copy succeeds at a restart"
         );
     }
-    // Also after a failure, which may have come after the rename.
+    // Return `true` even after an error, because the file may have been replaced before the error
+    // occurred.
     true
 }

@@ -33,7 +33,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             last_membership: self.position.membership.clone(),
         };
         let building = crate::runtime::blocking(move || {
-            // Flush the history first: once the log is purged, nothing can rebuild it (S2).
+            // Flush the history before the snapshot becomes valid (S2). The log may be purged after
+            // that, and unwritten records could then not be rebuilt after a crash.
             let upto = meta.last_log_id.map_or(0, |id| id.index);
             write(&frozen, meta, &slots, || history.flush(upto))?;
             slots.current()
@@ -46,7 +47,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     }
 }
 
-/// Writes a table as the first snapshot of a file that has none. Blocks.
+/// Writes a table as the first snapshot of a file that has none. Blocks the calling thread.
 pub(crate) fn write_first(
     db: Database,
     meta: SnapshotMeta,
@@ -59,7 +60,7 @@ fn write(
     frozen: &Frozen,
     meta: SnapshotMeta,
     slots: &SlotStore,
-    settle: impl FnOnce() -> Result<(), StorageFault>,
+    flush_history: impl FnOnce() -> Result<(), StorageFault>,
 ) -> Result<(), StorageFault> {
     let cutter = std::cell::RefCell::new(Cutter::new(frozen.rows()));
     let totals = || {
@@ -67,5 +68,5 @@ fn write(
         let (rows, bytes, digest) = (cutter.count, cutter.bytes, frozen.digest());
         Totals { chunks: 0, rows, bytes, digest, command_version: frozen.command_version() }
     };
-    slots.write(meta, || Ok(cutter.borrow_mut().next()), totals, settle)
+    slots.write(meta, || Ok(cutter.borrow_mut().next()), totals, flush_history)
 }

@@ -1,24 +1,27 @@
 //! Rows as a byte stream, cut into chunks that are checked one by one.
 //!
-//! A row is its length (four bytes, little endian) and its postcard. A chunk is a version byte,
-//! the CRC-32 of the rest, and the next piece of the stream: rows may span chunks, so a chunk is
-//! bounded even where a row is not.
+//! A row is stored as its length (four bytes, little-endian) and its postcard encoding. A chunk is
+//! a version byte, the CRC-32 of its payload, and as that payload the next piece of the stream. A
+//! row may span several chunks, so chunks have a bounded size even if a row is huge.
 
 use crate::codec::{self, DecodeError, ROW};
 use leasehold_core::row::Row;
 use leasehold_core::{ImportError, LockTable};
 
-/// The payload of one chunk. It fits a peer frame, and leaves room for redb's header in a page of
-/// 256 KiB. The next size of page is twice that.
+/// The most bytes of payload in one chunk.
+///
+/// A chunk fits into one frame to a peer. With redb's header it also just fits into a page of 256
+/// KiB; a slightly larger chunk would take a page of twice that size.
 pub(super) const CHUNK_BYTES: usize = (256 << 10) - 64;
 const HEAD_BYTES: usize = 5;
 const LEN_BYTES: usize = 4;
-/// A greater length means damage, and is never allocated.
+/// The longest valid row. A greater length is treated as damage, so that a corrupt length cannot
+/// make the reader buffer without limit.
 const ROW_BYTES_MAX: usize = 64 << 20;
 
 const WHAT: &str = "snapshot chunk";
 
-/// Makes chunks out of rows.
+/// An iterator that encodes the rows of a snapshot and cuts them into chunks.
 pub(crate) struct Cutter<I> {
     rows: I,
     stream: Vec<u8>,
@@ -78,7 +81,7 @@ pub(super) fn open(chunk: &[u8]) -> Result<&[u8], DecodeError> {
     Ok(piece)
 }
 
-/// Makes rows out of chunks.
+/// Joins the chunks of a snapshot, and decodes the rows in them.
 #[derive(Default)]
 pub(crate) struct Joiner {
     stream: Vec<u8>,
@@ -97,7 +100,7 @@ impl Joiner {
         Ok(())
     }
 
-    /// The next row, if it is complete.
+    /// Decodes the next row. `None` if the chunks added so far do not contain all of it.
     pub(crate) fn row(&mut self) -> Result<Option<Row>, DecodeError> {
         let rest = &self.stream[self.at..];
         let Some((len, rest)) = rest.split_first_chunk::<LEN_BYTES>() else { return Ok(None) };
@@ -118,8 +121,11 @@ impl Joiner {
     }
 }
 
-/// Builds a table from a fallible source of rows, which another thread reads meanwhile. An error of
-/// the source takes precedence over the one that it causes by cutting the rows short.
+/// Builds a lock table from the rows that `next` returns. A second thread calls `next`, so that
+/// reading and importing overlap.
+///
+/// If `next` fails, its error is returned as the outer one. The import's own result is then
+/// dropped, because it has seen only a part of the rows.
 pub(crate) fn import_rows<E: Send>(
     mut next: impl FnMut() -> Result<Option<Row>, E> + Send,
 ) -> Result<Result<LockTable, ImportError>, E> {

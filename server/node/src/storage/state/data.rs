@@ -10,20 +10,22 @@ use crate::storage::history::History;
 use leasehold_core::row::{Head, Row};
 use leasehold_core::{ImportError, LockTable};
 
-/// A complete snapshot. A stored one stays readable while newer ones are written, because the
-/// handle holds a read transaction. Do not keep it for long.
+/// A handle to a complete snapshot, which is stored in a slot or was received from a peer.
+///
+/// The handle of a stored snapshot holds a read transaction, so it stays readable while newer ones
+/// are written. Do not keep it for long, because redb cannot reuse its pages meanwhile.
 #[derive(Debug)]
 pub(crate) struct SnapshotData {
     source: Source,
     totals: Totals,
-    /// Sent to a peer with the snapshot.
+    /// This node's history, from which records are sent to a peer along with the snapshot.
     history: Option<History>,
 }
 
 #[derive(Debug)]
 enum Source {
     Slot(SlotChunks),
-    /// Received from a peer.
+    /// A snapshot from a peer, in a temporary file.
     Spool(Spool),
 }
 
@@ -67,12 +69,12 @@ impl SnapshotData {
         Self { history: Some(history), ..self }
     }
 
-    /// The history that goes at least as far as this snapshot.
+    /// The history to send with this snapshot. It reaches at least to the snapshot's last entry.
     pub(crate) fn history(&self) -> Option<&History> {
         self.history.as_ref()
     }
 
-    /// Reads the first row, which holds the counters. Blocks.
+    /// Reads the first row, which holds the counters. Blocks the calling thread.
     pub(crate) fn head(&self) -> Result<Head, SnapshotError> {
         let mut rows = Rows { data: self, joiner: Joiner::default(), next: 0 };
         match rows.advance()? {
@@ -85,7 +87,8 @@ impl SnapshotData {
         self.totals
     }
 
-    /// One chunk in its stored encoding. Blocks.
+    /// Reads the chunk with this `number`, as it is stored, without decoding it. Blocks the calling
+    /// thread.
     pub(crate) fn chunk(&self, number: u32) -> Result<Vec<u8>, SnapshotError> {
         let found = match &self.source {
             Source::Slot(chunks) => {
@@ -99,7 +102,8 @@ impl SnapshotData {
         found.ok_or(SnapshotError::Missing { number, of: self.totals.chunks })
     }
 
-    /// Rebuilds the table and verifies the totals.
+    /// Rebuilds the lock table from the chunks. Fails unless the counts, the size and the digest
+    /// match the snapshot's totals.
     pub(super) fn table(&self) -> Result<LockTable, SnapshotError> {
         let mut rows = Rows { data: self, joiner: Joiner::default(), next: 0 };
         let table = import_rows(|| rows.advance())?.map_err(SnapshotError::Import)?;

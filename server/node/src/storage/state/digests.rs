@@ -8,13 +8,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// Digests that are kept: a lagging node reaches the same indexes later.
+/// How many digests a node keeps. A lagging peer reaches the same log index later, and needs an
+/// older digest to compare with.
 const KEPT: usize = 8;
 
 /// The newest digests of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Digests {
-    /// Entries from one digest to the next; 0 for none.
+    /// The number of log entries between two digests. 0 turns digests off.
     every: u64,
     book: Mutex<Book>,
     /// Notified after each digest.
@@ -23,9 +24,9 @@ pub(crate) struct Digests {
 
 #[derive(Debug, Default)]
 struct Book {
-    /// By entry, the newest last.
+    /// The log index and the digest of the state at that index, oldest first.
     known: VecDeque<(u64, u128)>,
-    /// A digest is being computed.
+    /// Whether a digest is being computed now.
     busy: bool,
 }
 
@@ -34,8 +35,11 @@ impl Digests {
         Arc::new(Self { every: entries, ..Self::default() })
     }
 
-    /// Runs after every entry, under the table lock. It only freezes the table; another thread
-    /// computes the digest. A digest is skipped while the previous one is still running.
+    /// Starts computing a digest if `index` is a multiple of the interval. It is called after every
+    /// entry, under the table's lock.
+    ///
+    /// To keep that lock short, this only freezes the table, and another thread computes the
+    /// digest. A digest is skipped if the previous one is still being computed.
     pub(crate) fn applied(self: &Arc<Self>, index: u64, table: &LockTable) {
         if self.every == 0 || !index.is_multiple_of(self.every) {
             return;
@@ -54,7 +58,7 @@ impl Digests {
         let mut book = self.book.lock();
         book.busy = false;
         if let Some(digest) = digest {
-            // After a restart the log is applied once more.
+            // Keep `known` sorted and free of duplicates, even if an index is recorded again.
             book.known.retain(|(known, _)| *known < index);
             book.known.push_back((index, digest));
             while book.known.len() > KEPT {

@@ -19,7 +19,8 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
-    /// `dir` is the data directory, whose disk must hold the snapshot anyway.
+    /// Creates the temporary file in `dir`. That should be the data directory, whose disk needs
+    /// room for the snapshot anyway.
     pub(crate) fn create(dir: &Path, totals: Totals) -> Result<Self, SnapshotError> {
         let file = tempfile::tempfile_in(dir).map_err(|cause| spool_error(0, cause))?;
         Ok(Self { spool: Spool { file, ends: Vec::new() }, totals })
@@ -48,7 +49,7 @@ fn spool_error(number: u32, cause: io::Error) -> SnapshotError {
     SnapshotError::Read { number, cause }
 }
 
-/// Concatenated chunks.
+/// A temporary file that holds the received chunks one after another.
 #[derive(Debug)]
 pub(super) struct Spool {
     file: File,

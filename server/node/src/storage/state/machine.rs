@@ -19,10 +19,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Entries applied per lock of the table. This bounds how long readers wait.
+/// The most entries that are applied under one write lock of the table. This bounds how long
+/// readers wait.
 const CHUNK: usize = 64;
-/// A chunk with more entries is a backlog.
+/// The most entries that are applied at once on the log's writer thread. A larger chunk is moved to
+/// the runtime, so that it does not delay the next sync.
 const INLINE_MAX: usize = 4;
+/// How long the log's writer thread waits for readers to release the table, before applying is
+/// moved to the runtime.
 const SHORT_READ: Duration = Duration::from_micros(200);
 
 /// Applies entries to the table that [`Shared`] holds.
@@ -46,12 +50,12 @@ impl StateMachine {
         Self { shared, slots, history, sink, fatal }
     }
 
-    /// The last entry that the valid snapshot covers.
+    /// The index of the last entry that the current snapshot covers. `None` without a snapshot.
     pub(crate) fn snapshot_index(&self) -> Option<u64> {
         self.slots.active().and_then(|head| head.meta.last_log_id).map(|id| id.index)
     }
 
-    /// The size of the valid snapshot.
+    /// The size of the current snapshot in bytes, or 0 without one.
     pub(crate) fn snapshot_bytes(&self) -> u64 {
         self.slots.active().map_or(0, |head| head.bytes)
     }
@@ -61,7 +65,8 @@ impl StateMachine {
     }
 
     async fn apply_chunk(&self, items: Vec<EntryResponder<TypeConfig>>) {
-        // This may be the log's thread, which must wait for neither a backlog nor a long read.
+        // This task may be running on the log's writer thread, where it delays the next sync. So
+        // move to the runtime if there are many entries, or if a reader keeps the table locked.
         if items.len() > INLINE_MAX || !self.shared.table.is_free_within(SHORT_READ) {
             inline::leave().await;
         }
@@ -86,7 +91,7 @@ impl StateMachine {
                 self.shared.digests.applied(id.index, &table);
             }
         }
-        // Outside of the lock: this wakes tasks.
+        // Respond only after the table's lock is released, because responding wakes other tasks.
         responders.into_iter().for_each(|responder| responder.send(Reply));
     }
 
@@ -100,14 +105,16 @@ impl StateMachine {
         if changes_domain || table.catalog().version() != catalog_version {
             self.history.follow_claims(table);
         }
-        // At once: a node that catches up would trim the next entries by the old limit.
+        // Pass a changed limit to the history right at this entry. Otherwise a node that is
+        // catching up would trim the records of the following entries by the old limit.
         if table.limits().history_max != history_max {
             self.history.keep_at_most(table.limits().history_max, id.index);
         }
         if table.limits().history_max > history_max {
             self.history.finish_limit(history_max, id.index);
         }
-        // Before the sink: a request that it wakes may look up the ended grant or the catalog at once.
+        // Update the history and the catalog before calling the sink. The sink wakes requests,
+        // which may at once look up the ended grant or read the catalog.
         self.history.record(&applied.events, id.index);
         self.shared.publish(table);
         self.shared.stamped_term.store(term, Ordering::Relaxed);
@@ -166,7 +173,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             Position { last: meta.last_log_id, membership: meta.last_membership.clone() };
         let newest = current.revision();
         drop(current);
-        // Only after the swap: a woken watcher reads the table first.
+        // Wake the watchers only after the table has been replaced. A woken watcher reads the table
+        // first, and must find the new revision there.
         self.history.wake(newest);
         Ok(())
     }
@@ -181,7 +189,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Verifies the whole snapshot, and only then stores it.
+/// Rebuilds the table from a peer's snapshot, which verifies all of it, and only then stores the
+/// snapshot. So a damaged snapshot changes nothing.
 fn install(
     meta: SnapshotMeta,
     snapshot: &SnapshotData,
@@ -198,8 +207,9 @@ fn install(
         (number < totals.chunks).then(|| snapshot.chunk(number)).transpose()
     };
     let upto = meta.last_log_id.map_or(0, |id| id.index);
-    // This node's log lacks the skipped entries, so their history comes from the peer (S4).
-    let settle = || history.adopt(upto, &table);
-    slots.write(meta, chunks, || totals, settle)?;
+    // This node will never apply the entries that the snapshot covers. So their history has come
+    // from the peer, and must be durable before the snapshot becomes valid (S4).
+    let flush_history = || history.adopt(upto, &table);
+    slots.write(meta, chunks, || totals, flush_history)?;
     Ok(table)
 }

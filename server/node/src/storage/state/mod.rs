@@ -2,9 +2,10 @@
 //!
 //! Invariants:
 //!
-//! - **S1** Under the table's lock, the table and its applied log id are consistent.
-//! - **S2** One durable row makes a slot valid, after its chunks and the history up to the same log
-//!   entry are durable.
+//! - **S1** Whoever holds the table's lock sees a table and an applied log id that belong together.
+//! - **S2** A snapshot is written into the unused one of two slots, and becomes valid by the commit
+//!   of a single row. Before that, its chunks and the history up to its last entry are durable. So
+//!   a crash leaves either the old snapshot or the new one, each with its history.
 //! - **S3** Writing a snapshot holds no lock that applying or reading needs.
 //! - **S4** A peer's snapshot is installed only after its history has arrived. The history becomes
 //!   durable first; see `history::intake`.
@@ -43,10 +44,13 @@ pub(crate) type Snapshot = openraft::alias::SnapshotOf<crate::types::TypeConfig,
 
 pub(crate) const FILE: &str = "state.redb";
 
-/// Called for each applied batch, in log order, under the table's write lock. Its effects are
-/// therefore atomic with the change, and it must be quick.
+/// Receives the result of each applied batch, in log order.
+///
+/// It is called under the table's write lock, so no reader sees the changed table before the sink
+/// has handled the change. For the same reason, it must be quick.
 pub(crate) trait Sink: Send + Sync + 'static {
-    /// The table `began` to apply the batch at that instant.
+    /// Handles the batch at log position `index` and `term`. `applied` has its outcomes and events,
+    /// `table` is the state after it, and `began` is when applying it started.
     fn applied(
         &self,
         index: u64,
@@ -62,12 +66,15 @@ pub(crate) trait Sink: Send + Sync + 'static {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) table: held::Lock<LockTable>,
-    /// Changed only under the write lock of `table`.
+    /// The last applied entry and membership. They change only under the write lock of `table`
+    /// (S1).
     position: Mutex<Position>,
     pub(crate) digests: Arc<Digests>,
-    /// The catalog of `table`. Changed only under its write lock.
+    /// A copy of the catalog in `table`, which readers can get and watch without locking the table.
+    /// It changes only under the table's write lock.
     pub(crate) catalog: watch::Sender<Catalog>,
-    /// The term of the last batch that this process has applied, or 0.
+    /// The term of the last batch of commands that this process has applied, or 0. Blank and
+    /// membership entries do not count.
     pub(crate) stamped_term: AtomicU64,
 }
 
@@ -92,7 +99,7 @@ impl Shared {
         }
     }
 
-    /// Passes on what readers need without the lock of `table`.
+    /// Publishes the calendar and the catalog of `table`, for readers that do not lock the table.
     fn publish(&self, table: &LockTable) {
         dates::publish(table);
         let published = self.catalog.borrow().version();
@@ -101,12 +108,14 @@ impl Shared {
         }
     }
 
-    /// Takes a digest every `every` entries.
+    /// Makes the node compute a digest of the state every `every` log entries, for comparison with
+    /// its peers.
     pub(crate) fn with_digests(self, every: u64) -> Self {
         Self { digests: Digests::every(every), ..self }
     }
 
-    /// The last applied entry. Exact while the caller holds a lock of `table`.
+    /// The id of the last applied entry. It matches the table only while the caller holds a lock of
+    /// `table`.
     pub(crate) fn applied(&self) -> Option<LogId> {
         self.position.lock().last
     }

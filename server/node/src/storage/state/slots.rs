@@ -13,15 +13,15 @@ use redb::{
 };
 use std::time::Duration;
 
-/// Chunks by number, for each of the slots.
+/// The two tables that can each hold a snapshot. Each maps a chunk's number to its bytes.
 pub(super) const SLOTS: [TableDefinition<'_, u32, &[u8]>; 2] =
     [TableDefinition::new("slot0"), TableDefinition::new("slot1")];
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const ACTIVE: &str = "active";
 
-/// Chunks of one transaction, about 4 MiB.
+/// How many chunks are written in one transaction, which makes about 4 MiB.
 const PIECE_CHUNKS: usize = 16;
-/// The longest pause after a transaction; see [`SlotStore::write`].
+/// The longest pause between two transactions of a snapshot. The pauses leave disk time to the log.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// Why a state file cannot be used.
@@ -53,7 +53,8 @@ pub(crate) fn create(db: &Database) -> Result<(), redb::Error> {
     Ok(txn.commit()?)
 }
 
-/// The head of the valid snapshot.
+/// Reads the row that describes the valid snapshot and names its slot. `None` if there is no
+/// snapshot.
 pub(crate) fn head(db: &impl ReadableDatabase) -> Result<Option<SlotHead>, StateFileError> {
     let meta = db.begin_read()?.open_table(META)?;
     let Some(bytes) = meta.get(ACTIVE)? else { return Ok(None) };
@@ -64,7 +65,8 @@ pub(crate) fn head(db: &impl ReadableDatabase) -> Result<Option<SlotHead>, State
     Ok(Some(head))
 }
 
-/// Like [`load`]. The inner error is the snapshot's command version, if that exceeds `knows`.
+/// Like [`load`], but first checks that this release can read the snapshot. If the snapshot's
+/// command version is higher than `knows`, returns that version as the inner error.
 pub(crate) fn load_known(
     db: &impl ReadableDatabase,
     knows: u16,
@@ -112,7 +114,8 @@ impl std::fmt::Debug for SlotChunks {
 pub(crate) struct SlotStore {
     db: Database,
     active: Mutex<Option<SlotHead>>,
-    /// Held for as long as a slot is being written.
+    /// Held while a snapshot is written, so that two snapshots never write to the inactive slot at
+    /// once.
     writing: Mutex<()>,
     backlog: Backlog,
     fatal: Fatal,
@@ -124,7 +127,10 @@ impl SlotStore {
         Self { db, active: Mutex::new(active), writing: Mutex::new(()), backlog, fatal }
     }
 
-    /// Required if this file or the history was opened through a backlog.
+    /// Sets the backlog for which a snapshot must wait before it becomes valid.
+    ///
+    /// This is required if the snapshot file or the history was opened through a backlog, because
+    /// their commits may then be only in memory.
     pub(crate) fn with_backlog(self, backlog: Backlog) -> Self {
         Self { backlog, ..self }
     }
@@ -140,18 +146,18 @@ impl SlotStore {
         Ok(Some((head.meta, data)))
     }
 
-    /// Writes the chunks to the inactive slot and makes it valid. Does nothing if the valid
-    /// snapshot is at least as new.
+    /// Writes the chunks to the inactive slot, and then makes that slot the valid one. Does nothing
+    /// if the valid snapshot is at least as new.
     ///
-    /// `settle` runs after the chunks are durable and before the slot becomes valid. The write
-    /// pauses after each transaction for as long as it took, to leave disk time to the log. On a
-    /// full disk it waits for space.
+    /// `flush_history` runs after the chunks are durable, and before the slot becomes valid. After
+    /// each transaction, the write pauses for as long as that took, up to `PAUSE_MAX`, to leave
+    /// disk time to the log. On a full disk it waits for space.
     pub(super) fn write(
         &self,
         meta: SnapshotMeta,
         mut chunks: impl FnMut() -> Result<Option<Vec<u8>>, SnapshotError>,
         totals: impl FnOnce() -> Totals,
-        settle: impl FnOnce() -> Result<(), StorageFault>,
+        flush_history: impl FnOnce() -> Result<(), StorageFault>,
     ) -> Result<(), StorageFault> {
         let _writing = self.writing.lock();
         let active = self.active();
@@ -160,8 +166,9 @@ impl SlotStore {
         }
         let slot = active.map_or(0, |head| 1 - head.slot.min(1));
         let written = self.write_chunks(slot, &mut chunks)?;
-        settle()?;
-        // The history must reach its file before the flip reaches this one (S2).
+        flush_history()?;
+        // On a full disk, the history's commit may still be queued in memory. It must be on the
+        // disk before the snapshot becomes valid (S2).
         self.backlog.wait()?;
         let Totals { rows, bytes, digest, command_version, .. } = totals();
         self.flip(SlotHead { slot, meta, chunks: written, rows, bytes, digest, command_version })
@@ -200,11 +207,12 @@ impl SlotStore {
         }
     }
 
+    /// Makes the slot that `head` names the valid one, in a single durable transaction.
     fn flip(&self, head: SlotHead) -> Result<(), StorageFault> {
         let bytes = codec::encode_slot(&head);
         let flipped = self.transact(|txn| {
-            // Repairing a large file is slow, and this commit is rare enough to afford the extra
-            // cost.
+            // Quick repair makes this commit slower, but spares redb a slow scan of the whole file
+            // after a crash. This commit is rare, so the cost is small.
             txn.set_quick_repair(true);
             txn.open_table(META)?.insert(ACTIVE, bytes.as_slice())?;
             Ok(())
