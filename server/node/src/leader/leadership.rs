@@ -101,6 +101,10 @@ impl Leadership {
         if *over == Some(leader) {
             return step_down(&self.replica, leader, None).await;
         }
+        debug_assert!(
+            over.is_none_or(|over| over.term < leader.term),
+            "a node leads each term at most once, and in rising order"
+        );
         let won_now = won.get_or_insert_with(|| {
             let campaign = self.replica.witnesses.campaigned_for(leader.term);
             Won::now(leader, self.replica.timing, campaign)
@@ -225,6 +229,14 @@ impl Leadership {
         // the hub has read the leases but before it follows new entries, and a lease from that
         // entry would get no deadline.
         let table = self.replica.shared.table.read();
+        debug_assert!(
+            self.replica.shared.applied().is_some_and(|id| id.leader_id.term >= leader.term),
+            "invariant 17: a leader takes over the leases only after all earlier terms are applied"
+        );
+        debug_assert!(
+            self.hub.term().is_none(),
+            "invariant 16: the leader's memory of one term ends before that of the next begins"
+        );
         self.hub.begin(leader.term, won_at, &table);
         let revision = table.revision();
         drop(table);

@@ -129,7 +129,13 @@ impl LeaseTimer {
         for _ in 0..EXPIRE_PASS {
             let (expired, next) = {
                 let mut memory = self.hub.memory();
-                (memory.clock.expired(now, EXPIRE_MAX), memory.clock.next_due())
+                let expired = memory.clock.expired(now, EXPIRE_MAX);
+                // `now` was read before `term`, so no deadline of a later term has passed by `now`.
+                debug_assert!(
+                    expired.is_empty() || memory.term == Some(term),
+                    "invariant 16: an expiry carries the term in which it was decided"
+                );
+                (expired, memory.clock.next_due())
             };
             if expired.is_empty() {
                 // The heap entries of this round were all for renewed or ended leases. Overdue

@@ -83,6 +83,16 @@ impl Base {
     fn member(&self, id: u64) -> Result<&Member, MembershipError> {
         self.nodes.get(&id).ok_or(MembershipError::NoSuchNode { id })
     }
+
+    /// Whether each of `nodes` that is a member already has the incarnation that is stored for it.
+    ///
+    /// Otherwise a node with another data directory would take the place of a member, without the
+    /// votes and entries that the member has acknowledged.
+    fn keeps_incarnations(&self, nodes: &BTreeMap<u64, Member>) -> bool {
+        nodes.iter().all(|(id, next)| {
+            self.nodes.get(id).is_none_or(|known| known.incarnation == next.incarnation)
+        })
+    }
 }
 
 impl Reconfigurer {
@@ -151,6 +161,15 @@ impl Reconfigurer {
         voters: BTreeSet<u64>,
         nodes: BTreeMap<u64, Member>,
     ) -> Result<(), MembershipError> {
+        debug_assert!(
+            base.voters.symmetric_difference(&voters).count() <= 1,
+            "a membership change adds or removes at most one voter"
+        );
+        debug_assert!(
+            voters.difference(&base.voters).all(|id| base.nodes.contains_key(id)),
+            "only a learner becomes a voter"
+        );
+        debug_assert!(base.keeps_incarnations(&nodes), "a member keeps its incarnation");
         let refused = |cause: String| MembershipError::Refused { cause };
         let next = Membership::new(vec![voters], nodes).map_err(|e| refused(e.to_string()))?;
         let last_membership_log_id = *base.stored.log_id();

@@ -137,6 +137,18 @@ impl Relocation<'_> {
     }
 
     fn take(&self, arrived: &Arrived, members: &StoredMembership) {
+        debug_assert!(
+            arrived.iter().all(|(id, there)| {
+                members.get_node(id).is_some_and(|stored| {
+                    stored.incarnation == there.info.incarnation && stored.peer != there.info.peer
+                })
+            }),
+            "M2: a move takes only members that have left their stored addresses"
+        );
+        debug_assert!(
+            Quorum::of(members.membership()).is_met_by(|id| arrived.contains_key(&id)),
+            "a move takes a quorum of the voters"
+        );
         let addresses: BTreeMap<u64, String> =
             arrived.iter().map(|(id, it)| (*id, it.info.peer.clone())).collect();
         tracing::info!(?addresses, "the cluster has moved");

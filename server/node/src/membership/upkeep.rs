@@ -271,6 +271,7 @@ impl Upkeep {
         let Ok(_guard) = self.reconfigurer.begin(what.clone()) else { return };
         let last_membership_log_id = *base.stored.log_id();
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id };
+        debug_assert!(base.keeps_incarnations(&moved), "a member that moves keeps its incarnation");
         let change = ChangeMembers::SetNodes(moved);
         let raft = &self.replica.raft;
         let changing = raft.change_membership_if(change, true, [unchanged]);

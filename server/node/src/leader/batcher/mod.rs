@@ -270,6 +270,11 @@ impl Batcher {
             replies.push(ReplyTo::Once(oneshot::channel().0));
         }
         for proposal in proposals {
+            debug_assert!(
+                matches!(proposal.command, Command::RaiseCommandVersion { .. })
+                    || proposal.command.version() <= self.command_version.load(Ordering::Relaxed),
+                "the log holds no command above the command version"
+            );
             let queued = cut - proposal.queued;
             self.metrics.queued.observe(queued.as_secs_f64());
             self.metrics.stages.record(LogStage::Propose, queued);

@@ -237,6 +237,10 @@ impl Step<'_> {
             (promised, deadline) = (promised.min(at), deadline.min(at));
             self.memory.due.add(at, Due::PassOn(PassOn::of(grant, true)));
         }
+        debug_assert!(
+            promised <= deadline,
+            "invariant 17: a grant promises no time beyond the deadline"
+        );
         GrantedAt {
             grant: grant.clone(),
             ttl_ms,
@@ -332,6 +336,11 @@ impl Step<'_> {
         // An earlier attempt may have delivered the grant, so a hang-up of this repeat must not end
         // it (invariant 18). That is why the phase is `Over` and not `Granted`.
         let validity = self.start_validity(grant, ttl_ms, reached == Reached::Claimant);
+        debug_assert!(
+            !self.unclaimed.contains_key(&grant.token)
+                && self.memory.due.pass_on_of(grant.token).is_none_or(|(_, timer)| timer.claim),
+            "invariant 18: no hang-up ends a grant that its client may have"
+        );
         if acquirer.cell.advance(Phase::Over) {
             let _ = acquirer.answer.send(Resolution::Granted(validity));
         }

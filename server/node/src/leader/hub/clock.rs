@@ -167,6 +167,10 @@ impl LeaseClock {
             self.due.push(Reverse((queued, id)));
         }
         self.leases.insert(id, timed);
+        debug_assert!(
+            self.deadline(id).map(Moment::of) >= before.map(Moment::of),
+            "invariant 18: a new TTL never shortens a deadline"
+        );
     }
 
     /// Restarts the TTL of a lease at `received`, when the renewal arrived. A renewal that a later
@@ -182,6 +186,10 @@ impl LeaseClock {
             timed.outages_ns = nanos(self.outages);
             timed.floor = before.map_or(received, Moment::of);
         }
+        debug_assert!(
+            self.deadline(id).map(Moment::of) >= before.map(Moment::of),
+            "invariant 18: a renewal never shortens a deadline"
+        );
     }
 
     pub(crate) fn remove(&mut self, id: LeaseId) {
@@ -288,6 +296,10 @@ impl LeaseClock {
                 timed.queued = Moment::of(again_at);
                 self.due.push(Reverse((timed.queued, id)));
             } else {
+                debug_assert!(
+                    timed.base.instant() + timed.ttl() <= now && timed.floor.instant() <= now,
+                    "invariants 15 and 17: a lease expires only after all that was promised for it"
+                );
                 timed.expiring = true;
                 expired.push(id);
             }

@@ -326,6 +326,10 @@ impl Renewing<'_> {
         std::mem::forget(self);
         let ttl = timed.ttl();
         memory.clock.renew(lease, received);
+        debug_assert!(
+            memory.clock.promised(lease) <= memory.clock.deadline(lease),
+            "invariant 17: a renewal promises no time beyond the deadline"
+        );
         memory.due.claim(lease);
         let lost: Vec<_> = lost.iter().map(|lost| lost.token).collect();
         Some(Renewal {

@@ -51,12 +51,13 @@ pub(crate) async fn fulfil(
     match plan {
         Plan::Serve => true,
         Plan::Commit(commands) => {
-            commit(
-                replica,
-                Batch { proposer: 0, seq: 0, at_ms: winner.now_ms, commands },
-                term_ends,
-            )
-            .await
+            let batch = Batch { proposer: 0, seq: 0, at_ms: winner.now_ms, commands };
+            let is_committed = commit(replica, batch, term_ends).await;
+            debug_assert!(
+                !is_committed || !lacks_pause(replica, &winner),
+                "a new leader commits its grant pause before it serves"
+            );
+            is_committed
         }
         Plan::SkipTo { term } => {
             tracing::info!(term, "after a cold start, this leader stands again in a later term");
@@ -64,6 +65,15 @@ pub(crate) async fn fulfil(
             false
         }
     }
+}
+
+/// Whether the state lacks the grant pause that `winner` had to commit.
+///
+/// The answer is false once a later leader has changed the state, which it may have replaced.
+fn lacks_pause(replica: &Replica, winner: &Winner) -> bool {
+    let table = replica.shared.table.read();
+    let is_own_state = replica.shared.applied().is_some_and(|id| id.leader_id.term == winner.term);
+    is_own_state && winner.pause.is_pending(&table)
 }
 
 /// Whether the token jump is switched on, and this leader's election was a cold start.

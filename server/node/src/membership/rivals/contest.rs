@@ -60,7 +60,40 @@ impl Contestant {
         // Waiting for a rival without a quorum is pointless. It does not get far enough in its
         // start to look for rivals, so it will never give way.
         let will_stay = !rival.standing.has_quorum || waited >= GIVES_WAY_WITHIN;
-        if is_outranked || will_stay { Verdict::GiveWay(rival) } else { Verdict::Await(rival) }
+        if is_outranked || will_stay {
+            self.assert_may_give_way(&rival);
+            return Verdict::GiveWay(rival);
+        }
+        debug_assert!(
+            rivals.iter().filter(|it| self.heeds(it) && it.standing.has_quorum).all(|it| {
+                it.standing <= self.standing || (self.standing.is_used && !it.standing.is_used)
+            }),
+            "R2: a node waits only for rivals that are weaker, or unused while it is in use"
+        );
+        Verdict::Await(rival)
+    }
+
+    /// Checks, in debug builds, that each rule allows this node to give way to `rival`.
+    fn assert_may_give_way(&self, rival: &Rival) {
+        let is_starting = self.phase == Phase::Starting;
+        debug_assert!(
+            self.is_sole_voter || is_starting,
+            "R1: only a sole voter gives way after its start"
+        );
+        debug_assert!(
+            rival.is_listed || self.is_unused_restore,
+            "R3: only an unused restore gives way to a node that has merely called it"
+        );
+        debug_assert!(
+            rival.standing.has_quorum || (self.is_sole_voter && is_starting),
+            "R4: a rival without a quorum stops only a sole voter that is starting"
+        );
+        debug_assert!(
+            self.is_sole_voter
+                || Lineage::of(rival.standing.cluster)
+                    .may_succeed(Lineage::of(self.standing.cluster)),
+            "R5: several voters give way only to a possible successor"
+        );
     }
 
     /// Whether `rival` can make this node give way at all, whatever their standings (R1, R3, R4 and

@@ -203,6 +203,10 @@ impl Rivals<'_> {
              {address} belongs to another cluster. Both clusters would grant the same locks. \
              {WHICH_IS_REAL}. {advice}"
         );
+        debug_assert!(
+            self.replica.refusing.is_set() && self.batcher.is_held(),
+            "R3: a node that is barred for having granted nothing can grant no more"
+        );
         self.replica.identity.bar(&why);
         StartError::Barred(why)
     }
