@@ -91,6 +91,8 @@ impl Image {
     pub(crate) fn add(&mut self, record: Record<'_>) -> io::Result<()> {
         if self.frame.body().len() >= IMAGE_STEP {
             self.wal.append(&mut std::mem::replace(&mut self.frame, Frame::new()))?;
+            // Syncing memory does nothing, but the WAL takes the next frame only after a sync (W1).
+            self.wal.sync()?;
         }
         record.write(self.frame.buffer());
         Ok(())

@@ -49,6 +49,9 @@ impl Writer {
             // Raise a failure as the node's fault before openraft sees it, so that the node stops
             // with this cause, and not with a later error from openraft.
             let result = self.commit(&mut batch).map_err(|cause| self.raise(cause));
+            if cfg!(debug_assertions) && result.is_ok() {
+                self.assert_may_acknowledge();
+            }
             let purged = batch.purged;
             // The Raft tasks that the acknowledgements wake run on this thread at the end of the
             // scope. They commit and apply the entries and propose the next batch, without waking
@@ -64,6 +67,19 @@ impl Writer {
             None => Ok(()),
         });
         closed.map_err(|cause| self.raise(cause))
+    }
+
+    /// Checks the rules that must hold before a commit is reported as durable.
+    fn assert_may_acknowledge(&self) {
+        debug_assert!(self.wal.is_synced(), "L1: nothing is acknowledged before its sync");
+        if let Some(watermark) = &self.setup.watermark {
+            let last = self.view.contents.lock().last();
+            debug_assert_eq!(
+                watermark.end().last,
+                last,
+                "L5: a commit is acknowledged only after the watermark has it"
+            );
+        }
     }
 
     /// How long the writer waits for an operation before it commits anyway. `None` means for ever.
@@ -106,9 +122,9 @@ impl Writer {
         // Store `committed` only if this frame or the file has that entry (L3). openraft may commit
         // an entry that a quorum has synced before this node. After a crash, the stored id would
         // then point beyond the log, and openraft could not start with it.
-        if let Some(id) = batch.committed
-            && (batch.holds(id) || self.view.contents.lock().holds(id))
-        {
+        let committed =
+            batch.committed.filter(|id| batch.holds(*id) || self.view.contents.lock().holds(*id));
+        if let Some(id) = committed {
             Record::Committed(id).write(frame.buffer());
         }
         let at = self.wal.end();
@@ -121,8 +137,21 @@ impl Writer {
         // Make the entries readable from the file before `mark_durable` lets the tail drop them
         // from memory (L4).
         let mut contents = self.view.contents.lock();
+        let earlier_vote = contents.vote;
         contents.apply(at, frame.body())?;
         let (last, vote) = (contents.last(), contents.vote);
+        debug_assert!(
+            vote.map(|it| it.leader_id.term) >= earlier_vote.map(|it| it.leader_id.term),
+            "the stored term never falls"
+        );
+        debug_assert!(
+            committed.is_none_or(|id| contents.holds(id)),
+            "L3: the stored `committed` names an entry that is in the file or purged"
+        );
+        debug_assert!(
+            batch.written.last().is_none_or(|(id, _)| contents.holds(*id)),
+            "L4: an entry is readable from the file before it may leave memory"
+        );
         drop(contents);
         if let Some(watermark) = &self.setup.watermark {
             watermark.advance(last, vote)?;

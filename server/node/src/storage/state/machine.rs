@@ -78,6 +78,10 @@ impl StateMachine {
             for (entry, responder) in items {
                 responders.extend(responder);
                 let id = entry.log_id;
+                debug_assert!(
+                    self.is_next_to_apply(id),
+                    "entries are applied in log order, each once and without a gap"
+                );
                 match entry.payload {
                     Payload::Normal(batch) => self.apply_batch(&mut table, id, &batch),
                     Payload::Membership(members) => {
@@ -93,6 +97,15 @@ impl StateMachine {
         }
         // Respond only after the table's lock is released, because responding wakes other tasks.
         responders.into_iter().for_each(|responder| responder.send(Reply));
+    }
+
+    /// Whether the entry `id` directly follows the last applied one, if there is any.
+    ///
+    /// Unit tests, among them openraft's storage suite, skip indexes. For them it is enough that
+    /// the index rises.
+    fn is_next_to_apply(&self, id: LogId) -> bool {
+        let Some(last) = self.shared.applied() else { return true };
+        if cfg!(test) { id.index > last.index } else { id.index == last.index + 1 }
     }
 
     fn apply_batch(&self, table: &mut LockTable, id: LogId, batch: &Batch) {

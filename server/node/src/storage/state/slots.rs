@@ -179,6 +179,10 @@ impl SlotStore {
         slot: u8,
         chunks: &mut impl FnMut() -> Result<Option<Vec<u8>>, SnapshotError>,
     ) -> Result<u32, StorageFault> {
+        debug_assert!(
+            self.active.lock().as_ref().is_none_or(|valid| valid.slot != slot),
+            "S2: the slot of the valid snapshot is never overwritten"
+        );
         let definition = SLOTS[usize::from(slot) % SLOTS.len()];
         self.transact(|txn| txn.delete_table(definition).map(|_| ()).map_err(Into::into))?;
         let mut number = 0;
@@ -209,6 +213,10 @@ impl SlotStore {
 
     /// Makes the slot that `head` names the valid one, in a single durable transaction.
     fn flip(&self, head: SlotHead) -> Result<(), StorageFault> {
+        debug_assert!(
+            self.active().is_none_or(|valid| valid.meta.last_log_id < head.meta.last_log_id),
+            "a snapshot is replaced only by a newer one"
+        );
         let bytes = codec::encode_slot(&head);
         let flipped = self.transact(|txn| {
             // Quick repair makes this commit slower, but spares redb a slow scan of the whole file

@@ -70,6 +70,8 @@ pub(crate) struct Wal {
     /// The highest file offset that this process has zeroed. New space is used in the order of its
     /// offsets, so all blocks below have been written once, and need no zeros when they are reused.
     zeroed_offset: u64,
+    /// Whether a frame has been written since the last sync. Only assertions read this.
+    has_unsynced_frame: bool,
 }
 
 struct Rewrite {
@@ -110,12 +112,18 @@ impl Wal {
             stopped: None,
             zeroed: 0,
             zeroed_offset: 0,
+            has_unsynced_frame: false,
         }
     }
 
     /// The position of the next frame.
     pub(crate) fn end(&self) -> u64 {
         self.header.end
+    }
+
+    /// Whether every frame that was appended has been synced.
+    pub(crate) fn is_synced(&self) -> bool {
+        !self.has_unsynced_frame
     }
 
     /// How many bytes of frames fit without growing the file. Room for the end mark is left out.
@@ -126,6 +134,10 @@ impl Wal {
     /// Writes a frame, growing the file if needed, and returns its position. The frame is durable
     /// only once [`Self::sync`] has returned.
     pub(crate) fn append(&mut self, frame: &mut Frame) -> io::Result<u64> {
+        debug_assert!(
+            self.is_synced() || self.stopped.is_some(),
+            "W1: a frame is written only after the previous one is synced"
+        );
         let (at, salt) = (self.end(), self.header.salt);
         let size = frame.seal(at, salt)?.len() as u64;
         if size > self.spare_bytes() {
@@ -134,16 +146,28 @@ impl Wal {
         if size > self.spare_bytes() {
             self.grow(size + ALIGN as u64)?;
         }
+        debug_assert!(
+            self.both_headers_have_room(at + size + ALIGN as u64),
+            "W2: a frame and its end mark go only into space that both headers describe"
+        );
         // The tag overwrites the old end mark, so it is written last. A process that is killed
         // between the two writes leaves a log that still ends in that mark (W5).
         let (tag, rest) = frame.ending_in(frame::end_mark(at + size, salt)).split_at(ALIGN);
         self.guarded(|wal| wal.stream.write(at + ALIGN as u64, rest))?;
         self.guarded(|wal| wal.stream.write(at, tag))?;
         self.header.end += size;
+        self.has_unsynced_frame = true;
         if self.end() > self.zeroed {
             self.zero_ahead()?;
         }
         Ok(at)
+    }
+
+    /// Whether the ring reaches the position `end`, both in the header in force and in the one that
+    /// is being written, if any.
+    fn both_headers_have_room(&self, end: u64) -> bool {
+        end <= self.header.ring.limit()
+            && self.rewrite.as_ref().is_none_or(|rewrite| end <= rewrite.ring.limit())
     }
 
     /// Fills the spare space after the last frame with zeros, unless it has been written before.
@@ -172,6 +196,7 @@ impl Wal {
     /// of the rewrite and begins the next.
     pub(crate) fn sync(&mut self) -> io::Result<()> {
         self.guarded(|wal| wal.stream.medium.sync())?;
+        self.has_unsynced_frame = false;
         let Some(Rewrite { ring, note, unsynced }) = self.rewrite.take() else { return Ok(()) };
         match unsynced {
             Unsynced::Space => self.write_copy(ring, note, Unsynced::OtherCopy),
@@ -252,6 +277,14 @@ impl Wal {
     /// All frames must be synced before, because the header declares everything before its `end` to
     /// be durable.
     fn write_copy(&mut self, ring: Ring, note: Vec<u8>, unsynced: Unsynced) -> io::Result<()> {
+        debug_assert!(
+            self.is_synced() || self.stopped.is_some(),
+            "a header declares only synced frames to be durable"
+        );
+        debug_assert!(
+            !self.is_rewriting(),
+            "W3: a copy of the header is overwritten only while the other one is synced"
+        );
         let is_last = matches!(unsynced, Unsynced::WholeCopy);
         let copy = if is_last { self.whole_copy } else { 1 - self.whole_copy };
         let header = Header { salt: self.header.salt, end: self.end(), ring, note };
