@@ -22,7 +22,7 @@ fn the_largest_marks_fit_their_copy() {
         end: LogEnd {
             last: id,
             possible_loss: Some(PossibleLoss { upto: id, has_vote: true, cost: pause }),
-            owed: pause,
+            required_pause: pause,
         },
         ..samples::marks()
     };
