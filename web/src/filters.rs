@@ -124,9 +124,9 @@ pub fn ago(at: impl Is<Time>, _: &dyn Values, now: &Time) -> Result<Safe<String>
 
 /// In whole seconds: the two times may come from the clocks of two nodes.
 fn age(at: Time, now: Time) -> String {
-    match now.0.saturating_sub(at.0) / 1_000 {
-        0 => "&lt;1 s".to_owned(),
-        seconds => format::duration(seconds * 1_000),
+    match now.0.saturating_sub(at.0) {
+        ..1_000 => "&lt;1 s".to_owned(),
+        ms => format::duration(ms),
     }
 }
 

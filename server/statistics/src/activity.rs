@@ -59,14 +59,14 @@ impl Activity {
         if self.kept_since.is_none() {
             gaps.push(CoverageGap::new("silent", "The leader could not read its journal in time."));
         }
-        if let Some(JournalGap { from, to, .. }) = self.lost.last().filter(|gap| gap.to > since) {
-            let message =
-                format!("A leader's counts are missing, most recently from {from} to {to}.");
+        // A quick failover leaves a gap that is too short to mention.
+        let is_notable = |gap: &JournalGap| gap.to > since && gap.to.0 >= gap.from.0 + 1_000;
+        if self.lost.iter().any(is_notable) {
+            let message = "A leader ended before it had saved its last counts.";
             gaps.push(CoverageGap::new("restarted", message));
         }
-        if let Some(until) = self.uncounted_until.filter(|until| *until > since) {
-            let message =
-                format!("The verdicts of an earlier release, up to {until}, are not counted.");
+        if self.uncounted_until > Some(since) {
+            let message = "The verdicts of an earlier release are not counted.";
             gaps.push(CoverageGap::new("old_release", message));
         }
         if self.capped_until > Some(since) {

@@ -46,10 +46,7 @@ pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>
             continue;
         }
         let topic = topic(row, rows);
-        let pause_ms = if topic == Topic::Cluster { CLUSTER_PAUSE_MS } else { CLIENT_PAUSE_MS };
-        let goes_on =
-            |it: &&mut Incident<'_>| it.topic == topic && start(row).0 <= it.to.0 + pause_ms;
-        if let Some(incident) = incidents.iter_mut().find(goes_on) {
+        if let Some(incident) = incidents.iter_mut().rfind(|it| it.goes_on_with(&topic, row)) {
             incident.to = incident.to.max(row.until);
             incident.rows.push(row.clone());
         } else {
@@ -58,15 +55,16 @@ pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>
         }
     }
     for incident in &mut incidents {
-        incident.rows.sort_by_key(|row| (row.at, row.kind == JournalKind::Outage));
+        incident.rows.sort_by_key(|row| (start(row), row.kind == JournalKind::Outage));
     }
     incidents.sort_by_key(|incident| Reverse(incident.from));
     incidents.into_iter().partition(Incident::is_trouble)
 }
 
-/// When a row began. A crash is known for sure only at its latest moment.
+/// When a row began. A crash can be a minute later than its earliest moment, so the latest one counts.
 pub(super) fn start(row: &JournalEntry) -> Time {
-    if row.kind == JournalKind::Crash { row.until } else { row.at }
+    let noticed_from = Time(row.until.0.saturating_sub(CLUSTER_PAUSE_MS));
+    if row.kind == JournalKind::Crash { row.at.max(noticed_from) } else { row.at }
 }
 
 fn is_of_cluster(row: &JournalEntry) -> bool {
@@ -98,6 +96,15 @@ fn is_unavailable(row: &JournalEntry) -> bool {
 }
 
 impl Incident<'_> {
+    fn goes_on_with(&self, topic: &Topic<'_>, row: &JournalEntry) -> bool {
+        let pause_ms = if *topic == Topic::Cluster { CLUSTER_PAUSE_MS } else { CLIENT_PAUSE_MS };
+        // The start of a cluster is no cause of a crash that follows it.
+        let is_upward =
+            |it: &JournalEntry| matches!(it.kind, JournalKind::Start | JournalKind::Leader);
+        let is_new = !is_upward(row) && self.rows.iter().all(is_upward);
+        self.topic == *topic && start(row).0 <= self.to.0 + pause_ms && !is_new
+    }
+
     /// Whether this is an incident of the cluster, and the row is one of its effects.
     fn explains(&self, row: &JournalEntry) -> bool {
         let around = self.from.0.saturating_sub(CLUSTER_PAUSE_MS)..=self.to.0 + CLUSTER_PAUSE_MS;
@@ -142,6 +149,9 @@ impl Incident<'_> {
                 Some(binding) => format!("{} denied by `{binding}`", count("request")),
                 None => format!("{} denied", count("request")),
             },
+            JournalKind::Binding => {
+                format!("{} `{}`", worst.summary(), worst.binding.as_deref().unwrap_or_default())
+            }
             JournalKind::Expiry => format!("{} expired", count("grant")),
             JournalKind::Wait => format!("{}, up to {longest}", count("long wait")),
             JournalKind::Timeout => format!("{} timed out", count("wait")),
@@ -152,10 +162,12 @@ impl Incident<'_> {
         }
     }
 
-    /// The steps of an incident of the cluster or of a lost lock in their order, or else its cause.
+    /// The steps of an incident of the cluster in their order, or else its cause.
     pub(super) fn story(&self) -> String {
-        if matches!(self.topic, Topic::Kind(..)) {
-            return self.rows.iter().find_map(Told::words).unwrap_or_default().to_owned();
+        match self.topic {
+            Topic::Kind(..) => return self.worst().words().unwrap_or_default().to_owned(),
+            Topic::LostLock(_) => return self.worst().summary(),
+            Topic::Cluster => {}
         }
         let is_step = |row: &&JournalEntry| {
             !matches!(row.kind, JournalKind::Concern | JournalKind::Refusal | JournalKind::Outage)
@@ -174,7 +186,11 @@ impl Incident<'_> {
         match self.worst() {
             worst if worst.is_unconfirmed() => "The clients of this node".to_owned(),
             worst if worst.kind == JournalKind::Outage => "Every client".to_owned(),
-            _ => self.names(|row| row.client_id.as_ref().or(row.principal.as_ref())),
+            _ if self.topic == Topic::Cluster => String::new(),
+            _ => self.names(|row| {
+                let known = row.principal.as_ref().filter(|name| *name != "anonymous");
+                row.client_id.as_ref().or(known)
+            }),
         }
     }
 
