@@ -30,61 +30,78 @@ const percent = (share) => `${number(share * 100)} %`;
 
 /** @type {Record<string, (figures: Figures) => string>} */
 const CONDITIONS = {
-  ClusterDown: ({ time }) => `No node has answered Prometheus for ${time}.`,
-  NoLeader: ({ time }) => `Nodes run, but none has known a leader for ${time}.`,
-  TwoLeaders: ({ time }) => `Two targets of one job and namespace have led for ${time}.`,
+  ClusterDown: ({ time }) => `Prometheus has not been able to scrape any node for ${time}.`,
+  NoLeader: ({ time }) => `Nodes are running, but none of them has known a leader for ${time}.`,
+  TwoLeaders: ({ time }) =>
+    `For ${time}, two nodes in the same scrape job and namespace have both claimed to be the leader.`,
   LeaderFlapping: ({ range, limits: [count] }) =>
-    `The leader changed more than ${count} times in ${range}.`,
+    `The leader has changed more than ${count} times in the last ${range}.`,
   MemberUnreachable: ({ time }) =>
-    `For ${time}, one member has been unable to reach another, and no failed scrape explains it.`,
+    `For ${time}, one member has been unable to reach another. ` +
+    "Nodes that Prometheus sees as down do not account for this, so the unreachable member may be running.",
   MemberUnfit: ({ time }) =>
     `For ${time}, a voter has been reachable, but too unhealthy to count towards a quorum.`,
   DuplicateNode: () =>
     "A second process has [recently](metrics.md#bounds-and-attention) connected with the identity of a running member.",
   MemberLagging: ({ time, limits: [count] }) =>
-    `A member has lacked over ${number(count)} log entries for ${time}.`,
-  TwoVoters: ({ time }) => `The cluster has had two voters for ${time}.`,
-  VersionSkew: ({ time }) => `Nodes have run different releases for ${time}.`,
+    `For ${time}, a member has been more than ${number(count)} log entries behind the leader.`,
+  TwoVoters: ({ time }) => `The cluster has had exactly two voters for ${time}.`,
+  VersionSkew: ({ time }) => `The nodes have been running different releases for ${time}.`,
   BackupOld: ({ limits: [seconds] }) =>
-    `For ${seconds / 3600} hours, no saved backup has been reported, and the cluster is older than that.`,
+    `No backup has been reported as saved in the last ${seconds / 3600} hours. ` +
+    "The alert does not fire for a cluster that is younger than that.",
   NotMonitored: ({ time }) =>
-    `For ${time}, no job has had \`leasehold\` in its name, or a node is scraped by a job without it.`,
-  NodeDown: ({ time }) => `A node has not answered Prometheus for ${time}.`,
-  NodeRestarting: ({ range, limits: [count] }) => `A node restarted ${count} times in ${range}.`,
+    `For ${time}, Prometheus has had no scrape job with \`leasehold\` in its name, ` +
+    "or has scraped a node in a job whose name lacks that word.",
+  NodeDown: ({ time }) => `Prometheus has not been able to scrape a node for ${time}.`,
+  NodeRestarting: ({ range, limits: [count] }) =>
+    `A node has restarted at least ${count} times in the last ${range}.`,
   FsyncSlow: ({ time, range, bucket, limits: [count, share] }) =>
-    `For ${time}, over ${percent(share)} of a node's syncs took more than ${bucket} (at least ${count} in ${range}).`,
+    `For ${time}, more than ${percent(share)} of a node's disk syncs have taken longer than ${bucket}. ` +
+    `The alert fires only if there are at least ${count} such slow syncs in ${range}.`,
   DiskLow: ({ time, limits: [share, bytes] }) =>
-    `For ${time}, a disk has had less than both ${percent(share)} and ${bytes / 2 ** 30} GiB free, ` +
-    "or too little for the [reserve](operating.md#the-disk).",
-  DiskFull: ({ time }) => `A node has had only its reserve for ${time}.`,
-  NeedsAttentionNow: ({ time }) => `A node has reported a critical concern for ${time}.`,
-  NeedsAttention: ({ time }) => `A node has reported one of these codes for ${time}.`,
+    `For ${time}, the free space on a node's disk has been below ${percent(share)} and also below ${bytes / 2 ** 30} GiB. ` +
+    "The alert also fires if there is too little space for the node's [disk reserve](operating.md#the-disk).",
+  DiskFull: ({ time }) => `For ${time}, a node has had no disk space left except its reserve.`,
+  NeedsAttentionNow: ({ time }) =>
+    `For ${time}, a node has reported a critical concern: a problem that needs an operator at once.`,
+  NeedsAttention: ({ time }) =>
+    `For ${time}, a node has reported one of the problems in the table below.`,
   OperationsFailing: ({ time, range, limits: [share, count, shareOfFew] }) =>
-    `For ${time}, over ${percent(share)} of the operations [failed](monitoring.md#what-counts-as-a-failure). ` +
-    `With fewer than ${count} failures in ${range}, the threshold is ${percent(shareOfFew)}.`,
+    `For ${time}, more than ${percent(share)} of the operations on locks and leases have ` +
+    "[failed](monitoring.md#what-counts-as-a-failure). " +
+    `If there are fewer than ${count} failures in ${range}, as on a quiet cluster, ` +
+    `the alert fires only if more than ${percent(shareOfFew)} have failed.`,
   ErrorBudgetBurn: ({ time, range, limits: [share] }) =>
-    `Over ${percent(share)} of the operations failed in ${range}, and failures have gone on for ${time}.`,
+    `Measured over ${range}, more than ${percent(share)} of the operations have failed, ` +
+    `and operations have kept failing for at least ${time}.`,
   Shedding: ({ time, range, limits: [count] }) =>
-    `For ${time}, the cluster has shed at least ${count} operations in every ${range}.`,
-  Overloaded: ({ time }) => `For ${time}, [admission control](overload.md) has refused acquires.`,
+    `For ${time}, the cluster has been shedding operations at a rate of at least ${count} in ${range}.`,
+  Overloaded: ({ time }) =>
+    `For ${time}, [admission control](overload.md) has been refusing acquires because the cluster is overloaded.`,
   AcquireSlow: ({ time, range, bucket, limits: [count, share] }) =>
-    `For ${time}, over ${percent(share)} of the acquires took more than ${bucket} (at least ${count} in ${range}).`,
+    `For ${time}, more than ${percent(share)} of the acquires have taken longer than ${bucket}. ` +
+    `The alert fires only if there are at least ${count} such slow acquires in ${range}.`,
   BoundNear: ({ time, limits: [share] }) =>
-    `${percent(share)} of a [bound](operating.md#bounds) has been in use for ${time}. At 100 % requests are refused.`,
-  BoundReached: ({ time }) => `A bound has been reached for ${time}.`,
+    `For ${time}, the cluster has used at least ${percent(share)} of one of its [bounds](operating.md#bounds), ` +
+    "such as the maximum number of grants. At 100 %, requests that need more are refused.",
+  BoundReached: ({ time }) => `For ${time}, the cluster has used 100 % of one of its bounds.`,
   OldWaiter: ({ time, limits: [seconds] }) =>
-    `For ${time}, the oldest waiter has been queued for over ${seconds / 60} minutes.`,
+    `A client has been waiting in a lock's queue for more than ${seconds / 60} minutes. ` +
+    `The alert fires once there has been such a client for ${time}.`,
   ExpiriesHigh: ({ time, range, limits: [count, share] }) =>
-    `For ${time}, over ${percent(share)} of the grants that ended had expired (at least ${count} in ${range}).`,
+    `For ${time}, more than ${percent(share)} of the grants that ended did so because their lease expired. ` +
+    `The alert fires only if at least ${count} grants expire in ${range}.`,
   WorkloadFailing: ({ time }) =>
-    `For ${time}, one lock, client, job or domain has had [only failures](monitoring.md#health-of-single-workloads).`,
+    `For ${time}, one lock, client, job or domain has had ` +
+    "[failures without any success in between](monitoring.md#health-of-single-workloads).",
   PolicyFailing: ({ time, range }) =>
-    `For ${time}, an enforced policy gave no verdict on some requests in every ${range}.`,
+    `For ${time}, an enforced policy has kept failing to give a verdict, on at least one request in every ${range}.`,
   PolicyDown: ({ time }) =>
-    `For ${time}, an enforced policy has failed on every request, ` +
-    "or has been quarantined, not compiled or unreadable on the leader.",
+    `For ${time}, an enforced policy has not worked at all. Either it has failed on every request, ` +
+    "or the leader cannot run it because it is quarantined, not compiled or unreadable.",
   StaleHolders: ({ time, range }) =>
-    `For ${time}, clients have used grants that had ended, at least once in every ${range}.`,
+    `For ${time}, clients have kept using grants that had already ended, at least once in every ${range}.`,
 };
 
 /** @param {string} file */
