@@ -279,6 +279,8 @@ impl Node {
         let disk = leader.reserve.clone().run(self.inner.history.clone());
         let marks = watermark.keep(replica.shared.clone(), fatal.clone());
         let replica = replica.clone();
+        let hub = leader.hub.clone();
+        let confirmer = leader.confirmer.clone();
         self.spawn_vital("upkeep", async move {
             // They keep the files open, so a shutdown does not wait for their rounds to end.
             tokio::select! {
@@ -286,15 +288,14 @@ impl Node {
                 () = stay_witness(&replica) => {}
                 () = disk => {}
                 () = marks => {}
+                () = standstill::watch(&hub, &confirmer) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });
     }
 
     fn watch_network(&self, failover: Arc<Failover>) {
-        let Inner { replica, cluster, leader, .. } = &*self.inner;
-        let hub = leader.hub.clone();
-        let confirmer = leader.confirmer.clone();
+        let Inner { replica, cluster, .. } = &*self.inner;
         let monitors = monitor_members(
             replica.identity.clone(),
             replica.raft.clone(),
@@ -307,7 +308,6 @@ impl Node {
                 () = monitors => {}
                 () = failover.run() => {}
                 () = succession.watch() => {}
-                () = standstill::watch(&hub, &confirmer) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });
