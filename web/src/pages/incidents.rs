@@ -22,8 +22,12 @@ enum Topic<'a> {
     Cluster,
     /// A lock that a client went on using after it had lost it.
     LostLock(&'a str),
-    /// The rows of one kind, with their binding or else their domain.
-    Kind(JournalKind, Option<&'a str>),
+    /// The rows of one kind with one reason.
+    Reason(JournalKind, Option<&'a str>),
+    /// The rows of one kind about one binding.
+    Binding(JournalKind, &'a str),
+    /// The rows of one kind in one domain.
+    Domain(JournalKind, Option<&'a str>),
 }
 
 pub(super) struct Incident<'a> {
@@ -36,9 +40,13 @@ pub(super) struct Incident<'a> {
 
 /// The incidents that have hurt somebody, and the routine ones. In both lists the newest comes first.
 pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>) {
+    let order = |row: &JournalEntry| {
+        // Of rows with the same time, a crash is the cause and an outage the effect.
+        (times(row, rows).0, row.kind != JournalKind::Crash, row.kind == JournalKind::Outage)
+    };
     let mut oldest_first = Vec::from_iter(rows);
     // The incidents of the cluster come first, so that the rows of their victims can join them.
-    oldest_first.sort_by_key(|row| (!is_of_cluster(row), start(row)));
+    oldest_first.sort_by_cached_key(|row| (!is_of_cluster(row), order(row)));
     let mut incidents: Vec<Incident<'_>> = Vec::new();
     for row in oldest_first {
         if let Some(cause) = incidents.iter_mut().find(|incident| incident.explains(row)) {
@@ -46,25 +54,38 @@ pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>
             continue;
         }
         let topic = topic(row, rows);
-        if let Some(incident) = incidents.iter_mut().rfind(|it| it.goes_on_with(&topic, row)) {
-            incident.to = incident.to.max(row.until);
+        let (from, to) = times(row, rows);
+        if let Some(incident) = incidents.iter_mut().rfind(|it| it.goes_on(&topic, row, from)) {
+            incident.to = incident.to.max(to);
             incident.rows.push(row.clone());
         } else {
-            let rows = vec![row.clone()];
-            incidents.push(Incident { topic, rows, from: start(row), to: row.until });
+            incidents.push(Incident { topic, rows: vec![row.clone()], from, to });
         }
     }
     for incident in &mut incidents {
-        incident.rows.sort_by_key(|row| (start(row), row.kind == JournalKind::Outage));
+        incident.rows.sort_by_cached_key(order);
     }
     incidents.sort_by_key(|incident| Reverse(incident.from));
     incidents.into_iter().partition(Incident::is_trouble)
 }
 
-/// When a row began. A crash can be a minute later than its earliest moment, so the latest one counts.
-pub(super) fn start(row: &JournalEntry) -> Time {
-    let noticed_from = Time(row.until.0.saturating_sub(CLUSTER_PAUSE_MS));
-    if row.kind == JournalKind::Crash { row.at.max(noticed_from) } else { row.at }
+/// When a row began and ended.
+///
+/// Of a crash, the journal knows only the earliest and the latest moment, which can be a minute
+/// apart. The first outage or election between them dates the crash. Else the latest moment counts.
+pub(super) fn times(row: &JournalEntry, rows: &[JournalEntry]) -> (Time, Time) {
+    if row.kind != JournalKind::Crash {
+        return (row.at, row.until);
+    }
+    let is_effect = |other: &&JournalEntry| match other.kind {
+        // A standstill has a reason of its own.
+        JournalKind::Outage => other.reason.is_none(),
+        JournalKind::Leader => other.node != row.node,
+        _ => false,
+    };
+    let effects = rows.iter().filter(is_effect).map(|effect| effect.at);
+    let moment = effects.filter(|at| (row.at..=row.until).contains(at)).min().unwrap_or(row.until);
+    (moment, moment)
 }
 
 fn is_of_cluster(row: &JournalEntry) -> bool {
@@ -85,9 +106,12 @@ fn topic<'a>(row: &'a JournalEntry, rows: &[JournalEntry]) -> Topic<'a> {
             Topic::LostLock(lock)
         }
         (JournalKind::Concern | JournalKind::Action | JournalKind::Refusal, _) => {
-            Topic::Kind(row.kind, row.reason.as_deref())
+            Topic::Reason(row.kind, row.reason.as_deref())
         }
-        _ => Topic::Kind(row.kind, row.binding.as_deref().or(row.domain.as_deref())),
+        _ => match &row.binding {
+            Some(binding) => Topic::Binding(row.kind, binding),
+            None => Topic::Domain(row.kind, row.domain.as_deref()),
+        },
     }
 }
 
@@ -96,13 +120,14 @@ fn is_unavailable(row: &JournalEntry) -> bool {
 }
 
 impl Incident<'_> {
-    fn goes_on_with(&self, topic: &Topic<'_>, row: &JournalEntry) -> bool {
+    /// Whether a row that began at `from` continues this incident.
+    fn goes_on(&self, topic: &Topic<'_>, row: &JournalEntry, from: Time) -> bool {
         let pause_ms = if *topic == Topic::Cluster { CLUSTER_PAUSE_MS } else { CLIENT_PAUSE_MS };
         // The start of a cluster is no cause of a crash that follows it.
         let is_upward =
             |it: &JournalEntry| matches!(it.kind, JournalKind::Start | JournalKind::Leader);
         let is_new = !is_upward(row) && self.rows.iter().all(is_upward);
-        self.topic == *topic && start(row).0 <= self.to.0 + pause_ms && !is_new
+        self.topic == *topic && from.0 <= self.to.0 + pause_ms && !is_new
     }
 
     /// Whether this is an incident of the cluster, and the row is one of its effects.
@@ -165,9 +190,9 @@ impl Incident<'_> {
     /// The steps of an incident of the cluster in their order, or else its cause.
     pub(super) fn story(&self) -> String {
         match self.topic {
-            Topic::Kind(..) => return self.worst().words().unwrap_or_default().to_owned(),
-            Topic::LostLock(_) => return self.worst().summary(),
             Topic::Cluster => {}
+            Topic::LostLock(_) => return self.worst().summary(),
+            _ => return self.worst().words().unwrap_or_default().to_owned(),
         }
         let is_step = |row: &&JournalEntry| {
             !matches!(row.kind, JournalKind::Concern | JournalKind::Refusal | JournalKind::Outage)

@@ -22,7 +22,8 @@ type Mark = (Time, Time, (&'static str, &'static str));
 
 /// A row that counts many events has only their first and last time. `refusals` have the times between.
 pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refusals>) -> Vec<Cell> {
-    let mut marks = Vec::from_iter(journal.entries.iter().flat_map(marks_of_row));
+    let rows = &journal.entries;
+    let mut marks = Vec::from_iter(rows.iter().flat_map(|row| marks_of_row(row, rows)));
     marks.extend(refusals.into_iter().flat_map(marks_of_floods));
     let length_ms = journal.to.0.saturating_sub(journal.from.0);
     let edge = |index: u64| Time(journal.from.0 + length_ms * index / CELLS);
@@ -43,10 +44,10 @@ pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refus
     (0..CELLS).filter_map(cell).collect()
 }
 
-fn marks_of_row(row: &JournalEntry) -> [Mark; 2] {
-    let from = incidents::start(row);
+fn marks_of_row(row: &JournalEntry, rows: &[JournalEntry]) -> [Mark; 2] {
+    let (from, to) = incidents::times(row, rows);
     let lasts = matches!(row.kind, JournalKind::Outage | JournalKind::Concern) && !row.others;
-    [(from, if lasts { row.until } else { from }, row.title()), (row.until, row.until, row.title())]
+    [(from, if lasts { to } else { from }, row.title()), (to, to, row.title())]
 }
 
 fn marks_of_floods(refusals: &Refusals) -> Vec<Mark> {
