@@ -192,6 +192,11 @@ impl<'a> Call<'a> {
         self.fetch().boxed_local().await?.parse()
     }
 
+    /// Reads something that the page can do without. A silent node then does not delay the page.
+    pub(crate) async fn send_hurried<T: DeserializeOwned>(self) -> Block<T> {
+        self.send_within(HURRIED_MS).boxed_local().await?.parse()
+    }
+
     async fn fetch(self) -> Block<Body> {
         if self.request.method != "GET" {
             return self.send_within(ACTION_MS).await;

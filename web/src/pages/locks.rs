@@ -30,7 +30,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
     let call = cx.get("/v1/locks").pass(FILTERS).pass(&["sort"]);
     let (mut locks, attention) = join!(
         call.list::<api::LockSummary<'_>>(),
-        cx.get("/v1/attention").send::<api::Attention<'_>>(),
+        cx.get("/v1/attention").send_hurried::<api::Attention<'_>>(),
     );
     let concerns = attention.map(|attention| attention.items).unwrap_or_default();
     for lock in locks.iter_mut().flat_map(|list| &mut list.items) {
