@@ -8,25 +8,25 @@ use std::cmp::Reverse;
 /// A count that names no job stays a row without names.
 pub(super) fn folded(entries: &[JournalEntry]) -> Vec<JournalEntry> {
     let is_of_job = |entry: &JournalEntry| entry.resource_pattern.is_some();
-    let (counts, mut rows): (Vec<_>, Vec<_>) = entries.iter().cloned().partition(is_of_job);
+    let (counts, examples): (Vec<_>, Vec<_>) = entries.iter().cloned().partition(is_of_job);
+    let mut rows = Vec::from_iter(examples.into_iter().map(|row| (job_of(&row), row)));
     for mut count in counts {
         count.resource = count.resource_pattern.take();
         count.client_id = count.client_pattern.take();
-        let examples: Vec<_> = rows.extract_if(.., |row| is_same_job(row, &count)).collect();
-        rows.push(examples.into_iter().fold(count, absorb));
+        let job = job_of(&count);
+        let examples = rows.extract_if(.., |(its_job, _)| *its_job == job).map(|(_, row)| row);
+        let flood = examples.fold(count, absorb);
+        rows.push((job, flood));
     }
+    let mut rows = Vec::from_iter(rows.into_iter().map(|(_, row)| row));
     rows.sort_by_key(|row| Reverse(row.at));
     rows
 }
 
-/// Whether two entries have one cause, and names that differ only in numbers and ids.
-fn is_same_job(one: &JournalEntry, other: &JournalEntry) -> bool {
-    let forms = |it: &JournalEntry| {
-        [&it.resource, &it.client_id].map(|name| name.as_deref().map(hash_form))
-    };
-    (one.kind, &one.reason, &one.domain, &one.binding)
-        == (other.kind, &other.reason, &other.domain, &other.binding)
-        && forms(one) == forms(other)
+/// What the entries of one job share: their cause, and their names apart from numbers and ids.
+fn job_of(entry: &JournalEntry) -> impl PartialEq + use<> {
+    let forms = [&entry.resource, &entry.client_id].map(|name| name.as_deref().map(hash_form));
+    (forms, entry.kind, entry.reason.clone(), entry.domain.clone(), entry.binding.clone())
 }
 
 fn absorb(mut row: JournalEntry, other: JournalEntry) -> JournalEntry {
