@@ -129,6 +129,7 @@ fn outages(coverage: &Coverage, grid: &Grid, round: &Round) -> Vec<JournalEntry>
 fn standstills(view: &View<'_>, grid: &Grid) -> Result<Vec<JournalEntry>, JournalFault> {
     // A frozen process notes its standstill when it runs again, which may be after the period.
     let resumed_ms = view.contents.coverage.resumes_ms(grid.to_ms).unwrap_or(grid.to_ms);
+    let resumed_ms = resumed_ms.min(grid.to_ms.saturating_add(Journal::KEPT_MS));
     let until_noted = Grid { to_ms: resumed_ms + grid.tier.step_ms(), ..grid.clone() };
     let everything = Filter::new(Scope::default(), usize::MAX);
     let mut noted = everything.find(view, &until_noted, false, &|it| it == Kind::Concern)?.entries;
