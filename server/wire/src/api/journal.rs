@@ -218,11 +218,11 @@ pub struct JournalEntry {
     /// The result of an action as in `/v1/audit`, unless it is `done`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<String>,
-    /// With `others`, if all events belong to one job: the name of their locks, with `*` for the
-    /// numbers and ids in which they differ.
+    /// The name of the locks, with `*` for the numbers and ids in which they differ. An entry has
+    /// it if `others` is set and all of its events belong to one job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resource_pattern: Option<String>,
-    /// With `resource_pattern`: the id of their clients, with `*` for the parts that differ.
+    /// The id of the clients, with `*` for the parts that differ. It comes with `resource_pattern`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_pattern: Option<String>,
 }
