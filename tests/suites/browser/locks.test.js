@@ -228,6 +228,30 @@ test("search and order survive paging and reach the export", async (t) => {
   assert.deepEqual(file.match(/^"[^"]*"/gm), ['"x/paged/a"', '"x/paged/c"', '"x/paged/b"']);
 });
 
+test("a column head sorts the list, and keeps the search", async (t) => {
+  for (const name of ["b", "a", "c"]) await node.acquire(`x/sorted/${name}`, "sorter");
+  const page = await open(t, node.ui("locks", { search: "sorted", sort: "newest" }), { js: false });
+  await enter(page.locator("thead").getByRole("link", { name: "Lock" }));
+  assert.deepEqual(await listed(page), ["x/sorted/a", "x/sorted/b", "x/sorted/c"]);
+  assert.equal(await page.textContent("th[aria-sort=ascending]"), "Lock");
+});
+
+test("the search opens a whole name or token, and lists the matches of a part", async (t) => {
+  const { token } = await node.acquire("exact/lock", "exact-client");
+  const page = await open(t, node.ui(), { js: false });
+  const opened = [
+    ["exact/lock", "lock"],
+    ["exact-client", "client"],
+    [String(token), "history"],
+    ["exact", "search"],
+  ];
+  for (const [text, target] of opened) {
+    await page.fill("#search", text);
+    await enter(page.locator("#search"));
+    assert.equal(new URL(page.url()).pathname, `/ui/${target}`, text);
+  }
+});
+
 test("odd names are found, shown, exported and released", async (t) => {
   const page = await open(t, node.ui("locks"));
   for (const resource of ODD_NAMES) {

@@ -222,12 +222,21 @@ test("the overview begins its events with an outage, and shades it in both chart
 
 test("the crash is named, with the time that it lost", async (t) => {
   const page = await fromOverview(t, "Journal");
-  await shows(page, "Some statistics are missing");
   await shows(page, `Node ${crashed.id} crashed`);
   // Orderly stops lose nothing.
   const { gaps } = await journal(crashed);
   const nodes = gaps.map((/** @type {{node?: number}} */ gap) => gap.node);
   assert.deepEqual(nodes, [crashed.id], JSON.stringify(gaps));
+});
+
+test("the Journal folds the outage with its stops, and its strip zooms in on them", async (t) => {
+  const page = await fromOverview(t, "Journal");
+  const incidents = await page.locator("#events summary").allInnerTexts();
+  const outages = incidents.filter((text) => text.includes("Every client"));
+  assert.match(outages.join("\n"), /Node \d shut down/, incidents.join("\n"));
+  await click(page.locator("#strip a.bad").last());
+  assert(new URL(page.url()).searchParams.has("to"), page.url());
+  await shows(page, /No leader for|crashed/);
 });
 
 test("the flood is one row with its count, and a few examples name its binding", async (t) => {

@@ -222,7 +222,7 @@ test("on a phone, a row of the history keeps every column in view", async (t) =>
 
 test("on a phone, the Journal's first event is in the upper half of the screen", async (t) => {
   const page = await open(t, pages.journal, { js: false, width: 390 });
-  const { y } = (await page.locator("#events tbody tr").first().boundingBox()) ?? assert.fail();
+  const { y } = (await page.locator("#events summary").first().boundingBox()) ?? assert.fail();
   assert(y < 450, `${y} px down`);
 });
 

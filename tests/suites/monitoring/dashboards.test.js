@@ -74,7 +74,9 @@ for (const { name, board, panels, text } of dashboards) {
         else assert.match(selector, /job="\$job(-resources)?", namespace="\$namespace"/);
       }
       assert.doesNotMatch(expr, /(rate|increase|changes)\([^)]*\[\d/, `fixed window: ${expr}`);
-      assert.doesNotMatch(expr, /_(total|bucket|sum|count)\{[^}]*\}(?!\[)/, `raw counter: ${expr}`);
+      // A new series has counted from zero, so its raw value is its increase.
+      const ofOld = expr.replace(/\((\w+\{[^}]*\}) unless \1 offset [^)]+\)/g, "");
+      assert.doesNotMatch(ofOld, /_(total|bucket|sum|count)\{[^}]*\}(?!\[)/, `raw counter: ${expr}`);
     }
   });
 

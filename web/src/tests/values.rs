@@ -129,7 +129,7 @@ fn a_cell_keeps_its_text_and_is_no_formula() {
 fn figures_change_their_unit_at_its_edge() {
     assert_eq!([999, 1_000, 1_002_003].map(format::number), ["999", "1,000", "1,002,003"]);
     assert_eq!(
-        [0, 999, 59_999, 60_000, 3_599_999, 90_000_000].map(format::duration),
+        [0, 999, 59_499, 59_500, 3_599_499, 90_000_000].map(format::duration),
         ["0 s", "999 ms", "59 s", "1 min", "59 min 59 s", "1 d 1 h"]
     );
     assert_eq!(

@@ -107,7 +107,7 @@ fn check_failover(demo: &Demo) {
         let nodes = items(&cluster["nodes"]);
         let uptimes: Vec<u64> = nodes.iter().filter_map(|it| it["uptime_ms"].as_u64()).collect();
         // The others ran through the paused worker's TTL before it restarted.
-        uptimes.len() == 3 && uptimes[1] + demo.number_after("a TTL of") < uptimes[0]
+        uptimes.len() == 3 && uptimes[1] + demo.number_after("and a TTL of") < uptimes[0]
     });
     let term = number(&api.get("/v1/cluster").ok()["term"]);
     assert!(term >= 3, "the bootstrap, the transfer and the kill each begin a term");

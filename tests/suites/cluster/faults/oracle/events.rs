@@ -132,9 +132,7 @@ fn judge_counts(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
     let is_capped = reading.journal["capped"] == true;
     for (outcome, kind) in [(Outcome::Shed, "shed"), (Outcome::Denied, "denial")] {
         // Of a flood, only the domain is kept.
-        let is_nameless = |call: &Call| {
-            outcome == Outcome::Shed && is_capped && !reader.sees_domain_of(call.lock)
-        };
+        let is_nameless = |call: &Call| is_capped && !reader.sees_domain_of(call.lock);
         let is_lost = |call: &Call| gaps.hide(call) || is_nameless(call);
         let bounds = log.bounds(&[outcome], |call| reader.sees(call.lock), is_lost);
         let told = sum_of(&reading.journal["counts"], kind);

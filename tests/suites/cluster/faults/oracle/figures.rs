@@ -7,6 +7,7 @@ use leasehold_client::wire::api::Time;
 use leasehold_harness::{Response, Value};
 
 use super::STRANGER;
+use super::callers::RULED_JOBS;
 use super::log::Outcome::{self, Denied, Granted, Held, NoLeader, Released, Shed, Unknown};
 use super::log::{Call, Log, Span, count, items, now_ms, text};
 use super::reader::{Reading, number, words};
@@ -69,7 +70,11 @@ pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
     let requests = bounds(&[Granted, Released, Held, Shed, Denied, NoLeader]);
     reading.compare("the count of requests", count(&refusals["requests"]), requests);
 
-    judge_verdicts(reading, query.is_empty().then(|| bounds(&[Denied])))?;
+    // The binding `freeze` covers all locks, so only a reader without a scope may see its denials.
+    // The bindings of the ruled jobs cover one domain.
+    let is_ruled = |call: &Call| RULED_JOBS.iter().any(|(job, _)| call.client.starts_with(job));
+    let is_binding_seen = |call: &Call| query.is_empty() || (is_ruled(call) && is_seen(call));
+    judge_verdicts(reading, log.bounds(&[Denied], is_binding_seen, |call| gaps.hide(call)))?;
 
     for page in ["", "shedding"] {
         let html = reading.page(page)?;
@@ -88,15 +93,13 @@ pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
     Some(())
 }
 
-/// The night's only binding covers all locks, so only a reader without a scope may see its denials.
-fn judge_verdicts(reading: &mut Reading<'_>, denied: Option<RangeInclusive<u64>>) -> Option<()> {
+fn judge_verdicts(reading: &mut Reading<'_>, denied: RangeInclusive<u64>) -> Option<()> {
     let verdicts = reading.api("verdicts")?;
-    let bounds = denied.unwrap_or(0..=0);
-    let rows = items(&verdicts["bindings"]).iter().filter(|row| row["name"] == "freeze");
-    let of_binding = rows.map(|row| count(&row["enforced"]["deny"])).sum();
-    reading.compare("the denials of the binding", of_binding, bounds);
+    let rows = items(&verdicts["bindings"]).iter();
+    let of_bindings = rows.map(|row| count(&row["enforced"]["deny"])).sum();
+    reading.compare("the denials of the bindings", of_bindings, denied);
     let of_steps = items(&verdicts["enforced"]).iter().map(|step| count(&step["deny"])).sum();
-    reading.compare("the denials in the chart", of_steps, of_binding..=of_binding);
+    reading.compare("the denials in the chart", of_steps, of_bindings..=of_bindings);
     reading.page("policies").map(drop)
 }
 
