@@ -7,11 +7,13 @@ use crate::handlers::{journal, statistics};
 use crate::router::{Class, Parameter, Route};
 use leasehold_access::Permission;
 use leasehold_wire::api::{self, Code};
+use schemars::SchemaGenerator;
 use serde_json::json;
 
 pub(super) fn rows() -> Vec<Row> {
     let kind = format!("({})", api::JournalKind::WORDS.join("|"));
     let kinds = json!({ "type": "string", "pattern": format!("^{kind}(,{kind})*$") });
+    let binding_name = api::schema::policy_name(&mut SchemaGenerator::default()).to_value();
     vec![
         Route::new("GET /v1/journal", "journal", Permission::Read, Class::Read)
             .scoped()
@@ -96,7 +98,7 @@ pub(super) fn rows() -> Vec<Row> {
                  failed on, from all nodes. They may be two seconds old.",
             )
             .with(period())
-            .with([text("binding", "The binding to filter by.")])
+            .with([query("binding", "The binding to filter by.", binding_name)])
             .gives::<api::Verdicts>()
             .fails([(404, Code::NotFound)])
             .to(statistics::verdicts),
