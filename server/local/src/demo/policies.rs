@@ -37,8 +37,9 @@ pub(super) async fn bind(operator: &Client, narrator: &Narrator) -> Result<(), F
     narrator
         .event(&format!("{UPLOADED} is uploaded: {} KiB of Wasm, from Rust.", wasm.len() / 1024));
     operator.upload_policy(UPLOADED, wasm, Some("The example policy in Rust")).await?;
-    let imports = SetBinding::new("imports/**", UPLOADED);
-    set("import-limits", imports, BindingMode::Enforce, "An import gets a TTL of at most 30 s")
+    let mut imports = SetBinding::new("imports/**", UPLOADED);
+    imports.settings.insert("max_ttl_ms".to_owned(), SettingValue::Int(10_000));
+    set("import-limits", imports, BindingMode::Enforce, "An import gets a TTL of at most 10 s")
         .await
 }
 

@@ -59,7 +59,7 @@ fn invite(cluster: &Cluster, narrator: &Narrator) {
     narrator.heading(&format!("The company works on at {dashboard}"));
     STDOUT
         .line("Press Ctrl-C to stop the nodes and remove their directory. Before that, try this:");
-    STDOUT.line("  1. Take a lock from its holder with Force release, and watch the job stop:");
+    STDOUT.line("  1. Take a lock away with Force release and Now, and watch its job stop:");
     STDOUT.line(format_args!("     {dashboard}lock?resource={}", jobs::NIGHTLY));
     STDOUT
         .line(r#"  2. Write a rule of your own, such as  client_id != "crawler-3"  for crawl/**:"#);
