@@ -167,9 +167,9 @@ impl Replica {
     pub(crate) fn sees_gone(&self, leader: u64) -> bool {
         /// How long a leader must be silent to count as gone: four times the time-out of a ping.
         ///
-        /// Under the profile `wan`, Raft itself waits for 5 s, and a lock with the default TTL
-        /// would be lost meanwhile. A shorter limit works here because the answer to a ping never
-        /// waits for a disk.
+        /// Under the profile `wan`, Raft's own time-out is 5 s, and a lock with the default TTL
+        /// would be lost in that time. This limit can be shorter than Raft's, because a slow disk
+        /// can delay Raft's messages, but never the answer to a ping.
         const SILENCE_MAX: Duration = Duration::from_millis(1_600);
 
         let pools = &self.identity.pools;

@@ -31,8 +31,10 @@ pub(super) enum Plan {
     Serve,
     /// Commit these commands in a single batch, and then serve.
     ///
-    /// A grant pause counts as committed once the last token has reached its floor. If the jump
-    /// were committed by itself, it could pass that floor, and the pause would never be made.
+    /// A grant pause also raises the last token to `GrantPause::floor`. So a leader takes a last
+    /// token at or above that value as proof that the pause has been committed. The token jump
+    /// raises the last token too. If the jump were committed first and its leader then failed, the
+    /// next leader could see such a token, and wrongly skip the pause.
     Commit(Vec<Command>),
     /// Give up the current term, move on to `term`, and stand for election in the term after it.
     SkipTo {
