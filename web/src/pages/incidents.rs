@@ -5,6 +5,7 @@ use super::entries::{self, Told};
 use super::prelude::*;
 use api::{JournalEntry, JournalKind, Time};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// Changes of the cluster that follow each other within this time are one incident.
 const CLUSTER_PAUSE_MS: u64 = 15_000;
@@ -45,11 +46,11 @@ pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>
         (times(row, rows).0, row.kind != JournalKind::Crash, row.kind == JournalKind::Outage)
     };
     let mut oldest_first = Vec::from_iter(rows);
-    // The incidents of the cluster come first, so that the rows of their victims can join them.
-    oldest_first.sort_by_cached_key(|row| (!is_of_cluster(row), order(row)));
+    // Causes come first, so that the rows of their effects can join them.
+    oldest_first.sort_by_cached_key(|row| (!is_of_cluster(row), is_concern(row), order(row)));
     let mut incidents: Vec<Incident<'_>> = Vec::new();
     for row in oldest_first {
-        if let Some(cause) = incidents.iter_mut().find(|incident| incident.explains(row)) {
+        if let Some(cause) = incidents.iter_mut().rfind(|incident| incident.explains(row)) {
             cause.rows.push(row.clone());
             continue;
         }
@@ -115,6 +116,10 @@ fn topic<'a>(row: &'a JournalEntry, rows: &[JournalEntry]) -> Topic<'a> {
     }
 }
 
+fn is_concern(row: &JournalEntry) -> bool {
+    row.kind == JournalKind::Concern
+}
+
 fn is_unavailable(row: &JournalEntry) -> bool {
     row.kind == JournalKind::Refusal && UNAVAILABLE.contains(&row.reason.as_deref().unwrap_or(""))
 }
@@ -123,19 +128,30 @@ impl Incident<'_> {
     /// Whether a row that began at `from` continues this incident.
     fn goes_on(&self, topic: &Topic<'_>, row: &JournalEntry, from: Time) -> bool {
         let pause_ms = if *topic == Topic::Cluster { CLUSTER_PAUSE_MS } else { CLIENT_PAUSE_MS };
-        // The start of a cluster is no cause of a crash that follows it.
+        // The start of a cluster ends with its first leader, and is no cause of what follows.
+        let has = |kind| self.rows.iter().any(|it| it.kind == kind);
         let is_upward =
             |it: &JournalEntry| matches!(it.kind, JournalKind::Start | JournalKind::Leader);
-        let is_new = !is_upward(row) && self.rows.iter().all(is_upward);
+        let is_start = has(JournalKind::Start) && self.rows.iter().all(is_upward);
+        let is_later_leader = row.kind == JournalKind::Leader && has(JournalKind::Leader);
+        let is_new = is_start && (is_later_leader || !is_upward(row));
         self.topic == *topic && from.0 <= self.to.0 + pause_ms && !is_new
     }
 
-    /// Whether this is an incident of the cluster, and the row is one of its effects.
+    /// Whether the row is an effect of this incident: a concern about its nodes or its jobs, or a
+    /// refusal by a cluster in trouble.
     fn explains(&self, row: &JournalEntry) -> bool {
+        use JournalKind::{Denial, Expiry, Shed};
         let around = self.from.0.saturating_sub(CLUSTER_PAUSE_MS)..=self.to.0 + CLUSTER_PAUSE_MS;
-        let is_node_concern = row.kind == JournalKind::Concern && row.resource.is_none();
-        let is_effect = is_node_concern || (is_unavailable(row) && around.contains(&row.until.0));
-        self.topic == Topic::Cluster && is_effect && around.contains(&row.at.0)
+        let is_effect = if self.topic == Topic::Cluster {
+            let is_node_concern = is_concern(row) && row.resource.is_none();
+            is_node_concern || (is_unavailable(row) && around.contains(&row.until.0))
+        } else {
+            let first = &self.rows[0];
+            let is_same_domain = row.domain.is_some() && row.domain == first.domain;
+            is_concern(row) && is_same_domain && matches!(first.kind, Denial | Expiry | Shed)
+        };
+        is_effect && around.contains(&row.at.0)
     }
 
     /// The worst row, which gives the incident its name.
@@ -165,10 +181,12 @@ impl Incident<'_> {
                     _ => format!("{total} outages, {lasted} in all"),
                 }
             }
-            JournalKind::Crash if !worst.others => {
-                format!("{}, without an outage", worst.summary())
+            JournalKind::StaleHolder => {
+                match BTreeSet::from_iter(alike().map(|row| row.token)).len() as u64 {
+                    1 => "A client used a lock that it had lost".to_owned(),
+                    grants => format!("{} used after their end", format::count(grants, "grant")),
+                }
             }
-            JournalKind::StaleHolder => "A client used a lock that it had lost".to_owned(),
             JournalKind::Shed => format!("{} shed", count("request")),
             JournalKind::Denial => match &worst.binding {
                 Some(binding) => format!("{} denied by `{binding}`", count("request")),
@@ -178,9 +196,10 @@ impl Incident<'_> {
                 format!("{} `{}`", worst.summary(), worst.binding.as_deref().unwrap_or_default())
             }
             JournalKind::Expiry => format!("{} expired", count("grant")),
+            JournalKind::Wait if total == 1 => format!("A wait of {longest}"),
             JournalKind::Wait => format!("{}, up to {longest}", count("long wait")),
             JournalKind::Timeout => format!("{} timed out", count("wait")),
-            _ if total > 1 && self.topic != Topic::Cluster => {
+            _ if total > 1 && self.topic != Topic::Cluster && !is_concern(worst) => {
                 format!("{}, {}", worst.summary(), count("time"))
             }
             _ => worst.summary(),
@@ -199,7 +218,9 @@ impl Incident<'_> {
         };
         let mut steps = Vec::from_iter(self.rows.iter().filter(is_step).map(Told::summary));
         steps.dedup();
-        steps.retain(|step| *step != self.headline());
+        if steps == [self.headline()] {
+            return String::new();
+        }
         if steps.len() > 2 * NAMES_SHOWN {
             steps.splice(NAMES_SHOWN..=steps.len() - NAMES_SHOWN, ["…".to_owned()]);
         }
@@ -211,6 +232,7 @@ impl Incident<'_> {
         match self.worst() {
             worst if worst.is_unconfirmed() => "The clients of this node".to_owned(),
             worst if worst.kind == JournalKind::Outage => "Every client".to_owned(),
+            worst if worst.kind == JournalKind::Crash && !worst.others => "No outage".to_owned(),
             _ if self.topic == Topic::Cluster => String::new(),
             _ => self.names(|row| {
                 let known = row.principal.as_ref().filter(|name| *name != "anonymous");
@@ -235,8 +257,11 @@ impl Incident<'_> {
     }
 
     fn names(&self, name_of: fn(&JournalEntry) -> Option<&String>) -> String {
-        let names = self.rows.iter().filter_map(name_of).map(String::as_str);
-        let names = Vec::from_iter(std::collections::BTreeSet::from_iter(names));
+        // A concern that has joined its cause only repeats one of its names.
+        let is_of_concerns = is_concern(self.worst());
+        let rows = self.rows.iter().filter(|row| is_of_concerns || !is_concern(row));
+        let names = rows.filter_map(name_of).map(String::as_str);
+        let names = Vec::from_iter(BTreeSet::from_iter(names));
         match names.split_at_checked(NAMES_SHOWN) {
             Some((shown, [_, ..])) => format!("{} and more", shown.join(", ")),
             _ => names.join(", "),

@@ -128,7 +128,7 @@ pub(super) fn name_principals(holders: &mut [api::Holder<'_>], listed: &[String]
 
 /// The wait of a new request, and a typical hold.
 fn prediction_ms(lock: &api::Lock<'_>) -> Option<(u64, u64)> {
-    lock.predicted_wait_ms.zip(lock.typical_hold_ms)
+    lock.predicted_wait_ms.filter(|wait_ms| *wait_ms > 0).zip(lock.typical_hold_ms)
 }
 
 /// The earlier tickets of the same client. Tickets have no public id, and a position changes.

@@ -24,7 +24,7 @@ type Mark = (Time, Time, (&'static str, &'static str));
 pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refusals>) -> Vec<Cell> {
     let rows = &journal.entries;
     let mut marks = Vec::from_iter(rows.iter().flat_map(|row| marks_of_row(row, rows)));
-    marks.extend(refusals.into_iter().flat_map(marks_of_floods));
+    marks.extend(refusals.into_iter().flat_map(|refusals| marks_of_floods(refusals, rows)));
     let length_ms = journal.to.0.saturating_sub(journal.from.0);
     let edge = |index: u64| Time(journal.from.0 + length_ms * index / CELLS);
     let cell = |index: u64| {
@@ -46,17 +46,24 @@ pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refus
 
 fn marks_of_row(row: &JournalEntry, rows: &[JournalEntry]) -> [Mark; 2] {
     let (from, to) = incidents::times(row, rows);
-    let lasts = matches!(row.kind, JournalKind::Outage | JournalKind::Concern) && !row.others;
-    [(from, if lasts { to } else { from }, row.title()), (to, to, row.title())]
+    let is_outage = row.kind == JournalKind::Outage && !row.others;
+    // A concern can stay open long after the trouble that raised it, so only its start counts.
+    let last = if row.kind == JournalKind::Concern { from } else { to };
+    [(from, if is_outage { to } else { from }, row.title()), (last, last, row.title())]
 }
 
-fn marks_of_floods(refusals: &Refusals) -> Vec<Mark> {
+fn marks_of_floods(refusals: &Refusals, rows: &[JournalEntry]) -> Vec<Mark> {
     let edge = |step: usize| Time(refusals.window.from.0 + step as u64 * refusals.window.step_ms);
+    let floods =
+        [(RefusalKind::Shed, JournalKind::Shed), (RefusalKind::Policy, JournalKind::Denial)];
     let mut marks = Vec::new();
-    for (kind, name) in [(RefusalKind::Shed, "Shed"), (RefusalKind::Policy, "Denied")] {
-        for (step, count) in shedding::points(refusals, kind).into_iter().enumerate() {
+    for (refusal, kind) in floods {
+        for (step, count) in shedding::points(refusals, refusal).into_iter().enumerate() {
             let middle = Time(edge(step).0.midpoint(edge(step + 1).0));
-            marks.extend((count > 0).then_some((middle, middle, (name, "warn"))));
+            // A step can be much longer than a flood, so its middle counts only within a row.
+            let spans = |row: &&JournalEntry| (row.at..=row.until).contains(&middle);
+            let row = rows.iter().filter(|row| count > 0 && row.kind == kind).find(spans);
+            marks.extend(row.map(|row| (middle, middle, row.title())));
         }
     }
     marks

@@ -23,6 +23,11 @@ fn journal_of(entries: Vec<JournalEntry>) -> String {
     visit(get("journal"), api).body
 }
 
+fn incident_lines(page: &str) -> Vec<&str> {
+    let incidents = page.split("<details id=\"incident-").skip(1);
+    incidents.filter_map(|it| it.split("</summary>").next()).collect()
+}
+
 #[test]
 fn an_outage_and_a_flood_last_but_a_crash_does_not() {
     assert!(journal_with(JournalKind::Outage, 1).contains("No leader <b>for 55 s"));
@@ -78,9 +83,7 @@ fn an_outage_takes_in_its_causes_and_victims_and_comes_before_newer_routine() {
         event(JournalKind::Stop, 10, Some(3)),
         event(JournalKind::Crash, 9, Some(2)),
     ]);
-    let lines = page.split("<details id=\"incident-").skip(1);
-    let lines: Vec<_> = lines.filter_map(|it| it.split("</summary>").next()).collect();
-    let [trouble, routine] = lines[..] else { panic!("{page}") };
+    let [trouble, routine] = incident_lines(&page)[..] else { panic!("{page}") };
     let story = "Node 2 crashed → Node 3 shut down → Node 3 started → Node 1 became the leader";
     for words in ["No leader for 8 s", story, "Every client", "40 requests failed in pay"] {
         assert!(trouble.contains(words), "no `{words}` in {trouble}");
@@ -88,6 +91,40 @@ fn an_outage_takes_in_its_causes_and_victims_and_comes_before_newer_routine() {
     assert!(routine.contains("Node 2 started"), "{routine}");
     // The crash marks its second and the one before, and the outage every second up to its end.
     assert_eq!(page.matches("<a class=\"bad\"").count(), 12);
+}
+
+#[test]
+fn a_crash_soon_after_the_start_of_a_cluster_is_an_incident_of_its_own() {
+    use JournalKind::{Crash, Leader, Start};
+    let event = |(kind, second, node): (JournalKind, u64, u64)| {
+        let mut entry = JournalEntry::new(kind, Time(second * 1_000));
+        entry.node = Some(node);
+        entry
+    };
+    let events = [(Leader, 10, 1), (Crash, 9, 2), (Leader, 8, 2), (Leader, 2, 1), (Start, 1, 1)];
+    let page = journal_of(events.map(event).into());
+    let [crash, start] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(crash.contains("Node 2 became the leader → Node 2 crashed → Node 1"), "{crash}");
+    assert!(!start.contains("Node 2"), "{start}");
+}
+
+#[test]
+fn a_concern_joins_the_denials_that_raised_it_and_marks_only_its_start() {
+    let of_scrapers = |kind, client: &str, until_ms| {
+        let mut entry = JournalEntry::new(kind, Time(10_500));
+        entry.until = Time(until_ms);
+        entry.domain = Some("billing".to_owned());
+        entry.resource = Some("billing/page".to_owned());
+        entry.client_id = Some(client.to_owned());
+        entry
+    };
+    let page = journal_of(vec![
+        of_scrapers(JournalKind::Concern, "scraper-9", 60_000),
+        of_scrapers(JournalKind::Denial, "scraper-1", 10_600),
+    ]);
+    let [line] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(line.contains("1 request denied") && !line.contains("scraper-9"), "{line}");
+    assert_eq!(page.matches("<a class=\"warn\"").count(), 1);
 }
 
 #[test]
