@@ -211,8 +211,8 @@ test("a built-in policy is bound from a form, and names whom it would refuse", a
 test("a denial opens in the test form with all that its policy saw", async (t) => {
   const rule = "--rule=metadata.note != ' a=b' || previous.how != 'released'";
   await node.command("policy", "bind", "odd", "--pattern=odd/**", rule);
-  await node.command("exec", "--resource=odd/1", "--metadata=note=c", "--", "true");
-  await node.command("exec", "--resource=odd/1", "--metadata=note= a=b", "--", "true");
+  for (const note of ["c", " a=b"])
+    await node.release(await node.acquire("odd/1", "author", { metadata: { note } }));
   const page = await open(t, node.ui("binding", { name: "odd" }));
   await shows(page, /Verdicts in shadow mode[^]*Allowed\s+1\s+Adjusted\s+0\s+Denied\s+1/);
   await assertAccessible(page);

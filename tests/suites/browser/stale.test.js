@@ -34,7 +34,7 @@ test("a paused worker is found beside a hundred times as much healthy traffic", 
   const mark = await page.locator(".timeline circle title").textContent();
   assert.match(mark ?? "", RegExp(`^Token ${token} was used .+ after its end`));
   // The release named no client.
-  const refused = page.locator("#refusals tr", { hasText: "Refused" });
+  const refused = page.locator("#refusals tr", { hasText: "Tried to release" });
   await refused.getByRole("link", { name: "sleeper" }).waitFor();
   await assertAccessible(page);
 

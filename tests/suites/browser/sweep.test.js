@@ -104,7 +104,8 @@ async function assertKeyboard(page) {
   const missed = await page.evaluateHandle(() => {
     const controls =
       "a[href], button, input:not([type=radio]:not(:checked)), select, textarea, summary";
-    const all = [...document.querySelectorAll(`:is(${controls}):not(:disabled)`)];
+    // A mark of the strip is for pointers. Its incident has a link that zooms in too.
+    const all = [...document.querySelectorAll(`:is(${controls}):not(:disabled, .strip a)`)];
     const left = new Set(
       all.filter((control) => control.checkVisibility({ visibilityProperty: true })),
     );
