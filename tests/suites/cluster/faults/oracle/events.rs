@@ -160,9 +160,10 @@ fn judge_blame(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
         listed.retain(|entry| entry["binding"] == job);
         let told = sum_of(&listed.into(), "denial");
         reading.compare(&format!("the denials by {job}"), told, bounds.clone());
-        // Overview has room for only a few rows.
-        let row = words(&html, &format!("binding?name={job}\""), "</b>").unwrap_or_default();
-        if let Some(shown) = number(&row, "") {
+        // Overview has room for only a few rows. A concern above them can link to the binding too.
+        let rows = html.split("<tr id=\"entry-").skip(1).filter_map(|it| it.split("</tr>").next());
+        let extents = rows.filter_map(|row| words(row, &format!("binding?name={job}\""), "</b>"));
+        for shown in extents.filter_map(|extent| number(&extent, "")) {
             let at_most = 0.0..=*bounds.end() as f64;
             reading.compare(&format!("the denials by {job} on /ui/"), shown, at_most);
         }
