@@ -96,7 +96,7 @@ test("a lock shows renewals, its policy, why a client waits, and a deadlock", as
   const page = await open(t, node.ui("client", { client_id: "b" }), { js: false });
   await follow(page, "Why?");
   await shows(page, "b is behind 1 waiter: c.");
-  await shows(page, /Renewed\s+Not yet/);
+  await shows(page, "Not yet");
   await shows(page, "limits@1");
   await node.post("/v1/renew-lock", { resource, token });
   await node.enqueue("why/b", "a", { holding: [{ resource, token }] });

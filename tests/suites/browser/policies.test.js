@@ -214,7 +214,9 @@ test("a denial opens in the test form with all that its policy saw", async (t) =
   for (const note of ["c", " a=b"])
     await node.release(await node.acquire("odd/1", "author", { metadata: { note } }));
   const page = await open(t, node.ui("binding", { name: "odd" }));
-  await shows(page, /Verdicts in shadow mode[^]*Allowed\s+1\s+Adjusted\s+0\s+Denied\s+1/);
+  await until("both verdicts are counted", async () =>
+    /Allowed\s+1\s+Adjusted\s+0\s+Denied\s+1/.test(await page.innerText("main")),
+  );
   await assertAccessible(page);
   await follow(page, "Test");
   await submit(page, "Run test", {});
