@@ -71,8 +71,10 @@ for (const [suffix, look] of Object.entries(LOOKS)) {
     const path = join(directory || join(ROOT, "docs/images"), `${name}${suffix}.png`);
     const response = await page.goto(url);
     if (!response?.ok()) throw new Error(`${url} answers ${response?.status()}`);
+    // The lock is often free for a moment. The page updates itself, and then has a holder to show.
+    if (!directory && name === "lock") await page.locator("#holders").getByText("Held by").waitFor();
     // The README's pictures end below the last block that fits, not in the middle of a row.
-    const height = await page.$$eval("main :is(.table, .chart)", (blocks) => {
+    const height = await page.$$eval("main :is(.table, .chart, .timeline)", (blocks) => {
       const ends = blocks
         .filter((block) => block.checkVisibility())
         .map((block) => block.getBoundingClientRect().bottom + 16);

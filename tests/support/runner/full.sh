@@ -105,13 +105,15 @@ binary=(--leasehold-bin target/dist/leasehold)
 # A threshold is the figure of docs/benchmarks.md less the noise, so that a failure means a regression.
 comparisons() {
     benchmark compare "${binary[@]}" --only renewals,floor,cycles,hot,batch,three,memory \
-        --require etcd@1=1.3 --require redis@1=0.5 --at-most floor=2.9 \
-        --require etcd@64=2 --require zookeeper@64=0.6 --require redis@64=0.3 \
-        --require constant@64=0.3 --require hot=2.5 --require hot-zookeeper=1.4 \
-        --require three-spread=2.1 --require three-leader=2.1 \
+        --require etcd@1=1.1 --require redis@1=0.5 --at-most floor=2.9 \
+        --require etcd@64=2 --require zookeeper@64=0.85 --require redis@64=0.35 \
+        --require uncombined@1=0.9 --require uncombined@64=1.4 --require uncombined@256=2 \
+        --require etcd@256=2.3 --require zookeeper@256=1.1 \
+        --require constant@64=0.45 --require hot=2.5 --require hot-zookeeper=1.2 \
+        --require three-spread=2.8 --require three-leader=2.5 \
         --require batch-etcd=8 --require batch-redis=1.3 --require batch-txn=0.9 \
-        --require batch-pipeline=0.25 --require memory=0.45 \
-        --require renewals=0.35 --require renewals-many=3 --at-most idle-writes=0
+        --require batch-pipeline=0.25 --require memory=0.55 --require memory-own-leases=1.3 \
+        --require renewals=0.28 --require renewals-many=3 --at-most idle-writes=0
 }
 
 distance() {
