@@ -34,7 +34,7 @@ use storm::{Fault, Storm};
 /// name the leader itself.
 const TRIES_ALONE: usize = 10;
 /// A wrong order shows in most of the successions that the checker sees, but not in each.
-const SUCCESSIONS_MIN: u64 = 5;
+const SUCCESSIONS_MIN: u64 = 3;
 
 #[test]
 #[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]

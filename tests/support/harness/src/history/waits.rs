@@ -24,7 +24,8 @@ pub(super) struct Waits {
     pub(super) calm: Option<Calm>,
     /// How many have been judged.
     pub(super) views: u64,
-    /// How often two views have shown a new exclusive holder, and a waiter that was present throughout.
+    /// How often two views have shown a new exclusive holder, while the last waiter was a writer that
+    /// was present throughout.
     pub(super) successions: u64,
     /// That of each lock, since the last time in which there could have been an election.
     last_views: BTreeMap<String, View>,
@@ -141,7 +142,9 @@ impl Waits {
         let Some(before) = self.last_views.get(&view.resource) else { return false };
         let is_new = |holder: &Party| !before.holders.iter().any(|it| it.is(holder));
         let has_new_writer = view.holders.iter().any(|it| !it.is_shared && is_new(it));
-        has_new_writer && before.queue.iter().any(|waiter| self.has_stayed(waiter, view, calm))
+        // With a reader at the end of the queue, a wrong order can look just like the right one.
+        let last_writer = before.queue.last().filter(|waiter| !waiter.is_shared);
+        has_new_writer && last_writer.is_some_and(|waiter| self.has_stayed(waiter, view, calm))
     }
 
     /// Finds a waiter that has been present since the last view, while a later request got the lock.
@@ -297,14 +300,18 @@ mod tests {
     }
 
     #[test]
-    fn a_succession_needs_a_new_writer_and_a_waiter_that_has_stayed() {
-        for (after, count) in [("w2 | c", 1), ("w1 | w2 c", 0), ("w2 | c?", 0), ("w2 |", 0)] {
+    fn a_succession_needs_a_new_writer_and_a_last_writer_that_has_stayed() {
+        let successions = |last: &str, after: &str| {
             let history = History::default();
             history.begin_calm(Instant::now() - BOUND, BOUND);
-            let _attempt = history.attempting(&party("c"));
-            breaches(&history, &[(0, "w1 | w2 c"), (50, after)]);
-            assert_eq!(history.successions(), count, "{after}");
+            let _attempt = history.attempting(&party(last));
+            breaches(&history, &[(0, &format!("w1 | w2 {last}")), (50, after)]);
+            history.successions()
+        };
+        for (after, count) in [("w2 | w3", 1), ("w1 | w2 w3", 0), ("w2 | w3?", 0), ("w2 |", 0)] {
+            assert_eq!(successions("w3", after), count, "{after}");
         }
+        assert_eq!(successions("c", "w2 | c"), 0);
     }
 
     #[test]
