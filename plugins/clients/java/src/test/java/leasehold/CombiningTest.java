@@ -413,10 +413,19 @@ class CombiningTest extends WithServer {
     loop = session.loop();
   }
 
-  /** Holds the event loop meanwhile, so that it finds all the calls at once. */
+  /**
+   * Holds the event loop meanwhile, so that it finds all the calls at once. The calls wait until the
+   * loop is held, because a task that is still running could put a flush between them.
+   */
   private <T> T together(Supplier<T> calls) {
+    Semaphore held = new Semaphore(0);
     Semaphore gate = new Semaphore(0);
-    loop.execute(gate::acquireUninterruptibly);
+    loop.execute(
+        () -> {
+          held.release();
+          gate.acquireUninterruptibly();
+        });
+    held.acquireUninterruptibly();
     try {
       return calls.get();
     } finally {
