@@ -246,8 +246,10 @@ impl State {
         let places = (visited.map_or(Bound::Unbounded, Bound::Included), Bound::Excluded(wait.key));
         let earlier = waiters.into_iter().flat_map(move |waiters| waiters.range(places));
         let tickets = earlier.map(move |((_, id), other)| {
-            let ticket = self.tickets.get(id).filter(|_| conflicts(wait.mode, *other));
-            ticket.map(|ticket| ticket.lease)
+            if !conflicts(wait.mode, *other) {
+                return None;
+            }
+            self.tickets.get(id).map(|ticket| ticket.lease)
         });
         holders.map(|token| self.grants.get(&token).map(|grant| grant.lease)).chain(tickets)
     }

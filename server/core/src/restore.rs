@@ -306,7 +306,8 @@ impl Step<'_> {
         let leases = self.state.leases.iter().filter(|(_, lease)| ends(lease)).take(STEP_MAX);
         let leases: Vec<(LeaseId, EndedHow)> =
             leases.map(|(id, lease)| (*id, lease.ending().unwrap_or(EndedHow::Restored))).collect();
-        let (mut budget, mut touched) = (STEP_MAX, Vec::new());
+        let mut budget = STEP_MAX;
+        let mut touched = Vec::new();
         for &(id, how) in &leases {
             if budget == 0 {
                 break;

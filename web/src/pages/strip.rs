@@ -28,7 +28,8 @@ pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refus
     let length_ms = journal.to.0.saturating_sub(journal.from.0);
     let edge = |index: u64| Time(journal.from.0 + length_ms * index / CELLS);
     let cell = |index: u64| {
-        let (from, to) = (edge(index), edge(index + 1));
+        let from = edge(index);
+        let to = edge(index + 1);
         let within = Vec::from_iter(marks.iter().filter(|mark| mark.0 <= to && from <= mark.1));
         let has = |tone| within.iter().any(|mark| mark.2.1 == tone);
         let tone = ["bad", "warn"].into_iter().find(|tone| has(*tone))?;

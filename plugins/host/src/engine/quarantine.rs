@@ -192,7 +192,9 @@ mod tests {
     #[test]
     fn one_caller_is_blocked_at_any_pace_and_starts_no_quarantine() {
         for (every_ms, is_blocked) in [(0, true), (100, true), (2400, true), (2500, false)] {
-            let (quarantine, start, mut blocked) = (Quarantine::default(), Instant::now(), false);
+            let quarantine = Quarantine::default();
+            let start = Instant::now();
+            let mut blocked = false;
             for now in (0..2_000).map(|n| start + Duration::from_millis(n * every_ms)) {
                 match stop(&quarantine, 1, now) {
                     None => drop(quarantine.failed(&caller(1), "cut", now)),

@@ -130,7 +130,7 @@ fn details(entry: &JournalEntry) -> String {
         entry.late_ms.map(|ms| format!("{} late", human(ms))),
         entry.token.map(|token| format!("token {token}")),
         // It would only say the wait and the holder again.
-        entry.detail.clone().filter(|_words| entry.behind.is_none()),
+        if entry.behind.is_some() { None } else { entry.detail.clone() },
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

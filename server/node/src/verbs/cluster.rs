@@ -179,7 +179,9 @@ impl Node {
         let mut network = self.inner.cluster.reporter.network();
         // Raft does not report an entry that is stuck on this node's own disk.
         let waits_since = self.inner.leader.hub.memory().waits_for_commit_since();
-        if let Some(since) = waits_since.filter(|_since| self.is_leading()) {
+        if let Some(since) = waits_since
+            && self.is_leading()
+        {
             network.stalled_ms = network.stalled_ms.max(runtime::ms(runtime::since(since)));
         }
         network
