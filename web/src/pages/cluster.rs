@@ -46,6 +46,17 @@ impl Quorum {
 /// The limit of tokens is so high that its digits say nothing.
 const QUADRILLION: u64 = 10_u64.pow(15);
 
+/// A figure of the named limit, short enough for a column on a phone.
+fn amount(limit: &str, value: u64) -> String {
+    if limit.ends_with("_bytes") {
+        format::bytes(value)
+    } else if value >= QUADRILLION {
+        format!("{} quadrillion", value / QUADRILLION)
+    } else {
+        format::number(value)
+    }
+}
+
 #[derive(Template)]
 #[template(path = "cluster.html")]
 struct Page<'a> {

@@ -296,3 +296,11 @@ fn only_the_assets_of_this_build_are_cached() {
     assert!(visit(get(style), healthy).header("cache-control").contains("immutable"));
     assert_eq!(visit(get("style.css?v=0"), healthy).header("cache-control"), "no-cache");
 }
+
+#[test]
+fn the_cluster_page_shows_a_limit_of_bytes_with_its_unit() {
+    let html = |limit| visit(get("cluster"), |call| sample(call, limit, 0)).body;
+    let cells = r#"<td class="num">1 B</td><td class="num">1 B</td>"#;
+    assert!(html("memory_max_bytes").contains(cells));
+    assert!(!html("grants_max").contains(cells));
+}
