@@ -254,9 +254,17 @@ impl Axis {
     }
 }
 
+/// Figures are kept by the second. A shorter gap, as a quick failover leaves, gets no notice.
+pub(crate) const GAP_MS_MIN: u64 = 1_000;
+
+/// Whether enough statistics of the window are lost to change a figure.
+pub(crate) fn has_notable_gap(window: &Window) -> bool {
+    window.lost_total_ms() >= GAP_MS_MIN
+}
+
 /// `words` for a time without traffic, unless that is not known.
 pub(crate) fn idle(window: &Window, words: &'static str) -> &'static str {
-    if window.lost_total_ms() > 0 { "None recorded" } else { words }
+    if has_notable_gap(window) { "None recorded" } else { words }
 }
 
 /// What the mark of a change says. A start has no mark, since it changes nothing for clients.

@@ -1,10 +1,10 @@
 //! A job's story: each attempt at a lock, from the history if it was granted and else from the journal.
 
-use super::entries::{REFUSALS, Told, giving_up};
+use super::entries::{REFUSALS, Told, giving_up, has_code};
 use super::grants::{Grant, Grants, behind};
-use super::period::Period;
+use super::period::{Period, notable_gaps};
 use super::prelude::*;
-use api::{GrantRecord, Journal, JournalEntry, JournalKind, Time};
+use api::{Code, GrantRecord, Journal, JournalEntry, JournalKind, Time};
 use std::cmp::Reverse;
 
 const NAMES: [&str; 2] = ["resource", "client_id"];
@@ -79,8 +79,7 @@ pub(super) async fn read(cx: &Context<'_>, period: Period, limit: usize) -> Atte
 
     let mut rows: Vec<_> =
         grants.iter().map(|grant| Attempt::of_grant(cx, grant, &entries)).collect();
-    let refused = entries.iter().filter(|entry| entry.kind != JournalKind::Wait && !entry.others);
-    rows.extend(refused.map(Attempt::of_entry));
+    rows.extend(entries.iter().filter(|entry| is_refused_attempt(entry)).map(Attempt::of_entry));
     rows.sort_by_key(|row| Reverse(row.asked_at));
     let mut rows = fold_bursts(rows);
     has_more |= rows.len() > limit || entries.iter().any(|entry| entry.others);
@@ -88,11 +87,17 @@ pub(super) async fn read(cx: &Context<'_>, period: Period, limit: usize) -> Atte
     Attempts { rows, has_more, failures, incomplete }
 }
 
+/// A long wait and a late renewal both belong to a grant, which has a row of its own.
+fn is_refused_attempt(entry: &JournalEntry) -> bool {
+    let belongs_to_grant = entry.kind == JournalKind::Wait || has_code(entry, Code::GrantEnded);
+    !belongs_to_grant && !entry.others
+}
+
 fn why_incomplete(cx: &Context<'_>, period: Period, journal: &Journal) -> Option<String> {
     let (from, _) = period.times(cx.now);
     if journal.capped {
         Some("a flood was counted without its names".to_owned())
-    } else if !journal.missing_nodes.is_empty() || !journal.gaps.is_empty() {
+    } else if !journal.missing_nodes.is_empty() || !notable_gaps(journal).is_empty() {
         Some("some statistics of this period are missing".to_owned())
     } else if journal.kept_since.0 > from.0.saturating_add(CLOCKS_APART_MS) {
         let start = format::when(cx.zone.local(journal.kept_since), cx.zone.local(cx.now));

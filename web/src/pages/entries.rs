@@ -71,7 +71,7 @@ fn is_routine(entry: &JournalEntry) -> bool {
     }
 }
 
-fn has_code(entry: &JournalEntry, code: Code) -> bool {
+pub(super) fn has_code(entry: &JournalEntry, code: Code) -> bool {
     entry.reason.as_deref() == Some(code.as_str())
 }
 
@@ -202,13 +202,14 @@ impl Told for JournalEntry {
                 Some("Nothing was granted, renewed or released")
             }
             JournalKind::Concern => None,
+            // The row already names the holder that the request waited for.
+            _ if self.behind.is_some() => None,
             // The API's own sentence is written for a program's log.
             JournalKind::Shed | JournalKind::Refusal if self.binding.is_none() => {
                 let (_, meaning) = shedding::explain(self.reason.as_deref().unwrap_or_default());
-                let words = if meaning.is_empty() { self.detail.as_deref() } else { Some(meaning) };
-                words.filter(|_words| self.behind.is_none())
+                if meaning.is_empty() { self.detail.as_deref() } else { Some(meaning) }
             }
-            _ => self.detail.as_deref().filter(|_words| self.behind.is_none()),
+            _ => self.detail.as_deref(),
         }
     }
 

@@ -3,14 +3,13 @@
 use super::instant::Fields;
 use super::prelude::*;
 use crate::call::Call;
+use crate::chart::GAP_MS_MIN;
 use api::{Journal, Time};
 
 pub(super) const FIELDS: Fields = Fields { start: "from", end: "to" };
 /// The journal's shortest step, and how often the nodes share their records.
 const MINUTE_MS: u64 = 60_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
-/// Figures are kept by the second. A shorter gap, as a quick failover leaves, gets no notice.
-pub(super) const GAP_MS_MIN: u64 = 1_000;
 /// The ranges that a page offers.
 pub(super) const RANGES_MS: [u64; 7] =
     [MINUTE_MS, 300_000, 900_000, HOUR_MS, 6 * HOUR_MS, format::DAY_MS, Journal::KEPT_MS];

@@ -30,6 +30,7 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
         "not_yet" => ("Not yet", "A policy paused the lock, and told the client when to retry"),
         "policy_unavailable" => ("Policy failed", "A policy gave no verdict"),
         "no_leader" => ("No leader", "An election was under way, or a quorum was missing"),
+        "outcome_unknown" => ("Not confirmed", "The request may or may not have taken effect"),
         "not_ready" => ("Not ready", "The node could not serve yet"),
         "shutting_down" => ("Shutting down", "The node was being stopped"),
         "grant_ended" => (Code::GrantEnded.title(), "A client used a lock that it had lost"),

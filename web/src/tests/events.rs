@@ -2,8 +2,8 @@
 
 use super::fake::{answer, get, sample, visit};
 use crate::{Request, Response};
-use leasehold_wire::api::{Code, Journal, JournalEntry, JournalKind, Problem, Time};
-use serde_json::json;
+use leasehold_wire::api::{Code, Journal, JournalEntry, JournalGap, JournalKind, Problem, Time};
+use serde_json::{Value, json};
 
 /// The Journal with one entry whose times are 55 s apart.
 fn journal_with(kind: JournalKind, count: u64) -> String {
@@ -143,6 +143,47 @@ fn a_late_renewal_is_one_row_on_the_page_of_its_lock() {
         _ => sample(call, "pay", 0),
     };
     assert_eq!(visit(get("lock?resource=pay"), api).body.matches("<tr id=\"entry-").count(), 1);
+}
+
+#[test]
+fn a_late_renewal_is_no_attempt_at_a_lock() {
+    let attempts_with = |reason: &str| {
+        let mut entry = JournalEntry::new(JournalKind::Refusal, Time(0));
+        entry.reason = Some(reason.to_owned());
+        let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
+        journal.entries.push(entry);
+        let api = |call: &Request| match call.path.as_str() {
+            "/v1/journal" => answer(&json!(journal)),
+            _ => sample(call, "pay", 0),
+        };
+        visit(get("job?resource=pay"), api).body.matches("<tr id=\"attempt-").count()
+    };
+    // The sample has one grant.
+    assert_eq!(["held", "grant_ended"].map(attempts_with), [2, 1]);
+}
+
+#[test]
+fn a_gap_of_under_a_second_gets_no_notice_on_any_page() {
+    let pages_with_notice = |lost_ms: u64| {
+        let api = |call: &Request| {
+            let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
+            journal.gaps.push(JournalGap::new(Time(0), Time(lost_ms)));
+            let mut response = sample(call, "pay", 0);
+            if call.path == "/v1/journal" {
+                response = answer(&json!(journal));
+            } else if call.path == "/v1/performance" {
+                let mut body: Value = serde_json::from_slice(&response.body).expect("JSON");
+                body["window"]["lost_ms"] = json!([lost_ms]);
+                body["window"]["missing_nodes"] = json!([]);
+                response = answer(&body);
+            }
+            response
+        };
+        let has_notice = |page| visit(get(page), api).body.contains("ome statistics");
+        ["journal", "domains", "job?resource=pay", "client?client_id=pay"].map(has_notice)
+    };
+    assert_eq!(pages_with_notice(999), [false; 4]);
+    assert_eq!(pages_with_notice(1_000), [true; 4]);
 }
 
 #[test]
