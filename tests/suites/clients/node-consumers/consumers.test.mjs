@@ -119,7 +119,10 @@ test("the forms of earlier releases compile with the package and with this TypeS
   const sources = readdirSync(tests).filter((name) => name.startsWith("forms-"));
   for (const source of sources) {
     const text = readFileSync(join(tests, source), "utf8");
-    writeFileSync(join(project, source), text.replace("../src/index.js", "leasehold-client"));
+    const withPackage = text
+      .replace("../src/index.js", "leasehold-client")
+      .replace("../src/testing.js", "leasehold-client/testing");
+    writeFileSync(join(project, source), withPackage);
   }
   compile("--module", "nodenext", "--noEmit", ...sources);
 });
