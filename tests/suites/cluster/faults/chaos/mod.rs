@@ -12,6 +12,7 @@ mod holder;
 mod membership;
 mod mix;
 mod operations;
+mod order;
 mod site;
 mod starts;
 mod storm;
@@ -19,7 +20,7 @@ mod storm;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Files, Server, leasehold_bin, within};
+use leasehold_harness::{Files, Server, leasehold_bin};
 
 use super::trial::{self, Trial, for_each_seed, is_long};
 use super::workload::Workload;
@@ -33,8 +34,6 @@ use storm::{Fault, Storm};
 /// On a busy machine, even a lone command can miss its short time limit. And half of the transfers
 /// name the leader itself.
 const TRIES_ALONE: usize = 10;
-/// A wrong order shows in most of the successions that the checker sees, but not in each.
-const SUCCESSIONS_MIN: u64 = 3;
 
 #[test]
 #[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN, nftables"]
@@ -70,12 +69,8 @@ fn all_work_goes_on_through_every_operation() {
             chaos.set_round_trip(*round_trip);
             chaos.operate(*operation);
         }
-        // On a busy machine, ten seconds can pass between two successions that the checker sees.
         chaos.set_round_trip(Duration::ZERO);
-        within(PATIENCE * 2, "the order of present waiters is judged", || {
-            chaos.calm();
-            (chaos.trial.scene.history.successions() >= SUCCESSIONS_MIN).then_some(())
-        });
+        chaos.assert_order_of_waiters();
     };
     for_each_seed(1, |seed| {
         let mix = Mix { operations: Operation::ALL.into(), ..Mix::of_all_work() };

@@ -262,11 +262,6 @@ impl History {
         lock(&self.waits).views
     }
 
-    /// How often they have shown that a lock changed hands beside a waiter that was present.
-    pub fn successions(&self) -> u64 {
-        lock(&self.waits).successions
-    }
-
     /// A lock that has owed a waiter its answer since before `instant`. Further views decide the case.
     pub fn owing_since(&self, instant: Instant) -> Option<String> {
         lock(&self.waits).owing_since(instant)

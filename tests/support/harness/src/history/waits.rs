@@ -24,9 +24,6 @@ pub(super) struct Waits {
     pub(super) calm: Option<Calm>,
     /// How many have been judged.
     pub(super) views: u64,
-    /// How often two views have shown a new exclusive holder, while the last waiter was a writer that
-    /// was present throughout.
-    pub(super) successions: u64,
     /// That of each lock, since the last time in which there could have been an election.
     last_views: BTreeMap<String, View>,
     open: BTreeMap<u64, Attempt>,
@@ -120,7 +117,6 @@ impl Waits {
             if latest.is_some_and(|latest| view.received - latest >= ELECTION_MIN) {
                 self.last_views.clear();
             }
-            self.successions += u64::from(self.shows_succession(&view, calm));
             found.extend(self.passed(&view, calm));
             found.extend(self.unanswered(&view, calm));
             found.extend(self.jammed(&view, calm));
@@ -136,15 +132,6 @@ impl Waits {
         let is_open = self.open.values().any(|it| it.party.is(waiter) && calm.healed < it.sent);
         let was_present = !waiter.is_absent && view.has_present(waiter);
         attempts == Some(&1) && is_open && was_present
-    }
-
-    fn shows_succession(&self, view: &View, calm: Calm) -> bool {
-        let Some(before) = self.last_views.get(&view.resource) else { return false };
-        let is_new = |holder: &Party| !before.holders.iter().any(|it| it.is(holder));
-        let has_new_writer = view.holders.iter().any(|it| !it.is_shared && is_new(it));
-        // With a reader at the end of the queue, a wrong order can look just like the right one.
-        let last_writer = before.queue.last().filter(|waiter| !waiter.is_shared);
-        has_new_writer && last_writer.is_some_and(|waiter| self.has_stayed(waiter, view, calm))
     }
 
     /// Finds a waiter that has been present since the last view, while a later request got the lock.
@@ -297,21 +284,6 @@ mod tests {
         assert_eq!(breaches_in_a_calm("c", &[(0, "a | b! c"), (4_000, "a | b! c")]), 0);
         assert_eq!(breaches_in_a_calm("c", &[(0, "a | b! c"), (6_000, "a | b! c")]), 1);
         assert_eq!(breaches_in_a_calm("c", &[(0, "| b! c")]), 1);
-    }
-
-    #[test]
-    fn a_succession_needs_a_new_writer_and_a_last_writer_that_has_stayed() {
-        let successions = |last: &str, after: &str| {
-            let history = History::default();
-            history.begin_calm(Instant::now() - BOUND, BOUND);
-            let _attempt = history.attempting(&party(last));
-            breaches(&history, &[(0, &format!("w1 | w2 {last}")), (50, after)]);
-            history.successions()
-        };
-        for (after, count) in [("w2 | w3", 1), ("w1 | w2 w3", 0), ("w2 | w3?", 0), ("w2 |", 0)] {
-            assert_eq!(successions("w3", after), count, "{after}");
-        }
-        assert_eq!(successions("c", "w2 | c"), 0);
     }
 
     #[test]
