@@ -41,15 +41,8 @@ export const mean = (histogram) =>
 /** The leader's copy of a gauge that every node exports. @param {string} gauge */
 export const ofLeader = (gauge) => `max(${gauge} and leasehold_leading == 1)`;
 
-/**
- * The highest value for each `member`. Older releases export it only as `node`, which a target's own
- * `node` turns into `exported_node`: the first of the three counts.
- * @param {string} query
- */
-export function byMember(query) {
-  const joined = `label_join(${query}, "ids", ",", "member", "exported_node", "node")`;
-  return `max by (member) (label_replace(${joined}, "member", "$1", "ids", ",*([^,]+).*"))`;
-}
+/** The highest value for each `member`. @param {string} query */
+export const byMember = (query) => `max by (member) (${query})`;
 
 /**
  * One row with `text` if nodes answer and `query` finds nothing. A panel's own text for no data

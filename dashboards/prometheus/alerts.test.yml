@@ -155,7 +155,7 @@ tests:
     input_series:
       - *up
       - { series: 'leasehold_member_lag_entries{job="leasehold", instance="a", member="3", node="3"}', values: 5000x4 6000x4 stale }
-      - { series: 'leasehold_member_lag_entries{job="leasehold", instance="b", node="3"}', values: _x10 6000x9 0x4 }
+      - { series: 'leasehold_member_lag_entries{job="leasehold", instance="b", member="3", node="3"}', values: _x10 6000x9 0x4 }
       - { series: 'leasehold_members_unreachable{job="leasehold-eu", instance="x"}', values: 1x24 }
     promql_expr_test:
       - { eval_time: 14m, expr: *firing }

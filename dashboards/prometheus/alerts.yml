@@ -83,15 +83,11 @@ groups:
           description: Copies that reach each other grant the same locks. `leasehold attention` has the address.
           runbook_url: docs/runbooks.md#leaseholdduplicatenode
 
-      # Older releases export the member only as `node`, which a target's own `node` turns into
-      # `exported_node`: the first of the three counts. `pod` is dropped, since it is the leader's.
+      # `pod` is dropped, since it is the leader's. The alert has the member's id in `node` too.
       - alert: LeaseholdMemberLagging
         expr: |
           label_join(
-            max by (job, namespace, member) (label_replace(
-              label_join(max_over_time(leasehold_member_lag_entries[1m]), "ids", ",", "member", "exported_node", "node"),
-              "member", "$1", "ids", ",*([^,]+).*"
-            )),
+            max by (job, namespace, member) (max_over_time(leasehold_member_lag_entries[1m])),
             "node", "", "member"
           ) > 5000
           unless on (job, namespace) leasehold_members_unreachable > 0

@@ -76,11 +76,10 @@ tests:
               description: Acquires are refused unless a majority of the voters has space.
               runbook_url: docs/runbooks.md#leaseholddiskfull
 
-  - name: a member lags while the targets have a label node, and the leader gets the release with member
+  - name: a member lags while the targets have a label node
     interval: 1m
     input_series:
-      - { series: 'leasehold_member_lag_entries{job="leasehold", namespace="prod", pod="leasehold-0", instance="10.0.0.1:7070", node="machine", exported_node="3"}', values: 6000x4 stale }
-      - { series: 'leasehold_member_lag_entries{job="leasehold", namespace="prod", pod="leasehold-0", instance="10.0.0.1:7070", node="machine", exported_node="3", member="3"}', values: _x5 6000x9 }
+      - { series: 'leasehold_member_lag_entries{job="leasehold", namespace="prod", pod="leasehold-0", instance="10.0.0.1:7070", node="machine", exported_node="3", member="3"}', values: 6000x14 }
       - { series: 'leasehold_members_unreachable{job="leasehold", namespace="staging", pod="leasehold-0", instance="10.0.0.1:7070"}', values: 1x14 }
     alert_rule_test:
       - eval_time: 10m

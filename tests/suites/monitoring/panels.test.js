@@ -163,18 +163,16 @@ test("a table says that there is nothing only while a node answers", () => {
     assert.equal(panel(title).fieldConfig.defaults.noValue, "No data");
 });
 
-test("panels name the member, in either release and under a target's label node", () => {
+test("panels name the member, also under a target's label node", () => {
   for (const [name, metric, value] of /** @type {const} */ ([
     ["raft: Entries not replicated", "leasehold_member_lag_entries", 20],
     ["raft: Time since last contact", "leasehold_member_answered_timestamp_seconds", 40],
   ])) {
     const input_series = series({
       [`${metric}{member="1", node="1"}`]: "20 20",
-      [`${metric}{member="2", node="machine"}`]: "20 20",
-      [`${metric}{node="3"}`]: "20 20",
-      [`${metric}{exported_node="4", node="machine"}`]: "20 20",
+      [`${metric}{member="2", exported_node="2", node="machine"}`]: "20 20",
     });
-    const rows = Object.fromEntries([1, 2, 3, 4].map((id) => [`{member="${id}"}`, value]));
+    const rows = Object.fromEntries([1, 2].map((id) => [`{member="${id}"}`, value]));
     runScenarios([{ input_series, promql_expr_test: [shows(name, "", "1m", rows)] }]);
   }
 });
