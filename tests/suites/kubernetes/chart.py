@@ -37,8 +37,8 @@ from rig import TOP, get, run, stop, until
 from values import CHART
 
 MANUAL = (TOP / "docs/kubernetes.md").read_text()
-# 0.3.0, the first release with a chart.
-RELEASED = "f674709"
+# The last release, 0.7.0.
+RELEASED = "8eb9c8b4"
 
 
 def manual(language: str, words: str) -> str:
@@ -90,7 +90,6 @@ def an_upgrade_from_the_released_chart_keeps_the_locks() -> None:
     leasehold(f"credential create --role client --scope payments/ --jwt-subject {subject}")
     take_a_lock(pod(1).container)
 
-    helm(f"upgrade leasehold {CHART} --reuse-values --dry-run=server")
     upgrade("--set guard.admissionPolicy=true")
     until_ready()
     leasehold("acquire payments/0", code=75)

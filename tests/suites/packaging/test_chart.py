@@ -1,4 +1,4 @@
-"""Where the chart's nodes get the keys that sign the JWTs of service accounts."""
+"""Where the chart's nodes get the keys for the JWTs of service accounts, and null as a value."""
 
 import re
 import unittest
@@ -77,7 +77,7 @@ class Keys(unittest.TestCase):
         found = sign_in("settings.jwt_ca_file=/ca.pem", issuer="https://a.example", keys="issuer")
         self.assertIn("ca_file", found.settings)
 
-    def test_reused_values_that_lack_it_mean_auto(self) -> None:
+    def test_null_means_auto(self) -> None:
         self.assertEqual(sign_in(issuer=EKS, keys="null"), FROM_ISSUER)
         self.assertEqual(sign_in(keys="null"), FROM_API_SERVER)
 
@@ -87,3 +87,14 @@ class Keys(unittest.TestCase):
 
     def test_a_misspelt_value_is_refused(self) -> None:
         self.assertIn("apiServer", render("serviceAccountSignIn.keys=apiserver", code=1))
+
+
+class Null(unittest.TestCase):
+    def test_a_section_that_is_null_is_named(self) -> None:
+        for section in ["guard", "networkPolicy", "tls"]:
+            with self.subTest(section):
+                self.assertIn(f"missing property '{section}'", render(f"{section}=null", code=1))
+
+    def test_a_switch_that_is_null_is_off(self) -> None:
+        self.assertIn('leasehold/skip-guard: "false"', render("guard.skip=null"))
+        self.assertNotIn("kind: NetworkPolicy", render("networkPolicy.enabled=null"))

@@ -1,5 +1,3 @@
-{{/* `helm upgrade --reuse-values` omits the defaults of values that 0.3.0 lacks, so each of those may be nil. */}}
-
 {{/* The alert rules look for jobs with "leasehold" in their names, and a job is named after its Service. */}}
 {{- define "leasehold.name" -}}
 {{- $name := contains "leasehold" .Release.Name | ternary .Release.Name (printf "%s-leasehold" .Release.Name) -}}

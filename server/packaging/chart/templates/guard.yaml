@@ -16,7 +16,7 @@ The rules are here twice: for Helm, which needs no extra rights, and for the API
 {{- if ne $size $.Values.storage.size }}
 {{- fail (printf "storage.size: a StatefulSet cannot change from %s to %s. See \"Grow the volumes\" in docs/kubernetes.md" $size $.Values.storage.size) }}
 {{- end }}
-{{- if not ($.Values.guard).skip }}
+{{- if not $.Values.guard.skip }}
 {{- $ready := int .status.readyReplicas }}
 {{- $staying := min .spec.replicas $.Values.replicas }}
 {{- $allButOne := sub .spec.replicas 1 }}
@@ -28,7 +28,7 @@ The rules are here twice: for Helm, which needs no extra rights, and for the API
 {{- end }}
 {{- end }}
 
-{{- if (.Values.guard).admissionPolicy }}
+{{- if .Values.guard.admissionPolicy }}
 {{- if semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version }}
 {{- fail (printf "guard.admissionPolicy needs Kubernetes 1.30, and this is %s" .Capabilities.KubeVersion.Version) }}
 {{- end }}

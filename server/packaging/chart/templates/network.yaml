@@ -1,4 +1,4 @@
-{{- if (.Values.networkPolicy).enabled }}
+{{- if .Values.networkPolicy.enabled }}
 {{- $name := include "leasehold.name" . }}
 {{- $nodes := dict "matchLabels" (include "leasehold.nodes" . | fromYaml) | toJson }}
 {{- $release := dict "matchLabels" (include "leasehold.labels" . | fromYaml) | toJson }}

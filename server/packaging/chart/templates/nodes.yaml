@@ -57,7 +57,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "leasehold.nodes" . | nindent 4 }}
   annotations:
-    leasehold/skip-guard: {{ (.Values.guard).skip | default false | quote }}
+    leasehold/skip-guard: {{ .Values.guard.skip | default false | quote }}
     # As it was typed: the API server rewrites the quantity in the claim template.
     leasehold/storage-size: {{ quote .Values.storage.size }}
 spec:
