@@ -138,6 +138,7 @@ CATALOG_ROUTES = [
     *["/v1/credentials", "/v1/policies", "/v1/bindings", "/v1/bindings/short"],
     *["/v1/bindings/pools", "/v1/domains?domain=payments"],
 ]
+COUNTED_BINDINGS = ["/v1/bindings/ticket", "/v1/bindings/trial"]
 # These fields describe the moment or the process, and not the stored data.
 FLEETING = {
     *["earliest_end_in_ms", "expires_in_ms", "latest_end_in_ms", "valid_for_ms", "waiting_ms"],
@@ -516,7 +517,18 @@ def record_journal(node: Node, into: Path) -> None:
     answers[route] = {"acquire": {"total": node.call(route)["acquire"]["total"]}}
     route = f"/v1/refusals?{period}"
     answers[route] = {"domains": node.call(route)["domains"]}
+    route = f"/v1/verdicts?{period}"
+    answers[route] = {"bindings": node.call(route)["bindings"]}
     write_json(into / "journal.json", answers)
+    counts = {path: node.call(path)["activity"]["verdicts"] for path in COUNTED_BINDINGS}
+    write_json(into / "verdicts.json", counts)
+
+
+def make_verdicts(node: Node) -> None:
+    """Gives the journal verdicts of an enforced binding, and of a binding in shadow mode."""
+    token = node.acquire("changes/2", "careful", metadata={"ticket": "12"})
+    node.release("changes/2", token)
+    run_job(node, "reports/1")
 
 
 def copy_data(data_dir, into):
@@ -554,6 +566,7 @@ def record_single(proxy, into):
         # A crash loses the journal's last minute, so these come after it.
         make_history(node, 1)
         make_refusals(node)
+        make_verdicts(node)
         make_failed_accesses(node, secrets)
         record_journal(node, into)
         answers = {path: node.call(path) for path in LOCK_ROUTES}
