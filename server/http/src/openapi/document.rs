@@ -45,23 +45,12 @@ pub(super) fn build<'r>(routes: impl Iterator<Item = &'r Route>) -> Value {
         "security": [{}, { "bearer": [] }],
         "paths": paths,
         "components": {
-            "schemas": components(schemas),
+            "schemas": schemas.into_components(),
             "securitySchemes": { "bearer": { "type": "http", "scheme": "bearer" } },
         },
     });
     examples::add_to(&mut document);
     document
-}
-
-/// Release 0.4.0 called the grant of a batch `Grant2`, and generated clients may import that name.
-fn components(schemas: Schemas) -> Map<String, Value> {
-    let mut all = schemas.into_components();
-    if let Some(mut alias) = all.get("Grant").cloned() {
-        alias["description"] = "A deprecated alias of `Grant`.".into();
-        alias["deprecated"] = true.into();
-        all.insert("Grant2".to_owned(), alias);
-    }
-    all
 }
 
 fn operation(route: &Route, tag: &str, problem: &Value, schemas: &mut Schemas) -> Value {

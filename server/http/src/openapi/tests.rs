@@ -194,7 +194,7 @@ fn what_any_node_may_answer_is_listed_everywhere() {
     let reads = || {
         vec![
             Failure::NoLeader,
-            Failure::NotReady,
+            Failure::CommandVersionTooLow { needs: 8, command_version: 7 },
             Failure::Overloaded,
             Failure::ShuttingDown,
             Failure::DeadlinePassed,
@@ -300,22 +300,28 @@ fn names(document: &Value) -> BTreeMap<String, BTreeSet<String>> {
     names
 }
 
+/// The names and fields of the last release's document. Each line has a name, and then its parts.
+const RELEASED: &str = include_str!("../../../../tests/data/openapi-0.7.0.txt");
+
+/// What has been removed on purpose since that release. The changelog says what to use instead.
+const REMOVED: [&str; 4] =
+    ["Grant2", "Lock.holder_principals", "LockSummary.holder_principals", "Why.holder_principals"];
+
 #[test]
-fn no_released_name_or_field_has_left() {
+fn no_released_name_or_field_has_left_by_accident() {
     let today = names(&served());
-    let releases = [
-        include_str!("../../../../tests/data/openapi-0.4.0.txt"),
-        include_str!("../../../../tests/data/openapi-0.5.0.txt"),
-        include_str!("../../../../tests/data/openapi-0.6.0.txt"),
-    ];
-    for line in releases.into_iter().flat_map(str::lines) {
+    let mut missing = BTreeSet::new();
+    for line in RELEASED.lines() {
         let mut words = line.split(' ');
         let name = words.next().expect("a name");
-        let parts = today.get(name).unwrap_or_else(|| panic!("{name} has left"));
-        for part in words {
-            assert!(parts.contains(part), "{part} has left {name}");
-        }
+        let Some(parts) = today.get(name) else {
+            missing.insert(name.to_owned());
+            continue;
+        };
+        let gone = words.filter(|part| !parts.contains(*part));
+        missing.extend(gone.map(|part| format!("{name}.{part}")));
     }
+    assert_eq!(missing, BTreeSet::from(REMOVED.map(str::to_owned)));
 }
 
 /// The generator numbers a second type that has the name of another.
