@@ -3,7 +3,7 @@
 use crate::duration::human;
 use crate::output::escape;
 use crate::{exit, holder};
-use leasehold_client::api::Error;
+use leasehold_client::Error;
 use leasehold_wire::api::{Code, Problem};
 use serde_json::json;
 use std::io;
@@ -162,13 +162,6 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self::Service(Box::new(error))
-    }
-}
-
-/// The calls whose types have never grown exist only with the released error.
-impl From<leasehold_client::Error> for Failure {
-    fn from(error: leasehold_client::Error) -> Self {
-        Error::from(error).into()
     }
 }
 

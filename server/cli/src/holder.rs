@@ -13,9 +13,8 @@ pub(crate) fn label(client_id: &str, principal: Option<&str>) -> String {
     }
 }
 
-/// The label of a holder. A server of release 0.4.0 has its principal only in a `listed` one.
-pub(crate) fn label_of(holder: &Holder<'_>, listed: Option<&String>) -> String {
-    label(&holder.client_id, holder.principal.as_deref().or(listed.map(String::as_str)))
+pub(crate) fn label_of(holder: &Holder<'_>) -> String {
+    label(&holder.client_id, holder.principal.as_deref())
 }
 
 /// `w1 (payments) waits for invoice/42`
@@ -41,7 +40,7 @@ pub(crate) fn note_of(holder: &Holder<'_>) -> String {
 /// `w1 (payments) from 10.0.0.7`
 pub(crate) fn name(holder: &Holder<'_>) -> String {
     let from = holder.address.as_deref().map(|at| format!(" from {}", escape(at)));
-    format!("{}{}", escape(&label_of(holder, None)), from.unwrap_or_default())
+    format!("{}{}", escape(&label_of(holder)), from.unwrap_or_default())
 }
 
 /// All that is known of a holder beside its name.

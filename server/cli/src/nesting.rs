@@ -6,8 +6,7 @@
 use crate::notice;
 use crate::output::escape;
 use crate::service::FAIL_FAST;
-use leasehold_client::Client;
-use leasehold_client::api::Error;
+use leasehold_client::{Client, Error};
 use leasehold_wire::api::{Code, CycleStep, Grant, Holder, Mode, Problem};
 use rustix::io::Errno;
 use rustix::process::{Pid, getpid, test_kill_process};
@@ -93,7 +92,7 @@ pub(crate) async fn check(
     let mut held = Vec::new();
     for outer in inherited() {
         // The acquire that follows retries for longer and reports the error.
-        let Ok(lock) = client.api().lock(&outer.resource).await else { break };
+        let Ok(lock) = client.lock(&outer.resource).await else { break };
         if !lock.holders.iter().any(|holder| outer.is(holder)) {
             continue;
         }

@@ -103,17 +103,11 @@ struct List<'a> {
 }
 
 impl List<'_> {
-    /// The next page that has items, or the last page. An older server sends empty pages in the
-    /// middle of a list.
     async fn next<T: DeserializeOwned>(&mut self) -> Result<Reply<Page<'static, T>>, Failure> {
-        loop {
-            let page = [("limit", Some(self.limit.as_str())), ("cursor", self.cursor.as_deref())];
-            let query: Vec<_> = self.query.iter().copied().chain(page).collect();
-            let reply = self.service.get::<Page<'static, T>>(self.path, &query).await?;
-            self.cursor = reply.value.next_cursor.as_deref().map(str::to_owned);
-            if !reply.value.items.is_empty() || self.cursor.is_none() {
-                return Ok(reply);
-            }
-        }
+        let page = [("limit", Some(self.limit.as_str())), ("cursor", self.cursor.as_deref())];
+        let query: Vec<_> = self.query.iter().copied().chain(page).collect();
+        let reply = self.service.get::<Page<'static, T>>(self.path, &query).await?;
+        self.cursor = reply.value.next_cursor.as_deref().map(str::to_owned);
+        Ok(reply)
     }
 }

@@ -4,8 +4,7 @@ use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::{args, notice};
 use clap::{Arg, ArgMatches, Args as _, Command};
-use leasehold_client::api::Error;
-use leasehold_client::{Answer, BootInstant, Builder, Client};
+use leasehold_client::{Answer, BootInstant, Builder, Client, Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -212,7 +211,7 @@ impl Service {
     ) -> Result<Reply<T>, Failure> {
         let query: Vec<(&str, &str)> =
             query.iter().filter_map(|(name, value)| Some((*name, (*value)?))).collect();
-        parse(self.client.api().get(path, &query).await)
+        parse(self.client.get(path, &query).await)
     }
 
     /// Posts an idempotent request.
@@ -221,7 +220,7 @@ impl Service {
         path: &str,
         body: &impl Serialize,
     ) -> Result<Reply<T>, Failure> {
-        parse(self.client.api().post(path, body).await)
+        parse(self.client.post(path, body).await)
     }
 
     /// Prints the service's JSON unchanged, or the result of `human`.
@@ -320,8 +319,7 @@ fn url(typed: &str) -> String {
 }
 
 /// A file or a header that is wrong is a wrong use of the command.
-fn of_setting(error: impl Into<Error>) -> Failure {
-    let error: Error = error.into();
+fn of_setting(error: Error) -> Failure {
     match error.problem().and_then(|problem| problem.field.as_deref()) {
         Some("credential" | "ca_file" | "certificate" | "header") => {
             Failure::Usage(error.to_string())

@@ -2,8 +2,7 @@
 
 use crate::duration::human;
 use crate::{args, holder, notice};
-use leasehold_client::Client;
-use leasehold_client::api::Error;
+use leasehold_client::{Client, Error};
 use leasehold_wire::api::Lock;
 use std::future::pending;
 use std::time::Duration;
@@ -70,8 +69,8 @@ pub(crate) fn for_service(client: &Client) -> String {
 pub(crate) async fn for_lock(client: &Client, resource: &str, wait: Duration) -> String {
     let waiting = format!("waiting up to {} for {resource}", human(args::ms(wait)));
     let client = &client.with_budget(LOOKUP).failing_fast(Duration::ZERO);
-    let why = client.api().why(resource, client.client_id());
-    let (lock, why) = tokio::join!(client.api().lock(resource), why);
+    let why = client.why(resource, client.client_id());
+    let (lock, why) = tokio::join!(client.lock(resource), why);
     let left = why.ok().and_then(|why| why.predicted_wait_ms);
     // Whole seconds: it is an estimate.
     let left = left.map(|ms| format!("; about {} to go", human(ms.div_ceil(1_000).max(1) * 1_000)));

@@ -258,9 +258,9 @@ fn a_holder_is_shown_with_its_principal() {
     pay.at(&server).acquire(&ask("pay/1", "w", HOUR_MS)).ok();
     let mut reader = on_call.at(&server);
     for (path, field) in [
-        ("lock?resource=pay/1", "/holder_principals/0"),
-        ("lock/why?resource=pay/1&client_id=x", "/holder_principals/0"),
-        ("locks", "/items/0/holder_principals/0"),
+        ("lock?resource=pay/1", "/holders/0/principal"),
+        ("lock/why?resource=pay/1&client_id=x", "/holders/0/principal"),
+        ("locks", "/items/0/holders/0/principal"),
         ("leases", "/items/0/principal"),
     ] {
         let answer = reader.get(&format!("/v1/{path}")).ok();

@@ -127,7 +127,6 @@ const PAGES_WITH_A_PERIOD = {
   "": {},
   journal: {},
   performance: {},
-  shedding: {},
   "stale-holders": {},
   domain: { domain: HOSTILE },
   lock: { resource },

@@ -74,7 +74,7 @@ for (const js of [true, false]) {
     assert.equal(await ask(`busy/${js}`, "latecomer"), "held");
 
     // A node shares the figures of a period for a moment, and the test before has read the default.
-    const page = await open(t, node.ui("shedding?window_ms=300000"), { js });
+    const page = await open(t, node.ui("performance?window_ms=300000"), { js });
     await shows(page, "Lock held");
     const series = page.locator("#refusals .chart-legend li[class^=series]");
     assert.deepEqual(await series.allInnerTexts(), ["Denied by policy"]);

@@ -36,7 +36,6 @@ const lists = [
   "leases",
   "history",
   "performance",
-  "shedding",
   "domains",
   "policies",
   "cluster",

@@ -71,7 +71,7 @@ pub(super) async fn read<'a>(cx: &Context<'_>, domain: &str) -> Block<Holders<'a
     let standbys = queued(elections.iter());
 
     any.items.sort_by_key(|lock| (lock.election, lock.holders.first().map(|it| it.token)));
-    // A leader of release 0.4.0 knows no kinds.
+    // Sorting is slow on a large cluster. If it fails, the unsorted lists still fill the rows.
     let candidates = [awaited.unwrap_or(queues).items, items(oldest), any.items];
     let mut locks: Vec<LockSummary<'a>> = Vec::new();
     for lock in candidates.into_iter().flatten() {

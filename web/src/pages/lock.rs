@@ -71,15 +71,12 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let rows = if chosen.is_some() { PERIOD_ROWS } else { TIMELINE_ROWS };
     let journal = period.get(cx, "/v1/journal").pass(&["resource", "client_id"]);
     let journal = journal.query("kind", format!("stale_holder,{REFUSALS}"));
-    let (mut lock, timeline, journal, bindings) = join!(
+    let (lock, timeline, journal, bindings) = join!(
         get("/v1/lock").send::<api::Lock<'_>>(),
         Grants::read(cx, &["resource"], period, rows),
         journal.query("limit", TIMELINE_ROWS).send(),
         policies::covering(cx, resource),
     );
-    if let Ok(lock) = &mut lock {
-        name_principals(&mut lock.holders, &lock.holder_principals);
-    }
     let client = match (&lock, cx.value("client_id")) {
         (Err(failure), _) if failure.status == 400 => return Err(failure.clone()),
         (Ok(lock), "") => lock.queue.first().map_or("", |waiter| &waiter.client_id),
@@ -117,13 +114,6 @@ async fn waits_of<'a>(cx: &Context<'_>, client: &str) -> Vec<api::LockSummary<'a
             && it.holders.iter().all(|holder| holder.client_id != client)
     });
     locks
-}
-
-/// A leader of release 0.4.0 has the principals of holders only in a list beside them.
-pub(super) fn name_principals(holders: &mut [api::Holder<'_>], listed: &[String]) {
-    for (holder, principal) in holders.iter_mut().zip(listed) {
-        holder.principal.get_or_insert_with(|| principal.clone().into());
-    }
 }
 
 /// The wait of a new request, and a typical hold.

@@ -28,14 +28,11 @@ impl Locks<'_> {
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
     let call = cx.get("/v1/locks").pass(FILTERS).pass(&["sort"]);
-    let (mut locks, attention) = join!(
+    let (locks, attention) = join!(
         call.list::<api::LockSummary<'_>>(),
         cx.get("/v1/attention").send_hurried::<api::Attention<'_>>(),
     );
     let concerns = attention.map(|attention| attention.items).unwrap_or_default();
-    for lock in locks.iter_mut().flat_map(|list| &mut list.items) {
-        super::lock::name_principals(&mut lock.holders, &lock.holder_principals);
-    }
     let order = if cx.has_any(&["client_id"]) { "Unsorted" } else { "Name" };
     cx.page(Locks { cx, locks, concerns, order, filtered: cx.has_any(FILTERS) })
 }

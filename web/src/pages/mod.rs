@@ -128,7 +128,6 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "job"               View   Viewer   history     attempts::page;
     "journal"           View   Viewer   journal     journal::page;
     "performance"       View   Viewer   performance performance::page;
-    "shedding"          View   Viewer   performance performance::refusals;
     "domains"           View   Viewer   domains     domains::list;
     "domain"            View   Viewer   domains     domain::page;
     "set-domain"        Form   Admin    domains     domains::set;

@@ -4,7 +4,6 @@ use super::figures::Figures;
 use super::period::{HOUR_MS, Period};
 use super::prelude::*;
 use super::{entries, gate, shedding};
-use crate::Response;
 use crate::chart::{Chart, Frame, Kind, Series};
 use crate::format::Unit;
 use api::{Percentiles, Performance, RefusalKind, Stage, Window};
@@ -43,18 +42,6 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let operations = timings.map(operations).unwrap_or_default();
     let stages = timings.map(stages).unwrap_or_default();
     cx.page(Page { cx, period, figures, admission, is_recent, operations, stages })
-}
-
-/// The address `shedding` shows this page, unless it asks for single refusals.
-pub(super) async fn refusals(cx: &Context<'_>) -> Reply {
-    if cx.has_any(&["resource", "client_id", "kind"]) {
-        let kinds = cx.value("kind").parse().map_or(entries::REFUSALS, |it| journal_kinds(&it));
-        return Ok(Response::redirect(cx.here().to("journal").with("kind", kinds)));
-    }
-    if cx.has_any(&["policy"]) {
-        return Ok(Response::redirect(cx.timed("policy").with("name", cx.value("policy"))));
-    }
-    page(cx).await
 }
 
 /// The Journal's filter for a kind of refusal.

@@ -45,9 +45,8 @@ fn the_period_and_the_gaps_are_shown() {
 }
 
 #[test]
-fn counts_pass_for_complete_only_if_the_leader_says_so() {
+fn counts_without_a_gap_get_no_warning() {
     let warns = |page: String| page.contains("may be incomplete");
-    assert_eq!(pages(None).map(warns), [true; 4]);
     assert_eq!(pages(Some(&Coverage::default())).map(warns), [false; 4]);
 }
 

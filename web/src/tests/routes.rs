@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 const MARKUP: &str = ODD_NAMES[1];
 const REASON: &str = "the \"job\" is <odd>";
-/// With the name of a lock, these redirect.
-const FILTERS_OF_THE_JOURNAL: [&str; 2] = ["shedding", "stale-holders"];
+/// This address redirects to the Journal.
+const FILTER_OF_THE_JOURNAL: &str = "stale-holders";
 
 /// Fields that satisfy every page.
 fn fields(name: &str) -> Vec<(&str, &str)> {
@@ -76,7 +76,7 @@ fn every_page_shows_any_answer_as_text_and_changes_nothing() {
         assert_sound(route.name, &page);
         assert!(page.writes().is_empty(), "{}", route.name);
         assert_eq!(page.body.lines().find(|line| line.contains("cannot be read")), None);
-        let status = if FILTERS_OF_THE_JOURNAL.contains(&route.name) { 303 } else { 200 };
+        let status = if route.name == FILTER_OF_THE_JOURNAL { 303 } else { 200 };
         // The fake has no OpenAPI document.
         assert!(
             page.status == status || seed > 0 || route.name == "api",
@@ -97,7 +97,7 @@ fn every_page_says_that_the_api_failed() {
         (problem(403, Code::Forbidden), "It went"),
         (Response::new(200, "text/html", "<odd>"), "cannot be read"),
     ] {
-        for route in ROUTES.iter().filter(|it| !FILTERS_OF_THE_JOURNAL.contains(&it.name)) {
+        for route in ROUTES.iter().filter(|it| it.name != FILTER_OF_THE_JOURNAL) {
             let page = visit(get(url(route.name, &fields(MARKUP))), |_| response.clone());
             assert_sound(route.name, &page);
             let reads_nothing =

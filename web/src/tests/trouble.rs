@@ -40,7 +40,7 @@ fn assert_shows(page: &str, forbidden: &[&str], phrases: &[&str]) {
 
 #[test]
 fn a_share_and_a_rate_agree_with_their_count_beside_a_crash() {
-    for page in ["", "performance", "shedding", "domain?domain=pay"] {
+    for page in ["", "performance", "domain?domain=pay"] {
         assert_shows(page, &[], &["Shed: 100", "88.5% of requests · 2.00/s"]);
         assert_eq!(visit(get(page), troubled).body.matches("statistics are missing").count(), 1);
     }
@@ -96,14 +96,8 @@ fn only_a_domain_without_settings_may_be_counted_among_the_others() {
 }
 
 #[test]
-fn a_search_for_single_refusals_leads_to_the_journal() {
-    let page = visit(get("shedding?client_id=a&window_ms=60000&kind=policy"), troubled);
-    assert_eq!(page.header("location"), "journal?client_id=a&window_ms=60000&kind=denial");
-}
-
-#[test]
 fn the_colour_of_a_refusal_goes_by_its_kind() {
-    assert_shows("shedding", &[], &[r#"<li class="series-shed">Shed</li>"#]);
+    assert_shows("performance", &[], &[r#"<li class="series-shed">Shed</li>"#]);
 }
 
 #[test]

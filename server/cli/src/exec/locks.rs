@@ -2,9 +2,8 @@
 
 use super::renewal::{self, News};
 use crate::notice;
-use leasehold_client::api::Error;
 use leasehold_client::renewal::{Linger, Renewal, Renewer};
-use leasehold_client::{Answer, BootInstant, Client};
+use leasehold_client::{Answer, BootInstant, Client, Error};
 use leasehold_wire::api::{Code, Grant, Problem};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};

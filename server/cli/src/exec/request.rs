@@ -7,8 +7,7 @@ use super::terminal;
 use crate::duration::human;
 use crate::service::FAIL_FAST;
 use crate::{args, waiting};
-use leasehold_client::api::Error;
-use leasehold_client::{Acquire, Client, new_request_id};
+use leasehold_client::{Acquire, Client, Error, new_request_id};
 use leasehold_wire::api::{Code, Grant, Mode, Problem};
 use rustix::process::{Signal, WaitOptions, wait};
 use std::time::{Duration, Instant};
@@ -83,7 +82,7 @@ impl LockRequest<'_> {
         locks: &mut Locks,
         signals: &mut Signals,
     ) -> Result<WaitOutcome, Error> {
-        let mut granted = Box::pin(self.request(client).wait(self.wait).api().grant());
+        let mut granted = Box::pin(self.request(client).wait(self.wait).grant());
         loop {
             let signal = tokio::select! {
                 // A grant is of no use if an earlier lock is lost by then.

@@ -38,7 +38,7 @@ struct Difference {
 }
 
 pub(super) async fn export(service: &Service) -> Result<(), Failure> {
-    let all = service.client.api().bindings().all().await?;
+    let all = service.client.bindings().all().await?;
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| !one.read_only);
     if !others.is_empty() {
         let names: Vec<_> = others.iter().map(|one| &*one.name).collect();
@@ -64,7 +64,7 @@ pub(super) async fn export(service: &Service) -> Result<(), Failure> {
 pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failure> {
     let Apply { file: path, reason, .. } = given;
     let declared = file::read(path, UNCHANGED)?;
-    let all = service.client.api().bindings().all().await?;
+    let all = service.client.bindings().all().await?;
     let wanted = check_all(declared, &all, service).await?;
     let old = |name: &str| all.iter().find(|one| one.name == name);
     let mut steps: Vec<_> =
@@ -126,9 +126,7 @@ async fn make(
 ) -> Result<String, Failure> {
     let revision = old.map(|old| old.current.revision);
     if let Some(new) = new {
-        return Ok(render::changed(
-            &bindings::set(service, name, new, old, revision, reason).await?,
-        ));
+        return Ok(render::changed(&bindings::set(service, name, new, revision, reason).await?));
     }
     service.client.delete_binding(name, revision.unwrap_or_default(), reason).await?;
     Ok(format!("the binding {name} is deleted"))
@@ -168,7 +166,7 @@ async fn checked(
     if !is_unchanged && binding.mode != Some(BindingMode::Off) {
         let request = PolicyRequest { resource: "a".into(), ..PolicyRequest::default() };
         let test = TestPolicy::new(request, binding.settings.clone());
-        service.client.api().test_policy(&binding.policy, version.version, &test).await?;
+        service.client.test_policy(&binding.policy, version.version, &test).await?;
     }
     Ok(binding)
 }

@@ -173,7 +173,7 @@ pub struct LocalPolicy {
     #[command(flatten)]
     pub(super) settings: SettingFlags,
     /// Use the higher limits for large policies, as `serve --large-policies` does
-    #[arg(long, alias = "large-policies")]
+    #[arg(long)]
     pub large: bool,
 }
 

@@ -17,7 +17,7 @@ pub(super) async fn bind(
     service: &Service,
 ) -> Result<(), Failure> {
     let name = given.target.binding.as_str();
-    let old = versions::if_found(service.client.api().binding(name).await)?;
+    let old = versions::if_found(service.client.binding(name).await)?;
     // Only a new binding gets its policy from a rule, so that none replaces another policy unasked.
     let has_rules = !RuleSet::of_flags(line)?.is_empty();
     let cel = Named { name: rules::POLICY.to_owned(), version: None };
@@ -60,7 +60,7 @@ pub(super) async fn switch(
     service: &Service,
     mode: BindingMode,
 ) -> Result<(), Failure> {
-    let old = service.client.api().binding(&given.binding).await?.value;
+    let old = service.client.binding(&given.binding).await?.value;
     put(given, service, &in_mode(&old, mode), Some(&old)).await
 }
 
@@ -85,7 +85,7 @@ async fn put(
     {
         return service.output.show(old, render::unchanged);
     }
-    let now = set(service, &given.binding, new, old, expected, given.reason.text()).await?;
+    let now = set(service, &given.binding, new, expected, given.reason.text()).await?;
     // Whom shadow mode would have refused is the last thing to know before it counts.
     let was_in_shadow = |old: &&Binding| {
         old.current.mode == BindingMode::Shadow && *new == in_mode(old, BindingMode::Enforce)
@@ -100,28 +100,21 @@ async fn put(
     })
 }
 
-/// Sends newer fields only if they change: a server of an earlier release would refuse them.
 pub(super) async fn set(
     service: &Service,
     name: &str,
     new: &SetBinding,
-    old: Option<&Binding>,
     expected: Option<u64>,
     reason: Option<&str>,
 ) -> Result<Binding, Failure> {
-    let (mut new, old) = (new.clone(), old.map(|old| &old.current));
-    new.except.take_if(|except| **except == *old.map_or(&[][..], |old| &old.except));
-    new.count_by.take_if(|by| *by == old.map(|old| old.count_by).unwrap_or_default());
-    new.on_turn.take_if(|on_turn| *on_turn == old.is_none_or(|old| old.on_turn));
-    let answer = service.client.api().set_binding(name, &new, expected, reason).await;
+    let answer = service.client.set_binding(name, new, expected, reason).await;
     Ok(answer.map_err(|error| point_at_mistakes(error.into(), &new.settings))?.value)
 }
 
 pub(super) async fn roll_back(given: &Rollback, service: &Service) -> Result<(), Failure> {
     let Target { binding, reason, .. } = &given.target;
     let expected = expected(&given.target, service).await?;
-    let now =
-        service.client.api().roll_back_binding(binding, given.to, expected, reason.text()).await?;
+    let now = service.client.roll_back_binding(binding, given.to, expected, reason.text()).await?;
     service.output.show(&now.value, render::binding)
 }
 
@@ -136,6 +129,6 @@ pub(super) async fn unbind(given: &Target, service: &Service) -> Result<(), Fail
 async fn expected(given: &Target, service: &Service) -> Result<u64, Failure> {
     match given.if_revision {
         Some(revision) => Ok(revision),
-        None => Ok(service.client.api().binding(&given.binding).await?.current.revision),
+        None => Ok(service.client.binding(&given.binding).await?.current.revision),
     }
 }

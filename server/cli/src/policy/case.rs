@@ -10,7 +10,7 @@ use leasehold_wire::api::{Binding, DeniedRequest};
 use serde_json::json;
 
 pub(super) async fn print(given: &Case, service: &Service) -> Result<(), Failure> {
-    let binding = service.client.api().binding(&given.binding).await?.value;
+    let binding = service.client.binding(&given.binding).await?.value;
     let denial = find(&binding, given.id.as_deref())?;
     if denial.redacted {
         notice::warning("a part of the input is redacted, so the test may give another verdict");

@@ -50,7 +50,7 @@ pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let command: Remote = parsed(given)?;
     // Rules and their messages are paired by their positions, which only the matches have.
     let line = given.subcommand().map_or(given, |(_, line)| line);
-    let done = match &command {
+    match &command {
         Remote::Push(given) => versions::push(given, service).await,
         Remote::Pull(given) => versions::pull(given, service).await,
         Remote::List => versions::list(service).await,
@@ -65,6 +65,5 @@ pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
         Remote::Unbind(given) => bindings::unbind(given, service).await,
         Remote::Apply(given) => apply::apply(given, service).await,
         Remote::Export => apply::export(service).await,
-    };
-    done.map_err(versions::with_upgrade_hint)
+    }
 }

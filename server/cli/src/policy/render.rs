@@ -230,9 +230,7 @@ fn more_refused(covered: Option<&Coverage>) -> u64 {
 
 /// Since when shadow mode counts, and a line for each thing that it may have missed.
 fn coverage(covered: Option<&Coverage>) -> String {
-    let Some(covered) = covered else {
-        return "Incomplete: The leader runs an earlier release, and counts only what it evaluated itself.".into();
-    };
+    let Some(covered) = covered else { return String::new() };
     let word = if covered.gaps.is_empty() { "Complete" } else { "Counted" };
     let since = covered.since.map(|time| format!("{word} since {time} ({}).", when::ago(time)));
     let gaps = covered.gaps.iter().map(|gap| format!("Incomplete: {}", escape(&gap.message)));

@@ -8,8 +8,7 @@ use crate::notice;
 use crate::output::escape;
 use crate::service::Service;
 use clap::ArgMatches;
-use leasehold_client::Answer;
-use leasehold_client::api::Error;
+use leasehold_client::{Answer, Error};
 use leasehold_wire::api::{Backtest, Code, PolicyVersion, Problem};
 use serde_json::json;
 use std::fs::File;
@@ -18,7 +17,7 @@ use std::io::Write as _;
 pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Failure> {
     let name = given.name.as_str();
     // A quick read first, so that a long compile is not announced as a service that is down.
-    if_found(service.client.api().binding(name).await)?;
+    if_found(service.client.binding(name).await)?;
     let wasm = match &given.file {
         Some(path) => input::wasm(path)?,
         None => {
@@ -32,21 +31,7 @@ pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Fa
         }
     };
     let pushed = service.client.upload_policy(name, wasm, given.reason.text()).await?;
-    let mut remark = "";
-    if !pushed.created {
-        let newest = find(service, &Named { name: name.to_owned(), version: None }).await?.version;
-        let same = pushed.version;
-        // A leader of release 0.5.0 does not make it the newest.
-        if newest != same {
-            notice::warning(&format!(
-                "this file was already uploaded as {name}@{same}, so the newest version is still \
-                 {name}@{newest}; to use this file, run `leasehold policy bind BINDING --policy \
-                 {name}@{same}`"
-            ));
-        } else {
-            remark = "\nIt is now the newest version.";
-        }
-    }
+    let remark = if pushed.created { "" } else { "\nIt is now the newest version." };
     service.output.show(&pushed.value, |pushed| render::uploaded(pushed) + remark)
 }
 
@@ -67,11 +52,8 @@ pub(super) async fn pull(given: &args::Pull, service: &Service) -> Result<(), Fa
 
 pub(super) async fn list(service: &Service) -> Result<(), Failure> {
     let policies = service.client.policies().all().await?;
-    let bindings = service.client.api().bindings().all().await?;
-    let ready = match service.client.ready_policies().all().await.map_err(Error::from) {
-        Err(error) if is_no_route(&error) => Vec::new(),
-        ready => ready?,
-    };
+    let bindings = service.client.bindings().all().await?;
+    let ready = service.client.ready_policies().all().await?;
     let all = json!({"policies": policies, "ready": ready, "bindings": bindings});
     service.output.show(&all, |_| render::overview(&[policies, ready].concat(), &bindings))
 }
@@ -79,7 +61,7 @@ pub(super) async fn list(service: &Service) -> Result<(), Failure> {
 /// A policy and a binding may have the same name.
 pub(super) async fn show(name: &str, service: &Service) -> Result<(), Failure> {
     let policy = if_found(service.client.policy(name).await)?;
-    let binding = if_found(service.client.api().binding(name).await)?;
+    let binding = if_found(service.client.binding(name).await)?;
     let mut parts: Vec<_> =
         policy.iter().map(render::policy).chain(binding.iter().map(render::history)).collect();
     if parts.is_empty() {
@@ -116,7 +98,7 @@ pub(super) async fn backtest(
     let candidate = find(service, named).await?;
     let binding = given.binding.clone();
     let bound = match &binding {
-        Some(name) => Some(service.client.api().binding(name).await?.value.current),
+        Some(name) => Some(service.client.binding(name).await?.value.current),
         None => None,
     };
     // The same settings that `bind` would keep.
@@ -126,7 +108,7 @@ pub(super) async fn backtest(
     let settings = input::settings(line, &candidate.about, kept)?;
     let pattern = given.pattern.clone();
     let request = Backtest { binding, pattern, settings: Some(settings.clone()) };
-    let tested = service.client.api().backtest(&named.name, candidate.version, &request).await;
+    let tested = service.client.backtest(&named.name, candidate.version, &request).await;
     let tested = tested.map_err(|error| point_at_mistakes(error.into(), &settings))?;
     if tested.redacted > 0 {
         let count = tested.redacted;
@@ -169,28 +151,18 @@ pub(super) async fn find(service: &Service, named: &Named) -> Result<PolicyVersi
     })
 }
 
-pub(super) fn if_found<T>(answer: Result<Answer<T>, impl Into<Error>>) -> Result<Option<T>, Error> {
-    match answer.map_err(Into::<Error>::into) {
+pub(super) fn if_found<T>(answer: Result<Answer<T>, Error>) -> Result<Option<T>, Error> {
+    match answer {
         Err(error) if error.code() == Some(Code::NotFound) && !is_no_route(&error) => Ok(None),
         other => other.map(|answer| Some(answer.value)),
     }
 }
 
-/// Only the text tells an unknown route from an unknown name.
+/// Whether the server's URL is wrong. Only the text tells an unknown route from an unknown name.
 fn is_no_route(error: &Error) -> bool {
     error
         .problem()
         .is_some_and(|problem| problem.detail.starts_with("there is nothing at this address"))
-}
-
-/// Explains the answer of a server that has no routes for policies.
-pub(super) fn with_upgrade_hint(failure: Failure) -> Failure {
-    match failure {
-        Failure::Service(error) if is_no_route(&error) => not_found(
-            "this server does not support policies: upgrade every node, or check the URL".into(),
-        ),
-        other => other,
-    }
 }
 
 pub(super) fn not_found(detail: String) -> Failure {
@@ -202,12 +174,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_unknown_route_hints_at_an_upgrade() {
+    fn a_wrong_url_is_not_taken_for_an_unknown_name() {
         let found = |detail: &'static str| {
             if_found::<()>(Err(Error::from(Problem::new(404, Code::NotFound, detail))))
         };
         assert_eq!(found("there is no binding `b`"), Ok(None));
-        let error = found("there is nothing at this address").expect_err("no route");
-        assert!(with_upgrade_hint(error.into()).detail().contains("upgrade"));
+        assert!(found("there is nothing at this address").is_err());
     }
 }

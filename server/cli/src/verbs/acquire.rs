@@ -106,7 +106,7 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
         request = request.holding_token(resource, *token);
     }
     let line = async { Some(waiting::for_lock(client, resource, wait).await) };
-    let granted = waiting::announce(request.api().grant(), line).await?;
+    let granted = waiting::announce(request.grant(), line).await?;
     service.output.show(&granted.value, |grant| render(grant, granted.remaining()))
 }
 

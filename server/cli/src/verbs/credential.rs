@@ -192,7 +192,7 @@ async fn create(given: &Create, service: &Service) -> Result<(), Failure> {
     wanted.claims = given.claim.clone();
     wanted.unscoped = given.unscoped;
     wanted.replace = given.replace.clone();
-    let made = service.client.api().create_credential(&wanted).await?.value;
+    let made = service.client.create_credential(&wanted).await?.value;
     let CredentialCreated { credential, secret, .. } = &made;
     let Credential { id, principal, role, scopes, read_scopes, .. } = credential;
     let who = credential

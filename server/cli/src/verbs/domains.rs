@@ -92,7 +92,7 @@ async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
     settings.share = given.share;
     settings.strict_latency = given.strict_latency;
     settings.long_waits = given.long_waits;
-    let old = match service.client.api().domain(domain).await {
+    let old = match service.client.domain(domain).await {
         Ok(found) => Some(found.value),
         Err(error) if error.code() == Some(Code::NotFound) => None,
         Err(error) => return Err(error.into()),
@@ -108,7 +108,7 @@ async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
     let current = old.as_ref().map(|old| &*old.version);
     let version = given.if_version.as_deref().or(current);
     let reason = given.reason.text();
-    let now = service.client.api().set_domain(domain, &settings, version, reason).await?;
+    let now = service.client.set_domain(domain, &settings, version, reason).await?;
     let omitted = old.as_ref().map(|old| omitted_flags(old, &settings)).unwrap_or_default();
     if !omitted.is_empty() {
         notice::warning(&format!(
@@ -141,7 +141,7 @@ async fn reset(given: &Reset, service: &Service) -> Result<(), Failure> {
     let domain = given.domain.as_str();
     let version = match given.if_version.as_deref() {
         Some(version) => version.to_owned(),
-        None => service.client.api().domain(domain).await?.version.clone().into_owned(),
+        None => service.client.domain(domain).await?.version.clone().into_owned(),
     };
     let done = service.client.reset_domain(domain, &version, given.reason.text()).await?;
     service.output.show(&done.value, |_| "the domain now uses the default settings")

@@ -155,7 +155,7 @@ async fn end(id: HexId, client_id: Option<&str>, service: &Service) -> Result<()
     let ended = match client_id {
         Some(_) => service.client.end_lease(id).await?,
         None => {
-            let lease = service.client.api().lease_status(id).await?;
+            let lease = service.client.lease_status(id).await?;
             let owner = lease.client_id.clone().into_owned();
             service.client.with_client_id(&owner).end_lease(id).await?
         }

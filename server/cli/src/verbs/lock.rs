@@ -37,7 +37,7 @@ fn render(lock: &Lock<'_>) -> String {
         0 => format!("{name} is free.{token}\n"),
         _ => format!(
             "{name} is held.{usage}\n\n{}\n",
-            holders(&lock.holders, &lock.holder_principals, lock.semaphore.as_ref())
+            holders(&lock.holders, lock.semaphore.as_ref())
         ),
     };
     text.push('\n');
@@ -63,21 +63,17 @@ pub(crate) fn usage(semaphore: &Semaphore) -> String {
     format!("{} of {} permits are taken.", semaphore.used, semaphore.permits)
 }
 
-pub(crate) fn holders(
-    holders: &[Holder<'_>],
-    principals: &[String],
-    semaphore: Option<&Semaphore>,
-) -> Table {
-    let table = Table::of(holders.iter().enumerate())
-        .column("HOLDER", |(at, one)| holder::label_of(one, principals.get(at)))
-        .column("TOKEN", |(_, one)| one.token)
-        .column("MODE", |(_, one)| holder::mode(one.mode))
-        .optional("SLOT", |(_, one)| semaphore.and_then(|it| it.slot_of(one.token)))
-        .column("SINCE", |(_, one)| when::both(one.granted_at))
-        .optional("ENDS IN", |(_, one)| one.expires_in_ms.map(human))
-        .optional("FROM", |(_, one)| one.address.as_deref())
-        .optional("RENEWED", |(_, one)| one.renewed_at.map(when::ago))
-        .column("NOTE", |(_, one)| holder::note_of(one))
+pub(crate) fn holders(holders: &[Holder<'_>], semaphore: Option<&Semaphore>) -> Table {
+    let table = Table::of(holders)
+        .column("HOLDER", holder::label_of)
+        .column("TOKEN", |one| one.token)
+        .column("MODE", |one| holder::mode(one.mode))
+        .optional("SLOT", |one| semaphore.and_then(|it| it.slot_of(one.token)))
+        .column("SINCE", |one| when::both(one.granted_at))
+        .optional("ENDS IN", |one| one.expires_in_ms.map(human))
+        .optional("FROM", |one| one.address.as_deref())
+        .optional("RENEWED", |one| one.renewed_at.map(when::ago))
+        .column("NOTE", holder::note_of)
         .table();
     if semaphore.is_some() { table } else { table.without("SLOT") }
 }

@@ -63,7 +63,7 @@ fn table(locks: &[LockSummary<'static>]) -> Table {
     Table::of(locks.iter().map(|lock| (lock, lock.holders.first())))
         .column("LOCK", |(lock, _)| &lock.resource)
         .optional("HOLDER", |(lock, first)| {
-            let label = holder::label_of(first?, lock.holder_principals.first());
+            let label = holder::label_of(first?);
             match lock.holders_total.saturating_sub(1) {
                 0 => Some(label),
                 more => Some(format!("{label} and {more} more")),

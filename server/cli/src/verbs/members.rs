@@ -5,8 +5,7 @@ use crate::args;
 use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
-use leasehold_client::Client;
-use leasehold_client::api::Error;
+use leasehold_client::{Client, Error};
 use leasehold_wire::api::{
     ChangeNode, Cluster, ClusterFounded, ClusterNode, Code, MoveConfirmed, NodeRole, Problem,
 };
@@ -86,7 +85,7 @@ async fn until_all_serve(client: &Client) {
     let mut quiet_since = Instant::now();
     let mut explained = String::new();
     loop {
-        let obstacle = match client.api().cluster().await {
+        let obstacle = match client.cluster().await {
             Ok(cluster) => why_not_ready(&cluster.value),
             Err(error) => Some(error.to_string()),
         };
@@ -169,7 +168,7 @@ pub(super) async fn replace(given: &Replace, service: &Service) -> Result<(), Fa
     let client = &service.client;
     let wait = Wait::new(given.wait);
     let look = async || {
-        let cluster = client.api().cluster().await?;
+        let cluster = client.cluster().await?;
         pairs(&cluster.value, given.node, given.by).map_err(|problem| Error::from(*problem))
     };
     for pair in wait.retry(is_behind, look).await? {

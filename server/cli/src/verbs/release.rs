@@ -24,11 +24,8 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> {
-    let body = Release {
-        resource: given.resource.as_str().into(),
-        token: given.token,
-        client_id: given.client_id.as_deref().map(Into::into),
-    };
+    let mut body = Release::new(given.resource.as_str(), given.token);
+    body.client_id = given.client_id.as_deref().map(Into::into);
     let released = service.post::<Released>("/v1/release-lock", &body).await?;
     service.show(
         &released,

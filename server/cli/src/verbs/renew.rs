@@ -30,12 +30,9 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> {
-    let body = leasehold_wire::api::Renew {
-        resource: given.resource.as_str().into(),
-        token: given.token,
-        client_id: given.client_id.as_deref().map(Into::into),
-        ttl_ms: given.ttl.map(args::ms),
-    };
+    let mut body = leasehold_wire::api::Renew::new(given.resource.as_str(), given.token);
+    body.client_id = given.client_id.as_deref().map(Into::into);
+    body.ttl_ms = given.ttl.map(args::ms);
     let renewed = service.post::<Renewed<'static>>("/v1/renew-lock", &body).await?;
     service.show(&renewed, |it| {
         format!(

@@ -76,12 +76,12 @@ pub(super) async fn check(
 /// Returns `None` for a server that has no cluster yet.
 async fn ask(url: String, service: Service) -> Result<Option<Seen>, Unchecked> {
     let client = service.client.with_budget(ANSWERED_WITHIN).failing_fast(Duration::ZERO);
-    if let Ok(status) = client.api().get::<Cluster<'static>>("/v1/cluster", &[]).await {
+    if let Ok(status) = client.get::<Cluster<'static>>("/v1/cluster", &[]).await {
         let cluster_id = status.value.cluster_id.as_deref().map(str::to_owned);
         let status = Some(status.value);
         return Ok(cluster_id.map(|cluster_id| Seen { url, cluster_id, status }));
     }
-    let cluster_id = match client.api().get::<Health>("/livez", &[]).await {
+    let cluster_id = match client.get::<Health>("/livez", &[]).await {
         Ok(health) => health.value.cluster_id,
         Err(error) => return Err(Unchecked { url, cause: error.to_string() }),
     };

@@ -50,9 +50,7 @@ fn render(why: &Why<'_>) -> String {
     // The explanation has these words if the permits are the reason for a wait.
     parts.extend(taken.filter(|it| !why.explanation.contains(it.trim_end_matches('.'))));
     if !why.holders.is_empty() {
-        parts.push(
-            holders(&why.holders, &why.holder_principals, why.semaphore.as_ref()).to_string(),
-        );
+        parts.push(holders(&why.holders, why.semaphore.as_ref()).to_string());
     }
     if why.holders_total > why.holders.len() {
         parts.push(format!("The lock has {} holders in total.", why.holders_total));

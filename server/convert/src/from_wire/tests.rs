@@ -124,7 +124,7 @@ fn what_is_held_already_is_checked_one_by_one() {
 #[test]
 fn a_token_is_below_two_to_the_fifty_third() {
     let read = |token: u64| {
-        let shape = api::Release { resource: "r".into(), token, client_id: None };
+        let shape = api::Release::new("r", token);
         release(&shape, Sender::new(&Principal::anonymous(), None)).map(|grant| grant.token)
     };
     assert_eq!(read(1).expect("the first"), Token(1));

@@ -46,17 +46,17 @@ pub fn granted(granted: &Granted) -> api::Grant<'_> {
 
 /// The policies' verdicts on a grant.
 pub fn policies(verdicts: Option<&[PolicyVerdict]>) -> Vec<api::PolicyVerdict<'_>> {
-    let shapes = verdicts.into_iter().flatten().map(|verdict| api::PolicyVerdict {
-        name: (&*verdict.name).into(),
-        version: (&*verdict.version).into(),
-        verdict: verdict.word().into(),
-        notes: verdict.notes().map(Into::into).collect(),
+    let shapes = verdicts.into_iter().flatten().map(|verdict| {
+        let mut shape = api::PolicyVerdict::new(&*verdict.name, &*verdict.version, verdict.word());
+        shape.notes = verdict.notes().map(Into::into).collect();
+        shape
     });
     shapes.collect()
 }
 
-fn without_notes(verdict: api::PolicyVerdict<'_>) -> api::PolicyVerdict<'_> {
-    api::PolicyVerdict { notes: Vec::new(), ..verdict }
+fn without_notes(mut verdict: api::PolicyVerdict<'_>) -> api::PolicyVerdict<'_> {
+    verdict.notes.clear();
+    verdict
 }
 
 /// The token for storage. A shared grant does not fence.
@@ -66,13 +66,12 @@ pub fn fencing_token(grant: &Grant) -> Option<u64> {
 
 /// The answer to a renewal.
 pub fn renewed(renewed: &Renewed) -> api::Renewed<'static> {
-    api::Renewed {
-        expires_in_ms: renewed.validity.expires_in_ms,
-        valid_for_ms: renewed.validity.valid_for_ms,
-        remaining_ms: Some(renewed.validity.remaining_ms),
-        ended_grants: ended_grants(&renewed.lost),
-        draining_grants: draining_grants(&renewed.draining),
-    }
+    let validity = &renewed.validity;
+    let mut shape = api::Renewed::new(validity.expires_in_ms, validity.valid_for_ms);
+    shape.remaining_ms = Some(validity.remaining_ms);
+    shape.ended_grants = ended_grants(&renewed.lost);
+    shape.draining_grants = draining_grants(&renewed.draining);
+    shape
 }
 
 /// The grants of a lease that an operator is ending.
@@ -100,10 +99,8 @@ pub fn ended_grants(lost: &[LostGrant]) -> Vec<api::EndedGrant<'static>> {
 /// The answer to a release.
 pub fn released(released: &Released) -> api::Released {
     match released {
-        Released::Now => api::Released { released: true, reason: None },
-        Released::Before => {
-            api::Released { released: false, reason: Some(api::NotReleased::AlreadyReleased) }
-        }
+        Released::Now => api::Released::now(),
+        Released::Before => api::Released::already(),
     }
 }
 
@@ -115,7 +112,6 @@ pub fn lock(status: &LockStatus) -> api::Lock<'_> {
     shape.last_token = status.last_token.map(|token| token.0);
     shape.predicted_wait_ms = status.prediction.map(|it| it.wait.as_millis() as u64);
     shape.typical_hold_ms = status.prediction.map(|it| it.hold.as_millis() as u64);
-    shape.holder_principals = holder_principals(&status.holders);
     shape.semaphore = semaphore(status.permits, &status.holders, status.holders_total);
     shape.election = is_election(&status.holders);
     shape
@@ -132,7 +128,6 @@ fn lock_summary(summary: &LockSummary) -> api::LockSummary<'_> {
     shape.holders_total = summary.holders_total;
     shape.queue_length = summary.queue_length;
     shape.waiting_since = summary.waiting_since_ms.map(date);
-    shape.holder_principals = holder_principals(&summary.holders);
     shape.semaphore = semaphore(summary.permits, &summary.holders, summary.holders_total);
     shape.election = is_election(&summary.holders);
     shape
@@ -140,15 +135,6 @@ fn lock_summary(summary: &LockSummary) -> api::LockSummary<'_> {
 
 fn is_election(holders: &[Holder]) -> bool {
     holders.first().is_some_and(|holder| holder.grant.is_elected())
-}
-
-/// The list that programs of release 0.4.0 read beside the holders.
-pub fn holder_principals(listed: &[Holder]) -> Vec<String> {
-    let principals = || listed.iter().map(|holder| &holder.grant.owner.principal);
-    if principals().all(Principal::is_anonymous) {
-        return Vec::new();
-    }
-    principals().map(Principal::to_string).collect()
 }
 
 /// The slots of the `listed` holders, of `total` in all.

@@ -26,7 +26,6 @@ const PAGES: &[(&str, &str)] = &[
     ("leases", "worker-"),
     ("history", "worker-"),
     ("performance", "P99"),
-    ("shedding", "</main>"),
     ("cluster", "Leader"),
     ("locks?domain=shop", "worker-"),
     ("locks?client_id=worker-0", "lock-0000001"),

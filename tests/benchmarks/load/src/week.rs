@@ -15,11 +15,10 @@ use crate::dashboard::fetch;
 use crate::figures::{Spread, alternate, median};
 
 /// Each takes a period, and has a text that shows that it is no error.
-const PAGES: [(&str, &str); 6] = [
+const PAGES: [(&str, &str); 5] = [
     ("?", "P99"),
     ("journal?", "Charts of this period"),
     ("performance?", "P99"),
-    ("shedding?", "Data table"),
     ("domain?domain=team-1&", "P99"),
     ("job?client_id=nightly&", "Attempts"),
 ];

@@ -28,7 +28,6 @@ export async function scenePages(node) {
     job: { resource: BUSY },
     journal: {},
     performance: {},
-    shedding: {},
     domains: {},
     domain: { domain: "payments" },
     "set-domain": { domain: "payments" },

@@ -53,6 +53,7 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
     let subject = Subject::read(cx).await?;
     let name = cx.required("binding").or_else(|_| cx.required("name"));
     let save = async {
+        let no_exceptions = api::SettingValue::Texts(Vec::new());
         let mut rule = json!({
             "pattern": pattern(cx, &subject),
             "policy": subject.policy.name,
@@ -63,22 +64,13 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
             "order": cx.number("order")?,
             "on_failure": cx.required("on_failure")?,
             "on_renew": fields::read(cx, "on_renew", "flag")?,
+            "except": fields::read(cx, "except", "texts")?.unwrap_or(no_exceptions),
         });
-        // Only if they change: a leader of an earlier release would refuse them.
-        let except =
-            fields::read(cx, "except", "texts")?.unwrap_or(api::SettingValue::Texts(Vec::new()));
-        if fields::show_list(&subject.rule().except.unwrap_or_default()) != cx.value("except") {
-            rule["except"] = json!(except);
-        }
-        if let Ok(by) = cx.required("count_by")
-            && by != subject.rule().count_by.unwrap_or_default().as_str()
-        {
+        if let Ok(by) = cx.required("count_by") {
             rule["count_by"] = by.into();
         }
-        if let Ok(typed) = cx.required("on_turn")
-            && typed != subject.rule().on_turn.unwrap_or(true).to_string()
-        {
-            rule["on_turn"] = json!(fields::read(cx, "on_turn", "flag")?);
+        if let Some(on_turn) = fields::read(cx, "on_turn", "flag")? {
+            rule["on_turn"] = json!(on_turn);
         }
         change(cx, cx.put(binding_path(name.clone()?)).json(rule)).await
     };
@@ -123,10 +115,6 @@ pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     let said = binding.activity.as_ref().map(|did| did.verdicts).unwrap_or_default();
     let mut rule = api::SetBinding::from(binding.current.clone());
     rule.mode = Some(mode);
-    // They stay as they are, and a leader of an earlier release would refuse them.
-    rule.except = None;
-    rule.count_by = None;
-    rule.on_turn = None;
     match cx.attempt(change(cx, cx.put(binding_path(name)).json(rule))).await {
         Some(_) => cx.done(link("binding").with("name", name), Notice::Bound),
         None => cx.page(Mode { cx, binding, mode, verb, said }),

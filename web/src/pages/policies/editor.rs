@@ -59,8 +59,6 @@ async fn save(cx: &Context<'_>, subject: &Subject, rules: &Rules) -> Block<Ignor
     wanted.version = Some(subject.version);
     wanted.settings = rules.applied_to(wanted.settings)?;
     wanted.mode = Some(mode);
-    // It stays as it is, and a leader of an earlier release would refuse it.
-    wanted.on_turn = None;
     wanted.on_renew = cx.value("on_renew") == "true";
     change(cx, cx.put(binding_path(name(cx)?)).json(wanted)).await
 }

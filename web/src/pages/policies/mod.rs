@@ -43,6 +43,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
         History::read(cx, "")
     );
     let (period, history) = history?;
+    // The stored policies still show if only this call fails.
+    let ready = ready.unwrap_or_default();
     cx.page(Catalog { cx, bindings, policies, ready, period, history })
 }
 
@@ -133,9 +135,8 @@ async fn all_policies(cx: &Context<'_>) -> Block<Vec<api::Policy>> {
     cx.get("/v1/policies").all(CATALOG_MAX).await
 }
 
-/// A leader of an earlier release has none.
-async fn builtin_policies(cx: &Context<'_>) -> Vec<api::Policy> {
-    cx.get("/v1/ready-policies").all(CATALOG_MAX).await.unwrap_or_default()
+async fn builtin_policies(cx: &Context<'_>) -> Block<Vec<api::Policy>> {
+    cx.get("/v1/ready-policies").all(CATALOG_MAX).await
 }
 
 /// What is probably wrong with the patterns of a binding.

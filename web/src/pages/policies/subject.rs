@@ -84,7 +84,7 @@ pub(super) async fn find_version(
     number: Option<u64>,
 ) -> Block<(api::Policy, api::PolicyVersion)> {
     let (ready, stored) = join!(builtin_policies(cx), all_policies(cx));
-    let policy = stored?.into_iter().chain(ready).find(|policy| policy.name == name);
+    let policy = stored?.into_iter().chain(ready?).find(|policy| policy.name == name);
     let policy =
         policy.ok_or_else(|| Failure::not_found(format!("There is no policy `{name:.64}`.")))?;
     match policy.versions.iter().rfind(|kept| number.is_none_or(|n| n == kept.version)).cloned() {

@@ -18,6 +18,7 @@ fn label(outcome: &Option<api::PolicyOutcome>) -> (&'static str, &'static str) {
         Some(api::Verdict::Adjust) => ("info", "Adjusted"),
         Some(api::Verdict::Deny) => ("bad", "Denied"),
         Some(api::Verdict::Shed) => ("warn", "Shed"),
+        Some(other) => ("info", other.as_str()),
         None => ("bad", "Failed"),
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
     let is_binding_seen = |call: &Call| query.is_empty() || (is_ruled(call) && is_seen(call));
     judge_verdicts(reading, log.bounds(&[Denied], is_binding_seen, |call| gaps.hide(call)))?;
 
-    for page in ["", "shedding"] {
+    for page in ["", "performance"] {
         let html = reading.page(page)?;
         judge_tiles(reading, page, &html, &refusals);
         if page.is_empty() {
