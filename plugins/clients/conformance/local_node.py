@@ -48,12 +48,12 @@ class LocalNode:
 
     def wait_until_listening(self) -> str:
         """Returns the URL. Call either this or `wait_until_ready`, and only once."""
-        return self._read_until(r"listening on (\S+)")[1]
+        return self._read_until(r"leasehold \S+ listening on (\S+)")[1]
 
     def wait_until_ready(self) -> str:
         """Returns the URL. The node must not use TLS."""
         url = self.wait_until_listening()
-        self._read_until("is ready")
+        self._read_until(r"node \d+ is ready")
         # A member of a cluster can print that line before it knows a leader.
         health = [self.binary, "health", "--wait", f"{HANG_S}s", "--server", url]
         done = subprocess.run(health, env=ENVIRONMENT, capture_output=True, text=True)
@@ -78,12 +78,13 @@ class LocalNode:
             self.process.kill()
 
     def _read_until(self, pattern: str) -> re.Match[str]:
+        """Returns the match of the next line of standard output that is `pattern` as a whole."""
         # Killing a node that hangs ends its output, and so this loop.
         watchdog = threading.Timer(HANG_S, self.process.kill)
         watchdog.start()
         try:
             for line in self.process.stdout or ():
-                if found := re.search(pattern, line):
+                if found := re.fullmatch(pattern, line.rstrip("\n")):
                     return found
         finally:
             watchdog.cancel()

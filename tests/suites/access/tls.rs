@@ -265,7 +265,7 @@ fn the_shipped_prometheus_configuration_scrapes_a_closed_node() {
     );
     let line =
         format!("--config.file=config.yml --web.listen-address={} --log.level=error", free[0]);
-    let prometheus = std::process::Command::new("prometheus")
+    let prometheus = clean_command("prometheus")
         // Debian's default is the directory of the system's own Prometheus.
         .arg("--storage.tsdb.path=metrics")
         .current_dir(files.0.path())

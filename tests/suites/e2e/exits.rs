@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::process::Output;
 
 use leasehold_harness::process::clean_command;
-use leasehold_harness::{Client, ask, leasehold_bin};
+use leasehold_harness::{Client, ask, leasehold_bin, listening_address};
 
 const BROKEN: &[u8] = b"not \xff utf-8";
 
@@ -145,8 +145,7 @@ fn an_unwritable_log_does_not_stop_the_process() {
     let output = server.stdout.take().expect("it is piped");
     let lines = BufReader::new(output).lines().map(|line| line.expect("text"));
     let said: Vec<String> = lines.take_while(|line| !line.ends_with("is ready")).collect();
-    let address = said[0].rsplit_once("http://").expect("an address").1;
-    let address = address.parse().expect("an address");
+    let address = listening_address(&(said.join("\n") + "\n")).expect("an address");
     let mut client = Client::new(address);
     client.acquire(&ask("r", "a", 60_000)).token();
     client.acquire(&ask("r", "b", 60_000)).problem(409, "held");

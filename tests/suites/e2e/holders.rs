@@ -1,5 +1,6 @@
 //! Who holds a lock: address, last renewal and metadata, wherever a holder is named.
 
+use leasehold_harness::process::clean_command;
 use leasehold_harness::{Value, ask, ask_on, eventually, json, leasehold_bin, with};
 
 use crate::cli::{expect_exit, expect_ok};
@@ -146,9 +147,7 @@ fn a_backup_has_addresses_unless_the_first_release_asks_for_it() {
     let [whole, first] = ["whole", "first"].map(|name| dir.path().join(name).display().to_string());
     expect_ok(&server, &["backup", &whole]);
     let url = format!("http://{}/v1/backup", server.addr());
-    let curl = std::process::Command::new("curl")
-        .args(["-fsSH", "User-Agent:", "-o", &first, &url])
-        .status();
+    let curl = clean_command("curl").args(["-fsSH", "User-Agent:", "-o", &first, &url]).status();
     assert!(curl.expect("curl is there").success());
 
     let mut restored = server;

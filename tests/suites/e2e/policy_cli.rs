@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use leasehold_client::{Client, Lost};
-use leasehold_harness::process::text;
+use leasehold_harness::process::{clean_command, text};
 use leasehold_harness::{Server, Value, guest_path, json};
 use tempfile::TempDir;
 
@@ -198,7 +198,7 @@ async fn a_failed_policy_is_asked_once_and_a_quarantine_is_named() {
     assert_eq!(metrics.total("leasehold_policy_failures_total", &[("kind", "cpu")]), 1);
 
     for caller in 2..=5 {
-        let mut curl = std::process::Command::new("curl");
+        let mut curl = clean_command("curl");
         curl.args(["-s", "--interface", &format!("127.0.0.{caller}"), "--json"]);
         curl.arg(r#"{"resource":"a","client_id":"c","ttl_ms":1000}"#);
         let output = curl.arg(format!("{}/v1/acquire-lock", server.url())).output();

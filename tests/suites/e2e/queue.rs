@@ -100,7 +100,7 @@ fn many_random_rounds_lose_no_wake_up() {
             });
         }
     });
-    assert_eq!(history.breaches(), []);
+    history.assert_no_breach();
     assert!(history.grants() as u64 > count / 2, "only {} grants", history.grants());
     let mut watcher = server.client();
     for resource in ["hot/0", "hot/1"] {

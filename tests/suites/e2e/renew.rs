@@ -75,7 +75,7 @@ fn a_renewal_that_races_with_expiry_never_leaves_two_holders() {
             scope.spawn(move || race(server, history, &format!("race/{round}"), offset));
         }
     });
-    assert_eq!(history.breaches(), []);
+    history.assert_no_breach();
     assert_eq!(history.grants() as u64, rounds * 2);
 }
 

@@ -39,7 +39,8 @@ fn no_acknowledged_grant_or_release_is_lost_and_no_token_is_issued_twice() {
         settle(&server, &history, open);
         assert_lease_lives_on(&server, &lease, round);
         assert_kept(&server, &history, round);
-        assert_eq!(history.breaches(), [], "round {round}");
+        let breaches = history.breaches();
+        assert!(breaches.is_empty(), "round {round}: {}", history.explain(&breaches));
         let token =
             server.client().acquire(&ask(&format!("probe/{round}"), "probe", 60_000)).token();
         assert!(token > highest, "round {round}: {token} after {highest}");

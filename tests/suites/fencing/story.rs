@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leasehold_harness::nginx::Nginx;
 use leasehold_harness::postgres::Postgres;
-use leasehold_harness::process::{children, client_of, text};
+use leasehold_harness::process::{children, clean_command, client_of, text};
 use leasehold_harness::redis::Redis;
 use leasehold_harness::{Server, eventually, leasehold_bin, repository, within};
 
@@ -43,7 +43,7 @@ impl Store<'_> {
     fn tell(&self, server: &Server) -> (String, String) {
         let mut a = self.pay(server, "a", &[], &["100", "1"]);
         eventually("a has read, and thinks", || thinks(a.id()));
-        let mut freeze = Command::new(example("freeze.sh"));
+        let mut freeze = clean_command(example("freeze.sh"));
         let mut freeze = freeze.arg(a.id().to_string()).stdin(Stdio::piped()).spawn();
         let freeze = freeze.as_mut().expect("the script can be run");
 
@@ -105,11 +105,11 @@ fn postgres_refuses_the_worker_that_was_paused() {
         ("PGUSER", "postgres".to_owned()),
     ];
     let sql = |sql: &str| {
-        let mut psql = Command::new("psql");
+        let mut psql = clean_command("psql");
         psql.envs(environment.iter().map(|(name, value)| (name, value)));
         run(psql.args(["-XqAt", "-v", "ON_ERROR_STOP=1", "-c", sql]))
     };
-    run(Command::new(leasehold_bin()).args(["fence", "install", "--postgres", &postgres.url()]));
+    run(clean_command(leasehold_bin()).args(["fence", "install", "--postgres", &postgres.url()]));
     sql("CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL)");
     sql("CREATE TABLE payment (id text PRIMARY KEY)");
     sql("INSERT INTO account VALUES (42, 0)");
@@ -123,11 +123,11 @@ fn redis_refuses_the_worker_that_was_paused() {
     let server = Server::builder(leasehold_bin()).start();
     let redis = Redis::start();
     let port = redis.addr().port().to_string();
-    run(Command::new(leasehold_bin()).args(["fence", "install", "--redis", &redis.url()]));
+    run(clean_command(leasehold_bin()).args(["fence", "install", "--redis", &redis.url()]));
     let environment = [("REDIS", format!("-p {port}"))];
     let story = Store { script: "pay-redis.sh", environment: &environment }.tell(&server);
     let balance = ["-p", &port, "HGET", "account:{account/42}", "balance"];
-    check(story, &run(Command::new("redis-cli").args(balance)));
+    check(story, &run(clean_command("redis-cli").args(balance)));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Cluster, History, Roaming, Value, ask, json, with, within};
+use leasehold_harness::{About, Breach, Cluster, History, Roaming, Value, ask, json, with, within};
 
 use super::scene::Scene;
 use super::verdict;
@@ -43,7 +43,9 @@ pub(super) fn keep_asking(scene: &Scene) {
         let answer = roaming.post("/v1/acquire-lock", &ask(JOB, "job", ttl_ms), ATTEMPT);
         match answer {
             Some(answer) if answer.status == 200 => {
-                scene.history.broken(format!("the daily job ran again: {answer}"));
+                scene
+                    .history
+                    .broken(About::lock(JOB), format!("the daily job ran again: {answer}"));
             }
             Some(answer) if answer.status == 403 && has_trimmed => {
                 scene.count_use(Feature::SmallHistory);
@@ -71,34 +73,43 @@ pub(super) fn judge_reserve(cluster: &Cluster, history: &History, events: &[Valu
     let of_domain = grants_of(QUIET);
     assert!(!of_domain.is_empty(), "the watcher has not seen the quiet domain");
     if of_job.len() != 1 {
-        history.broken(format!("the daily job did not run exactly once: {of_job:?}"));
+        history.broken(
+            About::lock(JOB),
+            format!("the daily job did not run exactly once: {of_job:?}"),
+        );
     }
     for id in cluster.ids() {
         let records = trimmed_records(cluster, id);
         for grant in of_job.iter().chain(&of_domain) {
             if !records.iter().any(|record| token(record) == token(grant)) {
-                history.broken(format!("the reserve of node {id} lacks {grant}"));
+                history
+                    .broken(About::event(grant), format!("the reserve of node {id} lacks {grant}"));
             }
         }
     }
 }
 
 /// Judges the records node by node, because each trims at its own moments. Returns all breaches.
-pub(super) fn judge_records(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<String> {
-    let mut found: Vec<String> = history.breaches().into_iter().map(|it| it.0).collect();
+pub(super) fn judge_records(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<Breach> {
+    let mut found = history.breaches();
     let mut ended_by_token = BTreeMap::new();
     for id in cluster.ids() {
         let records = trimmed_records(cluster, id);
         history.judge_record(&records);
         history.judge_events(events, &records);
         let excused = excused_absences(events, &records);
-        let breaches = history.breaches().into_iter().filter(|it| !excused.contains(&it.0));
-        found.extend(breaches.map(|it| format!("node {id}: {}", it.0)));
+        for mut breach in history.breaches() {
+            if !excused.contains(&breach.verdict) {
+                breach.verdict.insert_str(0, &format!("node {id}: "));
+                found.push(breach);
+            }
+        }
 
         for record in records.iter().filter(|record| has_ended(record)) {
             let other = ended_by_token.entry(token(record)).or_insert_with(|| record.clone());
             if *other != *record {
-                found.push(format!("node {id} has {record}, and another has {other}"));
+                let verdict = format!("node {id} has {record}, and another has {other}");
+                found.push(Breach::new(About::grant(token(record)), verdict));
             }
         }
     }

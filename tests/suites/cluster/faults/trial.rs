@@ -192,12 +192,14 @@ pub(super) fn run(
     eprintln!("{} grants, and no promise was broken", scene.history.grants());
 }
 
-/// Keeps the history and the logs of a failed trial.
+/// Keeps the history, the events and the logs of a failed trial.
 fn keep_evidence(cluster: &Cluster, history: &History, seed: u64) {
     let name = format!("{}-{seed}", test_name().replace("::", "-"));
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     std::fs::create_dir_all(&dir).expect("a directory can be made");
     std::fs::write(dir.join("history.txt"), history.table()).expect("the file can be written");
+    std::fs::write(dir.join("events.jsonl"), history.event_lines())
+        .expect("the file can be written");
     for id in cluster.ids() {
         let log = cluster.node(id).read_log();
         for line in log.lines().skip(log.lines().count().saturating_sub(LOG_LINES_SHOWN)) {
@@ -205,7 +207,7 @@ fn keep_evidence(cluster: &Cluster, history: &History, seed: u64) {
         }
         std::fs::write(dir.join(format!("{id}.log")), log).expect("the file can be written");
     }
-    eprintln!("The history and the logs are in {}.", dir.display());
+    eprintln!("The history, the events and the logs are in {}.", dir.display());
 }
 
 fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut Trial<'_>)) {

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use leasehold_harness::{
-    AddressBook, Client, Cluster, History, Roaming, Value, ask, encode, json, with, within,
+    About, AddressBook, Breach, Client, Cluster, History, Roaming, Value, ask, encode, json, with,
+    within,
 };
 
 use super::scene::Scene;
@@ -11,8 +12,6 @@ use super::small_history;
 use super::workload::{END, Feature, PREFIX};
 use crate::PATIENCE;
 
-/// One fault tends to cause many breaches.
-const BREACHES_SHOWN: usize = 5;
 const RECORDS_GAUGE: &str = "leasehold_history_records";
 const POLL: Duration = Duration::from_millis(200);
 
@@ -46,13 +45,12 @@ pub(super) fn judge(cluster: &Cluster, scene: &Scene, events: &[Value]) {
     } else {
         judge_whole(cluster, &scene.history, events)
     };
+    assert!(breaches.is_empty(), "{}", scene.history.explain(&breaches));
     metrics_agree(cluster, scene);
-    let shown = &breaches[..breaches.len().min(BREACHES_SHOWN)];
-    assert!(breaches.is_empty(), "{}\n{} breaches in all", shown.join("\n"), breaches.len());
 }
 
 #[track_caller]
-fn judge_trimmed(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<String> {
+fn judge_trimmed(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<Breach> {
     let resources = history.resources();
     await_agreement(cluster, "states", |id| {
         let mut state = state(&mut connect(cluster, id)?, &resources)?;
@@ -66,7 +64,7 @@ fn judge_trimmed(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<
 }
 
 #[track_caller]
-fn judge_whole(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<String> {
+fn judge_whole(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<Breach> {
     let resources = history.resources();
     let state_of = |id| state(&mut connect(cluster, id)?, &resources);
     let states = await_agreement(cluster, "states", state_of);
@@ -77,12 +75,13 @@ fn judge_whole(cluster: &Cluster, history: &History, events: &[Value]) -> Vec<St
     };
     for (resource, token, _) in history.must_be_released() {
         if token > newest(&resource) {
-            history.broken(format!("{resource}: {token} is not known any more"));
+            history
+                .broken(About::grant(token), format!("{resource}: {token} is not known any more"));
         }
     }
     history.judge_record(&records);
     history.judge_events(events, &records);
-    history.breaches().into_iter().map(|it| it.0).collect()
+    history.breaches()
 }
 
 /// Takes two locks and checks that each node's gauges match its lists.

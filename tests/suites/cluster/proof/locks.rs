@@ -7,7 +7,8 @@ use std::time::Duration;
 use leasehold_harness::process::clean_command;
 use leasehold_harness::redis::Redis;
 use leasehold_harness::{
-    Cluster, History, Network, Nodes, Roaming, ask, enforced, json, leasehold_bin, with, within,
+    About, Cluster, History, Network, Nodes, Roaming, ask, enforced, json, leasehold_bin, with,
+    within,
 };
 use tempfile::TempDir;
 
@@ -122,7 +123,7 @@ impl Service for Leasehold {
         });
         assert!(self.history.has_permits(), "no teller got a permit");
         self.history.judge_record(&records);
-        assert_eq!(self.history.breaches(), []);
+        self.history.assert_no_breach();
     }
 }
 
@@ -179,7 +180,9 @@ impl Locker for Teller {
         match answer.status {
             200 => self.history.released(resource, token),
             410 => self.history.ended(resource, token, &answer),
-            _ => self.history.broken(format!("a release of {token}: {answer}")),
+            _ => {
+                self.history.broken(About::grant(token), format!("a release of {token}: {answer}"))
+            }
         }
     }
 }

@@ -139,19 +139,37 @@ fn the_original_does_not_take_the_lock_back_from_its_copy() {
 #[test]
 fn a_write_that_waited_while_the_lock_was_lost_is_not_begun_in_the_next_tenure() {
     let (service, upstream) = (service(), Scripted::start());
-    let proxy = short_ttl::start(with_patience(trusting(&service, &upstream.url()), "4s"));
+    let builder = with_patience(trusting(&service, &upstream.url()), "4s");
+    let proxy = short_ttl::start(builder.flag("--wait-max", "10m"));
     let forward = |path: &str, token: u64| {
         short_ttl::forward(&proxy, &upstream, &put(path, "r", token, "body"), b"body")
     };
-    let (_older, mut link) = forward("/older", 33);
-    let mut newer = within(PATIENCE, "the newer write waits", || {
-        let mut newer = begin_put(&proxy, "/newer", "r", 34);
-        eventually("it waits or is refused", || {
-            newer.has_answer() || proxy.metric("waiting") == 1.0
-        });
-        (!newer.has_answer()).then_some(newer)
-    });
     let resource = format!("fence-proxy/{}", upstream.url());
+    // Both writes must arrive in one tenure. If a stall ends it between them, the proxy cuts the
+    // older write off, and rightly lets the newer one through once the older has settled.
+    let mut newer_token = 32;
+    let (_older, mut link, mut newer) = within(PATIENCE, "one write waits for another", || {
+        newer_token += 2;
+        let tenure = held(&service, &resource)?;
+        let (older, link) = forward("/older", newer_token - 1);
+        let mut newer = begin_put(&proxy, "/newer", "r", newer_token);
+        let waits = within(PATIENCE, "it waits, is refused or is forwarded", || {
+            let is_refused = newer.has_answer();
+            let is_forwarded = upstream.try_accept().is_some();
+            let waits = proxy.metric("waiting") == 1.0;
+            (is_refused || is_forwarded || waits).then_some(waits)
+        });
+        if waits && held(&service, &resource) == Some(tenure) {
+            return Some((older, link, newer));
+        }
+        // This leaves no write behind that the next round could take for its own.
+        drop(link);
+        within(PATIENCE, "the newer write ends", || {
+            drop(upstream.try_accept());
+            newer.has_answer().then_some(())
+        });
+        None
+    });
     let token = take_away(&service, &resource);
     link.closed();
     eventually("it holds another grant", || held(&service, &resource) > Some(token));
@@ -159,7 +177,7 @@ fn a_write_that_waited_while_the_lock_was_lost_is_not_begun_in_the_next_tenure()
     newer.finish().problem(503, "not_ready");
     assert!(upstream.try_accept().is_none());
     eventually("a repeat of it passes", || {
-        let (mut newer, mut link) = forward("/newer", 34);
+        let (mut newer, mut link) = forward("/newer", newer_token);
         assert_eq!(link.request().line, "PUT /newer HTTP/1.1");
         link.answer("201 Created", "");
         newer.finish().status == 201

@@ -294,9 +294,12 @@ pub(super) fn copy_files(from: &Path, to: &Path) {
 
 /// The client address and the health address from the output.
 fn announced(log: &str) -> Option<(SocketAddr, SocketAddr)> {
-    let address = |before: &str| {
-        let (line, _) = log.split_once(before)?.1.split_once('\n')?;
-        line.parse().ok()
-    };
-    Some((address("listening on http://")?, address("health and metrics on http://")?))
+    // An unfinished line may hold a partial port.
+    let lines = || log.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
+    let listening = lines().find_map(|line| {
+        let after_name = line.strip_prefix("leasehold fence-proxy ")?;
+        Some(after_name.split_once(" listening on http://")?.1)
+    })?;
+    let ops = lines().find_map(|line| line.strip_prefix("health and metrics on http://"))?;
+    Some((listening.parse().ok()?, ops.parse().ok()?))
 }

@@ -7,10 +7,9 @@ use super::succession::{patient, waits};
 use super::tokens::{grant, release};
 use super::{put, service};
 use leasehold_harness::nginx::Nginx;
-use leasehold_harness::process::client_of;
+use leasehold_harness::process::{clean_command, client_of};
 use leasehold_harness::{Server, leasehold_bin};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use tempfile::TempDir;
 
 fn back_up(service: &Server, home: &TempDir) -> PathBuf {
@@ -31,7 +30,7 @@ fn restore(service: &mut Server, file: &Path) {
 
 /// Runs `restore` or `recover`, then starts the service.
 fn begin_from(service: &mut Server, how: &[&str], floor: &str) {
-    let mut command = Command::new(leasehold_bin());
+    let mut command = clean_command(leasehold_bin());
     command.args(how).arg("--data-dir").arg(service.data_dir());
     let output = command.args(["--token-floor", floor, "--no-wait"]).output();
     let output = output.expect("the binary is there");

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::certificate::{self, CERTIFICATE, KEY};
 use crate::ports::free_port;
-use crate::process::{children, lives, signal};
+use crate::process::{children, clean_command, lives, signal};
 use crate::{eventually, within};
 
 /// Recovery after a crash on a loaded machine included.
@@ -227,9 +227,9 @@ fn initialise(data: &Path) {
 /// PostgreSQL refuses to run as root, so root runs it as the user that its package has made.
 pub(crate) fn as_its_user(program: &Path) -> Command {
     if !geteuid().is_root() {
-        return Command::new(program);
+        return clean_command(program);
     }
-    let mut command = Command::new("setpriv");
+    let mut command = clean_command("setpriv");
     command.args(["--reuid=postgres", "--regid=postgres", "--clear-groups", "--"]).arg(program);
     command
 }

@@ -10,15 +10,53 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use crate::{Server, eventually, within};
 
-/// A command without the caller's `LEASEHOLD_` variables. `serve` refuses those of the tests.
+/// The only variables that a program under test inherits. The last one switches on a fault of the
+/// suite `bite`.
+const INHERITED: [&str; 7] =
+    ["PATH", "LD_LIBRARY_PATH", "HOME", "TMPDIR", "USER", "LOGNAME", "DELIBERATE_FAULT"];
+/// Set in the process that [`alone`] starts.
+const IS_ALONE: &str = "TEST_IS_ALONE";
+
+/// A command whose environment is the same for every contributor.
+///
+/// The programs read many variables that people have set for other purposes, such as `HTTPS_PROXY`,
+/// `LEASEHOLD_SERVER`, `PGHOST`, `COLUMNS` and `RUST_BACKTRACE`. So we list those that may pass.
 pub fn clean_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("LEASEHOLD_") {
-            command.env_remove(name);
-        }
-    }
+    command.env_clear();
+    command.envs(std::env::vars_os().filter(|(name, _)| INHERITED.iter().any(|it| name == it)));
+    // Without it, the zone would be that of the machine.
+    command.env("TZ", "UTC");
     command
+}
+
+/// Runs the body of the calling test in a process in which no other test runs.
+///
+/// A test needs this if it measures something of its whole process, such as the memory, because
+/// `cargo test` runs many tests in one process. The new process runs the calling test from its start,
+/// with the environment of [`clean_command`].
+#[track_caller]
+pub fn alone(body: impl FnOnce()) {
+    if is_alone() {
+        return body();
+    }
+    let thread = std::thread::current();
+    let test = thread.name().expect("the thread of a test has its name");
+    let mut command = clean_command(std::env::current_exe().expect("this program has a path"));
+    command.args(["--exact", test, "--include-ignored"]).env(IS_ALONE, "1");
+    for name in ["LEASEHOLD_FULL", "LEASEHOLD_SEED"] {
+        command.envs(std::env::var_os(name).map(|value| (name, value)));
+    }
+    let output = command.output().expect("this program can be started");
+    let said = text(&output.stdout) + &text(&output.stderr);
+    // The exit code is also 0 if no test has that name.
+    let has_passed = output.status.success() && said.contains("test result: ok. 1 passed;");
+    assert!(has_passed, "{test} has ended with {} in its own process:\n{said}", output.status);
+}
+
+/// Whether this process was started by [`alone`].
+pub fn is_alone() -> bool {
+    std::env::var_os(IS_ALONE).is_some()
 }
 
 /// A command of `binary` as a client of `server`.
@@ -97,4 +135,26 @@ pub fn freeze(pid: u32) {
 pub fn signal_group(leader: u32, signal: Signal) {
     let pid = Pid::from_raw(leader as i32).expect("a process id is not 0");
     let _ = kill_process_group(pid, signal);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_does_not_inherit_the_variables_of_the_test() {
+        // With `alone`, the test is sure to have a variable that is not listed.
+        alone(|| {
+            let listed = text(&clean_command("env").output().expect("env is there").stdout);
+            assert!(!listed.contains(IS_ALONE), "{listed}");
+            assert!(listed.lines().any(|line| line == "TZ=UTC"), "{listed}");
+        });
+    }
+
+    #[test]
+    fn a_test_fails_if_its_own_process_does() {
+        let failure = std::panic::catch_unwind(|| alone(|| std::process::exit(7)));
+        let message = failure.expect_err("it fails").downcast::<String>().expect("a message");
+        assert!(message.contains("exit status: 7"), "{message}");
+    }
 }

@@ -381,7 +381,7 @@ impl Process {
             return Some(Err(Refused { status, output }));
         }
         if self.addr.port() == 0 {
-            self.addr = parse_address(self.read_log().get(log_offset..)?)?;
+            self.addr = listening_address(self.read_log().get(log_offset..)?)?;
         }
         if until == Until::Listening {
             return Some(Ok(()));
@@ -421,11 +421,28 @@ impl Drop for Process {
     }
 }
 
-/// Parses the listen address from the log.
-fn parse_address(log: &str) -> Option<SocketAddr> {
-    let rest = log.split_once("://")?.1;
-    // An unfinished line may hold a partial port.
-    let (line, _) = rest.split_once('\n')?;
-    let end = line.find(|c: char| !(c.is_ascii_digit() || ".:".contains(c))).unwrap_or(line.len());
-    line[..end].parse().ok()
+/// The address in a node's first line of the form `leasehold VERSION listening on URL`.
+///
+/// Other lines hold URLs too, and can come earlier, because several threads write to the log.
+pub fn listening_address(log: &str) -> Option<SocketAddr> {
+    log.split_inclusive('\n').find_map(|line| {
+        // An unfinished line may hold a partial port.
+        let words: Vec<&str> = line.strip_suffix('\n')?.split(' ').collect();
+        let ["leasehold", _version, "listening", "on", url] = words[..] else { return None };
+        url.split_once("://")?.1.parse().ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_is_taken_only_from_the_whole_line_that_announces_it() {
+        let others = "WARN the keys were not fetched issuer=https://issuer.example\n\
+                      WARN nobody is listening on http://127.0.0.1:1\n";
+        let log = format!("{others}leasehold 0.7.0 listening on https://127.0.0.1:7070");
+        assert_eq!(listening_address(&log), None);
+        assert_eq!(listening_address(&format!("{log}\n")), "127.0.0.1:7070".parse().ok());
+    }
 }

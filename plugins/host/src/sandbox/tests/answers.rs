@@ -103,12 +103,14 @@ fn a_panic_has_its_place_and_what_was_printed() {
 
 #[test]
 fn a_description_is_cleaned_and_bounded() {
-    let describing = |settings| {
-        let guest = Guest::answering(&[TEXT, 3, 0, 0, 0, 0, 1024, settings], b"a\nb");
-        Guest { describe: ANSWER.into(), ..guest }.build()
-    };
-    assert_eq!(load(&describing(32)).about().name, "a b");
-    rejected(&describing(33), Step::Describe, "33 described settings; the limit is 32");
+    alone(|| {
+        let describing = |settings| {
+            let guest = Guest::answering(&[TEXT, 3, 0, 0, 0, 0, 1024, settings], b"a\nb");
+            Guest { describe: ANSWER.into(), ..guest }.build()
+        };
+        assert_eq!(load(&describing(32)).about().name, "a b");
+        rejected(&describing(33), Step::Describe, "33 described settings; the limit is 32");
+    });
 }
 
 #[test]

@@ -49,10 +49,12 @@ fn patient() -> Limits {
 
 #[test]
 fn plain_bombs_never_reach_the_compiler() {
-    let nested = "block ".repeat(45_000) + &"end ".repeat(45_000);
-    for body in [branches(6_000), "local.get 0 i32.clz local.set 0 ".repeat(14_000), nested] {
-        rejected(&functions(1, &body), Step::Structure, "in one function; the limit is 65536");
-    }
+    alone(|| {
+        let nested = "block ".repeat(45_000) + &"end ".repeat(45_000);
+        for body in [branches(6_000), "local.get 0 i32.clz local.set 0 ".repeat(14_000), nested] {
+            rejected(&functions(1, &body), Step::Structure, "in one function; the limit is 65536");
+        }
+    });
 }
 
 #[test]
@@ -66,14 +68,18 @@ fn the_cpu_limit_and_the_wall_limit_stop_the_compiler() {
 /// This bomb takes less than the 1 GiB that mimalloc would have reserved before any limit.
 #[test]
 fn the_memory_limit_stops_the_compiler() {
-    // The compiler keeps a map of all blocks for each local that is set in the last one.
-    let sets: String = (1..=10_000).map(|n| format!("local.get 0 local.set {n} ")).collect();
-    let bomb =
-        functions(1, &format!("(local {}) {} {sets}", "i32 ".repeat(10_000), branches(4_000)));
-    let compile_bytes = 64 << 20;
-    let limits = Limits { compile_bytes, ..*Tier::Large.limits() };
-    memory_stays_flat(|| assert!(!stopped(&bomb, limits, "67108864 bytes of memory").transient));
-    assert!(compile::in_child(&allow(), &limits).is_ok());
+    alone(|| {
+        // The compiler keeps a map of all blocks for each local that is set in the last one.
+        let sets: String = (1..=10_000).map(|n| format!("local.get 0 local.set {n} ")).collect();
+        let bomb =
+            functions(1, &format!("(local {}) {} {sets}", "i32 ".repeat(10_000), branches(4_000)));
+        let compile_bytes = 64 << 20;
+        let limits = Limits { compile_bytes, ..*Tier::Large.limits() };
+        memory_stays_flat(|| {
+            assert!(!stopped(&bomb, limits, "67108864 bytes of memory").transient)
+        });
+        assert!(compile::in_child(&allow(), &limits).is_ok());
+    });
 }
 
 #[test]

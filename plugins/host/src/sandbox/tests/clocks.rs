@@ -12,16 +12,32 @@ fn spinning(cpu: Duration, wall: Duration) -> Policy {
 
 #[test]
 fn each_clock_ends_a_loop() {
-    let limit = STANDARD.evaluate.cpu;
-    fails(&spinning(limit, PATIENCE), FailureKind::Cpu, "ms of CPU time; the limit is 4 ms");
-    fails(&spinning(PATIENCE, limit), FailureKind::Busy, "ms on a busy machine; the limit is 4 ms");
+    alone(|| {
+        let limit = STANDARD.evaluate.cpu;
+        fails(&spinning(limit, PATIENCE), FailureKind::Cpu, "ms of CPU time; the limit is 4 ms");
+        fails(
+            &spinning(PATIENCE, limit),
+            FailureKind::Busy,
+            "ms on a busy machine; the limit is 4 ms",
+        );
+    });
 }
 
 #[test]
 fn fuel_ends_a_loop_when_the_ticker_is_dead() {
-    let ticker = Ticker::start(|| panic!("the ticker dies")).expect("starts");
-    let runtime = Runtime { ticker, ..Runtime::start(STANDARD).expect("starts") };
-    fails(&load_into(&spin(), runtime), FailureKind::Cpu, "fuel; the limit is 5000000");
+    alone(|| {
+        let (alive, ended) = mpsc::channel::<()>();
+        let ticker = Ticker::start(move || {
+            let _dropped_with_the_thread = &alive;
+            panic!("the ticker dies");
+        })
+        .expect("starts");
+        // The panic must be over before the test measures memory, because it allocates some.
+        drop(ticker.wake());
+        assert_eq!(ended.recv_timeout(PATIENCE), Err(mpsc::RecvTimeoutError::Disconnected));
+        let runtime = Runtime { ticker, ..Runtime::start(STANDARD).expect("starts") };
+        fails(&load_into(&spin(), runtime), FailureKind::Cpu, "fuel; the limit is 5000000");
+    });
 }
 
 #[test]

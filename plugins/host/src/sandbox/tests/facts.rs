@@ -65,8 +65,10 @@ fn bare_module(prepare: &str) -> Policy {
 
 #[test]
 fn a_bare_module_can_take_facts_and_its_preparation_is_bounded() {
-    assert_eq!(call(&bare_module("")).expect("an answer").outcome.verdict, Verdict::Allow);
-    let long_data = "(i32.store (i32.const 16) (i32.const 50000))";
-    fails(&bare_module(long_data), FailureKind::BadValue, "the limit is 49152 bytes");
-    fails(&bare_module("(loop br 0)"), FailureKind::Cpu, "the limit is");
+    alone(|| {
+        assert_eq!(call(&bare_module("")).expect("an answer").outcome.verdict, Verdict::Allow);
+        let long_data = "(i32.store (i32.const 16) (i32.const 50000))";
+        fails(&bare_module(long_data), FailureKind::BadValue, "the limit is 49152 bytes");
+        fails(&bare_module("(loop br 0)"), FailureKind::Cpu, "the limit is");
+    });
 }

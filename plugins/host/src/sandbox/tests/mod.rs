@@ -11,6 +11,7 @@ mod uploads;
 
 use super::testing::*;
 use super::*;
+use leasehold_harness::process::{alone, is_alone};
 use leasehold_wire::api::policy::{PolicyInput, Verdict};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -85,8 +86,9 @@ fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// A leak shows in every round. Warming up and other tests in this process do not.
+/// A leak shows in every round. Warming up does not.
 fn memory_stays_flat(mut round: impl FnMut()) {
+    assert!(is_alone(), "this measures the whole process, so wrap the test's body in `alone`");
     let resident_kib = || -> i64 {
         let status = std::fs::read_to_string("/proc/self/status").expect("readable");
         let kib = status.split_whitespace().skip_while(|word| *word != "VmRSS:").nth(1);

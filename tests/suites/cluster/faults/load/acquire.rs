@@ -107,7 +107,9 @@ impl Worker<'_> {
         }
         self.scene.count_use(Feature::Cancellations);
         let held = held.or_else(|| self.acquire(request))?;
-        self.scene.history.broken(format!("{request:?} was cancelled, and got {}", held.token));
+        self.scene
+            .history
+            .broken(request.about(), format!("{request:?} was cancelled, and got {}", held.token));
         Some(held)
     }
 
@@ -128,9 +130,10 @@ impl Worker<'_> {
         }
         let was = answer.ok()["was"].clone();
         let held = self.acquire(request)?;
-        self.scene
-            .history
-            .broken(format!("{request:?} was withdrawn as {was}, and got {}", held.token));
+        self.scene.history.broken(
+            request.about(),
+            format!("{request:?} was withdrawn as {was}, and got {}", held.token),
+        );
         Some(held)
     }
 
@@ -181,7 +184,10 @@ impl Worker<'_> {
         let token = history.answered(&request.client, &request.id, answer)?;
         self.scene.count_grant();
         if body["permits"] != json!(request.permits) {
-            history.broken(format!("{request:?} was granted with other permits: {answer}"));
+            history.broken(
+                request.about(),
+                format!("{request:?} was granted with other permits: {answer}"),
+            );
         }
         if request.claim.is_some() {
             history.must_claim(&request.resource, token);

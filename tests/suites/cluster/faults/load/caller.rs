@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use leasehold_harness::{Random, Value, json};
+use leasehold_harness::{About, Random, Value, json};
 
 use crate::faults::scene::Scene;
 use crate::faults::workload::{Feature, Kind, PREFIX, URGENT, priority_of};
@@ -123,6 +123,11 @@ impl<'a> Caller<'a> {
 }
 
 impl Request {
+    /// What a verdict on this request is about.
+    pub(super) fn about(&self) -> About {
+        About::client(&self.client).on(&self.resource)
+    }
+
     /// The body of a try. The checker knows a request by its metadata, because the service shows no ids.
     pub(super) fn to_try(&self) -> Value {
         let mut body = json!({

@@ -159,13 +159,13 @@ fn draw_patience(caller: &mut Caller<'_>) -> Duration {
 
 fn judge_error(scene: &Scene, request: &Request, error: &Error) {
     if !is_ordinary(error) {
-        scene.history.broken(format!("the client failed {request:?}: {error:?}"));
+        scene.history.broken(request.about(), format!("the client failed {request:?}: {error:?}"));
     }
 }
 
 fn judge_time_out(scene: &Scene, request: &Request, patience: Duration) {
     if patience == PATIENCE {
-        scene.history.broken(format!("the client never finished {request:?}"));
+        scene.history.broken(request.about(), format!("the client never finished {request:?}"));
     }
 }
 
@@ -182,7 +182,10 @@ fn judge_cancelled(scene: &Scene, request: &Request) {
     };
     for list in ["holders", "queue"] {
         if lock[list].as_array().expect("a list").iter().any(is_own) {
-            scene.history.broken(format!("the cancelled {request:?} is left in {list}: {lock}"));
+            scene.history.broken(
+                request.about(),
+                format!("the cancelled {request:?} is left in {list}: {lock}"),
+            );
         }
     }
     scene.count_use(Feature::Combining);

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, Force, Response, Value, json};
+use leasehold_harness::{About, Client, Force, Response, Value, json};
 
 use super::caller::Request;
 use super::worker::{Worker, results_of, try_batch};
@@ -85,7 +85,12 @@ impl Worker<'_> {
         match answer.status {
             200 => self.scene.count_use(Feature::ForcedReleases),
             410 => {}
-            _ => return history.broken(format!("the forced release {body}: {answer}")),
+            _ => {
+                return history.broken(
+                    About::grant(held.token),
+                    format!("the forced release {body}: {answer}"),
+                );
+            }
         }
         if answer.json()["ended"] != false {
             history.ended(resource, held.token, &answer);
@@ -154,7 +159,8 @@ impl Worker<'_> {
             return false;
         }
         if is_draining || answer.status != 200 {
-            history.broken(format!("a renewal of {}: {answer}", held.token));
+            history
+                .broken(About::grant(held.token), format!("a renewal of {}: {answer}", held.token));
             return false;
         }
         // The validity ended before the response came, and a loss is final.
@@ -190,7 +196,10 @@ impl Worker<'_> {
         });
         let Some(answer) = answer else { return };
         if tries == 1 && answer.json()["released"] == false {
-            self.scene.history.broken(format!("{} was released before: {answer}", held.token));
+            self.scene.history.broken(
+                About::grant(held.token),
+                format!("{} was released before: {answer}", held.token),
+            );
         }
         self.take_release(held, &answer);
     }
@@ -220,7 +229,8 @@ impl Worker<'_> {
             410 if has_ended_its_lease_before => history.released(resource, held.token),
             410 if is_forgotten => {}
             410 => history.ended(resource, held.token, answer),
-            _ => history.broken(format!("a release of {}: {answer}", held.token)),
+            _ => history
+                .broken(About::grant(held.token), format!("a release of {}: {answer}", held.token)),
         }
     }
 }

@@ -47,7 +47,10 @@ async fn run_process(caller: &mut Caller<'_>) {
         };
         if let Err(error) = outcome {
             if !is_ordinary(&error) {
-                caller.scene.history.broken(format!("the client failed {request:?}: {error:?}"));
+                caller
+                    .scene
+                    .history
+                    .broken(request.about(), format!("the client failed {request:?}: {error:?}"));
             }
             sleep(caller.time(0..50)).await;
         }
@@ -86,7 +89,7 @@ async fn lock(caller: &mut Caller<'_>, client: &Client, request: &Request) -> Re
     let asked = Instant::now();
     let Ok(outcome) = timeout(patience, acquire.guard()).await else {
         if !cancels {
-            history.broken(format!("the client never finished {request:?}"));
+            history.broken(request.about(), format!("the client never finished {request:?}"));
         }
         return Ok(());
     };
@@ -172,7 +175,7 @@ impl<'a> Work<'a> {
     /// The grant, with the validity that the guard claims from now on.
     fn belief(&self) -> Response {
         let now = Instant::now();
-        let mut grant = json!(self.guard.api_grant());
+        let mut grant = json!(self.guard.grant());
         grant["valid_for_ms"] = json!(self.guard.remaining().as_millis());
         Response::of_outcome(200, &grant, now, now)
     }

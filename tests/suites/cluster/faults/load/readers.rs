@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Roaming, Value, WatchItem, Watcher, encode};
+use leasehold_harness::{About, Roaming, Value, WatchItem, Watcher, encode};
 
 use super::worker::SLACK;
 use crate::faults::scene::Scene;
@@ -53,16 +53,20 @@ pub(in crate::faults) fn watch(scene: &Scene) -> Vec<Value> {
         match watcher.next_within(SILENCE) {
             Some(WatchItem::Event(event)) => {
                 let is_last = event["resource"] == END && event["event"] == "released";
+                scene.history.watched(&event);
                 events.push(event);
                 if is_last {
                     return events;
                 }
             }
             Some(WatchItem::Gap(from, to)) => {
-                scene.history.broken(format!("a watcher missed what is from {from} to {to}"));
+                scene.history.broken(
+                    About::default(),
+                    format!("a watcher missed what is from {from} to {to}"),
+                );
             }
             None if scene.is_given_up() => {
-                scene.history.broken("a watcher was not told of the end");
+                scene.history.broken(About::default(), "a watcher was not told of the end");
                 return events;
             }
             None => {

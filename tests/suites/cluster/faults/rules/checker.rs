@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use leasehold_client::api::Time;
-use leasehold_harness::Value;
+use leasehold_harness::{About, Value};
 
 use super::{Level, Rule, raised_ttl_ms};
 use crate::faults::scene::Scene;
@@ -34,7 +34,10 @@ pub(in crate::faults) fn judge(scene: &Scene, events: &[Value]) {
                 if event["ttl_ms"] == raised_ttl_ms(scene)
                     && log.levels[&Rule::Cap] != Level::Lifted =>
             {
-                scene.history.broken(format!("a TTL was raised above an enforced cap: {event}"));
+                scene.history.broken(
+                    About::event(event),
+                    format!("a TTL was raised above an enforced cap: {event}"),
+                );
             }
             "granted" if is_ruled => {
                 for (rule, level) in log
@@ -42,12 +45,16 @@ pub(in crate::faults) fn judge(scene: &Scene, events: &[Value]) {
                     .iter()
                     .filter(|(rule, level)| log.breaks(**rule, **level, event, scene))
                 {
-                    scene.history.broken(format!(
-                        "a grant breaks the enforced rule {rule:?} ({level:?}): {event}"
-                    ));
+                    scene.history.broken(
+                        About::event(event),
+                        format!("a grant breaks the enforced rule {rule:?} ({level:?}): {event}"),
+                    );
                 }
                 if denied.contains(text(event, "client_id")) {
-                    scene.history.broken(format!("a denied acquire got a grant: {event}"));
+                    scene.history.broken(
+                        About::event(event),
+                        format!("a denied acquire got a grant: {event}"),
+                    );
                 }
                 log.held.insert(token, resource);
                 grants += 1;

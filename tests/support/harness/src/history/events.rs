@@ -4,26 +4,29 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::Windows;
 use super::record::by_token;
+use super::{About, Breach, Windows};
 
 /// The events that end a grant. A record's `how` uses the same names.
 pub(super) const ENDS: [&str; 6] =
     ["released", "expired", "forced", "revoked", "passed_on", "restored"];
 
-pub(super) fn judge(windows: &Windows, events: &[Value], records: &[Value]) -> Vec<String> {
+pub(super) fn judge(windows: &Windows, events: &[Value], records: &[Value]) -> Vec<Breach> {
     let mut replay = Replay::default();
     events.iter().for_each(|event| replay.apply(event));
     replay.end();
     let Replay { mut found, ends, .. } = replay;
     let acknowledged = windows.values().flat_map(BTreeMap::keys);
-    let missing = acknowledged.filter(|token| !ends.contains_key(token));
-    found.extend(missing.map(|token| format!("nobody told of the grant {token}")));
+    for &token in acknowledged.filter(|token| !ends.contains_key(token)) {
+        found.push(Breach::new(About::grant(token), format!("nobody told of the grant {token}")));
+    }
     let (records, _) = by_token(records);
     for (token, how) in ends {
         let known = records.get(&token).map_or(&Value::Null, |record| &record["how"]);
         if *known != how {
-            found.push(format!("{token} ended as {how} to the watcher, and as {known} on record"));
+            let verdict =
+                format!("{token} ended as {how} to the watcher, and as {known} on record");
+            found.push(Breach::new(About::grant(token), verdict));
         }
     }
     found
@@ -32,7 +35,7 @@ pub(super) fn judge(windows: &Windows, events: &[Value], records: &[Value]) -> V
 /// The lock state rebuilt from the events so far.
 #[derive(Default)]
 struct Replay {
-    found: Vec<String>,
+    found: Vec<Breach>,
     revision: u64,
     resources: BTreeMap<String, Resource>,
     /// The number of tickets by resource and client.
@@ -53,7 +56,8 @@ impl Replay {
         let text = |field: &str| event[field].as_str().unwrap_or_default().to_owned();
         let revision = text("revision").parse().unwrap_or_default();
         if revision <= self.revision {
-            self.found.push(format!("after revision {} came {event}", self.revision));
+            let verdict = format!("after revision {} came {event}", self.revision);
+            self.found.push(Breach::new(About::event(event), verdict));
         }
         self.revision = revision;
         let ticket = (text("resource"), text("client_id"));
@@ -75,10 +79,12 @@ impl Replay {
         let known = self.resources.entry(resource.to_owned()).or_default();
         if known.holders.values().any(|other| exclusive || *other) {
             let holders: Vec<_> = known.holders.keys().collect();
-            self.found.push(format!("{holders:?} still held when there came {event}"));
+            let verdict = format!("{holders:?} still held when there came {event}");
+            self.found.push(Breach::new(About::event(event), verdict));
         }
         if token <= known.newest {
-            self.found.push(format!("after token {} came {event}", known.newest));
+            let verdict = format!("after token {} came {event}", known.newest);
+            self.found.push(Breach::new(About::event(event), verdict));
         }
         known.newest = known.newest.max(token);
         known.holders.insert(token, exclusive);
@@ -88,7 +94,8 @@ impl Replay {
         let token = event["token"].as_u64().unwrap_or_default();
         let known = self.resources.entry(resource.to_owned()).or_default();
         if known.holders.remove(&token).is_none() {
-            self.found.push(format!("it did not hold when there came {event}"));
+            let verdict = format!("it did not hold when there came {event}");
+            self.found.push(Breach::new(About::event(event), verdict));
         }
         self.ends.insert(token, how.to_owned());
     }
@@ -103,12 +110,14 @@ impl Replay {
     fn end(&mut self) {
         for (resource, known) in &self.resources {
             for token in known.holders.keys() {
-                self.found.push(format!("{resource}: nobody told of the end of {token}"));
+                let verdict = format!("{resource}: nobody told of the end of {token}");
+                self.found.push(Breach::new(About::grant(*token), verdict));
             }
         }
         for ((resource, client), standing) in &self.waiting {
             if *standing > 0 {
-                self.found.push(format!("{resource}: {client} still stands in line"));
+                let verdict = format!("{resource}: {client} still stands in line");
+                self.found.push(Breach::new(About::client(client).on(resource), verdict));
             }
         }
     }

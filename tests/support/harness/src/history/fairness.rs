@@ -2,20 +2,30 @@
 //!
 //! A writer conflicts with any holder, so it keeps its turn whether it is present or absent. The events
 //! do not say who is absent, so `waits` judges the order of the other waiters.
+//!
+//! A free lock skips an absent writer for one grant. Without a policy, that grant is the next one.
+//! Under a policy, the waiter behind the writer is first *called*, which reserves the lock for it and
+//! has no event. While the policy evaluates it, a reader that is ahead of the writer can come back
+//! and be granted first. The one grant that skips the writer then finds the lock held. It is still
+//! only one, because the writer conflicts with a called waiter as it does with a holder.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
 use super::events::ENDS;
+use super::{About, Breach};
 
 /// A waiter that is overtaken this often rises one priority.
 const OVERTAKEN_MAX: usize = 64;
 
-pub(super) fn judge(events: &[Value], priority_of: impl Fn(&str) -> u8) -> Vec<String> {
+pub(super) fn judge(events: &[Value], priority_of: impl Fn(&str) -> u8) -> Vec<Breach> {
     let mut found = Vec::new();
     let mut locks: BTreeMap<&str, Lock<'_>> = BTreeMap::new();
+    let mut has_policies = false;
     for (position, event) in events.iter().enumerate() {
+        // It stays true, because the removal of a binding also has the waiters called.
+        has_policies |= event["event"] == "policy_changed" || event["policies"].is_array();
         let text = |field: &str| event[field].as_str().unwrap_or_default();
         let lock = locks.entry(text("resource")).or_default();
         let client = text("client_id");
@@ -31,8 +41,18 @@ pub(super) fn judge(events: &[Value], priority_of: impl Fn(&str) -> u8) -> Vec<S
             "queued" => lock.join(client, request),
             "left" => lock.leave(client),
             "granted" => {
-                let passed = lock.passed_by(lock.waiters.get(client).unwrap_or(&request));
-                found.extend(passed.map(|waiter| format!("{waiter} was passed by {event}")));
+                let granted = *lock.waiters.get(client).unwrap_or(&request);
+                if lock.holders == 0 {
+                    lock.opened_at = position;
+                    lock.has_skipped = false;
+                }
+                if let Some(writer) = lock.writer_ahead_of(&granted) {
+                    if !lock.may_skip_for(&granted, has_policies) {
+                        let verdict = format!("{writer} was passed by {event}");
+                        found.push(Breach::new(About::event(event), verdict));
+                    }
+                    lock.has_skipped = true;
+                }
                 lock.leave(client);
                 lock.grant(request);
             }
@@ -46,8 +66,10 @@ pub(super) fn judge(events: &[Value], priority_of: impl Fn(&str) -> u8) -> Vec<S
 #[derive(Default)]
 struct Lock<'a> {
     holders: usize,
-    /// The grant that last found the lock free.
-    opener: Option<Tickets>,
+    /// The position of the grant that last found the lock free.
+    opened_at: usize,
+    /// Whether that grant or a later one has passed a writer.
+    has_skipped: bool,
     waiters: BTreeMap<&'a str, Tickets>,
 }
 
@@ -81,23 +103,22 @@ impl<'a> Lock<'a> {
     }
 
     fn grant(&mut self, request: Tickets) {
-        if self.holders == 0 {
-            self.opener = Some(request);
-        }
         self.holders += 1;
         for lower in self.waiters.values_mut().filter(|it| it.priority < request.priority) {
             lower.overtaken += 1;
         }
     }
 
-    /// A writer that is surely ahead of `granted`. A free lock may skip one that is absent.
-    fn passed_by(&self, granted: &Tickets) -> Option<&'a str> {
+    /// Whether `granted` can have had its turn while the lock was free, as the only one to pass a writer.
+    fn may_skip_for(&self, granted: &Tickets, has_policies: bool) -> bool {
+        let may_be_called = has_policies && granted.first < self.opened_at;
+        self.holders == 0 || (may_be_called && !self.has_skipped)
+    }
+
+    /// A writer that is surely ahead of `granted`.
+    fn writer_ahead_of(&self, granted: &Tickets) -> Option<&'a str> {
         let may_have_risen = granted.overtaken >= OVERTAKEN_MAX;
-        // It may have been called while the lock was free, and then a higher priority got in first.
-        let may_be_called = self
-            .opener
-            .is_some_and(|it| granted.first < it.first && granted.priority < it.priority);
-        if self.holders == 0 || may_have_risen || may_be_called {
+        if may_have_risen {
             return None;
         }
         let is_ahead = |it: &Tickets| it.last < granted.first && it.priority >= granted.priority;
@@ -112,13 +133,24 @@ mod tests {
 
     use super::*;
 
-    /// Counts the breaches in a story of the form `CLIENT EVENT, ...`. Only `w` is a writer, and only
-    /// `urgent` has a priority.
+    /// Counts the breaches in a story of the form `CLIENT EVENT, ...`. Only `w` and `x` are writers, and
+    /// only `urgent` has a priority.
     fn breaches(story: &str) -> usize {
+        breaches_with(story, &Value::Null)
+    }
+
+    fn breaches_under_a_policy(story: &str) -> usize {
+        breaches_with(story, &json!([{"binding": "limits"}]))
+    }
+
+    fn breaches_with(story: &str, policies: &Value) -> usize {
         let steps = story.split(", ").filter_map(|step| step.split_once(' '));
         let event = |(client, kind)| {
-            let mode = if client == "w" { "exclusive" } else { "shared" };
-            json!({"resource": "r", "client_id": client, "event": kind, "mode": mode})
+            let mode = if matches!(client, "w" | "x") { "exclusive" } else { "shared" };
+            json!({
+                "resource": "r", "client_id": client, "event": kind, "mode": mode,
+                "policies": (kind == "granted").then_some(policies),
+            })
         };
         judge(&steps.map(event).collect::<Vec<_>>(), |client| u8::from(client == "urgent")).len()
     }
@@ -147,5 +179,43 @@ mod tests {
     fn a_reader_may_be_skipped_and_a_higher_priority_goes_first() {
         assert_eq!(breaches("a granted, b queued, c granted"), 0);
         assert_eq!(breaches("a granted, w queued, urgent granted"), 0);
+    }
+
+    /// The events of `called_past_a_writer.txt` among the core's scenarios.
+    const CALLED_WHILE_FREE: &str =
+        "x granted, a queued, w queued, b queued, x released, a granted, b granted";
+
+    #[test]
+    fn only_under_a_policy_may_the_grant_that_skips_a_writer_come_after_another() {
+        assert_eq!(breaches_under_a_policy(CALLED_WHILE_FREE), 0);
+        assert_eq!(breaches(&format!("operator policy_changed, {CALLED_WHILE_FREE}")), 0);
+        assert_eq!(breaches(CALLED_WHILE_FREE), 1);
+        let overtaken = "x granted, w queued, b queued, x released, urgent granted, b granted";
+        assert_eq!(breaches_under_a_policy(overtaken), 0);
+    }
+
+    #[test]
+    fn under_a_policy_a_reader_that_came_to_a_held_lock_may_not_pass_a_writer() {
+        for story in [
+            "a granted, w queued, b granted",
+            "a granted, w queued, b queued, b granted",
+            "x granted, a queued, w queued, x released, a granted, b queued, b granted",
+        ] {
+            assert_eq!(breaches_under_a_policy(story), 1, "{story}");
+        }
+    }
+
+    #[test]
+    fn under_a_policy_only_one_reader_passes_a_writer_each_time_that_the_lock_is_free() {
+        let queue = "x granted, a queued, w queued, b queued, c queued, x released";
+        for (rest, expected) in [
+            ("b granted, c granted", 1),
+            ("a granted, b granted, c granted", 1),
+            ("b granted, a granted, b released, c granted", 1),
+            ("urgent granted, b granted, c granted", 1),
+            ("b granted, b released, a granted, c granted", 0),
+        ] {
+            assert_eq!(breaches_under_a_policy(&format!("{queue}, {rest}")), expected, "{rest}");
+        }
     }
 }

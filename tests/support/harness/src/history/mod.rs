@@ -5,9 +5,10 @@
 //!
 //! `windows` checks mutual exclusion, `permits` semaphores, `record` the service's grant records,
 //! `events` a watch stream, `fairness` the order of its grants, `requests` repeated requests, and
-//! `waits` the progress of waiters.
+//! `waits` the progress of waiters. `evidence` prints a verdict with the history of its lock.
 
 mod events;
+mod evidence;
 mod fairness;
 mod permits;
 mod record;
@@ -23,15 +24,15 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::Response;
+pub use evidence::{About, Breach};
 use permits::Permit;
 use requests::RequestKey;
 use view::View;
 pub use waits::OpenAttempt;
 use waits::{Calm, Waits};
 
-/// The description of a violated guarantee.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Breach(pub String);
+/// One fault tends to cause many breaches.
+const BREACHES_SHOWN: usize = 5;
 
 /// One grant, as its client saw it.
 #[derive(Debug, Clone)]
@@ -55,6 +56,17 @@ struct Window {
     may_be_forced: bool,
     /// When the service first said that it had ended.
     ended: Option<Instant>,
+}
+
+impl Window {
+    const COLUMNS: &str = "resource token client asked from until promised released";
+
+    /// Gives the instants in milliseconds from `start`.
+    fn row(&self, resource: &str, token: u64, start: Instant) -> String {
+        let instants = [self.asked, self.from, self.until, self.promised];
+        let times = instants.map(|at| (at - start).as_millis().to_string());
+        format!("{resource} {token} {} {} {}", self.client, times.join(" "), self.released)
+    }
 }
 
 /// An acquire with all its repeats.
@@ -84,6 +96,8 @@ pub struct History {
     requests: Mutex<BTreeMap<RequestKey, Request>>,
     waits: Mutex<Waits>,
     breaches: Mutex<Vec<Breach>>,
+    /// The watch stream so far, to be printed with a breach.
+    events: Mutex<Vec<Value>>,
 }
 
 impl History {
@@ -111,7 +125,8 @@ impl History {
     #[track_caller]
     pub fn answered(&self, client: &str, request: &str, answer: &Response) -> Option<u64> {
         let Some(asked) = self.close_call(client, request) else {
-            self.report(format!("{client}/{request} was answered without being open: {answer}"));
+            let verdict = format!("{client}/{request} was answered without being open: {answer}");
+            self.broken(About::client(client), verdict);
             return None;
         };
         if answer.status == 200 {
@@ -123,7 +138,8 @@ impl History {
             (409, "held" | "wait_timeout") | (410, "grant_ended" | "lease_ended") | (429, "shed")
         );
         if !defined {
-            self.report(format!("{client}/{request} ended in no defined way: {answer}"));
+            let verdict = format!("{client}/{request} ended in no defined way: {answer}");
+            self.broken(About::client(client), verdict);
         }
         None
     }
@@ -164,7 +180,7 @@ impl History {
                 } else {
                     let text =
                         format!("{resource}: token {token} went to {} and {client}", known.client);
-                    self.report(text);
+                    self.broken(About::grant(token), text);
                 }
             })
             .or_insert(window);
@@ -182,7 +198,8 @@ impl History {
         if let Some(ended) = window.ended.filter(|ended| *ended < answer.sent) {
             let later = answer.sent - ended;
             let body = answer.json();
-            self.report(format!("{resource}: {token} came back {later:?} after its end: {body}"));
+            let verdict = format!("{resource}: {token} came back {later:?} after its end: {body}");
+            self.broken(About::grant(token), verdict);
         }
         let until = answer.sent + answer.valid_for();
         window.until = window.until.max(until);
@@ -231,7 +248,8 @@ impl History {
             window.ended.get_or_insert(answer.received);
         });
         if let Some(early) = early.filter(|early| !early.is_zero()) {
-            self.report(format!("{resource}: {token} ended {early:?} too early: {answer}"));
+            let verdict = format!("{resource}: {token} ended {early:?} too early: {answer}");
+            self.broken(About::grant(token), verdict);
         }
     }
 
@@ -253,8 +271,20 @@ impl History {
 
     /// Checks a linearizable read of a lock. One thread must make all of these reads.
     pub fn viewed(&self, answer: &Response) {
-        let found = lock(&self.waits).judge(View::of(answer));
-        found.into_iter().for_each(|text| self.report(text));
+        let view = View::of(answer);
+        let about = About::lock(&view.resource);
+        let found = lock(&self.waits).judge(view);
+        found.into_iter().for_each(|text| self.broken(about.clone(), text));
+    }
+
+    /// Keeps the next event of the watch stream, as evidence for the breaches on its lock.
+    pub fn watched(&self, event: &Value) {
+        lock(&self.events).push(event.clone());
+    }
+
+    /// All those events, one on each line.
+    pub fn event_lines(&self) -> String {
+        lock(&self.events).iter().map(|event| format!("{event}\n")).collect()
     }
 
     /// How many such reads were checked.
@@ -267,14 +297,33 @@ impl History {
         lock(&self.waits).owing_since(instant)
     }
 
-    /// The first breach that was found while the clients ran.
+    /// The first breach that was found while the clients ran, with its evidence.
     pub fn first_breach(&self) -> Option<String> {
-        lock(&self.breaches).first().map(|breach| breach.0.clone())
+        // Other threads report a breach while they hold the windows, so we must lock those first.
+        let windows = lock(&self.windows);
+        let breaches = lock(&self.breaches);
+        Some(breaches.first()?.explain(&lock(&self.events), &windows))
+    }
+
+    /// The first few of these breaches, each with the history of its lock.
+    pub fn explain(&self, breaches: &[Breach]) -> String {
+        let windows = lock(&self.windows);
+        let events = lock(&self.events);
+        let shown = breaches.iter().take(BREACHES_SHOWN);
+        let texts: Vec<String> = shown.map(|breach| breach.explain(&events, &windows)).collect();
+        format!("{}\n{} breaches in all", texts.join("\n"), breaches.len())
+    }
+
+    /// Runs the remaining checks, and panics with the evidence if there is a breach.
+    #[track_caller]
+    pub fn assert_no_breach(&self) {
+        let breaches = self.breaches();
+        assert!(breaches.is_empty(), "{}", self.explain(&breaches));
     }
 
     /// Records a breach that the caller found.
-    pub fn broken(&self, text: impl Into<String>) {
-        self.report(text.into());
+    pub fn broken(&self, about: About, verdict: impl Into<String>) {
+        self.report(Breach::new(about, verdict));
     }
 
     /// The resource, token and client of each unreleased grant that is valid for `margin` longer.
@@ -290,20 +339,20 @@ impl History {
     /// Checks the service's grant records, in any order. `breaches` returns the findings.
     pub fn judge_record(&self, records: &[Value]) {
         let found = record::judge(&lock(&self.windows), records);
-        found.into_iter().for_each(|text| self.report(text));
+        found.into_iter().for_each(|breach| self.report(breach));
     }
 
     /// Checks a watch stream that runs from revision 0 until every grant has ended.
     pub fn judge_events(&self, events: &[Value], records: &[Value]) {
         let mut found = events::judge(&lock(&self.windows), events, records);
         found.extend(requests::judge(events, records));
-        found.into_iter().for_each(|text| self.report(text));
+        found.into_iter().for_each(|breach| self.report(breach));
     }
 
     /// Checks that nobody in such a stream passes a writer while the lock stays held. All requests
     /// of a client must have the priority that `priority_of` gives its name.
     pub fn judge_fairness(&self, events: &[Value], priority_of: impl Fn(&str) -> u8) {
-        fairness::judge(events, priority_of).into_iter().for_each(|text| self.report(text));
+        fairness::judge(events, priority_of).into_iter().for_each(|breach| self.report(breach));
     }
 
     /// How many grants were recorded.
@@ -319,14 +368,10 @@ impl History {
     /// A line for each grant, with its instants in milliseconds from the first request.
     pub fn table(&self) -> String {
         let windows = lock(&self.windows);
-        let first = windows.values().flat_map(BTreeMap::values).map(|it| it.asked).min();
-        let mut lines = vec!["resource token client asked from until promised released".to_owned()];
+        let start = first_request(&windows);
+        let mut lines = vec![Window::COLUMNS.to_owned()];
         for (resource, tokens) in windows.iter() {
-            lines.extend(tokens.iter().map(|(token, it)| {
-                let times = [it.asked, it.from, it.until, it.promised]
-                    .map(|at| (at - first.unwrap_or(at)).as_millis().to_string());
-                format!("{resource} {token} {} {} {}", it.client, times.join(" "), it.released)
-            }));
+            lines.extend(tokens.iter().map(|(token, it)| it.row(resource, *token, start)));
         }
         lines.join("\n")
     }
@@ -343,19 +388,21 @@ impl History {
         for (resource, tokens) in windows.iter() {
             for &token in tokens.keys() {
                 if let Some(other) = owners.insert(token, resource) {
-                    self.report(format!("token {token} was issued for {other} and for {resource}"));
+                    let verdict =
+                        format!("token {token} was issued for {other} and for {resource}");
+                    self.broken(About::grant(token).on(resource), verdict);
                 }
             }
-            for text in permits::judge(resource, tokens) {
-                self.report(text);
+            for breach in permits::judge(resource, tokens) {
+                self.report(breach);
             }
-            for text in windows::judge(resource, tokens) {
-                self.report(text);
+            for breach in windows::judge(resource, tokens) {
+                self.report(breach);
             }
         }
         for ((client, id), request) in lock(&self.requests).iter() {
             if request.open_calls > 0 {
-                self.report(format!("{client}/{id} never ended"));
+                self.broken(About::client(client), format!("{client}/{id} never ended"));
             }
         }
         std::mem::take(&mut lock(&self.breaches))
@@ -377,13 +424,22 @@ impl History {
         let window = windows.get_mut(resource).and_then(|tokens| tokens.get_mut(&token));
         match window {
             Some(window) => change(window),
-            None => self.report(format!("{resource}: token {token} was used but never granted")),
+            None => {
+                let verdict = format!("{resource}: token {token} was used but never granted");
+                self.broken(About::grant(token).on(resource), verdict);
+            }
         }
     }
 
-    fn report(&self, text: String) {
-        lock(&self.breaches).push(Breach(text));
+    fn report(&self, mut breach: Breach) {
+        breach.events_seen = lock(&self.events).len();
+        lock(&self.breaches).push(breach);
     }
+}
+
+fn first_request(windows: &Windows) -> Instant {
+    let requests = windows.values().flat_map(BTreeMap::values).map(|window| window.asked);
+    requests.min().unwrap_or_else(Instant::now)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -422,7 +478,8 @@ mod tests {
         history.asking("a", "2");
         let refused = response(409, Instant::now(), &json!({"code": "wait_timeout"}));
         assert_eq!(history.answered("a", "1", &refused), None);
-        assert_eq!(history.breaches(), [Breach("a/2 never ended".to_owned())]);
+        let verdicts: Vec<String> = history.breaches().into_iter().map(|it| it.verdict).collect();
+        assert_eq!(verdicts, ["a/2 never ended"]);
     }
 
     #[test]

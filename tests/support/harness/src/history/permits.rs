@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use super::Window;
+use super::{About, Breach, Window};
 
 /// The part of a grant that only a semaphore has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,14 +42,15 @@ impl Permit {
 }
 
 /// A lower token that is still valid when a grant is read was held when that grant was made.
-pub(super) fn judge(resource: &str, tokens: &BTreeMap<u64, Window>) -> Vec<String> {
+pub(super) fn judge(resource: &str, tokens: &BTreeMap<u64, Window>) -> Vec<Breach> {
     let mut found = Vec::new();
     let mut by_end: BTreeMap<(Instant, u64), Holder> = BTreeMap::new();
     for (&token, window) in tokens {
         if let Some(permit) = window.permit {
             let valid = by_end.range((window.from, u64::MAX)..);
             let holders: Vec<Holder> = valid.map(|(_, holder)| *holder).collect();
-            found.extend(permit.breach(&holders).map(|what| format!("{resource}: {token} {what}")));
+            let verdict = permit.breach(&holders).map(|what| format!("{resource}: {token} {what}"));
+            found.extend(verdict.map(|it| Breach::new(About::grant(token), it)));
         }
         if window.until > window.from {
             by_end.insert((window.until, token), (token, window.permit));
@@ -97,7 +98,7 @@ mod tests {
         let recorded = History::default();
         recorded.judge_record(&records);
         for (history, prefix) in [(seen, "r:"), (recorded, "r: on record,")] {
-            let found: Vec<String> = history.breaches().into_iter().map(|it| it.0).collect();
+            let found: Vec<String> = history.breaches().into_iter().map(|it| it.verdict).collect();
             let texts: Vec<String> = expected.iter().map(|it| format!("{prefix} {it}")).collect();
             assert_eq!(found, texts);
         }

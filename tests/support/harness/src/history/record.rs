@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::permits::{Holder, Permit};
-use super::{Window, Windows};
+use super::{About, Breach, Window, Windows};
 
 /// Indexes the records by token, and lists duplicate tokens.
 pub(super) fn by_token(records: &[Value]) -> (BTreeMap<u64, &Value>, Vec<u64>) {
@@ -22,10 +22,12 @@ pub(super) fn by_token(records: &[Value]) -> (BTreeMap<u64, &Value>, Vec<u64>) {
     (known, twice)
 }
 
-pub(super) fn judge(windows: &Windows, records: &[Value]) -> Vec<String> {
+pub(super) fn judge(windows: &Windows, records: &[Value]) -> Vec<Breach> {
     let (records, twice) = by_token(records);
-    let mut found: Vec<String> =
-        twice.into_iter().map(|token| format!("token {token} is on record twice")).collect();
+    let mut found = Vec::new();
+    for token in twice {
+        found.push(Breach::new(About::grant(token), format!("token {token} is on record twice")));
+    }
     for (resource, tokens) in windows {
         for (token, window) in tokens {
             let differs = match records.get(token) {
@@ -33,7 +35,8 @@ pub(super) fn judge(windows: &Windows, records: &[Value]) -> Vec<String> {
                 None => Some("is not on record".to_owned()),
             };
             let who = &window.client;
-            found.extend(differs.map(|what| format!("{resource}: {token} of {who} {what}")));
+            let verdict = differs.map(|what| format!("{resource}: {token} of {who} {what}"));
+            found.extend(verdict.map(|it| Breach::new(About::grant(*token), it)));
         }
     }
     found.extend(overlaps(&records));
@@ -60,10 +63,12 @@ fn differs(resource: &str, window: &Window, record: &Value) -> Option<String> {
 }
 
 /// Finds grants of one resource that overlap, are out of order or break the rules of a semaphore.
-fn overlaps(records: &BTreeMap<u64, &Value>) -> Vec<String> {
+fn overlaps(records: &BTreeMap<u64, &Value>) -> Vec<Breach> {
     let mut found = Vec::new();
     let mut earlier: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
-    for record in records.values() {
+    for (token, record) in records {
+        let breach =
+            |verdict| Breach::new(About::grant(*token).on(text(record, "resource")), verdict);
         let before = earlier.entry(text(record, "resource")).or_default();
         for other in before.iter() {
             let both_shared = other["mode"] == "shared" && record["mode"] == "shared";
@@ -71,14 +76,14 @@ fn overlaps(records: &BTreeMap<u64, &Value>) -> Vec<String> {
             let bound = if both_shared { "granted_at" } else { "ended_at" };
             let until = text(other, bound);
             if until.is_empty() || until > text(record, "granted_at") {
-                found.push(format!("{record} follows {other}"));
+                found.push(breach(format!("{record} follows {other}")));
             }
         }
         before.retain(|other| {
             let until = text(other, "ended_at");
             until.is_empty() || until > text(record, "granted_at")
         });
-        found.extend(wrong_permit(record, before));
+        found.extend(wrong_permit(record, before).map(breach));
         // An exclusive grant has been compared with all earlier ones and now stands for them.
         if record["mode"] != "shared" {
             before.clear();

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::events::ENDS;
 use super::record::by_token;
+use super::{About, Breach};
 
 /// The default of `--client-remembered-max`.
 const REMEMBERED: u64 = 64;
@@ -23,7 +24,7 @@ pub(super) fn key_of(json: &Value) -> Option<RequestKey> {
     Some((client.to_owned(), request.to_owned()))
 }
 
-pub(super) fn judge(events: &[Value], records: &[Value]) -> Vec<String> {
+pub(super) fn judge(events: &[Value], records: &[Value]) -> Vec<Breach> {
     let (records, _) = by_token(records);
     let mut found = Vec::new();
     let mut ends_by_client: BTreeMap<&str, u64> = BTreeMap::new();
@@ -41,11 +42,12 @@ pub(super) fn judge(events: &[Value], records: &[Value]) -> Vec<String> {
                 let is_remembered = forgotten_at.get(&first).is_none_or(|at| *ends < *at);
                 if is_remembered {
                     let (client, request) = key;
-                    found.push(format!(
+                    let verdict = format!(
                         "{client}/{request} got a second token while its id was remembered: \
                          {}, and then {}",
                         records[&first], records[&token]
-                    ));
+                    );
+                    found.push(Breach::new(About::event(event), verdict));
                 }
             }
             "left" if text("how") == "cancelled" => *ends += 1,

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use super::Window;
+use super::{About, Breach, Window};
 
 /// In token order, each window must end before a later conflicting one begins. So no two holders
 /// overlap, and tokens rise in holding order.
-pub(super) fn judge(resource: &str, tokens: &BTreeMap<u64, Window>) -> Vec<String> {
+pub(super) fn judge(resource: &str, tokens: &BTreeMap<u64, Window>) -> Vec<Breach> {
     let mut found = Vec::new();
     let mut exclusive_end: Option<(u64, Instant)> = None;
     let mut any_end: Option<(u64, Instant)> = None;
@@ -19,13 +19,15 @@ pub(super) fn judge(resource: &str, tokens: &BTreeMap<u64, Window>) -> Vec<Strin
             && window.until > window.from
         {
             let overlap = end.min(window.until) - window.from;
-            found.push(format!("{resource}: {earlier} and {token} overlap by {overlap:?}"));
+            let verdict = format!("{resource}: {earlier} and {token} overlap by {overlap:?}");
+            found.push(Breach::new(About::grant(token), verdict));
         }
         // A grant requested after another was received must have the higher token.
         if let Some((earlier, asked)) = asked_after
             && asked > window.from
         {
-            found.push(format!("{resource}: {earlier} was asked for after {token} was read"));
+            let verdict = format!("{resource}: {earlier} was asked for after {token} was read");
+            found.push(Breach::new(About::grant(token), verdict));
         }
         if window.until > window.from {
             any_end = later(any_end, token, window.until);
