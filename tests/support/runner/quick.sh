@@ -39,26 +39,14 @@ mypy() {
     "$python_tools/bin/mypy" --strict --cache-dir target/mypy "$@"
 }
 
-# One call of mypy takes no two modules of the same name.
+# mypy checks only the code that we ship, because a wrong type in a test shows when the test runs.
+# `type_checks.py` is the exception: it tests the client's annotations, and only mypy can run it.
 python_lints() {
-    local release
     "$python_tools/bin/ruff" check -q || return
     "$python_tools/bin/ruff" format --check -q || return
-    mypy server/packaging tests/support/runner/conda_install.py tests/suites/systemd \
-        plugins/clients/conformance plugins/clients/python/{leasehold_client,examples,*.py} \
-        tests/benchmarks/clients.py tests/benchmarks/semaphores || return
-    for release in tests/data/clients-*; do
-        mypy plugins/clients/python/leasehold_client "$release"/*.py || return
-    done
-    MYPYPATH=plugins/clients/conformance \
-        mypy tests/suites/{bite,kubernetes,memory} tests/suites/packaging/{rig,runbooks,test_runbooks}.py \
-        tests/suites/clients/test_tutorial.py tests/suites/openapi/generated.py || return
-    MYPYPATH=plugins/clients/python:plugins/clients/conformance:tests/suites/clients:tests/suites/packaging \
-        mypy tests/suites/clients/transactions || return
-    mypy plugins/clients/spring/trial || return
-    mypy plugins/examples/python/{*.py,tests} || return
-    # Only the full tier installs the drivers of the stores.
-    mypy --ignore-missing-imports tests/suites/stores
+    mypy server/packaging plugins/clients/python/{leasehold_client,examples,type_checks.py} || return
+    # The policy imports the bindings that its build generates. Its tests have a stand-in for them.
+    MYPYPATH=plugins/examples/python/tests mypy plugins/examples/python/*.py
 }
 
 shell_lints() {
