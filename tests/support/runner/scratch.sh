@@ -2,6 +2,7 @@
 
 # Time for test runners to stop their servers, in tenths of a second.
 STOP_PATIENCE=30
+may_use_root=true
 
 make_scratch() {
     scratch=$(mktemp -d)
@@ -44,7 +45,7 @@ processes_of_the_run() {
 
 # What has run through sudo may have left processes and files of root.
 with_root_if_needed() {
-    "$@" 2>/dev/null || tests/support/runner/as-root "$@" 2>/dev/null
+    "$@" 2>/dev/null || { "$may_use_root" && tests/support/runner/as-root "$@" 2>/dev/null; }
 }
 
 # signal NAME PID...

@@ -11,11 +11,23 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parents[3]
 PRELUDE = """
 set -euo pipefail
-for part in scratch suites needs install rust full; do source tests/support/runner/$part.sh; done
+for part in scratch environment suites needs install rust full smoke; do
+    source tests/support/runner/$part.sh
+done
 make_scratch
 # The clean-up must not touch the files of the run that these tests are part of.
 cd "$scratch"
 OPT_IN_TESTS=$scratch/opt-in-tests
+"""
+# A cargo whose every target has the same three tests. It prints its arguments if it runs any.
+FAKE_CARGO = """
+cargo() {
+    case "$*" in
+        *"--list --ignored") echo "b::opt_in: test" ;;
+        *--list) printf '%s: test\\n' a::one a::two b::opt_in ;;
+        *) echo "cargo $*"; [[ $* != *"--test broken -- "* ]] ;;
+    esac
+}
 """
 
 
@@ -116,6 +128,38 @@ class Runner(unittest.TestCase):
         """)
         lines = ["nginx", "redis-server", "Chromium (apt has no package chromium-headless-shell)"]
         self.assertEqual(output.splitlines(), lines)
+
+    def test_smoke_runs_the_named_tests_and_ends_with_its_verdict(self):
+        output = self.output(FAKE_CARGO + 'SMOKE_TESTS=(whole "part a::tw"); smoke')
+        self.assertIn("--bin leasehold --test whole --test part\n", output)
+        self.assertIn("--test whole -- --exact a::one a::two\n", output)
+        self.assertIn("--test part -- --exact a::two\n", output)
+        self.assertIn("The smoke test has passed.", output.splitlines()[-1])
+
+    def test_smoke_fails_if_a_test_fails_is_gone_or_is_ignored(self):
+        for entry in ["broken", "part a::one a::gone", "part b::opt_in", "part one"]:
+            output = self.output(FAKE_CARGO + f'SMOKE_TESTS=("{entry}" whole); smoke', code=1)
+            self.assertRegex(output, "whole +passed")
+            self.assertEqual(output.splitlines()[-1], "The smoke test has FAILED.")
+
+    def test_smoke_does_not_use_root_to_clean_up(self):
+        script = """
+            SMOKE_TESTS=(whole)
+            tests/support/runner/as-root() { echo "as root"; }
+            with_root_if_needed false
+            smoke >/dev/null
+            with_root_if_needed false || echo "gave up"
+        """
+        self.assertEqual(self.output(FAKE_CARGO + script), "as root\ngave up\n")
+
+    def test_the_suites_get_the_variables_of_the_tests_but_not_those_of_the_product(self):
+        output = self.output("""
+            export LEASEHOLD_SERVER=other LEASEHOLD_SEED=7 PGHOST=other TZ=Asia/Tokyo no_proxy=own
+            umask 077
+            clean_environment
+            echo "${LEASEHOLD_SERVER-}${PGHOST-}$LEASEHOLD_SEED $TZ $NO_PROXY $(umask)"
+        """)
+        self.assertEqual(output, "7 UTC own,localhost,127.0.0.1,::1 0022\n")
 
     def test_an_interrupt_ends_an_orphan_that_ignores_it_and_removes_the_files(self):
         shell = start("""
