@@ -110,15 +110,15 @@ pub(crate) fn ask_for_cluster(
         // The node asks again and again, and limits the time itself.
         let client = Client::builder().servers([url]).build().ok()?.failing_fast(Duration::ZERO);
         // A probe comes first, because a member would log a call without credentials.
-        let health = client.api().get::<Health>("/livez", &[]).await.ok()?;
+        let health = client.get::<Health>("/livez", &[]).await.ok()?;
         let cluster = health.value.cluster_id.as_deref().and_then(parse_id);
         if cluster == Some(own) {
             return None;
         }
-        let node = match client.api().get::<Cluster<'static>>("/v1/cluster", &[]).await {
+        let node = match client.get::<Cluster<'static>>("/v1/cluster", &[]).await {
             Ok(status) => node_in(&status.value)?,
             Err(_) => {
-                client.api().get::<Health>("/readyz", &[]).await.ok()?;
+                client.get::<Health>("/readyz", &[]).await.ok()?;
                 let cluster = cluster?;
                 NodeAtUrl {
                     cluster,

@@ -1,8 +1,7 @@
 //! A response with its metadata.
 
 use crate::clock::BootInstant;
-use crate::wire::{DrainingGrant, EndedGrant, Grant, LeaseOpened, Renewed, WithSlot};
-use leasehold_wire::api;
+use crate::wire::{DrainingGrant, EndedGrant, Grant, LeaseOpened, Renewed};
 use serde::Deserialize;
 use std::collections::HashSet;
 use std::ops::Deref;
@@ -68,11 +67,4 @@ macro_rules! with_validity {
     )+};
 }
 
-with_validity!(
-    api::Grant<'_>,
-    Grant<'_>,
-    WithSlot<Grant<'_>>,
-    Renewed<'_>,
-    LeaseOpened<'_>,
-    Extension
-);
+with_validity!(Grant<'_>, Renewed<'_>, LeaseOpened<'_>, Extension);

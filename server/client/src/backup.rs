@@ -58,7 +58,7 @@ impl Client {
             let pause = self.pause(&failure, failures);
             let too_late = Instant::now() + pause >= deadline;
             if !failure.is_transient() || too_late {
-                return Err(failure.into_error(None, false).into());
+                return Err(failure.into_error(None, false));
             }
             sleep(pause).await;
         }

@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::combine::{Combinable, Sent, Travel};
 use crate::encode::{ms, with_query};
-use crate::error::{Error, current};
+use crate::error::Error;
 use crate::failure::Failure;
 pub(crate) use crate::retry::Repeat;
 use crate::retry::{Attempt, Retries};
@@ -210,14 +210,6 @@ impl Done {
 impl Client {
     /// Makes a call within the client's budget.
     pub(crate) async fn run<T: DeserializeOwned>(&self, call: Call) -> Result<Answer<T>, Error> {
-        Ok(self.run_current(call).await?)
-    }
-
-    /// Like [`Client::run`], with the current error.
-    pub(crate) async fn run_current<T: DeserializeOwned>(
-        &self,
-        call: Call,
-    ) -> Result<Answer<T>, current::Error> {
         self.run_until(&call, Instant::now() + self.budget, &Done::read).await
     }
 
@@ -227,7 +219,7 @@ impl Client {
         call: &Call,
         deadline: Instant,
         read: Reader<'_, T>,
-    ) -> Result<T, current::Error> {
+    ) -> Result<T, Error> {
         let mut retries = Retries::new(self, call.repeat, call.request_id.as_deref(), deadline);
         loop {
             let begun = Instant::now();
@@ -247,10 +239,10 @@ impl Client {
             };
             let waited = call.wait_ends.map(|_| begun.elapsed());
             let pause = match retries.after(&Attempt { choice, patience, waited }, failure) {
-                Err(current::Error::Unavailable { detail, .. })
+                Err(Error::Unavailable { detail, .. })
                     if call.is_standby && retries.is_hopeless() =>
                 {
-                    return Err(current::Error::Transport { detail });
+                    return Err(Error::Transport { detail });
                 }
                 pause => pause?,
             };

@@ -48,7 +48,7 @@ impl Client {
     pub async fn leader(&self, resource: &str) -> Result<Option<Leader>, Error> {
         let call = Call::get("/v1/lock", &[("resource", resource)]);
         let deadline = Instant::now() + self.budget;
-        Ok(self.run_until(&call, deadline, &|done| read_leader(done, resource)).await?)
+        self.run_until(&call, deadline, &|done| read_leader(done, resource)).await
     }
 }
 

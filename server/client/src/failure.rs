@@ -1,6 +1,6 @@
 //! Classifies a failed attempt for the retry logic.
 
-use crate::error::current::Error;
+use crate::error::Error;
 use crate::servers::Fault;
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, RETRY_AFTER};

@@ -11,9 +11,8 @@ use crate::renewal::{Linger, Renewer};
 use crate::semaphore::Granted;
 use crate::shutdown::Pending;
 use crate::validity::{Lost, State, Validity};
-use crate::wire::{Grant, Mode, Released, WithSlot};
-use leasehold_wire::api;
-use std::sync::{Arc, OnceLock};
+use crate::wire::{Grant, Mode, Released};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -54,9 +53,7 @@ use tokio::task::AbortHandle;
 #[derive(Debug)]
 #[must_use = "dropping it releases the lock"]
 pub struct Guard {
-    grant: api::Grant<'static>,
-    /// The old form of `grant`, made when somebody asks for it.
-    released_grant: OnceLock<Grant<'static>>,
+    grant: Grant<'static>,
     belief: Belief,
     client: Client,
     keeper: AbortHandle,
@@ -115,7 +112,6 @@ impl Guard {
         };
         Ok(Self {
             grant,
-            released_grant: OnceLock::new(),
             belief,
             client: client.clone(),
             keeper: runtime.spawn(keeper.run()).abort_handle(),
@@ -154,12 +150,6 @@ impl Guard {
     /// The grant as the service returned it.
     #[must_use]
     pub fn grant(&self) -> &Grant<'static> {
-        self.released_grant.get_or_init(|| WithSlot::<Grant<'_>>::from(self.grant.clone()).inner)
-    }
-
-    /// Like [`Guard::grant`], as the current type.
-    #[must_use]
-    pub fn api_grant(&self) -> &api::Grant<'static> {
         &self.grant
     }
 
@@ -240,13 +230,7 @@ impl Guard {
     /// Stops renewing and hands the grant over to the caller, who renews and releases it with
     /// [`Client::renew`] and [`Client::release`]. Every [`Belief`] in this guard ends.
     #[must_use]
-    pub fn into_grant(self) -> Grant<'static> {
-        WithSlot::<Grant<'_>>::from(self.into_api_grant()).inner
-    }
-
-    /// Like [`Guard::into_grant`], as the current type.
-    #[must_use]
-    pub fn into_api_grant(mut self) -> api::Grant<'static> {
+    pub fn into_grant(mut self) -> Grant<'static> {
         self.detach();
         self.settled = true;
         self.grant.clone()

@@ -38,14 +38,14 @@
 //! # }
 //! ```
 //!
-//! The types of [`wire`] and [`Error`] stay as they were released. [`api`] has the current ones.
+//! [`api`] has the types of the requests and answers. They may gain fields in any release.
 //!
 //! A file imports only files that stand below it or in its own row. Several add methods to [`Client`].
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | [`testing`] | a fake service for the tests of applications |
-//! | [`api`] | the current types, and the calls that use them |
+//! | [`api`] | the types of the requests and answers |
 //! | [`AcquireAll`] (`several`), [`Lead`] (`election`) | several locks in one call; leader election |
 //! | [`Acquire`], `semaphore`, `nesting`, `late_try`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
 //! | `operator`, `policies`, `readers`, `verbs`, `filters`, [`Watch`], `sse`, [`Pages`], [`Backup`] | the calls; events, lists, backups |
@@ -66,6 +66,8 @@
 //!   idempotent.
 //! - No call outlives its budget, but one that may wait for a policy to compile gets three minutes
 //!   more. An abandoned acquire leaves no ticket and no grant, once the service is reachable.
+//!
+//! It needs a service of release 0.6.0 or later.
 //!
 //! It is for Linux, and for development on macOS, where a waiting task notices a suspend up to
 //! 50 ms after the machine wakes up. The code for macOS is tested only on Linux.

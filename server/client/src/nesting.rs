@@ -1,7 +1,7 @@
 //! The locks whose blocks enclose the running future. A spawned task inherits none of them.
 
 use crate::client::Client;
-use crate::error::current::Error;
+use crate::error::Error;
 use crate::guard::Guard;
 use std::sync::Arc;
 

@@ -11,9 +11,9 @@ use crate::error::Error;
 use crate::pages::Pages;
 use crate::wire::{
     AddNode, ChangeNode, Cluster, ClusterAccess, ClusterFounded, CreateCredential,
-    CredentialCreated, CredentialRequest, CredentialRevoked, Domain, DomainReset, DomainSettings,
-    Empty, ForceRelease, ForceReleased, HoldLifted, LeadershipTransferred, LiftHold, MoveConfirmed,
-    NodeChanged, SetDomain, SetDomainSettings, TransferLeadership, WithRule,
+    CredentialCreated, CredentialRevoked, Domain, DomainReset, Empty, ForceRelease, ForceReleased,
+    HoldLifted, LeadershipTransferred, LiftHold, MoveConfirmed, NodeChanged, SetDomain,
+    TransferLeadership,
 };
 use hyper::Method;
 use std::time::Duration;
@@ -31,8 +31,7 @@ impl Client {
         self.post_once("/v1/lock/force-release", request).await
     }
 
-    /// The status of all nodes, as the responding node sees it. Needs no leader. To learn which
-    /// are unfit, call [`crate::api::Calls::cluster`].
+    /// The status of all nodes, as the responding node sees it. Needs no leader.
     pub async fn cluster(&self) -> Result<Answer<Cluster<'static>>, Error> {
         self.get("/v1/cluster", &[]).await
     }
@@ -105,19 +104,11 @@ impl Client {
         self.post_once("/v1/cluster/lift-hold", request).await
     }
 
-    /// Makes a credential. A new secret is in this answer alone.
+    /// Makes or replaces a credential. A new secret is in this answer alone.
     pub async fn create_credential(
         &self,
         request: &CreateCredential,
     ) -> Result<Answer<CredentialCreated>, Error> {
-        self.post_once("/v1/credentials", request).await
-    }
-
-    /// Like [`Client::create_credential`], also for a rule, a further issuer or a replacement.
-    pub async fn request_credential(
-        &self,
-        request: &CredentialRequest,
-    ) -> Result<Answer<WithRule<CredentialCreated>>, Error> {
         self.post_once("/v1/credentials", request).await
     }
 
@@ -126,7 +117,7 @@ impl Client {
         &self,
         principal: &str,
         reason: Option<&str>,
-    ) -> Result<Answer<crate::wire::Empty>, Error> {
+    ) -> Result<Answer<Empty>, Error> {
         let query =
             reason.map(|reason| ("reason", reason)).into_iter().chain([("principal", principal)]);
         self.run(Call::change(Method::DELETE, "/v1/sessions", query)).await
@@ -164,45 +155,19 @@ impl Client {
         self.get("/v1/domains", &[("domain", domain)]).await
     }
 
-    /// Replaces a domain's settings if its version is `version`. `reason` goes into the audit
-    /// record.
+    /// Replaces a domain's settings if its version is `version`, or creates them if that is `None`.
+    /// `reason` goes into the audit record.
     ///
     /// # Errors
-    /// [`Error::Problem`] with `precondition_failed` if somebody changed it in between;
+    /// [`Error::Problem`] with `precondition_failed` if somebody changed or created them in between;
     /// [`Error::OutcomeUnknown`] if the answer was lost.
     pub async fn set_domain(
         &self,
         domain: &str,
         settings: &SetDomain,
-        version: &str,
-        reason: Option<&str>,
-    ) -> Result<Answer<Domain<'static>>, Error> {
-        self.run(change(Method::PUT, domain, Some(version), reason)?.json(settings)?).await
-    }
-
-    /// Creates a domain's settings. `reason` goes into the audit record.
-    ///
-    /// # Errors
-    /// [`Error::Problem`] with `precondition_failed` if it has some by now;
-    /// [`Error::OutcomeUnknown`] if the answer was lost.
-    pub async fn create_domain(
-        &self,
-        domain: &str,
-        settings: &SetDomain,
-        reason: Option<&str>,
-    ) -> Result<Answer<Domain<'static>>, Error> {
-        self.run(change(Method::PUT, domain, None, reason)?.json(settings)?).await
-    }
-
-    /// As [`Client::set_domain`], or without a `version` as [`Client::create_domain`], with the
-    /// domain's share too.
-    pub async fn set_domain_settings(
-        &self,
-        domain: &str,
-        settings: &SetDomainSettings,
         version: Option<&str>,
         reason: Option<&str>,
-    ) -> Result<Answer<DomainSettings<'static>>, Error> {
+    ) -> Result<Answer<Domain<'static>>, Error> {
         self.run(change(Method::PUT, domain, version, reason)?.json(settings)?).await
     }
 
@@ -218,7 +183,7 @@ impl Client {
     }
 }
 
-pub(crate) fn change(
+fn change(
     method: Method,
     domain: &str,
     version: Option<&str>,

@@ -3,20 +3,20 @@
 use crate::answer::Answer;
 use crate::call::Call;
 use crate::client::Client;
-use crate::error::{Error, current};
+use crate::error::Error;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use leasehold_wire::api::Page;
 use serde::de::DeserializeOwned;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// A list that is fetched lazily. Those of [`crate::api::Calls`] fail with [`crate::api::Error`].
-pub struct Pages<T, E = Error> {
+/// A list that is fetched lazily.
+pub struct Pages<T> {
     client: Client,
     path: &'static str,
     query: Vec<(&'static str, String)>,
     cursor: Cursor,
-    items: PhantomData<fn() -> Result<T, E>>,
+    items: PhantomData<fn() -> T>,
 }
 
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ enum Cursor {
     End,
 }
 
-impl<T, E> fmt::Debug for Pages<T, E> {
+impl<T> fmt::Debug for Pages<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pages")
             .field("path", &self.path)
@@ -36,7 +36,7 @@ impl<T, E> fmt::Debug for Pages<T, E> {
     }
 }
 
-impl<T: DeserializeOwned, E: From<current::Error>> Pages<T, E> {
+impl<T: DeserializeOwned> Pages<T> {
     pub(crate) fn new(
         client: &Client,
         path: &'static str,
@@ -53,7 +53,7 @@ impl<T: DeserializeOwned, E: From<current::Error>> Pages<T, E> {
     }
 
     /// The next page; `None` after the last. After an error, the next call retries the same page.
-    pub async fn next_page(&mut self) -> Result<Option<Answer<Page<'static, T>>>, E> {
+    pub async fn next_page(&mut self) -> Result<Option<Answer<Page<'static, T>>>, Error> {
         let cursor = match &self.cursor {
             Cursor::Start => None,
             Cursor::At(cursor) => Some(("cursor", cursor.as_str())),
@@ -61,7 +61,7 @@ impl<T: DeserializeOwned, E: From<current::Error>> Pages<T, E> {
         };
         let query = self.query.iter().map(|(name, value)| (*name, value.as_str())).chain(cursor);
         let page: Answer<Page<'static, T>> =
-            self.client.run_current(Call::get(self.path, &query.collect::<Vec<_>>())).await?;
+            self.client.run(Call::get(self.path, &query.collect::<Vec<_>>())).await?;
         self.cursor = match &page.next_cursor {
             Some(cursor) => Cursor::At(cursor.clone().into_owned()),
             None => Cursor::End,
@@ -70,17 +70,17 @@ impl<T: DeserializeOwned, E: From<current::Error>> Pages<T, E> {
     }
 
     /// All items, page after page as they are wanted.
-    pub fn items(self) -> impl Stream<Item = Result<T, E>> {
+    pub fn items(self) -> impl Stream<Item = Result<T, Error>> {
         stream::try_unfold(self, |mut pages| async move {
             let page = pages.next_page().await?;
-            Ok::<_, E>(page.map(|page| (page.value.items, pages)))
+            Ok::<_, Error>(page.map(|page| (page.value.items, pages)))
         })
         .map_ok(|items| stream::iter(items).map(Ok))
         .try_flatten()
     }
 
     /// Every item at once. For lists that are known to be short.
-    pub async fn all(self) -> Result<Vec<T>, E> {
+    pub async fn all(self) -> Result<Vec<T>, Error> {
         self.items().try_collect().await
     }
 }

@@ -12,11 +12,10 @@ use crate::error::Error;
 use crate::pages::Pages;
 use crate::wire::policy_version::{NAME_ALLOWED, is_name};
 use crate::wire::{
-    Backtest, Backtested, Binding, BindingDeleted, BindingRule, Policy, PolicyDeleted,
-    PolicyTested, PolicyUploaded, Rollback, SetBinding, TestPolicy, WithCoverage,
+    Backtest, Backtested, Binding, BindingDeleted, Policy, PolicyDeleted, PolicyTested,
+    PolicyUploaded, Rollback, SetBinding, TestPolicy,
 };
 use hyper::Method;
-use serde::Serialize;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -61,7 +60,7 @@ impl Client {
     pub async fn download_policy(&self, name: &str, version: u64) -> Result<Vec<u8>, Error> {
         let target = format!("{}/versions/{version}", path("policies", name)?);
         let call = Call::new(Method::GET, target, Repeat::Reading).slow(COMPILE_MAX);
-        Ok(self.run_until(&call, Instant::now() + self.budget, &|done| Ok(done.bytes())).await?)
+        self.run_until(&call, Instant::now() + self.budget, &|done| Ok(done.bytes())).await
     }
 
     /// Puts one request to a version. Changes nothing.
@@ -74,7 +73,9 @@ impl Client {
         version: u64,
         test: &TestPolicy,
     ) -> Result<Answer<PolicyTested>, Error> {
-        self.run(self::test(name, version, test)?).await
+        let target = format!("{}/versions/{version}/test", path("policies", name)?);
+        let call = Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX);
+        self.run(call.json(test)?).await
     }
 
     /// Deletes a version that no binding uses.
@@ -95,17 +96,9 @@ impl Client {
         version: u64,
         request: &Backtest,
     ) -> Result<Answer<Backtested>, Error> {
-        self.run(backtest(name, version, request)?).await
-    }
-
-    /// As [`Self::backtest`], with the period that it covers and what it has missed.
-    pub async fn backtest_with_coverage(
-        &self,
-        name: &str,
-        version: u64,
-        request: &Backtest,
-    ) -> Result<Answer<WithCoverage<Backtested>>, Error> {
-        self.run(backtest(name, version, request)?).await
+        let target = format!("{}/versions/{version}/backtest", path("policies", name)?);
+        let call = Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX);
+        self.run(call.json(request)?).await
     }
 
     /// All bindings.
@@ -119,14 +112,6 @@ impl Client {
         self.get(&path("bindings", name)?, &[]).await
     }
 
-    /// As [`Self::binding`], with the period that its activity covers and what that has missed.
-    pub async fn binding_with_coverage(
-        &self,
-        name: &str,
-    ) -> Result<Answer<WithCoverage<Binding>>, Error> {
-        self.get(&path("bindings", name)?, &[]).await
-    }
-
     /// Replaces a binding if its revision is `current`, or creates it if that is `None`.
     pub async fn set_binding(
         &self,
@@ -135,18 +120,8 @@ impl Client {
         current: Option<u64>,
         reason: Option<&str>,
     ) -> Result<Answer<Binding>, Error> {
-        self.run(set_binding(name, binding, current, reason)?).await
-    }
-
-    /// As [`Self::set_binding`], with `except` and `count_by`.
-    pub async fn set_binding_rule(
-        &self,
-        name: &str,
-        rule: &BindingRule,
-        current: Option<u64>,
-        reason: Option<&str>,
-    ) -> Result<Answer<Binding>, Error> {
-        self.run(set_binding(name, rule, current, reason)?).await
+        let call = change(Method::PUT, &path("bindings", name)?, reason);
+        self.run(call.json(binding)?.only_at(current)?).await
     }
 
     /// Makes a new revision that equals revision `to`, by default the one before `current`.
@@ -157,7 +132,8 @@ impl Client {
         current: u64,
         reason: Option<&str>,
     ) -> Result<Answer<Binding>, Error> {
-        self.run(roll_back(name, to, current, reason)?).await
+        let call = change(Method::POST, &(path("bindings", name)? + "/rollback"), reason);
+        self.run(call.json(&Rollback { revision: to })?.only_at(Some(current))?).await
     }
 
     /// Deletes a binding if its revision is `current`.
@@ -173,7 +149,7 @@ impl Client {
 }
 
 /// A valid name needs no encoding.
-pub(crate) fn path(list: &str, name: &str) -> Result<String, Error> {
+fn path(list: &str, name: &str) -> Result<String, Error> {
     if !is_name(name) {
         return Err(Error::invalid(
             "name",
@@ -181,35 +157,6 @@ pub(crate) fn path(list: &str, name: &str) -> Result<String, Error> {
         ));
     }
     Ok(format!("/v1/{list}/{name}"))
-}
-
-pub(crate) fn test(name: &str, version: u64, test: &impl Serialize) -> Result<Call, Error> {
-    let target = format!("{}/versions/{version}/test", path("policies", name)?);
-    Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX).json(test)
-}
-
-pub(crate) fn set_binding(
-    name: &str,
-    binding: &impl Serialize,
-    current: Option<u64>,
-    reason: Option<&str>,
-) -> Result<Call, Error> {
-    change(Method::PUT, &path("bindings", name)?, reason).json(binding)?.only_at(current)
-}
-
-pub(crate) fn roll_back(
-    name: &str,
-    to: Option<u64>,
-    current: u64,
-    reason: Option<&str>,
-) -> Result<Call, Error> {
-    let call = change(Method::POST, &(path("bindings", name)? + "/rollback"), reason);
-    call.json(&Rollback { revision: to })?.only_at(Some(current))
-}
-
-pub(crate) fn backtest(name: &str, version: u64, request: &Backtest) -> Result<Call, Error> {
-    let target = format!("{}/versions/{version}/backtest", path("policies", name)?);
-    Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX).json(request)
 }
 
 fn change(method: Method, path: &str, reason: Option<&str>) -> Call {

@@ -11,7 +11,7 @@ use crate::belief::Belief;
 use crate::call::{Call, Done};
 use crate::client::Client;
 use crate::clock::BootInstant;
-use crate::error::current::Error;
+use crate::error::Error;
 use crate::failure::Failure;
 use crate::servers::{Choice, Fault};
 use crate::validity::Lost;

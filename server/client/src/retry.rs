@@ -2,7 +2,7 @@
 
 use crate::backoff;
 use crate::client::Client;
-use crate::error::current::Error;
+use crate::error::Error;
 use crate::failure::Failure;
 use crate::servers::Choice;
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use crate::answer::Answer;
 use crate::call::Done;
-use crate::error::{Error, current};
+use crate::error::Error;
 use crate::failure::Failure;
 use leasehold_wire::api::{Grant, Mode, PERMITS_MAX};
 
@@ -27,15 +27,4 @@ pub(crate) fn read(done: Done, permits: u16) -> Result<Granted, Failure> {
     let granted: Granted = done.read()?;
     let has_slot = granted.slot.is_some_and(|slot| slot < permits);
     if has_slot { Ok(granted) } else { Err(Failure::of_other_request()) }
-}
-
-/// The value has passed [`check`], so a service that refuses it does not know the field.
-/// A node that is upgraded itself says so already.
-pub(crate) fn explain(error: &mut current::Error) {
-    if let current::Error::Invalid(problem) = error
-        && problem.field.as_deref() == Some("permits")
-        && !problem.detail.contains("upgraded")
-    {
-        problem.detail = format!("semaphores need every node upgraded: {}", problem.detail).into();
-    }
 }

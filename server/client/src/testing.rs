@@ -57,7 +57,7 @@ impl Fake {
 
     /// Refuses the lock with this problem. The client retries a 503 for its whole budget.
     pub fn refuse_with(&self, resource: &str, problem: Problem<'static>) {
-        self.memory.set_refusal(resource, Some(problem.into()));
+        self.memory.set_refusal(resource, Some(problem));
     }
 
     /// Ends a refusal.

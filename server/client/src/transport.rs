@@ -206,7 +206,7 @@ impl Transport {
             request.headers_mut().insert(TRACEPARENT, traceparent);
         }
         let answer = self.start(request).await.map_err(|error| classify(&server, &error))?;
-        // A node of release 0.3.0 does not repeat the id, and warns of it.
+        // An answer without the id is accepted, because a gateway may drop the header.
         if answer.headers().get(CORRELATION_ID).is_some_and(|echo| echo != id) {
             return Err(Failure::of_other_request());
         }

@@ -9,11 +9,10 @@ use crate::combine::Combinable;
 use crate::encode::{ms, with_query};
 use crate::error::Error;
 use crate::wire::{
-    BatchResults, CancelWait, Code, HexId, KeepAlive, KeptAlive, LeaseEnded, LeaseOpened,
+    Batch, BatchResults, CancelWait, Code, HexId, KeepAlive, KeptAlive, LeaseEnded, LeaseOpened,
     OpenLease, Operation, Release, Released, Renew, Renewed, WaitCancelled,
 };
 use hyper::Method;
-use leasehold_wire::api;
 use leasehold_wire::api::batch::Verb;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -71,8 +70,10 @@ impl Client {
         token: u64,
         ttl_ms: Option<u64>,
     ) -> Result<Call, Error> {
-        let client_id = Some(self.client_id().into());
-        Call::post("/v1/renew-lock", &Renew { resource: name.into(), token, client_id, ttl_ms })
+        let mut body = Renew::new(name, token);
+        body.client_id = Some(self.client_id().into());
+        body.ttl_ms = ttl_ms;
+        Call::post("/v1/renew-lock", &body)
     }
 
     /// Releases a grant.
@@ -80,8 +81,8 @@ impl Client {
     /// # Errors
     /// [`Error::Ended`] if it had ended otherwise before, or is somebody else's.
     pub async fn release(&self, resource: &str, token: u64) -> Result<Answer<Released>, Error> {
-        let body =
-            Release { resource: resource.into(), token, client_id: Some(self.client_id().into()) };
+        let mut body = Release::new(resource, token);
+        body.client_id = Some(self.client_id().into());
         let mut call = Call::post("/v1/release-lock", &body)?;
         call.combinable = Some(Combinable::new(Verb::Release, resource));
         self.run(call).await
@@ -119,10 +120,20 @@ impl Client {
     /// acquires without one, so that the batch can be retried.
     pub async fn batch(
         &self,
-        operations: Vec<Operation<'_>>,
+        mut operations: Vec<Operation<'_>>,
     ) -> Result<Answer<BatchResults<'static>>, Error> {
-        let operations = operations.into_iter().map(api::Operation::from).collect();
-        self.post("/v1/batch", &batch(operations)?).await
+        for operation in &mut operations {
+            let Operation::Acquire(request) = operation else { continue };
+            if request.wait_ms > 0 || request.keep_place {
+                tracing::warn!(
+                    "an acquire in a batch never waits: wait_ms and keep_place are ignored"
+                );
+            }
+            if request.request_id.is_none() {
+                request.request_id = Some(new_request_id()?.into());
+            }
+        }
+        self.post("/v1/batch", &Batch::new(operations)).await
     }
 
     /// Any read that this version has no method for. `path` is encoded already, the values of the
@@ -162,18 +173,4 @@ pub fn new_request_id() -> Result<String, Error> {
         Error::transport(format!("cannot generate a random request id: {error}"))
     })?;
     Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
-}
-
-/// A batch that is safe to repeat.
-pub(crate) fn batch(mut operations: Vec<api::Operation<'_>>) -> Result<api::Batch<'_>, Error> {
-    for operation in &mut operations {
-        let api::Operation::Acquire(request) = operation else { continue };
-        if request.wait_ms > 0 || request.keep_place {
-            tracing::warn!("an acquire in a batch never waits: wait_ms and keep_place are ignored");
-        }
-        if request.request_id.is_none() {
-            request.request_id = Some(new_request_id()?.into());
-        }
-    }
-    Ok(api::Batch::new(operations))
 }

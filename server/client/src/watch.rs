@@ -218,7 +218,7 @@ impl Reader {
         self.failures = self.failures.saturating_add(1);
         let too_late = !self.connected && self.begun.elapsed() >= self.client.budget;
         if !(failure.is_transient() || failure.is_shed()) || too_late {
-            return Err(failure.into_error(None, false).into());
+            return Err(failure.into_error(None, false));
         }
         let asked_all = self.failures.is_multiple_of(count);
         if let Some(pause) = failure.retry_after().filter(|_| asked_all) {

@@ -50,6 +50,7 @@ mod release;
 mod renew;
 mod requests;
 mod retention;
+mod rust_calls;
 mod rust_client;
 mod rust_recipes;
 mod semaphores;

@@ -11,7 +11,7 @@ use crate::{configured, server};
 // Newer formats and lints must not ask for an edit.
 #[rustfmt::skip]
 #[allow(warnings)]
-#[path = "../../data/client-0.2.0.rs"]
+#[path = "../../data/client-0.7.0.rs"]
 mod released;
 
 fn client(server: &Server, id: &str) -> Client {
@@ -89,7 +89,7 @@ async fn a_dropped_acquire_leaves_neither_place_nor_lock_behind() {
     })
     .await
     .expect("the task ends");
-    let refused = second.try_acquire("r").ttl(TTL).await;
+    let refused = second.acquire("r").ttl(TTL).await;
     assert!(matches!(refused, Err(Error::Held(_))), "{refused:?}");
     drop(guard);
 }
@@ -145,5 +145,7 @@ async fn lists_go_through_all_their_pages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_for_the_client_of_the_last_release_runs_unchanged() {
     let server = server();
-    released::main(server.url()).await.expect("it succeeds");
+    // Spawned, so the futures of its calls must be `Send`.
+    let program = tokio::spawn(released::main(server.url()));
+    program.await.expect("the task ends").expect("it succeeds");
 }

@@ -2,8 +2,6 @@
 
 mod arrows;
 mod builtin;
-mod declarations;
 mod documents;
 mod files;
-mod frozen;
 mod released;

@@ -80,7 +80,7 @@ impl Proxy {
         warn_of(&settings);
         let checks = Checks::new(&client, settings.check_tokens, &limits, &metrics);
         checks.suspect_below(home.suspect_below().map_err(StartError::Home)?);
-        let ttl = limits.lock_ttl.min(Duration::from_millis(guard.api_grant().ttl_ms));
+        let ttl = limits.lock_ttl.min(Duration::from_millis(guard.grant().ttl_ms));
         let gate = Arc::new(Gate::new(ttl / MARGIN_SHARE));
         let upstream = Upstream::new(settings.upstream.clone(), tls, &limits, gate.cuts());
         let handler = Arc::new(Handler {

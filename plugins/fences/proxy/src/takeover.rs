@@ -218,7 +218,7 @@ async fn identify(
 async fn read_grants(lock: &UpstreamLock, at: Option<Time>) -> Option<Vec<GrantRecord<'static>>> {
     let resource = Some(lock.resource.clone());
     let filter = GrantsFilter { resource, at, limit: Some(HISTORY), ..GrantsFilter::default() };
-    let page = lock.client.api().grants(filter).next_page().await.inspect_err(|error| {
+    let page = lock.client.grants(filter).next_page().await.inspect_err(|error| {
         tracing::warn!(
             %error,
             "the history of the proxy's own lock cannot be read from the lock service: an unclean \

@@ -58,14 +58,14 @@ impl UpstreamLock {
             return Ok(None);
         }
         let grant = match self.acquire(last, Duration::ZERO).await {
-            Ok(guard) => guard.into_api_grant(),
+            Ok(guard) => guard.into_grant(),
             // The grant has ended since.
             Err(Error::Ended(_)) => return Ok(None),
             // Another request has used this id.
             Err(error) if error.code() == Some(Code::RequestIdReused) => return Ok(None),
             Err(error) => return Err(self.start_error(error)),
         };
-        match self.client.release(&self.resource, grant.token).await.map_err(Error::from) {
+        match self.client.release(&self.resource, grant.token).await {
             Ok(_) | Err(Error::Ended(_)) => {}
             Err(error) => return Err(StartError::Service(Box::new(error))),
         }
@@ -82,7 +82,7 @@ impl UpstreamLock {
     }
 
     async fn is_held_by_us(&self) -> Result<bool, StartError> {
-        let seen = self.client.api().lock(&self.resource).await;
+        let seen = self.client.lock(&self.resource).await;
         let seen = seen.map_err(|error| StartError::Service(Box::new(error)))?;
         let us = self.client.client_id();
         Ok(seen.value.holders.iter().any(|holder| holder.client_id == us))
@@ -102,7 +102,7 @@ impl UpstreamLock {
 
     async fn acquire_anew(&self, wait: Duration) -> Result<Guard, StartError> {
         let id = leasehold_client::new_request_id();
-        let id = id.map_err(|error| StartError::Service(Box::new(error.into())))?;
+        let id = id.map_err(|error| StartError::Service(Box::new(error)))?;
         let request = LastRequest { id, ttl: self.ttl, settle: self.settle, unused: false };
         self.home.set_last_request(&request).map_err(StartError::Home)?;
         self.acquire(&request, wait).await.map_err(|error| {
@@ -123,7 +123,6 @@ impl UpstreamLock {
             .metadata(TTL_MS, request.ttl.as_millis().to_string())
             .metadata(SETTLE_MS, request.settle.as_millis().to_string())
             .request_id(&request.id)
-            .api()
             .await;
         if let Err(Error::Held(_)) = &guard {
             // Otherwise the next start would take the refused request for an abandoned grant.
@@ -135,7 +134,7 @@ impl UpstreamLock {
     /// Releases the lock after an orderly stop. Returns whether the service confirmed it.
     pub(crate) async fn release(&self, guard: Guard) -> bool {
         // The guard's own release retries for longer than a stop may take.
-        let token = guard.into_api_grant().token;
+        let token = guard.into_grant().token;
         let released = self.client.with_budget(RELEASE_BUDGET).release(&self.resource, token).await;
         match &released {
             Ok(_) => self.home.forget(),

@@ -10,7 +10,7 @@ use crate::refusal::{Refusal, conflict};
 use crate::sandbox::{Failure, FailureKind, Needs};
 use leasehold_wire::api::{
     BacktestChange, Backtested, Coverage, CoverageGap, PolicyInput, PolicyOperation, PolicyOutcome,
-    Time, Verdict, VerdictCounts,
+    Time, Verdict,
 };
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -222,8 +222,8 @@ fn compare(
     let after = after.ok();
     report.evaluated += 1;
     report.redacted += u64::from(record.redacted);
-    count(&mut report.before, before.as_ref());
-    count(&mut report.after, after.as_ref());
+    report.before.count(before.as_ref().map(|outcome| outcome.verdict));
+    report.after.count(after.as_ref().map(|outcome| outcome.verdict));
     // Other words for people are no change.
     let effect =
         |of: &PolicyOutcome| (of.verdict, of.code.clone(), of.retry_after_ms, terms(of, &request));
@@ -235,16 +235,6 @@ fn compare(
         let (at, resource, client_id) =
             (Time(request.received_ms), request.resource, request.client_id);
         report.changes.push(BacktestChange { at, resource, client_id, before, after, failure });
-    }
-}
-
-fn count(counts: &mut VerdictCounts, outcome: Option<&PolicyOutcome>) {
-    match outcome.map(|outcome| outcome.verdict) {
-        Some(Verdict::Allow) => counts.allow += 1,
-        Some(Verdict::Deny) => counts.deny += 1,
-        Some(Verdict::Adjust) => counts.adjust += 1,
-        Some(Verdict::Shed) => counts.shed += 1,
-        None => counts.failed += 1,
     }
 }
 

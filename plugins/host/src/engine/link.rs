@@ -357,15 +357,16 @@ impl Link {
                 let what = format!("allows the request only in {} s", pause_ms.div_ceil(1_000));
                 shed(detail(&what), pause_ms.into()).with_reason(Problem::NOT_YET)
             }
-            Verdict::Deny => {
+            Verdict::Shed => {
+                shed(detail("shed the request"), outcome.retry_after_ms.map_or(RETRY_MS, u64::from))
+            }
+            // `Deny`, and any verdict that is added without an arm here: it must not grant.
+            _ => {
                 let mut problem =
                     Problem::new(403, Code::PolicyDenied, detail("denied the request"));
                 problem.reason_code = outcome.code.clone().map(Into::into);
                 problem.reason = outcome.reason.clone().map(Into::into);
                 problem
-            }
-            Verdict::Shed => {
-                shed(detail("shed the request"), outcome.retry_after_ms.map_or(RETRY_MS, u64::from))
             }
         }))
     }

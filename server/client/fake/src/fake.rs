@@ -1,5 +1,6 @@
 //! A scripted HTTP server.
 
+use leasehold_wire::{Code, Grant, HexId, Problem, Renewed, Time};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
@@ -100,14 +101,14 @@ impl Reply {
 
     /// A problem.
     #[must_use]
-    pub fn problem(problem: &leasehold_wire::Problem<'_>) -> Self {
+    pub fn problem(problem: &Problem<'_>) -> Self {
         Self::json(problem.status, problem)
     }
 
     /// A problem with nothing but its code.
     #[must_use]
-    pub fn code(status: u16, code: leasehold_wire::Code) -> Self {
-        Self::problem(&leasehold_wire::Problem::new(status, code, "as the test wants it"))
+    pub fn code(status: u16, code: Code) -> Self {
+        Self::problem(&Problem::new(status, code, "as the test wants it"))
     }
 
     /// The same answer with one more header.
@@ -130,34 +131,20 @@ impl Reply {
     pub fn grant(received: &Received, token: u64, valid_for_ms: u64) -> Self {
         let asked = received.json();
         let text = |name: &str| asked[name].as_str().unwrap_or_default().to_owned();
-        let grant = leasehold_wire::Grant {
-            remaining_ms: None,
-            resource: text("resource").into(),
-            token,
-            lease_id: leasehold_wire::HexId(token.into()),
-            client_id: text("client_id").into(),
-            mode: serde_json::from_value(asked["mode"].clone()).unwrap_or_default(),
-            ttl_ms: asked["ttl_ms"].as_u64().unwrap_or(valid_for_ms),
-            expires_in_ms: valid_for_ms,
-            valid_for_ms,
-            granted_at: leasehold_wire::Time(0),
-            waited_ms: 0,
-            policies: Vec::new(),
-        };
+        let mode = serde_json::from_value(asked["mode"].clone()).unwrap_or_default();
+        let lease_id = HexId(token.into());
+        let mut grant =
+            Grant::new(text("resource"), token, lease_id, text("client_id"), mode, Time(0));
+        grant.ttl_ms = asked["ttl_ms"].as_u64().unwrap_or(valid_for_ms);
+        grant.expires_in_ms = valid_for_ms;
+        grant.valid_for_ms = valid_for_ms;
         Self::json(200, &grant)
     }
 
     /// A renewal, valid for this long.
     #[must_use]
     pub fn renewed(valid_for_ms: u64) -> Self {
-        let renewed = leasehold_wire::Renewed {
-            remaining_ms: None,
-            expires_in_ms: valid_for_ms,
-            valid_for_ms,
-            ended_grants: Vec::new(),
-            draining_grants: Vec::new(),
-        };
-        Self::json(200, &renewed)
+        Self::json(200, &Renewed::new(valid_for_ms, valid_for_ms))
     }
 
     /// What [`Reply::Answer`] looks like on the wire, for cutting it.

@@ -3,7 +3,7 @@
 use crate::fake::{Fake, Received, Reply};
 use leasehold_wire::{
     Acquire, Code, Event, EventKind, Grant, HexId, Holder, KeptAlive, LeaseEnded, LeaseOpened,
-    Lock, LockState, Mode, NotReleased, OpenLease, Problem, Release, Released, Renew, Time,
+    Lock, Mode, OpenLease, Problem, Release, Released, Renew, Time,
 };
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -80,20 +80,12 @@ impl Table {
             None => self.new_lease(),
         };
         self.tokens += 1;
-        let grant = Grant {
-            remaining_ms: None,
-            resource: asked.resource.clone().into_owned().into(),
-            token: self.tokens,
-            lease_id,
-            client_id: asked.client_id.clone().into_owned().into(),
-            mode: asked.mode,
-            ttl_ms: asked.ttl_ms.unwrap_or(VALID_FOR_MS),
-            expires_in_ms: VALID_FOR_MS,
-            valid_for_ms: VALID_FOR_MS,
-            granted_at: Time(0),
-            waited_ms: 0,
-            policies: Vec::new(),
-        };
+        let resource = asked.resource.to_string();
+        let client_id = asked.client_id.to_string();
+        let mut grant = Grant::new(resource, self.tokens, lease_id, client_id, asked.mode, Time(0));
+        grant.ttl_ms = asked.ttl_ms.unwrap_or(VALID_FOR_MS);
+        grant.expires_in_ms = VALID_FOR_MS;
+        grant.valid_for_ms = VALID_FOR_MS;
         self.happened(EventKind::Granted, &grant);
         self.held.insert(asked.resource.to_string(), grant.clone());
         Reply::json(200, &grant)
@@ -118,13 +110,12 @@ impl Table {
     fn release(&mut self, asked: &Release<'_>) -> Reply {
         if self.holds(&asked.resource, asked.token) {
             self.end(&asked.resource);
-            return Reply::json(200, &Released { released: true, reason: None });
+            return Reply::json(200, &Released::now());
         }
         if !self.released.contains_key(&asked.token) {
             return Reply::code(409, Code::NotHolder);
         }
-        let reason = Some(NotReleased::AlreadyReleased);
-        Reply::json(200, &Released { released: false, reason })
+        Reply::json(200, &Released::already())
     }
 
     fn end(&mut self, resource: &str) {
@@ -157,40 +148,22 @@ impl Table {
             resources.iter().for_each(|resource| self.end(resource));
             return Reply::json(200, &LeaseEnded { ended: true });
         }
-        let kept = KeptAlive {
-            remaining_ms: None,
-            lease_id,
-            expires_in_ms: Some(VALID_FOR_MS),
-            valid_for_ms: Some(VALID_FOR_MS),
-            code: None,
-            ended_grants: Vec::new(),
-            draining_grants: Vec::new(),
-        };
+        let mut kept = KeptAlive::new(lease_id);
+        kept.expires_in_ms = Some(VALID_FOR_MS);
+        kept.valid_for_ms = Some(VALID_FOR_MS);
         Reply::json(200, &kept)
     }
 
     fn lock(&self, resource: &str) -> Reply {
         let resource = resource.replace("%2F", "/");
-        let holder = self.held.get(&resource).map(|grant| Holder {
-            address: None,
-            lease_metadata: None,
-            renewed_at: None,
-            client_id: grant.client_id.clone(),
-            token: grant.token,
-            mode: Mode::Exclusive,
-            granted_at: grant.granted_at,
-            expires_in_ms: Some(VALID_FOR_MS),
-            draining: false,
-            metadata: None,
+        let holder = self.held.get(&resource).map(|grant| {
+            let mut holder =
+                Holder::new(&*grant.client_id, grant.token, Mode::Exclusive, grant.granted_at);
+            holder.expires_in_ms = Some(VALID_FOR_MS);
+            holder
         });
-        let lock = Lock {
-            resource: resource.into(),
-            state: if holder.is_some() { LockState::Held } else { LockState::Free },
-            holders: holder.into_iter().collect(),
-            queue: Vec::new(),
-            queue_length: 0,
-            last_token: Some(self.tokens),
-        };
+        let mut lock = Lock::new(resource, holder.into_iter().collect());
+        lock.last_token = Some(self.tokens);
         Reply::json(200, &lock)
     }
 

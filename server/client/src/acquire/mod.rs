@@ -8,7 +8,7 @@ use crate::call::{Call, Done};
 use crate::client::{Client, SPAN_MAX};
 use crate::combine::{Combinable, Sent};
 use crate::encode::ms;
-use crate::error::{Error, current};
+use crate::error::Error;
 use crate::failure::Failure;
 use crate::guard::Guard;
 use crate::lease::{self, Lease};
@@ -17,9 +17,8 @@ use crate::renewal::Linger;
 use crate::semaphore::{self, Granted};
 use crate::validity::Lost;
 use crate::verbs::new_request_id;
-use crate::wire::{Grant, WithSlot};
 use leasehold_wire::api::batch::Verb;
-use leasehold_wire::api::{self, Code, Holding, Metadata, Mode};
+use leasehold_wire::api::{self, Code, Grant, Holding, Metadata, Mode};
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -93,11 +92,6 @@ impl Client {
             shed_early: false,
             is_standby: false,
         }
-    }
-
-    /// An alias of [`Client::acquire`] for a call without a wait.
-    pub fn try_acquire(&self, resource: impl Into<String>) -> Acquire {
-        self.acquire(resource)
     }
 }
 
@@ -202,7 +196,7 @@ impl Acquire {
 
     /// Fails at once with [`Error::Shed`] if the lock's queue is full, or if its recent holds say
     /// that the wait is too short. The prediction applies to a wait of at most 25 s without
-    /// [`Acquire::keep_place`]. A service of release 0.2.0 refuses it as [`Error::Invalid`].
+    /// [`Acquire::keep_place`].
     pub fn shed_early(mut self) -> Self {
         self.shed_early = true;
         self
@@ -227,10 +221,6 @@ impl Acquire {
     /// [`Error::Denied`], [`Error::Shed`], [`Error::Invalid`] when the service refuses;
     /// [`Error::Unavailable`] and [`Error::OutcomeUnknown`] when the budget is over.
     pub async fn guard(self) -> Result<Guard, Error> {
-        Ok(self.request_guard().await?)
-    }
-
-    pub(crate) async fn request_guard(self) -> Result<Guard, current::Error> {
         let client = self.client.clone();
         // Bridges the moment between the end of the request and the start of the guard.
         let _pending = client.inner.shutdown.pending();
@@ -240,8 +230,8 @@ impl Acquire {
             Basis::Ttl(_) | Basis::LeaseId(_) => None,
             Basis::Lease(lease) => Some(Arc::clone(lease)),
         };
-        let granted = self.request_grant().await?;
-        Ok(Guard::new(&client, granted, lease, claimed, max_hold, at_least)?)
+        let granted = self.grant().await?;
+        Guard::new(&client, granted, lease, claimed, max_hold, at_least)
     }
 
     /// Runs the task unless the lock is held. Nobody gets the lock until `at_least` after its start,
@@ -285,16 +275,7 @@ impl Acquire {
 
     /// Acquires the lock. The caller uses [`Client::renew`] and [`Client::release`]. Fails like
     /// [`Acquire::guard`].
-    pub async fn grant(self) -> Result<Answer<Grant<'static>>, Error> {
-        Ok(self.grant_with_slot().await?.map(|granted| granted.inner))
-    }
-
-    /// Like [`Acquire::grant`], with the slot if the request has [`Acquire::permits`].
-    pub async fn grant_with_slot(self) -> Result<Answer<WithSlot<Grant<'static>>>, Error> {
-        Ok(self.request_grant().await?.map(WithSlot::from))
-    }
-
-    pub(crate) async fn request_grant(mut self) -> Result<Granted, current::Error> {
+    pub async fn grant(mut self) -> Result<Answer<Grant<'static>>, Error> {
         if let Some(permits) = self.permits {
             semaphore::check(permits, self.wanted_mode())?;
         }
@@ -302,13 +283,10 @@ impl Acquire {
         let mut outcome = tokio::select! {
             biased;
             _ = self.client.inner.shutdown.begun() => {
-                Err(current::Error::Unavailable { detail: "the client is closed".to_owned(), problem: None })
+                Err(Error::Unavailable { detail: "the client is closed".to_owned(), problem: None })
             }
             outcome = self.ask_until_granted() => outcome,
         };
-        if let Err(error) = &mut outcome {
-            semaphore::explain(error);
-        }
         let own = self.holding.iter().find(|(resource, _)| *resource == self.resource);
         if let (Err(error), Some((_, token))) = (&mut outcome, own) {
             nesting::explain(error, *token);
@@ -316,7 +294,7 @@ impl Acquire {
         outcome
     }
 
-    async fn ask_until_granted(&self) -> Result<Granted, current::Error> {
+    async fn ask_until_granted(&self) -> Result<Granted, Error> {
         let request_id = match &self.request_id {
             Some(id) => id.clone(),
             None => new_request_id()?,
@@ -346,9 +324,9 @@ impl Acquire {
                 // The validity ended in transit; a repeat confirms the grant.
                 Ok(_) => late = true,
                 // If a policy has shortened the wait, it is over.
-                Err(current::Error::WaitTimeout(problem)) if !last && problem.policy.is_none() => {}
+                Err(Error::WaitTimeout(problem)) if !last && problem.policy.is_none() => {}
                 // A refusal without `retry_after_ms` is permanent.
-                Err(full @ current::Error::Shed(_))
+                Err(full @ Error::Shed(_))
                     if !left.is_zero() && !self.shed_early && full.retry_after().is_some() =>
                 {
                     let left = wait_ends.saturating_duration_since(Instant::now());
@@ -359,7 +337,7 @@ impl Acquire {
                     .await;
                     continue;
                 }
-                Err(current::Error::Unavailable { .. }) if late => break,
+                Err(Error::Unavailable { .. }) if late => break,
                 Err(error) => {
                     // These refusals come before the service looks for an earlier attempt's grant.
                     let is_early = matches!(error.code(), Some(Code::Shed | Code::Unauthenticated));
@@ -374,7 +352,7 @@ impl Acquire {
                 early = SPREAD.min(early + 1);
             }
         }
-        Err(current::Error::OutcomeUnknown {
+        Err(Error::OutcomeUnknown {
             detail: "the lock was granted, but the response arrived after the grant's validity \
                      had run out"
                 .to_owned(),
@@ -400,7 +378,7 @@ impl Acquire {
         combinable: Option<Combinable>,
         left: Duration,
         deadline: Instant,
-    ) -> Result<Granted, current::Error> {
+    ) -> Result<Granted, Error> {
         let wait = if self.wait.is_zero() { self.wait } else { left.clamp(PART_MIN, PART_MAX) };
         let mut call = self.call(request_id, wait, left > PART_MAX || self.keep_place)?;
         call.combinable = combinable;
@@ -421,12 +399,7 @@ impl Acquire {
         if is_own { Ok(grant) } else { Err(Failure::of_other_request()) }
     }
 
-    fn call(
-        &self,
-        request_id: &str,
-        wait: Duration,
-        keep_place: bool,
-    ) -> Result<Call, current::Error> {
+    fn call(&self, request_id: &str, wait: Duration, keep_place: bool) -> Result<Call, Error> {
         let (ttl_ms, lease_id) = match &self.basis {
             Basis::Ttl(ttl) => (Some(ms(*ttl)), None),
             Basis::Lease(lease) => (None, Some(lease.id.to_string().into())),
@@ -451,10 +424,10 @@ impl Acquire {
     }
 
     /// Whether this error may have left a ticket or a grant behind.
-    fn leaves_something(&self, error: &current::Error) -> bool {
+    fn leaves_something(&self, error: &Error) -> bool {
         match error {
-            current::Error::OutcomeUnknown { .. } => self.request_id.is_none(),
-            current::Error::Unavailable { .. } | current::Error::Transport { .. } => true,
+            Error::OutcomeUnknown { .. } => self.request_id.is_none(),
+            Error::Unavailable { .. } | Error::Transport { .. } => true,
             // A fault of the service may have come after the grant.
             other => matches!(other.code(), Some(Code::RequestTimeout | Code::Internal)),
         }

@@ -83,7 +83,7 @@ impl Acquire {
             if answer.request_id == request_id { Ok(()) } else { Err(Failure::of_other_request()) }
         };
         let outcome = client.run_until(&call, Instant::now() + client.budget, &read).await;
-        match outcome.map_err(Error::from) {
+        match outcome {
             Err(error) if lacks_route(&error, status.load(Ordering::Relaxed)) => {
                 self.cancel_or_release(&request_id).await
             }
@@ -91,7 +91,10 @@ impl Acquire {
         }
     }
 
-    /// The steps for a service before 0.6.0. Their repeat of the request can make a grant.
+    /// Withdraws the request without `/v1/withdraw`, for a gateway that does not let that route pass.
+    ///
+    /// If there is no ticket to cancel, it repeats the request to learn the token, and releases the
+    /// grant. That repeat can itself make a grant.
     async fn cancel_or_release(&self, request_id: &str) -> Result<(), Error> {
         let client = &self.client;
         if client.cancel_wait(request_id).await? {
@@ -101,13 +104,13 @@ impl Acquire {
         let deadline = Instant::now() + client.budget;
         match client.run_until(&find, deadline, &|done| self.read_grant(done)).await {
             Ok(granted) => client.release(&self.resource, granted.token).await.map(drop),
-            Err(error) if self.leaves_something(&error) => Err(error.into()),
+            Err(error) if self.leaves_something(&error) => Err(error),
             Err(_) => Ok(()),
         }
     }
 }
 
-/// Whether the service is older, or a gateway lets only the routes of an older one pass.
+/// Whether the answer shows that a gateway does not let the route pass.
 fn lacks_route(error: &Error, status: u16) -> bool {
     match error {
         Error::Transport { .. } => matches!(status, 403..=405),

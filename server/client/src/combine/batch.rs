@@ -123,7 +123,7 @@ fn body_of(calls: &[Queued]) -> Vec<u8> {
     body
 }
 
-/// Whether an answer without results comes from an earlier release, or from a gateway that does not
+/// Whether an answer without results comes from release 0.6.0, or from a gateway that does not
 /// pass batches. The exceptions would have met a single call too.
 fn is_not_understood(status: u16) -> bool {
     matches!(status, 200..=499 | 501) && !matches!(status, 401 | 408 | 429)

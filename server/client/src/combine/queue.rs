@@ -19,7 +19,7 @@ const FLIGHTS_MAX: usize = 2;
 /// back later calls for this long at most.
 const LINGER: Duration = Duration::from_millis(3);
 const OPERATIONS_MAX: usize = 128;
-/// A node of an earlier release counts each operation as refused, so the first batch is small.
+/// A node of release 0.6.0 counts each operation as refused, so the first batch is small.
 const TRIAL_OPERATIONS: usize = 2;
 /// How long all calls go alone after a batch was not understood.
 const PAUSE: Duration = Duration::from_secs(600);

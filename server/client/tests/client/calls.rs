@@ -7,6 +7,7 @@ use leasehold_client::wire::{
 };
 use leasehold_client::{Client, Error, GrantsFilter, LocksFilter, WatchFilter};
 use leasehold_client_fake::{Fake, Received, Reply};
+use std::time::Duration;
 
 fn targets(fake: &Fake) -> Vec<String> {
     fake.received().into_iter().map(|received| received.target).collect()
@@ -95,23 +96,12 @@ async fn every_acquire_of_a_batch_has_an_id_and_a_repeat_has_the_same() {
     let mut first = true;
     let (fake, client) = fake(move |_| match std::mem::take(&mut first) {
         true => Reply::code(503, Code::OutcomeUnknown),
-        false => Reply::json(200, &BatchResults { results: Vec::new() }),
+        false => Reply::json(200, &BatchResults::new(Vec::new())),
     })
     .await;
-    let acquire = wire::Acquire {
-        resource: "r".into(),
-        client_id: "c".into(),
-        ttl_ms: Some(10_000),
-        lease_id: None,
-        mode: wire::Mode::Exclusive,
-        wait_ms: 0,
-        request_id: None,
-        claim_ms: None,
-        keep_place: false,
-        holding: Vec::new(),
-        metadata: None,
-    };
-    let release = Release { resource: "s".into(), token: 3, client_id: None };
+    let mut acquire = wire::Acquire::new("r", "c");
+    acquire.ttl_ms = Some(10_000);
+    let release = Release::new("s", 3);
     let operations = vec![wire::Operation::Acquire(acquire), wire::Operation::Release(release)];
     client.batch(operations).await.expect("the repeat is answered");
     let received = fake.received();
@@ -129,14 +119,16 @@ async fn every_acquire_of_a_batch_has_an_id_and_a_repeat_has_the_same() {
 async fn operators_say_which_version_and_which_grant_they_mean() {
     let (fake, client) = fake(|received| match received.path() {
         "/v1/domains" => {
-            let domain = Domain { domain: "d".into(), queue_max: Some(5), version: "8".into() };
+            let mut domain = Domain::new("d", "8");
+            domain.queue_max = Some(5);
             Reply::json(200, &domain)
         }
         _ => Reply::json(200, &ForceReleased { ended: true, expires_in_ms: 0, overlap: true }),
     })
     .await;
-    let settings = SetDomain { queue_max: Some(5) };
-    let changed = client.set_domain("d/é", &settings, "7", None).await.expect("changed");
+    let mut settings = SetDomain::default();
+    settings.queue_max = Some(5);
+    let changed = client.set_domain("d/é", &settings, Some("7"), None).await.expect("changed");
     assert_eq!(changed.version, "8");
     let asked = force_release();
     assert!(client.force_release(&asked).await.expect("ended").overlap);
@@ -156,16 +148,16 @@ async fn operators_say_which_version_and_which_grant_they_mean() {
 #[tokio::test]
 async fn operators_say_why_they_change_a_domain() {
     let (fake, client) = fake(|received| {
-        let domain = Domain { domain: "d".into(), queue_max: None, version: "8".into() };
+        let domain = Domain::new("d", "8");
         match received.method.as_str() {
             "DELETE" => Reply::json(200, &DomainReset { domain: "d".into(), reset: true }),
             _ => Reply::json(200, &domain),
         }
     })
     .await;
-    let settings = SetDomain { queue_max: None };
-    client.create_domain("d", &settings, Some("a&b")).await.expect("set");
-    client.set_domain("d", &settings, "8", Some("a b")).await.expect("changed");
+    let settings = SetDomain::default();
+    client.set_domain("d", &settings, None, Some("a&b")).await.expect("set");
+    client.set_domain("d", &settings, Some("8"), Some("a b")).await.expect("changed");
     client.reset_domain("d", "8", Some("é")).await.expect("reset");
     client.reset_domain("d", "8", None).await.expect("reset");
     assert_eq!(
@@ -259,5 +251,22 @@ fn a_wrong_header_is_refused_without_its_value() {
         assert!(matches!(error, Error::Invalid(_)), "{error:?}");
         assert!(error.to_string().contains(why), "{error}");
         assert!(!format!("{error:?}").contains("sesame"), "{error:?}");
+    }
+}
+
+#[test]
+fn a_missing_certificate_file_or_an_unsendable_secret_is_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let missing = dir.path().join("missing.pem");
+    let builder = Client::builder().server("http://127.0.0.1:7070");
+    let builder = builder.connect_timeout(Duration::from_secs(60));
+    builder.clone().build().expect("legal settings");
+    for wrong in [
+        builder.clone().ca_file(&missing),
+        builder.clone().certificate(&missing, &missing),
+        builder.credential("a\nb"),
+    ] {
+        let built = wrong.build();
+        assert!(matches!(built, Err(Error::Invalid(_))), "{built:?}");
     }
 }

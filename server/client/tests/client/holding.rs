@@ -21,7 +21,7 @@ async fn service(valid_for_ms: u64, renewals: impl IntoIterator<Item = Reply>) -
     fake(move |received| match received.path() {
         "/v1/acquire-lock" => Reply::grant(received, 34, valid_for_ms),
         "/v1/renew-lock" => renewals.pop_front().unwrap_or_else(|| Reply::renewed(LONG_MS)),
-        _ => Reply::json(200, &Released { released: true, reason: None }),
+        _ => Reply::json(200, &Released::now()),
     })
     .await
 }
@@ -224,7 +224,7 @@ async fn lease_service(
         }
         ("DELETE", _) => Reply::json(200, &LeaseEnded { ended: true }),
         (_, path) if path.ends_with("/keep-alive") => kept(),
-        _ => Reply::json(200, &Released { released: true, reason: None }),
+        _ => Reply::json(200, &Released::now()),
     })
     .await
 }
@@ -234,15 +234,11 @@ fn kept_alive(
     ended_grants: Vec<EndedGrant<'static>>,
     draining_grants: Vec<DrainingGrant<'static>>,
 ) -> Reply {
-    let kept = KeptAlive {
-        remaining_ms: None,
-        lease_id: HexId(7),
-        expires_in_ms: Some(LONG_MS),
-        valid_for_ms: Some(LONG_MS),
-        code: None,
-        ended_grants,
-        draining_grants,
-    };
+    let mut kept = KeptAlive::new(HexId(7));
+    kept.expires_in_ms = Some(LONG_MS);
+    kept.valid_for_ms = Some(LONG_MS);
+    kept.ended_grants = ended_grants;
+    kept.draining_grants = draining_grants;
     Reply::json(200, &kept)
 }
 
@@ -339,13 +335,8 @@ async fn a_grant_update_that_precedes_its_guard_counts() {
 
 #[tokio::test]
 async fn a_renewal_that_calls_its_own_grant_draining_does_not_extend_it() {
-    let renewed = Renewed {
-        remaining_ms: None,
-        expires_in_ms: LONG_MS,
-        valid_for_ms: LONG_MS,
-        ended_grants: Vec::new(),
-        draining_grants: vec![draining("a/é", 34)],
-    };
+    let mut renewed = Renewed::new(LONG_MS, LONG_MS);
+    renewed.draining_grants = vec![draining("a/é", 34)];
     let (_fake, client) = service(20_000, [Reply::json(200, &renewed)]).await;
     let guard = claimed(&client).await;
     let until = guard.valid_until();

@@ -1,5 +1,6 @@
 //! Nested blocks and shutdown, against the fake that applications test with.
 
+use leasehold_client::api::{Code, Problem};
 use leasehold_client::testing::Fake;
 use leasehold_client::{Error, Lost, State};
 use std::time::Duration;
@@ -24,6 +25,22 @@ async fn the_fake_excludes_waits_and_loses() {
     assert_eq!(fake.held(), ["r", "s"]);
     lease.end().await.expect("ended");
     assert_eq!(fake.held(), ["r"]);
+}
+
+#[tokio::test]
+async fn the_fake_refuses_a_lock_until_it_is_allowed_again() {
+    let fake = Fake::new();
+    let client = fake.client();
+    fake.refuse_with("r", Problem::new(403, Code::Forbidden, "out of scope"));
+    assert!(matches!(client.acquire("r").await, Err(Error::Denied(_))));
+
+    fake.allow("r");
+    let guard = client.acquire("r").await.expect("allowed");
+    assert_eq!(fake.held(), ["r"]);
+    let belief = guard.belief();
+    assert_eq!(belief.lost_now(), None);
+    guard.release().await.expect("released");
+    assert_eq!(belief.lost_now(), Some(Lost::Released));
 }
 
 #[tokio::test]

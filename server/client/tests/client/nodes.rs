@@ -296,7 +296,7 @@ async fn a_slow_renewal_is_hedged_and_outlasts_the_refusal_of_another_server() {
     let (slow, third) = (slow.await, third.await);
     let client = Client::builder().servers([slow.url(), refusing.url(), third.url()]);
     let client = client.attempt_timeout(PATIENCE).build().expect("legal settings");
-    let grant = client.acquire("r").api().grant().await.expect("a grant");
+    let grant = client.acquire("r").grant().await.expect("a grant");
     let mut renewer = Renewer::for_grant(&client, &grant).expect("it can be encoded");
     renewer.timeout = PATIENCE;
 
@@ -321,7 +321,7 @@ async fn assert_renews_at_a_server_that_was_silent_once(failure: fn() -> Reply) 
     let recovered = recovered.await;
     let failing = failing.await;
     let client = client_of([recovered.url(), failing.url()]);
-    let grant = client.acquire("r").api().grant().await.expect("a grant");
+    let grant = client.acquire("r").grant().await.expect("a grant");
     let mut renewer = Renewer::for_grant(&client, &grant).expect("it can be encoded");
     let renewing = async {
         while !matches!(renewer.renew().await, Renewal::Confirmed(_)) {

@@ -84,7 +84,7 @@ async fn a_semaphore_never_becomes_a_plain_shared_lock() {
     })
     .await;
     let error = client.acquire("pool").permits(2).await.expect_err("the grant has no slot");
-    assert!(error.to_string().contains("every node upgraded"), "{error}");
+    assert_eq!(error.problem().and_then(|problem| problem.field.as_deref()), Some("permits"));
     assert!(acquires(&server).iter().all(|asked| asked.json()["permits"] == 2));
 }
 

@@ -1,7 +1,7 @@
 //! Repeats: the same request, within the budget, on the next server, and only where that is safe.
 
 use crate::{acquires, client, lease_opened};
-use leasehold_client::wire::{Code, Health, HexId, Lock, LockState, Problem};
+use leasehold_client::wire::{Code, Health, HexId, Lock, Problem};
 use leasehold_client::{Client, Error};
 use leasehold_client_fake::{Closed, Fake, Received, Reply};
 use std::collections::VecDeque;
@@ -226,14 +226,7 @@ async fn a_lease_that_was_certainly_not_opened_is_asked_for_again() {
 
 #[tokio::test]
 async fn reads_say_what_stands_beside_the_answer_and_carry_the_credential() {
-    let lock = Lock {
-        resource: "a b/é".into(),
-        state: LockState::Free,
-        holders: Vec::new(),
-        queue: Vec::new(),
-        queue_length: 0,
-        last_token: None,
-    };
+    let lock = Lock::new("a b/é", Vec::new());
     let reply = move |_: &Received| Reply::json(200, &lock).with("Leasehold-Revision", "17");
     let fake = Fake::start(reply).await.expect("a port");
     let client = Client::builder().server(fake.url()).credential("s3cret").build().expect("legal");
@@ -248,8 +241,7 @@ async fn reads_say_what_stands_beside_the_answer_and_carry_the_credential() {
 
 #[tokio::test]
 async fn health_is_what_the_server_says_of_itself() {
-    let healthy =
-        Reply::json(200, &Health { status: leasehold_client::wire::health::HealthStatus::Ok });
+    let healthy = Reply::json(200, &Health::new(None));
     let mut replies = VecDeque::from([healthy]);
     let not_ready = || Reply::code(503, Code::NotReady);
     let fake = Fake::start(move |_| replies.pop_front().unwrap_or_else(not_ready));

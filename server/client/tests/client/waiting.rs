@@ -106,7 +106,7 @@ async fn a_failed_or_cancelled_copy_of_a_request_leaves_the_guard_of_another_cop
 }
 
 #[tokio::test]
-async fn at_an_older_service_a_cancelled_waiter_releases_what_was_granted_meanwhile() {
+async fn without_the_withdraw_route_a_cancelled_waiter_releases_what_was_granted_meanwhile() {
     let mut acquires = 0;
     let (fake, client) = fake(move |received| match received.path() {
         "/v1/acquire-lock" => {
@@ -114,7 +114,7 @@ async fn at_an_older_service_a_cancelled_waiter_releases_what_was_granted_meanwh
             if acquires == 1 { Reply::Silence } else { Reply::grant(received, 34, 60_000) }
         }
         "/v1/withdraw" | "/v1/cancel-wait" => Reply::code(404, Code::NotFound),
-        _ => Reply::json(200, &Released { released: true, reason: None }),
+        _ => Reply::json(200, &Released::now()),
     })
     .await;
     let waiting = tokio::spawn(client.acquire("r").wait(Duration::from_secs(600)).guard());
@@ -229,7 +229,8 @@ async fn a_full_line_is_tried_again_only_within_a_wait_and_if_the_service_advise
     for (wait_ms, retry_after_ms, repeated) in
         [(0, Some(1), false), (60_000, None, false), (300, Some(3_600_000), true)]
     {
-        let full = Problem { retry_after_ms, ..Problem::new(429, Code::Shed, "full") };
+        let mut full = Problem::new(429, Code::Shed, "full");
+        full.retry_after_ms = retry_after_ms;
         let (fake, client) = fake(move |_| Reply::problem(&full)).await;
         let refused = client.acquire("r").wait(Duration::from_millis(wait_ms)).grant().await;
         assert!(matches!(refused, Err(Error::Shed(_))), "{refused:?}");

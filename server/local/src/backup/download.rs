@@ -1,8 +1,7 @@
 //! Copies a backup from the service to a file or a pipe, and checks it on the way.
 
 use leasehold_cli::complain;
-use leasehold_client::api::Error;
-use leasehold_client::{Backup, Client};
+use leasehold_client::{Backup, Client, Error};
 use leasehold_node::backup::{self, BackupError, BackupSummary};
 use leasehold_wire::api::Code;
 use std::fs::File;
@@ -29,9 +28,9 @@ impl NotSaved {
     }
 }
 
-impl From<leasehold_client::Error> for NotSaved {
-    fn from(error: leasehold_client::Error) -> Self {
-        Self::Service(Box::new(error.into()))
+impl From<Error> for NotSaved {
+    fn from(error: Error) -> Self {
+        Self::Service(Box::new(error))
     }
 }
 
@@ -48,7 +47,7 @@ pub(super) async fn download(client: &Client, to: &File) -> Result<BackupSummary
     let tee = Tee { chunks, unread: Cursor::default(), to: to.try_clone()? };
     let checking = tokio::task::spawn_blocking(move || backup::check(tee));
     let mut longest_stall = Duration::ZERO;
-    while let Some(bytes) = source.next().await.map_err(|it| cut_off(it.into(), longest_stall))? {
+    while let Some(bytes) = source.next().await.map_err(|it| cut_off(it, longest_stall))? {
         let began = Instant::now();
         if sender.send(bytes.to_vec()).await.is_err() {
             break;

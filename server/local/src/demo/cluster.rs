@@ -147,7 +147,7 @@ impl Cluster {
         let operator = self.client_of(DASHBOARD_NODE)?;
         let began = Instant::now();
         while began.elapsed() < PATIENCE {
-            if let Some(leader) = operator.api().cluster().await?.leader {
+            if let Some(leader) = operator.cluster().await?.leader {
                 return Ok(leader);
             }
             sleep(POLL_EVERY).await;

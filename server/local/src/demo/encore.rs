@@ -74,7 +74,7 @@ impl Encore {
 
     /// Whether all nodes answer, and the rules are still those of the story.
     async fn is_untouched(&self) -> Result<bool, Failure> {
-        let view = self.client.api().cluster().await?;
+        let view = self.client.cluster().await?;
         let has_all_nodes = view.nodes.iter().all(|node| node.role != NodeRole::Unreachable);
         Ok(has_all_nodes && Rules::read(&self.client).await? == self.rules)
     }
@@ -82,9 +82,9 @@ impl Encore {
 
 impl Rules {
     async fn read(client: &Client) -> Result<Self, Failure> {
-        let bindings = client.api().bindings().all().await?;
+        let bindings = client.bindings().all().await?;
         let revisions = bindings.into_iter().map(|it| (it.name, it.current.revision)).collect();
-        let queue_max = client.api().domain(flood::DOMAIN).await?.queue_max;
+        let queue_max = client.domain(flood::DOMAIN).await?.queue_max;
         Ok(Self { revisions, queue_max })
     }
 }

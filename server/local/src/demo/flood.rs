@@ -31,7 +31,7 @@ type Wave = JoinSet<Result<bool, Error>>;
 pub(super) async fn limit_queues(operator: &Client) -> Result<(), Failure> {
     let mut settings = SetDomain::default();
     settings.queue_max = Some(QUEUE_MAX as u64);
-    operator.api().set_domain(DOMAIN, &settings, None, Some("Reports must not pile up")).await?;
+    operator.set_domain(DOMAIN, &settings, None, Some("Reports must not pile up")).await?;
     Ok(())
 }
 
@@ -85,7 +85,7 @@ impl Tally {
 /// Returns whether the client got the lock.
 async fn ask(client: Client) -> Result<bool, Error> {
     // Without `shed_early`, the library would back off and hide the refusal.
-    match client.acquire(RESOURCE).wait(PATIENCE).shed_early().api().await {
+    match client.acquire(RESOURCE).wait(PATIENCE).shed_early().await {
         Ok(guard) => {
             guard.release().await?;
             Ok(true)

@@ -24,7 +24,7 @@ pub(super) async fn play(
     narrator.heading("Two workers compete, and one pauses past its TTL");
     let paused = client.with_client_id("worker-1");
     // Nothing renews a grant without a guard, as in a process that is frozen.
-    let grant = lock(&paused, STORY_ACCOUNT).ttl(TTL).api().grant().await?.value;
+    let grant = lock(&paused, STORY_ACCOUNT).ttl(TTL).grant().await?.value;
     narrator.event(&format!(
         "worker-1 locks {STORY_ACCOUNT} with token {} and a TTL of {} ms.",
         grant.token, grant.ttl_ms
@@ -47,7 +47,7 @@ pub(super) async fn play(
 async fn overtake(client: &Client, ledger: &Ledger, narrator: &Narrator) -> Result<(), Failure> {
     narrator.event("worker-2 asks for the same lock.");
     let guard = lock(client, STORY_ACCOUNT).await?;
-    let grant = guard.api_grant();
+    let grant = guard.grant();
     narrator.event(&format!(
         "worker-2 gets the lock with token {}, after waiting {} ms.",
         grant.token, grant.waited_ms
@@ -81,8 +81,8 @@ async fn write_late(
 }
 
 /// The service's words for a grant that has ended. Any other outcome is a failure.
-fn ended<T>(outcome: Result<T, impl Into<Error>>) -> Result<String, Failure> {
-    match outcome.map_err(Into::<Error>::into) {
+fn ended<T>(outcome: Result<T, Error>) -> Result<String, Failure> {
+    match outcome {
         Err(Error::Ended(problem)) => Ok(problem.detail.to_string()),
         Err(error) => Err(error.into()),
         Ok(_) => Err("the service accepted the token of an expired grant".into()),

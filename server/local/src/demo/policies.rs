@@ -15,7 +15,7 @@ pub(super) async fn bind(operator: &Client, narrator: &Narrator) -> Result<(), F
     narrator.heading("The company sets up its policies");
     let set = async |name, mut binding: SetBinding, mode, reason| {
         binding.mode = Some(mode);
-        operator.api().set_binding(name, &binding, None, Some(reason)).await?;
+        operator.set_binding(name, &binding, None, Some(reason)).await?;
         narrator.event(&format!("{name} covers {} in the mode {mode}: {reason}.", binding.pattern));
         Ok::<(), Failure>(())
     };
@@ -55,7 +55,7 @@ pub(super) async fn play_denial(client: &Client, narrator: &Narrator) -> Result<
     narrator.heading("A policy denies a request");
     narrator.event(&format!("old-script asks for {STORY_ACCOUNT} without a ticket."));
     let script = client.with_client_id("old-script");
-    let problem = match script.acquire(STORY_ACCOUNT).api().await {
+    let problem = match script.acquire(STORY_ACCOUNT).await {
         Err(Error::Denied(problem)) => problem,
         Err(error) => return Err(error.into()),
         Ok(_) => return Err("the policy allowed a request without a ticket".into()),

@@ -32,9 +32,9 @@ impl Worker {
         let amount = AMOUNTS[self.ledger.payments() as usize % AMOUNTS.len()];
         let guard = lock(&self.client, account).metadata("amount", amount.to_string()).await?;
         let token = guard.token();
-        let balance = self.ledger.read(guard.api_grant()).await?;
+        let balance = self.ledger.read(guard.grant()).await?;
         sleep(about(self.work.as_secs_f64())).await;
-        self.ledger.write(guard.api_grant(), balance, amount).await?;
+        self.ledger.write(guard.grant(), balance, amount).await?;
         guard.release().await?;
         Ok(token)
     }

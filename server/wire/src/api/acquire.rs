@@ -207,6 +207,7 @@ impl<'a> Grant<'a> {
 
 /// The verdict of one policy on a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct PolicyVerdict<'a> {
     /// The policy's name.
     pub name: Cow<'a, str>,
@@ -219,7 +220,24 @@ pub struct PolicyVerdict<'a> {
     pub notes: Vec<Cow<'a, str>>,
 }
 
+impl<'a> PolicyVerdict<'a> {
+    /// A verdict without notes.
+    #[must_use]
+    pub fn new(
+        name: impl Into<Cow<'a, str>>,
+        version: impl Into<Cow<'a, str>>,
+        verdict: impl Into<Cow<'a, str>>,
+    ) -> Self {
+        Self {
+            name: name.into(),
+            version: version.into(),
+            verdict: verdict.into(),
+            notes: Vec::new(),
+        }
+    }
+}
+
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
-pub(crate) fn is_zero(number: &u64) -> bool {
+fn is_zero(number: &u64) -> bool {
     *number == 0
 }

@@ -326,7 +326,7 @@ macro_rules! operation_schemas {
             }
 
             fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-                with_timeout(schema::operation::<$of>(generator, $verb, &[]))
+                with_timeout(schema::operation::<$of>(generator, $verb))
             }
         }
     )+};
@@ -338,11 +338,11 @@ operation_schemas! {
     BatchRelease "release" Release<'_>;
 }
 
-pub(crate) fn missing(name: &'static str, kind: Kind) -> Invalid {
+fn missing(name: &'static str, kind: Kind) -> Invalid {
     Invalid::field(name, "is missing", kind.to_string())
 }
 
-pub(crate) fn not_taken(name: &'static str, verb: &str) -> Invalid {
+fn not_taken(name: &'static str, verb: &str) -> Invalid {
     Invalid::field(name, format!("is not a field of the operation {verb}"), "nothing")
 }
 

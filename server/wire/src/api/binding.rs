@@ -178,8 +178,7 @@ pub struct Binding {
     /// Whether the caller is forbidden to change the binding. Present only in a list.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
-    /// The period that `activity` covers, and its gaps. Absent without `activity`, and from a
-    /// leader of release 0.3.0.
+    /// The period that `activity` covers, and its gaps. Absent without `activity`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,
     /// The statistics of the last earlier revision that refused a request, useful after a rollback.

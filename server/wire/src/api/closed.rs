@@ -27,7 +27,7 @@ impl<'a> Shape<'a> for Reopen<'a> {
 pub struct ClusterAccess {
     /// Whether every member requires credentials, regardless of its `--auth`.
     pub closed: bool,
-    /// The authentication settings of each member that reported. Members of release 0.3.0 do not.
+    /// The authentication settings of each member that reported.
     pub members: Vec<MemberAccess>,
 }
 

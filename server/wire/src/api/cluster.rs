@@ -27,7 +27,7 @@ pub struct Cluster<'a> {
     /// The authentication settings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<crate::api::closed::ClusterAccess>,
-    /// Whether tokens jump after a cold start. Absent from releases before 0.5.0, where they do not.
+    /// Whether tokens jump after a cold start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_jump: Option<bool>,
     /// The command version in use, which is the format of the Raft log's entries. It rises to the

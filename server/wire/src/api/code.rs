@@ -8,6 +8,7 @@ macro_rules! codes {
     ($(#[doc = $doc:literal] $variant:ident = $code:literal, $title:literal;)+) => {
         /// The machine-readable error code.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+        #[non_exhaustive]
         pub enum Code {
             $(#[doc = $doc] #[serde(rename = $code)] $variant,)+
         }

@@ -50,10 +50,6 @@ pub struct Lock<'a> {
     /// Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub typical_hold_ms: Option<u64>,
-    /// The `principal` of each of `holders`, in their order, for programs of release 0.4.0. Absent
-    /// if all are anonymous.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub holder_principals: Vec<String>,
     /// The semaphore's permits and slots. Absent unless a holder has a permit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub semaphore: Option<Semaphore>,
@@ -76,7 +72,6 @@ impl<'a> Lock<'a> {
             last_token: None,
             predicted_wait_ms: None,
             typical_hold_ms: None,
-            holder_principals: Vec::new(),
             semaphore: None,
             election: false,
         }
@@ -100,10 +95,6 @@ pub struct LockSummary<'a> {
     /// The time when the oldest waiter joined the queue. Absent without waiters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_since: Option<Time>,
-    /// The `principal` of each of `holders`, in their order, for programs of release 0.4.0. Absent
-    /// if all are anonymous.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub holder_principals: Vec<String>,
     /// The semaphore's permits and slots. Absent unless a holder has a permit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub semaphore: Option<Semaphore>,
@@ -124,7 +115,6 @@ impl<'a> LockSummary<'a> {
             holders,
             queue_length: 0,
             waiting_since: None,
-            holder_principals: Vec::new(),
             semaphore: None,
             election: false,
         }
@@ -163,8 +153,7 @@ pub struct Holder<'a> {
     /// The time of the last renewal. Absent if the current leader has received none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed_at: Option<Time>,
-    /// The client's authenticated identity. Absent if that is anonymous, and from a leader of
-    /// release 0.4.0.
+    /// The client's authenticated identity. Absent if that is anonymous.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Cow<'a, str>>,
 }
@@ -220,8 +209,7 @@ pub struct Waiter<'a> {
     /// The metadata of the acquire request, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
-    /// The client's authenticated identity. Absent if that is anonymous, and from a leader of
-    /// release 0.4.0.
+    /// The client's authenticated identity. Absent if that is anonymous.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Cow<'a, str>>,
     /// The number of semaphore permits that the acquire request gave, if any.

@@ -1,4 +1,4 @@
-//! The current types: one for each JSON shape.
+//! The types of the API: one for each JSON shape.
 //!
 //! | file | holds |
 //! | --- | --- |

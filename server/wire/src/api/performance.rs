@@ -108,29 +108,10 @@ impl Window {
         self.lost_ms.iter().fold(0, |sum, ms| sum.saturating_add(*ms))
     }
 
-    /// The nodes whose own counts lack a part of the window: they do not answer, or have started
-    /// in it, well after the first.
-    #[must_use]
-    pub fn partial_nodes(&self) -> Vec<String> {
-        const TOGETHER_MS: u64 = 5_000;
-        let starts = || self.changes.iter().filter(|change| change.kind == ChangeKind::Start);
-        let first = starts().map(|start| start.at).min();
-        let first = first.filter(|_| starts().count() >= self.nodes.len()).unwrap_or(self.from);
-        let late = starts().filter(|start| start.at.0 > first.0 + TOGETHER_MS);
-        let missing = self.missing_nodes.iter().map(u64::to_string);
-        missing.chain(late.map(|start| start.name.clone())).collect()
-    }
-
     /// Whether no figure of a step is lost.
     #[must_use]
     pub fn is_whole(&self, step: usize) -> bool {
         self.lost_ms.get(step).is_none_or(|ms| *ms == 0)
-    }
-
-    /// The sum of the steps that are whole. A share of such sums disagrees with the full counts.
-    pub fn whole_sum(&self, counts: &[u64]) -> u64 {
-        let whole = counts.iter().enumerate().filter(|(step, _)| self.is_whole(*step));
-        whole.fold(0, |sum, (_, count)| sum.saturating_add(*count))
     }
 
     /// The rate of `count` requests in the recorded time.

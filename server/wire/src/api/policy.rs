@@ -250,6 +250,7 @@ const HOLDER_FIELDS: &[Field] = &[
 words! {
     /// The decision of a policy.
     #[derive(Default)]
+    #[non_exhaustive]
     Verdict {
         /// The request proceeds unchanged.
         #[default]

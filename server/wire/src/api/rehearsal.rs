@@ -118,11 +118,10 @@ pub struct Backtested {
     /// their original verdicts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<RefusedRequest>,
-    /// The period that the counts cover, and its gaps. Absent from a leader of release 0.3.0.
+    /// The period that the counts cover, and its gaps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,
-    /// The tested version's verdicts on the current holders and waiters. Absent from a leader of
-    /// release 0.5.0.
+    /// The tested version's verdicts on the current holders and waiters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub present: Option<Present>,
 }

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 /// A request to release a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Release<'a> {
     /// The name of the lock.
     #[serde(borrow)]
@@ -23,6 +24,14 @@ pub struct Release<'a> {
     pub client_id: Option<Cow<'a, str>>,
 }
 
+impl<'a> Release<'a> {
+    /// A request that names no client.
+    #[must_use]
+    pub fn new(resource: impl Into<Cow<'a, str>>, token: u64) -> Self {
+        Self { resource: resource.into(), token, client_id: None }
+    }
+}
+
 impl<'a> Shape<'a> for Release<'a> {
     const FIELDS: &'static [Field] = &[
         Field::required("resource", Kind::Text),
@@ -33,12 +42,27 @@ impl<'a> Shape<'a> for Release<'a> {
 
 /// The result of the release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct Released {
     /// Whether this request released the grant.
     pub released: bool,
     /// The reason why nothing was released. Absent if `released` is true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<NotReleased>,
+}
+
+impl Released {
+    /// The answer to the request that released the grant.
+    #[must_use]
+    pub fn now() -> Self {
+        Self { released: true, reason: None }
+    }
+
+    /// The answer to a request for a grant that the caller had already released.
+    #[must_use]
+    pub fn already() -> Self {
+        Self { released: false, reason: Some(NotReleased::AlreadyReleased) }
+    }
 }
 
 /// The reason why a release request ended no grant.

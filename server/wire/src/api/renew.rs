@@ -10,6 +10,7 @@ use std::borrow::Cow;
 /// A request to renew a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Renew<'a> {
     /// The name of the lock.
     #[serde(borrow)]
@@ -29,6 +30,14 @@ pub struct Renew<'a> {
     pub ttl_ms: Option<u64>,
 }
 
+impl<'a> Renew<'a> {
+    /// A request that names no client and keeps the TTL.
+    #[must_use]
+    pub fn new(resource: impl Into<Cow<'a, str>>, token: u64) -> Self {
+        Self { resource: resource.into(), token, client_id: None, ttl_ms: None }
+    }
+}
+
 impl<'a> Shape<'a> for Renew<'a> {
     const FIELDS: &'static [Field] = &[
         Field::required("resource", Kind::Text),
@@ -40,6 +49,7 @@ impl<'a> Shape<'a> for Renew<'a> {
 
 /// The validity of a grant's lease after a renewal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct Renewed<'a> {
     /// The time until the lease may expire, in milliseconds on the service's clock.
     pub expires_in_ms: u64,
@@ -58,6 +68,20 @@ pub struct Renewed<'a> {
     /// subtract the response's time in transit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_ms: Option<u64>,
+}
+
+impl Renewed<'_> {
+    /// An answer without any of the optional fields.
+    #[must_use]
+    pub fn new(expires_in_ms: u64, valid_for_ms: u64) -> Self {
+        Self {
+            expires_in_ms,
+            valid_for_ms,
+            ended_grants: Vec::new(),
+            draining_grants: Vec::new(),
+            remaining_ms: None,
+        }
+    }
 }
 
 /// A grant that an operator is force-releasing. Renewals of its lease no longer extend it.

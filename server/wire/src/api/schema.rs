@@ -254,15 +254,10 @@ pub(crate) fn permits_are_shared(schema: &mut Schema) {
     schema.insert("dependentSchemas".to_owned(), serde_json::json!({ "permits": shared }));
 }
 
-/// The schema of a batch operation: the verb's schema, plus `op`, minus the fields in `without`.
-pub(crate) fn operation<T: JsonSchema>(
-    generator: &mut SchemaGenerator,
-    verb: &str,
-    without: &[&str],
-) -> Schema {
+/// The schema of a batch operation: the verb's schema, plus `op`.
+pub(crate) fn operation<T: JsonSchema>(generator: &mut SchemaGenerator, verb: &str) -> Schema {
     let mut schema = T::json_schema(generator);
     if let Some(Value::Object(properties)) = schema.get_mut("properties") {
-        properties.retain(|name, _| !without.contains(&name.as_str()));
         let description = "The kind of operation.";
         let op = serde_json::json!({ "const": verb, "type": "string", "description": description });
         properties.insert("op".to_owned(), op);

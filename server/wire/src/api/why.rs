@@ -56,10 +56,6 @@ pub struct Why<'a> {
     /// Absent if there is no wait, or the lock has no recent hold times to predict from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub predicted_wait_ms: Option<u64>,
-    /// The `principal` of each of `holders`, in their order, for programs of release 0.4.0. Absent
-    /// if all are anonymous.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub holder_principals: Vec<String>,
     /// The semaphore's permits and slots. Absent unless a holder has a permit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub semaphore: Option<Semaphore>,
@@ -90,7 +86,6 @@ impl<'a> Why<'a> {
             cycle: None,
             policies: Vec::new(),
             predicted_wait_ms: None,
-            holder_principals: Vec::new(),
             semaphore: None,
         }
     }

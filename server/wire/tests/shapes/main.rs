@@ -1,15 +1,12 @@
 //! Every shape has a file that shows it. A change of a shape is a change of its file, which a
 //! reviewer sees. `LEASEHOLD_REWRITE_GOLDEN=1 cargo test --test shapes` rewrites the files.
 
-mod current;
 mod operators;
 mod policies;
 mod readers;
 mod schema;
 mod strict;
 
-use leasehold_wire::batch::{RawOperation, Verb};
-use leasehold_wire::health::HealthStatus;
 use leasehold_wire::*;
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
@@ -38,51 +35,23 @@ fn metadata() -> Metadata<'static> {
 }
 
 fn holder() -> Holder<'static> {
-    Holder {
-        address: None,
-        lease_metadata: None,
-        renewed_at: None,
-        client_id: "w1".into(),
-        token: 33,
-        mode: Mode::Exclusive,
-        granted_at: AT,
-        expires_in_ms: Some(9_500),
-        draining: false,
-        metadata: None,
-    }
+    let mut holder = Holder::new("w1", 33, Mode::Exclusive, AT);
+    holder.expires_in_ms = Some(9_500);
+    holder
 }
 
 fn grant() -> Grant<'static> {
-    Grant {
-        remaining_ms: None,
-        resource: "invoice/42".into(),
-        token: 34,
-        lease_id: LEASE,
-        client_id: "w1".into(),
-        mode: Mode::Exclusive,
-        ttl_ms: 10_000,
-        expires_in_ms: 9_990,
-        valid_for_ms: 9_900,
-        granted_at: AT,
-        waited_ms: 0,
-        policies: vec![],
-    }
+    let mut grant = Grant::new("invoice/42", 34, LEASE, "w1", Mode::Exclusive, AT);
+    grant.ttl_ms = 10_000;
+    grant.expires_in_ms = 9_990;
+    grant.valid_for_ms = 9_900;
+    grant
 }
 
 fn acquire() -> Acquire<'static> {
-    Acquire {
-        resource: "invoice/42".into(),
-        client_id: "w1".into(),
-        ttl_ms: Some(10_000),
-        lease_id: None,
-        mode: Mode::Exclusive,
-        wait_ms: 0,
-        request_id: None,
-        claim_ms: None,
-        keep_place: false,
-        holding: vec![],
-        metadata: None,
-    }
+    let mut acquire = Acquire::new("invoice/42", "w1");
+    acquire.ttl_ms = Some(10_000);
+    acquire
 }
 
 fn draining_grant() -> DrainingGrant<'static> {
@@ -98,22 +67,6 @@ fn ended_grant() -> EndedGrant<'static> {
     EndedGrant { resource: "invoice/41".into(), token: 12, how: "forced".into(), ended_at: AT }
 }
 
-fn raw(op: Verb) -> RawOperation<'static> {
-    RawOperation {
-        op,
-        resource: "invoice/42".into(),
-        client_id: None,
-        token: None,
-        ttl_ms: None,
-        lease_id: None,
-        mode: None,
-        request_id: None,
-        claim_ms: None,
-        holding: None,
-        metadata: None,
-    }
-}
-
 fn usage() -> Usage<'static> {
     Usage { name: "queue-max".into(), used: 2, max: 256 }
 }
@@ -121,62 +74,47 @@ fn usage() -> Usage<'static> {
 #[test]
 fn acquire_and_its_answer() {
     check("acquire_least", &acquire());
-    check(
-        "acquire_most",
-        &Acquire {
-            ttl_ms: None,
-            lease_id: Some(LEASE.to_string().into()),
-            mode: Mode::Shared,
-            wait_ms: 5_000,
-            request_id: Some("r-1".into()),
-            claim_ms: Some(1_000),
-            keep_place: true,
-            holding: vec![Holding { resource: "invoice/41".into(), token: 12 }],
-            metadata: Some(metadata()),
-            ..acquire()
-        },
-    );
-    check("grant", &grant());
-    let verdict = PolicyVerdict {
-        name: "hours".into(),
-        version: "3".into(),
-        verdict: "adjust".into(),
-        notes: Vec::new(),
-    };
-    check("grant_with_policies", &Grant { policies: vec![verdict], waited_ms: 1_250, ..grant() });
+    let mut most = Acquire::new("invoice/42", "w1");
+    most.lease_id = Some(LEASE.to_string().into());
+    most.mode = Mode::Shared;
+    most.wait_ms = 5_000;
+    most.request_id = Some("r-1".into());
+    most.claim_ms = Some(1_000);
+    most.keep_place = true;
+    most.holding = vec![Holding { resource: "invoice/41".into(), token: 12 }];
+    most.metadata = Some(metadata());
+    check("acquire_most", &most);
+
+    let mut grant = grant();
+    check("grant", &grant);
+    grant.policies = vec![PolicyVerdict::new("hours", "3", "adjust")];
+    grant.waited_ms = 1_250;
+    check("grant_with_policies", &grant);
 }
 
 #[test]
 fn renew_and_its_answer() {
-    let least = Renew { resource: "invoice/42".into(), token: 34, client_id: None, ttl_ms: None };
-    check("renew_least", &least);
-    check("renew_most", &Renew { client_id: Some("w1".into()), ttl_ms: Some(20_000), ..least });
-    let renewed = Renewed {
-        remaining_ms: None,
-        expires_in_ms: 10_000,
-        valid_for_ms: 9_990,
-        ended_grants: vec![],
-        draining_grants: vec![],
-    };
+    let mut renew = Renew::new("invoice/42", 34);
+    check("renew_least", &renew);
+    renew.client_id = Some("w1".into());
+    renew.ttl_ms = Some(20_000);
+    check("renew_most", &renew);
+
+    let mut renewed = Renewed::new(10_000, 9_990);
     check("renewed", &renewed);
-    check(
-        "renewed_with_losses",
-        &Renewed {
-            ended_grants: vec![ended_grant()],
-            draining_grants: vec![draining_grant()],
-            ..renewed
-        },
-    );
+    renewed.ended_grants = vec![ended_grant()];
+    renewed.draining_grants = vec![draining_grant()];
+    check("renewed_with_losses", &renewed);
 }
 
 #[test]
 fn release_and_its_answer() {
-    let least = Release { resource: "invoice/42".into(), token: 34, client_id: None };
-    check("release_least", &least);
-    check("release_most", &Release { client_id: Some("w1".into()), ..least });
-    check("released", &Released { released: true, reason: None });
-    let again = Released { released: false, reason: Some(NotReleased::AlreadyReleased) };
-    check("released_before", &again);
+    let mut release = Release::new("invoice/42", 34);
+    check("release_least", &release);
+    release.client_id = Some("w1".into());
+    check("release_most", &release);
+    check("released", &Released::now());
+    check("released_before", &Released::already());
 }
 
 #[test]
@@ -190,42 +128,24 @@ fn cancel_wait_and_fence_check_and_their_answers() {
 
 #[test]
 fn batch_and_its_answer() {
-    let acquire = RawOperation {
-        client_id: Some("w1".into()),
-        ttl_ms: Some(10_000),
-        mode: Some(Mode::Shared),
-        ..raw(Verb::Acquire)
-    };
-    let renew = RawOperation { token: Some(33), ttl_ms: Some(20_000), ..raw(Verb::Renew) };
-    let release = RawOperation { token: Some(34), ..raw(Verb::Release) };
-    check("batch", &Batch { operations: vec![acquire, renew, release] });
-    let renewed = Renewed {
-        remaining_ms: None,
-        expires_in_ms: 10_000,
-        valid_for_ms: 9_990,
-        ended_grants: vec![],
-        draining_grants: vec![],
-    };
-    let problem = Problem::new(409, Code::Held, "somebody else holds the lock");
-    check(
-        "batch_results",
-        &BatchResults {
-            results: vec![
-                BatchResult { status: 200, grant: Some(grant()), ..BatchResult::default() },
-                BatchResult { status: 200, renewed: Some(renewed), ..BatchResult::default() },
-                BatchResult {
-                    status: 200,
-                    released: Some(Released { released: true, reason: None }),
-                    ..BatchResult::default()
-                },
-                BatchResult {
-                    status: 409,
-                    problem: Some(Box::new(problem)),
-                    ..BatchResult::default()
-                },
-            ],
-        },
-    );
+    let mut acquire = acquire();
+    acquire.mode = Mode::Shared;
+    let mut renew = Renew::new("invoice/42", 33);
+    renew.ttl_ms = Some(20_000);
+    let release = Release::new("invoice/42", 34);
+    let operations =
+        vec![Operation::Acquire(acquire), Operation::Renew(renew), Operation::Release(release)];
+    check("batch", &Batch::new(operations));
+
+    let mut granted = BatchResult::new(200);
+    granted.grant = Some(grant());
+    let mut renewed = BatchResult::new(200);
+    renewed.renewed = Some(Renewed::new(10_000, 9_990));
+    let mut released = BatchResult::new(200);
+    released.released = Some(Released::now());
+    let mut refused = BatchResult::new(409);
+    refused.problem = Some(Box::new(Problem::new(409, Code::Held, "somebody else holds the lock")));
+    check("batch_results", &BatchResults::new(vec![granted, renewed, released, refused]));
 }
 
 #[test]
@@ -248,7 +168,7 @@ fn a_problem_with_every_field() {
     problem.queue_length = Some(2);
     problem.waited_ms = Some(5_000);
     problem.position = Some(2);
-    problem.cycle = Some(vec![CycleStep { client_id: "w1".into(), resource: "invoice/42".into() }]);
+    problem.cycle = Some(vec![CycleStep::new("w1", "invoice/42")]);
     problem.how = Some("expired".into());
     problem.ended_at = Some(AT);
     problem.token = Some(33);

@@ -13,75 +13,68 @@ fn what_operators_ask_for_and_get() {
     check("force_release_drain", &force);
     check("force_release_now", &ForceRelease { when: ForceWhen::Now, ..force });
     check("force_released", &ForceReleased { ended: true, expires_in_ms: 0, overlap: true });
-    check("set_domain_least", &SetDomain { queue_max: None });
-    check("set_domain_most", &SetDomain { queue_max: Some(16) });
-    let domain = Domain { domain: "invoice".into(), queue_max: Some(16), version: "7".into() };
+    let mut settings = SetDomain::default();
+    check("set_domain_least", &settings);
+    settings.queue_max = Some(16);
+    check("set_domain_most", &settings);
+    let mut domain = Domain::new("invoice", "7");
+    domain.queue_max = Some(16);
     check("domain", &domain);
-    let plain = Domain { domain: "default".into(), queue_max: None, version: "1".into() };
+    let plain = Domain::new("default", "1");
     check("domains", &Page { items: vec![plain, domain], next_cursor: None, total: Some(2) });
 }
 
+/// A member, without what only the node itself knows.
+fn member(id: u64, role: NodeRole) -> ClusterNode<'static> {
+    let peer_addr = format!("10.0.0.{id}:7171");
+    let http_addr = format!("http://10.0.0.{id}:7070");
+    let mut node = ClusterNode::new(id, peer_addr, http_addr, role);
+    node.voter = role != NodeRole::Learner;
+    node
+}
+
+/// A member that has answered.
 fn node(id: u64, role: NodeRole) -> ClusterNode<'static> {
-    ClusterNode {
-        id,
-        peer_addr: format!("10.0.0.{id}:7171").into(),
-        http_addr: format!("http://10.0.0.{id}:7070").into(),
-        role,
-        voter: role != NodeRole::Learner,
-        log_index: Some(1_042),
-        committed_index: Some(1_042),
-        applied_index: Some(1_041),
-        snapshot_index: Some(900),
-        revision: Some("880".into()),
-        version: Some("0.1.0".into()),
-        commit: Some("0123456789ab".into()),
-        commands_version: Some(1),
-        raft_profile: Some("lan".into()),
-        uptime_ms: Some(60_000),
-        disk_free_bytes: Some(9_000_000_000),
-        storage_full: Some(false),
-        clock_ahead_ms: Some(-3),
-        waits_for: None,
-        unreachable: None,
-    }
+    let mut node = member(id, role);
+    node.log_index = Some(1_042);
+    node.committed_index = Some(1_042);
+    node.applied_index = Some(1_041);
+    node.snapshot_index = Some(900);
+    node.revision = Some("880".into());
+    node.version = Some("0.1.0".into());
+    node.commit = Some("0123456789ab".into());
+    node.commands_version = Some(1);
+    node.raft_profile = Some("lan".into());
+    node.uptime_ms = Some(60_000);
+    node.disk_free_bytes = Some(9_000_000_000);
+    node.storage_full = Some(false);
+    node.clock_ahead_ms = Some(-3);
+    node
 }
 
 #[test]
 fn a_cluster_and_its_changes() {
-    let away = ClusterNode {
-        unreachable: Some("no answer within 1000 ms".into()),
-        log_index: None,
-        committed_index: None,
-        applied_index: None,
-        snapshot_index: None,
-        revision: None,
-        version: None,
-        commit: None,
-        commands_version: None,
-        raft_profile: None,
-        uptime_ms: None,
-        disk_free_bytes: None,
-        storage_full: None,
-        clock_ahead_ms: None,
-        ..node(3, NodeRole::Unreachable)
-    };
-    let starting = ClusterNode { waits_for: Some("its log".into()), ..node(4, NodeRole::Learner) };
-    let leader = ClusterNode { clock_ahead_ms: None, ..node(1, NodeRole::Leader) };
-    let most = Cluster {
-        cluster_id: Some("0123456789abcdef0011223344556677".into()),
-        leader: Some(1),
-        term: 7,
-        this_node: 1,
-        nodes: vec![leader, node(2, NodeRole::Follower), away, starting],
-    };
-    check("cluster_most", &most);
-    let mut json = serde_json::to_value(&most).expect("it is JSON");
+    let mut away = member(3, NodeRole::Unreachable);
+    away.unreachable = Some("no answer within 1000 ms".into());
+    let mut starting = node(4, NodeRole::Learner);
+    starting.waits_for = Some("its log".into());
+    let mut leader = node(1, NodeRole::Leader);
+    leader.clock_ahead_ms = None;
+
+    let mut cluster = Cluster::new(1, Vec::new());
+    cluster.term = 7;
+    check("cluster_least", &cluster);
+    cluster.cluster_id = Some("0123456789abcdef0011223344556677".into());
+    cluster.leader = Some(1);
+    cluster.nodes = vec![leader, node(2, NodeRole::Follower), away, starting];
+    check("cluster_most", &cluster);
+
+    let mut json = serde_json::to_value(&cluster).expect("it is JSON");
     json["nodes"][1]["unfit"] = "its disk is full".into();
-    let status: ClusterStatus<'_> = serde_json::from_value(json.clone()).expect("a status");
-    assert!(status.nodes.iter().map(NodeStatus::is_fit).eq([true, false, false, true]));
-    assert_eq!(serde_json::to_value(status).expect("it is JSON"), json);
-    let least = Cluster { cluster_id: None, leader: None, nodes: vec![], ..most };
-    check("cluster_least", &least);
+    let with_unfit: Cluster<'_> = serde_json::from_value(json.clone()).expect("a cluster");
+    assert!(with_unfit.nodes.iter().map(ClusterNode::is_fit).eq([true, false, false, true]));
+    assert_eq!(serde_json::to_value(with_unfit).expect("it is JSON"), json);
+
     let add = AddNode { id: 4, peer_addr: "10.0.0.4:7171".into(), reason: None };
     check("add_node_least", &add);
     check("add_node_most", &AddNode { reason: Some("node 3 is gone".into()), ..add });

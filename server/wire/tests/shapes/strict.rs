@@ -1,10 +1,11 @@
 //! A request is read as serialisers write it. An ambiguous one is refused, and the error names the
 //! field.
 
+use leasehold_wire::batch::RawOperation;
 use leasehold_wire::{
-    Acquire, AddNode, Batch, CancelWait, ChangeNode, FenceCheck, ForceRelease, ForceWhen, Invalid,
-    KeepAlive, KeepAliveMany, OpenLease, Release, Renew, SetDomain, Shape, TransferLeadership, api,
-    parse,
+    Acquire, AddNode, Batch, CancelWait, ChangeNode, CreateCredential, Empty, FenceCheck,
+    ForceRelease, ForceWhen, Invalid, KeepAlive, KeepAliveMany, OpenLease, Release, Renew,
+    SetBinding, SetDomain, Shape, TestPolicy, TransferLeadership, Withdraw, parse,
 };
 use std::fmt::Debug;
 
@@ -82,7 +83,7 @@ fn a_repeated_field_is_named() {
 
 #[test]
 fn a_number_is_a_whole_number_and_nothing_else() {
-    for field in ["ttl_ms", "wait_ms", "claim_ms"] {
+    for field in ["ttl_ms", "wait_ms", "claim_ms", "permits"] {
         for value in [
             r#""60""#,
             "60.5",
@@ -127,11 +128,11 @@ fn a_whole_number_may_have_a_point_or_an_exponent() {
 #[test]
 fn null_is_an_absence() {
     let least = with(r#""ttl_ms":500"#);
-    let least: api::Acquire<'_> = parse(least.as_bytes()).expect("valid");
-    let optional = api::Acquire::FIELDS.iter().filter(|field| !field.required);
+    let least: Acquire<'_> = parse(least.as_bytes()).expect("valid");
+    let optional = Acquire::FIELDS.iter().filter(|field| !field.required);
     for name in optional.map(|field| field.name).filter(|name| *name != "ttl_ms") {
         let body = with(&format!(r#""ttl_ms":500,"{name}":null"#));
-        assert_eq!(parse::<api::Acquire<'_>>(body.as_bytes()).expect(name), least);
+        assert_eq!(parse::<Acquire<'_>>(body.as_bytes()).expect(name), least);
     }
     refused(r#"{"resource":null,"client_id":"c"}"#, Some("resource"), "not null");
     refused(with(r#""ttl":null"#), Some("ttl"), "is not a field");
@@ -147,25 +148,25 @@ fn same<'a, T: Shape<'a> + PartialEq + Debug>(written: &'a str, plain: &'a str) 
 
 #[test]
 fn what_serialisers_write_is_read_at_every_depth() {
-    same::<api::KeepAlive<'_>>("[]", "{}");
-    same::<api::Empty>("[]", "{}");
-    same::<api::SetDomain>(r#"{"queue_max":null,"share":2.0}"#, r#"{"share":2}"#);
-    same::<api::OpenLease<'_>>(
+    same::<KeepAlive<'_>>("[]", "{}");
+    same::<Empty>("[]", "{}");
+    same::<SetDomain>(r#"{"queue_max":null,"share":2.0}"#, r#"{"share":2}"#);
+    same::<OpenLease<'_>>(
         r#"{"client_id":"c","ttl_ms":5e2,"metadata":{"z":"\"","b":null,"a":"1"}}"#,
         r#"{"client_id":"c","ttl_ms":500,"metadata":{"z":"\"","a":"1"}}"#,
     );
-    same::<api::Batch<'_>>(
+    same::<Batch<'_>>(
         r#"{"operations":[{"op":"acquire","resource":"r","token":null,"metadata":[],
             "mode":"shared","holding":[{"resource":"a","token":7.0}]}]}"#,
         r#"{"operations":[{"op":"acquire","resource":"r","metadata":{},
             "mode":"shared","holding":[{"resource":"a","token":7}]}]}"#,
     );
-    same::<api::SetBinding>(
+    same::<SetBinding>(
         r#"{"pattern":"a","policy":"p","role":null,"order":1.0,
             "settings":{"a":-2.0,"c":[],"d":true}}"#,
         r#"{"pattern":"a","policy":"p","order":1,"settings":{"a":-2,"c":[],"d":true}}"#,
     );
-    same::<api::TestPolicy>(
+    same::<TestPolicy>(
         r#"{"request":{"resource":"r","metadata":[]},"load":[],"settings":[],"facts":null}"#,
         r#"{"request":{"resource":"r"},"settings":{}}"#,
     );
@@ -174,18 +175,16 @@ fn what_serialisers_write_is_read_at_every_depth() {
 #[test]
 fn null_never_lifts_a_restriction_of_a_policy() {
     let body = r#"{"pattern":"a","policy":"allow-list","settings":{"principals":null}}"#;
-    refused_as::<api::SetBinding>(body, "settings.principals", "cannot be null");
+    refused_as::<SetBinding>(body, "settings.principals", "cannot be null");
 }
 
 #[test]
 fn null_never_lifts_a_limit_of_a_credential() {
     for field in ["scopes", "expires_in_ms", "issuer", "replace"] {
         let body = format!(r#"{{"role":"client","{field}":null}}"#);
-        refused_as::<api::CreateCredential>(&body, field, "cannot be null");
-        refused_as::<leasehold_wire::CreateCredential>(&body, field, "cannot be null");
-        refused_as::<leasehold_wire::CredentialRequest>(&body, field, "cannot be null");
+        refused_as::<CreateCredential>(&body, field, "cannot be null");
     }
-    same::<api::CreateCredential>(
+    same::<CreateCredential>(
         r#"{"role":"client","scopes":["a/"],"read_scopes":null,"jwt_subject":null,"claims":null}"#,
         r#"{"role":"client","scopes":["a/"]}"#,
     );
@@ -252,9 +251,24 @@ fn a_field_of_another_verb_is_named_with_its_operation() {
     assert_eq!(shaped(r#"{"op":"renew","resource":"r"}"#), "token");
     assert_eq!(shaped(r#"{"op":"acquire","resource":"r","client_id":"c","token":1}"#), "token");
     assert_eq!(shaped(r#"{"op":"acquire","resource":"r"}"#), "client_id");
-    let unknown =
-        parse::<Batch<'_>>(br#"{"operations":[{"op":"acquire","resource":"r","wait_ms":1}]}"#);
-    assert_eq!(unknown.expect_err("no waits").field.as_deref(), Some("operations[0].wait_ms"));
+    assert_eq!(shaped(r#"{"op":"renew","resource":"r","token":1,"wait_ms":1}"#), "wait_ms");
+    assert_eq!(shaped(r#"{"op":"release","resource":"r","token":1,"permits":2}"#), "permits");
+}
+
+#[test]
+fn only_an_independent_batch_takes_a_wait() {
+    for (field, value) in
+        [("wait_ms", "1"), ("keep_place", "true"), ("shed_early", "true"), ("timeout_ms", "1")]
+    {
+        let operation =
+            format!(r#"{{"op":"acquire","resource":"r","client_id":"c","{field}":{value}}}"#);
+        let body = format!(r#"{{"operations":[{operation}]}}"#);
+        let mut batch: Batch<'_> = parse(body.as_bytes()).expect("the union of all fields is read");
+        let operation = batch.operations.remove(0);
+        operation.clone().shaped().expect("an independent batch takes it");
+        let invalid = operation.in_order().expect_err("a batch in order never waits");
+        assert_eq!(invalid.field.as_deref(), Some(field));
+    }
 }
 
 /// Asserts that the body is refused as a `T`, with `field` and a text that contains `says`.
@@ -351,15 +365,18 @@ fn the_table_of_fields_explains_whatever_the_types_refuse() {
         "{\"a\":\"b\"}",
         "{\"a\":1}",
     ];
-    fn all<'a, T: leasehold_wire::Shape<'a>>(body: &'a [u8]) {
+    fn all<'a, T: Shape<'a>>(body: &'a [u8]) {
         if let Err(invalid) = parse::<T>(body) {
             let is_vague = invalid.problem.contains("the expected JSON structure");
             assert!(!is_vague, "{invalid} for {}", String::from_utf8_lossy(body));
         }
     }
     let fields = [Acquire::FIELDS, Batch::FIELDS, KeepAliveMany::FIELDS, ForceRelease::FIELDS];
-    let fields = fields.into_iter().chain([SetDomain::FIELDS, AddNode::FIELDS]).flatten();
-    let names = fields.map(|field| field.name).chain(["op", "to", "other"]);
+    let fields = fields
+        .into_iter()
+        .chain([SetDomain::FIELDS, AddNode::FIELDS, RawOperation::FIELDS])
+        .flatten();
+    let names = fields.map(|field| field.name).chain(["to", "other"]);
     for name in names {
         for value in values {
             for rest in [
@@ -376,7 +393,7 @@ fn the_table_of_fields_explains_whatever_the_types_refuse() {
                 all::<Renew<'_>>(body);
                 all::<Release<'_>>(body);
                 all::<CancelWait<'_>>(body);
-                all::<leasehold_wire::api::Withdraw<'_>>(body);
+                all::<Withdraw<'_>>(body);
                 all::<FenceCheck<'_>>(body);
                 all::<OpenLease<'_>>(body);
                 all::<KeepAlive<'_>>(body);

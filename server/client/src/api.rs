@@ -1,0 +1,59 @@
+//! The types of the requests and answers, and the [`Error`] that carries a [`Problem`].
+//!
+//! [`crate::wire`] names the same types. They may gain fields in any release, so build one with its
+//! constructor where it has one, and match it with `..`.
+//!
+//! ```
+//! use leasehold_client::Client;
+//! use leasehold_client::api::Error;
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let server = leasehold_client_fake::Service::start().await?;
+//! # let client = Client::new(server.url())?;
+//! match client.acquire("invoice/42").await {
+//!     Ok(guard) => println!("my token is {}", guard.token()),
+//!     Err(Error::Held(problem)) => {
+//!         for holder in problem.holders.iter().flatten() {
+//!             println!("held by {} of {:?}", holder.client_id, holder.principal);
+//!         }
+//!     }
+//!     Err(other) => return Err(other.into()),
+//! }
+//! let lock = client.lock("invoice/42").await?;
+//! println!("{} wait", lock.queue_length);
+//! # Ok(())
+//! # }
+//! ```
+
+use crate::client::Client;
+use crate::guard::Guard;
+
+pub use crate::error::Error;
+pub use leasehold_wire::api::*;
+
+// The guide of release 0.7.0 shows these three methods, and a program that follows it must still
+// compile. They are not marked as deprecated, because that fails a build that denies warnings.
+
+impl Client {
+    /// Returns this client. `client.api().lock(name)` is the same as `client.lock(name)`.
+    #[must_use]
+    pub fn api(&self) -> &Self {
+        self
+    }
+}
+
+impl crate::Acquire {
+    /// Returns this request unchanged.
+    pub fn api(self) -> Self {
+        self
+    }
+}
+
+impl Guard {
+    /// The same as [`Guard::grant`].
+    #[must_use]
+    pub fn api_grant(&self) -> &Grant<'static> {
+        self.grant()
+    }
+}
