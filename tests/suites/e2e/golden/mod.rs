@@ -2,10 +2,10 @@
 //! them.
 
 mod catalog;
-mod rust_client;
 mod since_0_4_0;
 mod since_0_5_0;
 mod since_0_6_0;
+mod since_0_7_0;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,6 +28,8 @@ const FILES: [&str; 7] =
 const ISSUER_KEYS: &str = "jwt-keys-";
 /// The time of the recording. Releases from 0.5.0 on have this file.
 const RECORDED_AT: &str = "recorded-at";
+/// Fields of recorded answers that have left the API. They only repeated other fields.
+const REMOVED_FIELDS: [&str; 1] = ["holder_principals"];
 const LONG: u64 = 3_600_000;
 /// The floor of each restore and recovery. It is above all recorded tokens.
 const TOKEN_FLOOR: u64 = 1_000_000_000_000;
@@ -167,6 +169,7 @@ fn missing(expected: &Value, found: &Value, place: &str) -> Option<String> {
             let fields = expected.iter();
             fields.into_iter().find_map(|(name, expected)| match found.get(name) {
                 Some(found) => missing(expected, found, &format!("{place}.{name}")),
+                None if REMOVED_FIELDS.contains(&name.as_str()) => None,
                 None => Some(format!("{place}.{name} is not there")),
             })
         }
