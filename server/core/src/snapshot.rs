@@ -72,12 +72,6 @@ impl Frozen {
         self.0.head.command_version
     }
 
-    /// Whether any domain has set its `Share`, which only releases with command version 4 can read.
-    #[must_use]
-    pub fn has_shares(&self) -> bool {
-        self.0.domains.values().any(|settings| settings.limits.share.is_set())
-    }
-
     /// The catalog in this snapshot.
     #[must_use]
     pub fn catalog(&self) -> &Catalog {

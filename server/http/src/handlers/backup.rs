@@ -3,11 +3,11 @@
 //! An incomplete backup fails as a transfer: it lacks the last chunk, or with HTTP/1.0 its
 //! connection is reset. The file also has its own end mark.
 
-use crate::answer::{self, Answer, Answered};
+use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use actix_web::http::Method;
-use actix_web::http::header::{HeaderValue, USER_AGENT};
+use actix_web::http::header::HeaderValue;
 use bytes::Bytes;
 use futures_util::stream;
 use leasehold_node::backup::Backup;
@@ -16,24 +16,14 @@ use std::io;
 
 const BACKUP: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
-const FIRST_RELEASE: &str = "the request has no User-Agent header, so the backup is in the format \
-    of release 0.1.0: its grants lack client addresses, last renewals and the metadata of ended \
-    leases";
-
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     if request.head.method == Method::HEAD {
         return Ok(Answer::stream(stream::empty(), BACKUP));
     }
-    // `leasehold backup` of release 0.1.0 sends none, and discards a file that it cannot read.
-    let backup = app.node.backup(!request.head.headers.contains_key(USER_AGENT)).await?;
-    let first_release = backup.is_for_first_release();
+    let backup = app.node.backup().await?;
     let revision = backup.revision();
-    let answer = Answer::stream(stream::unfold(backup, next), BACKUP).at(revision);
-    answer::with_warnings(
-        Ok(answer),
-        first_release.then(|| FIRST_RELEASE.to_owned()).into_iter().collect(),
-    )
+    Ok(Answer::stream(stream::unfold(backup, next), BACKUP).at(revision))
 }
 
 /// `POST /v1/backup/saved`

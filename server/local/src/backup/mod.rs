@@ -135,10 +135,7 @@ async fn save(
 
 async fn report(service: &Service, file: &Path, checked: &Checked) -> Result<(), Failure> {
     let told = service.client.post::<BackupSaved, _>("/v1/backup/saved", &Empty {});
-    // An earlier release lacks the route.
-    if let Some(error) =
-        told.await.err().filter(|it| it.problem().is_none_or(|it| it.status != 404))
-    {
+    if let Err(error) = told.await {
         complain(&format!(
             "the backup is saved, but reporting it to the cluster failed, so the alert on backup \
              age may still fire: {error}"

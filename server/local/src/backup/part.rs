@@ -63,17 +63,15 @@ pub(super) fn remove_abandoned(dir: &Path, is_ours: impl Fn(&str) -> bool) {
     let Ok(entries) = fs::read_dir(dir) else { return };
     for entry in entries.flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        let Some(stem) = name.strip_suffix(".part") else { continue };
+        if !name.strip_suffix(".part").and_then(without_run).is_some_and(&is_ours) {
+            continue;
+        }
         let Some(found) = entry.metadata().ok().filter(fs::Metadata::is_file) else { continue };
         let age = found.modified().ok().and_then(|at| at.elapsed().ok());
         let is_old = age.is_some_and(|age| age > ABANDONED_AFTER);
-        let is_abandoned = match without_run(stem) {
-            // Its writer may be about to lock it.
-            Some(backup) if found.len() == 0 => is_ours(backup) && is_old,
-            Some(backup) => is_ours(backup) && is_unlocked(&entry.path()).unwrap_or(is_old),
-            // Release 0.3.0 takes no lock.
-            None => is_ours(stem) && is_old,
-        };
+        // The writer of an empty file may be about to lock it.
+        let is_abandoned =
+            if found.len() == 0 { is_old } else { is_unlocked(&entry.path()).unwrap_or(is_old) };
         if is_abandoned {
             let _ = fs::remove_file(entry.path());
         }

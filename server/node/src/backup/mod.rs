@@ -23,7 +23,8 @@
 //!
 //! Invariants:
 //!
-//! - **B1** A backup holds every write that was acknowledged before it was requested.
+//! - **B1** A backup holds every write that was acknowledged before it was requested, with every field
+//!   that the node has stored.
 //! - **B2** A truncated, damaged or too new file is refused before anything is written. A pipe
 //!   can be read only once, so what was written of it is removed again.
 //! - **B3** A restored or recovered node never reissues a token (`leasehold_core::restore`). It
@@ -31,7 +32,6 @@
 //! - **B4** Existing data is never changed: a restore needs an empty directory, and a recovery
 //!   keeps the old files. No node starts on an incomplete directory.
 
-mod downgrade;
 mod floor_note;
 mod frame;
 mod new_directory;
@@ -40,7 +40,7 @@ mod recover;
 mod restore;
 mod salvage;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod write;
 
 #[cfg(test)]

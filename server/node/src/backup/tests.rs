@@ -15,10 +15,13 @@ use crate::node::tests::acquire;
 use crate::storage::open::OpenError;
 use crate::storage::testing::Dice;
 use crate::storage::testing::until_closed;
+use crate::types::Batch;
 use crate::verbs::watch::Watched;
-use leasehold_core::command::{Basis, Caller, EndedHow, GrantRef};
+use leasehold_core::approval::Covers;
+use leasehold_core::catalog::Value;
+use leasehold_core::command::{Acquire, Basis, Caller, EndedHow, GrantRef, WriteCatalog};
 use leasehold_core::outcome::Refusal;
-use leasehold_core::{RequestId, Token};
+use leasehold_core::{Approval, Calendar, Command, RequestId, Token};
 use openraft::async_runtime::WatchReceiver as _;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -50,7 +53,7 @@ async fn try_start(dir: &Path) -> Result<Node, StartError> {
 /// Acquires a lock and returns its token.
 async fn take(node: &Node, resource: &str, ttl_ms: u64) -> Result<u64, Failure> {
     let basis = Basis::Single { lease: node.new_lease_id(), ttl_ms };
-    let request = leasehold_core::command::Acquire { basis, ..acquire(node, resource) };
+    let request = Acquire { basis, ..acquire(node, resource) };
     node.acquire(Call::now(), request, 0).await.map(|granted| granted.grant.token.0)
 }
 
@@ -74,8 +77,8 @@ async fn work(node: &Node, locks: u64) -> u64 {
     newest
 }
 
-async fn bytes_of(node: &Node) -> Vec<u8> {
-    let mut backup = node.backup(false).await.expect("nobody else takes one");
+pub(crate) async fn bytes_of(node: &Node) -> Vec<u8> {
+    let mut backup = node.backup().await.expect("nobody else takes one");
     let mut bytes = Vec::new();
     while let Some(some) = backup.next().await.expect("the node goes on") {
         bytes.extend(some);
@@ -134,6 +137,48 @@ async fn tells_nothing_whole_of_before(node: &Node, started_ms: u64) {
 async fn how_it_ended(node: &Node, token: u64) -> Option<EndedHow> {
     let record = node.record(Token(token)).await.expect("readable");
     record.map(|record| record.how)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_the_whole_state_with_its_approvals_and_its_calendar() {
+    let home = TempDir::new().expect("a directory");
+    let node = start(&home.path().join("first")).await;
+    let held = take(&node, "busy/1", 60_000).await.expect("it is free");
+    let value = Some(Value::new(b"{}".as_slice().into()));
+    let writes = [("binding/b".into(), value)].into();
+    let rebinds = Some(vec!["busy/".into()]);
+    let bind = WriteCatalog { expected: 0, writes, audit: None, rebinds };
+    let waiter = Acquire {
+        wait: true,
+        address: Some([10, 0, 0, 7].into()),
+        approval: Approval::new(1, Covers::GrantNow),
+        ..acquire(&node, "busy/1")
+    };
+    // The clock is an hour ahead for one entry, and is then set back.
+    let now_ms = crate::runtime::wall_clock_ms();
+    let entries = [
+        (now_ms + 3_600_000, Command::WriteCatalog(Box::new(bind))),
+        (now_ms, Command::Acquire(waiter.into())),
+    ];
+    for (at_ms, command) in entries {
+        let batch = Batch { proposer: 0, seq: 0, at_ms, commands: vec![command] };
+        node.inner_raft().client_write(batch.into()).await.expect("it leads");
+    }
+    let state = node.table().freeze();
+    assert_ne!(state.head().calendar, Calendar::default());
+    assert!(node.table().tickets().any(|ticket| ticket.approval.covers == Covers::GrantNow));
+    let file = home.path().join("backup");
+    fs::write(&file, bytes_of(&node).await).expect("writable");
+    stop(node).await;
+
+    let dir = home.path().join("second");
+    restore(&settings(&file, &dir)).expect("the directory is new");
+    let node = start(&dir).await;
+    assert_eq!(node.table().freeze().head().calendar, state.head().calendar);
+    assert_eq!(node.catalog(), *state.catalog());
+    assert_eq!(how_it_ended(&node, held).await, Some(EndedHow::Restored));
+    assert!(take(&node, "busy/1", 60_000).await.expect("nobody waits") > held + JUMP);
+    stop(node).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -319,7 +364,7 @@ async fn a_file_that_is_not_as_it_was_written_is_refused() {
     assert!(error.to_string().contains("format 2"), "{error}");
     let mut later = frames(&bytes);
     let mut head = crate::codec::decode_backup_head(&later[0].1).expect("a head");
-    head.command_version = leasehold_core::Command::NEWEST + 1;
+    head.command_version = Command::NEWEST + 1;
     later[0].1.clear();
     crate::codec::encode_backup_head(&head, &mut later[0].1);
     // The frames after such a head may be unreadable.
@@ -475,7 +520,7 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
 
     let newer = home.path().join("newer");
     let mut config = NodeConfig { reserve_bytes: 0, ..NodeConfig::new(1, newer.clone()) };
-    let next_version = leasehold_core::Command::NEWEST + 1;
+    let next_version = Command::NEWEST + 1;
     config.commands = next_version;
     let metrics = Metrics::new(&prometheus::Registry::new()).expect("a fresh registry");
     let node = Node::start(config, metrics).await.expect("it starts");
@@ -523,12 +568,12 @@ async fn a_pause_is_too_short_for_a_lost_grant_and_for_an_unfinished_pause() {
 async fn one_backup_runs_at_a_time_and_an_unread_one_ends() {
     let home = TempDir::new().expect("a directory");
     let node = start(&home.path().join("data")).await;
-    let first = node.backup(false).await.expect("the first");
-    let second = node.backup(false).await;
+    let first = node.backup().await.expect("the first");
+    let second = node.backup().await;
     assert!(matches!(second, Err(Failure::Overloaded)), "{second:?}");
     drop(first);
     // The writer notices the drop at its next frame.
-    while node.backup(false).await.is_err() {
+    while node.backup().await.is_err() {
         crate::runtime::yield_now().await;
     }
     stop(node).await;
@@ -573,7 +618,7 @@ async fn a_repeat_gets_the_outcome_of_the_original() {
     let home = TempDir::new().expect("a directory");
     let node = start(&home.path().join("first")).await;
     let request_id = Some(RequestId::parse("once").expect("an id"));
-    let request = leasehold_core::command::Acquire { request_id, ..acquire(&node, "r") };
+    let request = Acquire { request_id, ..acquire(&node, "r") };
     let token = node.acquire(Call::now(), request.clone(), 0).await.expect("free").grant.token;
     let file = home.path().join("backup");
     fs::write(&file, bytes_of(&node).await).expect("writable");

@@ -5,15 +5,15 @@
 //! at a time, because each keeps alive the old copy of every row that changes meanwhile.
 
 use super::frame::{END, Framer, HEAD, HISTORY, STATE};
-use super::{BackupEnd, BackupHead, downgrade};
+use super::{BackupEnd, BackupHead};
 use crate::answer::Failure;
 use crate::codec;
 use crate::node::Node;
 use crate::runtime;
 use crate::storage::fatal::StorageFault;
 use crate::storage::history::History;
-use crate::storage::state::{Cutter, Totals};
-use leasehold_core::{Command, Frozen, digest_of};
+use crate::storage::state::Cutter;
+use leasehold_core::Frozen;
 use tokio::sync::mpsc;
 
 /// Frames buffered for the consumer: about a megabyte.
@@ -24,19 +24,12 @@ const WAITING: usize = 4;
 pub struct Backup {
     frames: mpsc::Receiver<Result<Vec<u8>, Failure>>,
     revision: u64,
-    for_first_release: bool,
 }
 
 impl Backup {
     /// Returns the next bytes, or `None` at the end. After an error the file is unusable.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         self.frames.recv().await.transpose()
-    }
-
-    /// Whether it leaves out what release 0.1.0 cannot read.
-    #[must_use]
-    pub fn is_for_first_release(&self) -> bool {
-        self.for_first_release
     }
 
     /// The revision of the backup.
@@ -47,12 +40,11 @@ impl Backup {
 }
 
 impl Node {
-    /// Starts a backup of every write acknowledged before this call. Works on any node. With
-    /// `first_release` it leaves out what release 0.1.0 cannot read, if that is possible.
+    /// Starts a backup of every write acknowledged before this call. Works on any node.
     ///
     /// Fails with [`Failure::Overloaded`] while another backup runs, and with [`Failure::NoLeader`]
     /// if this node cannot confirm that it is up to date.
-    pub async fn backup(&self, first_release: bool) -> Result<Backup, Failure> {
+    pub async fn backup(&self) -> Result<Backup, Failure> {
         let permit = self.inner.backups.clone().try_acquire_owned();
         let permit = permit.map_err(|_| Failure::Overloaded)?;
         self.caught_up().await?;
@@ -61,8 +53,6 @@ impl Node {
             (table.freeze(), self.inner.shared.applied())
         };
         let revision = frozen.revision();
-        let command_version = downgrade::command_version(&frozen, first_release);
-        let for_first_release = first_release && command_version == Command::FIRST;
         let head = BackupHead {
             cluster: frozen.head().cluster,
             revision,
@@ -72,7 +62,7 @@ impl Node {
             taken_at_ms: runtime::wall_clock_ms(),
             node: self.inner.replica.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            command_version,
+            command_version: frozen.command_version(),
         };
         let (sender, frames) = mpsc::channel(WAITING);
         let history = self.inner.history.clone();
@@ -88,7 +78,7 @@ impl Node {
             // After a panic the stream lacks its last frame, which readers detect.
             let _ = runtime::blocking(writing).await;
         });
-        Ok(Backup { frames, revision, for_first_release })
+        Ok(Backup { frames, revision })
     }
 }
 
@@ -118,23 +108,20 @@ fn write(
     send(start)?;
     send(whole(framer.frame(HEAD, |out| codec::encode_backup_head(head, out)))?)?;
     let mut end = BackupEnd::default();
-    let state = || frozen.rows().filter_map(|row| downgrade::row(row, head.command_version));
-    let mut cutter = Cutter::new(state());
+    let mut cutter = Cutter::new(frozen.rows());
     for chunk in &mut cutter {
         end.state.chunks += 1;
         send(whole(framer.frame(STATE, |out| out.extend_from_slice(&chunk)))?)?;
     }
-    let (rows, bytes, digest) = (cutter.count, cutter.bytes, digest_of(state()));
-    end.state = Totals { rows, bytes, digest, command_version: head.command_version, ..end.state };
+    end.state.rows = cutter.count;
+    end.state.bytes = cutter.bytes;
+    end.state.digest = frozen.digest();
+    end.state.command_version = head.command_version;
     // Parcels are read from the file only.
     history.flush(head.index)?;
     let mut outgoing = history.everything(frozen.head());
     while !outgoing.is_done() {
-        let mut piece = outgoing.next()?;
-        if head.command_version < frozen.command_version() {
-            let downgraded = downgrade::history(&mut piece, head.command_version);
-            downgraded.map_err(|cause| Stopped::Failed(cause.to_string()))?;
-        }
+        let piece = outgoing.next()?;
         end.pieces += 1;
         end.history_rows += (piece.records.len() + piece.audits.len() + piece.changes.len()) as u64;
         send(whole(framer.frame(HISTORY, |out| codec::encode_backup_piece(&piece, out)))?)?;

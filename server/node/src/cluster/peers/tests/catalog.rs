@@ -77,23 +77,13 @@ async fn the_catalog_and_its_events_reach_members_by_log_and_by_snapshot() {
     assert_eq!(leader.catalog_changed(11).await, None);
 }
 
-/// The backup that release 0.1.0 asks for, and whether that release can read it.
-async fn backup(node: &Node) -> (Vec<u8>, bool) {
-    let (mut backup, mut bytes) = (node.backup(true).await.expect("the only one"), Vec::new());
-    while let Some(more) = backup.next().await.expect("the node goes on") {
-        bytes.extend(more);
-    }
-    (bytes, backup.is_for_first_release())
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restart_recovery_and_every_backup_keep_the_catalog() {
     let mut cluster = Cluster::of(1).await;
     let node = &cluster.nodes[&cluster.leader().await];
-    assert!(backup(node).await.1);
     fill(node).await;
-    let (catalog, (bytes, is_downgraded)) = (node.catalog(), backup(node).await);
-    assert!(!is_downgraded);
+    let catalog = node.catalog();
+    let bytes = crate::backup::tests::bytes_of(node).await;
     let file = cluster.dirs[0].path().join("backup");
     fs::write(&file, bytes).expect("writable");
     for way in ["restart", "recover", "restore"] {
@@ -167,22 +157,6 @@ async fn reports_come_from_every_member_that_runs() {
     assert_eq!(reported(&cluster).await, [Some(1), Some(2), Some(3)]);
     cluster.stop(2).await;
     assert_eq!(reported(&cluster).await, [Some(1), None, Some(3)]);
-    cluster.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_member_gets_no_write_and_no_question() {
-    let cluster =
-        Cluster::adjusted(2, 1_024, |config| config.commands = 4 - config.id as u16).await;
-    report_ids(&cluster);
-    assert_eq!(reported(&cluster).await, [Some(1), None]);
-    let leader = &cluster.nodes[&cluster.leader().await];
-    for refused in [leader.check_catalog_supported(), put(leader, "a", Some(1)).await.map(drop)] {
-        assert!(
-            matches!(refused, Err(Failure::CommandVersionTooLow { needs: 3, .. })),
-            "{refused:?}"
-        );
-    }
     cluster.shutdown().await;
 }
 
