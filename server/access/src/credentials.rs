@@ -46,8 +46,8 @@ pub(crate) struct Stored {
     /// Of the secret, in hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sha256: Option<String>,
-    /// Stands in for `subject`, which a member of release 0.3.0 would honour for its one issuer.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Where releases up to 0.7.0 have stored `subject`, unless the issuer was the first.
+    #[serde(default, skip_serializing)]
     subject_of_issuer: Option<String>,
 }
 
@@ -75,12 +75,8 @@ impl Stored {
         Some(stored)
     }
 
-    /// `jwt_issuer` is the URL of `--jwt-issuer`.
-    pub(crate) fn write(mut self, jwt_issuer: Option<&str>) -> Vec<u8> {
-        if self.credential.issuer.as_deref().is_some_and(|own| Some(own) != jwt_issuer) {
-            self.subject_of_issuer = self.credential.subject.take();
-        }
-        serde_json::to_vec(&self).expect("all keys are text")
+    pub(crate) fn write(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("all keys are text")
     }
 
     /// Returns whether it is for JWTs and had no issuer.
@@ -284,13 +280,11 @@ mod tests {
     }
 
     #[test]
-    fn an_older_member_finds_no_subject_of_another_issuer() {
+    fn a_subject_that_an_earlier_release_stored_apart_is_read() {
         let golden = r#"{"id":"cred-1","principal":"ci:job","role":"client","scopes":[],"read_scopes":[],"kind":"jwt","created_at":"2026-05-04T03:02:01.000Z","created_by":"admin","issuer":"ci","subject_of_issuer":"job"}"#;
         let stored = Stored::read(golden.as_bytes()).expect("readable");
         assert_eq!(stored.proof(), Some(Proof::Subject(Some("ci".into()), "job".into())));
-        assert_eq!(stored.clone().write(Some("other")), golden.as_bytes());
-        let released: Credential =
-            serde_json::from_slice(&stored.write(Some("ci"))).expect("readable");
-        assert_eq!(released.subject.as_deref(), Some("job"));
+        let rewritten = Stored::read(&stored.write()).expect("readable");
+        assert_eq!(rewritten.proof(), stored.proof());
     }
 }

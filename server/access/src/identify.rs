@@ -104,10 +104,10 @@ impl Access {
     }
 
     /// A rule stands for many, so it needs the principal that the JWT gave.
-    pub(crate) fn by_id(&self, id: &str, principal: Option<&Principal>) -> Result<Caller, Denied> {
+    pub(crate) fn by_id(&self, id: &str, principal: &Principal) -> Result<Caller, Denied> {
         let found = match self.credentials().by_id.get(id) {
             Some((credential, caller)) if credential.claims.is_empty() => Some(caller.clone()),
-            Some((_, rule)) => principal.map(|principal| rule.named(principal.clone())),
+            Some((_, rule)) => Some(rule.named(principal.clone())),
             None => {
                 let admin = self.settings.admin.as_ref().map(|admin| admin.get().caller.clone());
                 admin.filter(|admin| admin.credential() == Some(id))
@@ -125,7 +125,7 @@ impl Access {
     pub fn of_peer(&self, principal: &str, role: &str) -> Option<Result<Caller, Denied>> {
         let principal = Principal::parse(principal).ok()?;
         if let Some(id) = role.strip_prefix(BY_ID) {
-            return Some(self.by_id(id, Some(&principal)));
+            return Some(self.by_id(id, &principal));
         }
         if let Some(id) = role.strip_prefix(BY_FILE) {
             return Some(Ok(Identity::new(principal, Basis::File(id.to_owned())).into()));

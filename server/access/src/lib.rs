@@ -59,7 +59,7 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prometheus::{IntCounterVec, IntGaugeVec, Registry};
 use ring::hmac;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::sync::atomic::AtomicI64;
 use std::time::Instant;
 
 /// The credentials and the settings of one node.
@@ -72,7 +72,6 @@ pub struct Access {
     /// When the node's state was last known to be current, in milliseconds after `started`.
     current_at: AtomicI64,
     started: Instant,
-    allows_principals: AtomicBool,
     /// The caller without a credential, where none is required.
     pub anonymous: Caller,
     key_sets: Vec<KeySet>,
@@ -115,7 +114,6 @@ impl Access {
             revoked: RwLock::default(),
             current_at: AtomicI64::new(i64::MIN / 2),
             started: Instant::now(),
-            allows_principals: AtomicBool::new(false),
             anonymous: Caller::anonymous(),
             key_sets: settings.issuers.iter().map(open_keys).collect(),
             sso: settings.oidc.clone().map(Sso::new),

@@ -3,8 +3,6 @@
 use crate::Access;
 use crate::caller::{Anchor, Basis, Caller, Denied, unauthenticated};
 use crate::tls::now_ms;
-use leasehold_core::Command;
-use leasehold_node::Failure;
 use leasehold_wire::api::{Code, Problem, Time};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -51,15 +49,6 @@ impl Access {
         }
     }
 
-    /// Members of an earlier release would refuse what a principal does with an anonymous grant.
-    pub fn check_principals_allowed(&self) -> Result<(), Failure> {
-        if !self.allows_principals.load(Relaxed) {
-            self.node.check_command_version(Command::FOURTH)?;
-            self.allows_principals.store(true, Relaxed);
-        }
-        Ok(())
-    }
-
     /// Asks the node only when the last answer is too old.
     pub(crate) fn is_current(&self, within: Duration) -> bool {
         let now = self.started.elapsed().as_millis() as i64;
@@ -81,7 +70,7 @@ impl Access {
     ) -> Denied {
         let Some(id) = caller.credential() else { return std::future::pending().await };
         let check = || {
-            let now = self.by_id(id, Some(&caller.principal))?;
+            let now = self.by_id(id, &caller.principal)?;
             self.check_proof(&caller)?;
             self.check_valid(&now, false)?;
             if now.principal != caller.principal {

@@ -3,7 +3,7 @@
 use super::{Evaluator, Verdict};
 use leasehold_convert::ApiError;
 use leasehold_core::command::{Acquire, PolicyVerdict};
-use leasehold_core::{Command, Covers, Token};
+use leasehold_core::{Covers, Token};
 use leasehold_node::{Call, Failure};
 use leasehold_policy_host::{Chain, Occasion, Question, Ruling, Terms};
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
@@ -33,13 +33,8 @@ impl Evaluator {
                 let set_cap = Some(&ruling) == cap_by;
                 let Ruling { policy: name, version, verdict, notes } = ruling;
                 let plain = PolicyVerdict { name, version, verdict };
-                // An earlier release would show the added lines as a part of the verdict.
-                match (set_cap || !notes.is_empty())
-                    && self.node.check_command_version(Command::FOURTH).is_ok()
-                {
-                    true => annotate(plain, &notes, set_cap, &mut room),
-                    false => plain,
-                }
+                let has_more = set_cap || !notes.is_empty();
+                if has_more { annotate(plain, &notes, set_cap, &mut room) } else { plain }
             };
             acquire.policies = Some(terms.verdicts.drain(..).map(record).collect());
         }

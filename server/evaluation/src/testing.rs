@@ -97,12 +97,6 @@ pub(crate) async fn ready_for_policies() -> Alone {
     let alone = starting().await;
     let config = NodeConfig::new(1, alone.files.path().to_owned());
     alone.node.take_part(&config).await.expect("an empty directory is bootstrapped");
-    let raised = async {
-        while alone.node.check_command_version(leasehold_core::Command::NEWEST).is_err() {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, raised).await.expect("the command version rises");
     alone
 }
 

@@ -171,18 +171,6 @@ pub(crate) async fn starting(leaders: impl IntoIterator<Item = Leader>) -> Alone
     Alone { app: Arc::new(app), events, files }
 }
 
-/// A leader whose catalog can be written.
-pub(crate) async fn ready_for_policies() -> Alone {
-    let alone = alone(Leader::Here).await;
-    let raised = async {
-        while alone.app.node.check_catalog_supported().is_err() {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, raised).await.expect("the command version rises");
-    alone
-}
-
 pub(crate) fn parts(settings: Settings, node: &Node, registry: Registry) -> Parts {
     let list_settings = Arc::new(|_: &_| Vec::new());
     Parts { settings, node: node.clone(), registry, list_settings, spans: None }

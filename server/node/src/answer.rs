@@ -279,8 +279,6 @@ pub enum Failure {
     },
     /// No leader is known.
     NoLeader,
-    /// The node cannot grant yet: its token floor is not in force.
-    NotReady,
     /// Not every member of the cluster is new enough for it.
     CommandVersionTooLow {
         /// The command version that the request needs.

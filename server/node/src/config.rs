@@ -96,7 +96,7 @@ pub struct PeerConfig {
 
 /// Raft's timing, in milliseconds. The values depend on each other, so a profile sets them.
 /// The order of fields is the encoded format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
     /// Between two heartbeats of the leader.
     pub heartbeat_ms: u64,

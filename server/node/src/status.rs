@@ -44,13 +44,13 @@ pub struct NodeStatus {
     pub wall_clock_ms: u64,
     /// What it waits for before it serves; `None` once it does.
     pub waits_for: Option<String>,
-    /// Its Raft timing; `None` from a release that does not report it.
+    /// Its Raft timing.
     #[serde(skip)]
-    pub timing: Option<Timing>,
-    /// `None` from a release that does not report it.
+    pub timing: Timing,
+    /// What it measures of the network.
     #[serde(skip)]
-    pub network: Option<NetworkStatus>,
-    /// Its `--command-version-max`; `None` without one, and from a release that does not report it.
+    pub network: NetworkStatus,
+    /// Its `--command-version-max`, if it has that setting.
     #[serde(skip)]
     pub command_version_max: Option<u16>,
 }

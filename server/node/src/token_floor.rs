@@ -3,11 +3,10 @@
 //! A new cluster starts at token 1. If the fenced storage has seen higher tokens from an earlier
 //! service, it would refuse every write, so the operator sets a floor above them.
 
-use crate::answer::Failure;
 use crate::runtime;
 use crate::token_jump::TokenJump;
 use leasehold_core::restore::{FLOOR_MAX, JUMP, JUMP_A_MS};
-use leasehold_core::{Command, LockTable, Token};
+use leasehold_core::{LockTable, Token};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
@@ -119,17 +118,5 @@ impl FloorWatch {
     pub(crate) fn highest_outside(&self) -> u64 {
         let asked = self.unissued.lock().filter(|(_, at)| runtime::since(*at) < REMEMBERED);
         asked.map_or(0, |(token, _)| token.0).max(self.floor.least)
-    }
-
-    /// Fails while the leader has yet to raise the token counter to the floor. Acquires are refused
-    /// meanwhile, because the storage would reject their tokens.
-    pub(crate) fn check(&self, table: &LockTable) -> Result<(), Failure> {
-        match (self.floor.pending(table), table.command_version()) {
-            (None, _) => Ok(()),
-            (_, command_version @ ..Command::SECOND) => {
-                Err(Failure::CommandVersionTooLow { needs: Command::SECOND, command_version })
-            }
-            _ => Err(Failure::NotReady),
-        }
     }
 }

@@ -22,6 +22,7 @@ pub(super) async fn open(settings: &mut Settings, metrics: Metrics) -> Result<No
     let node = Node::open(&settings.node, metrics).await.map_err(|error| {
         let code = match error {
             StartError::Open(OpenError::Outdated { .. }) => exit::OUTDATED,
+            StartError::Open(OpenError::HeldBack { .. }) => exit::USAGE,
             StartError::Open(OpenError::Barred { .. }) => exit::DIVERGED,
             _ => exit::FAILED,
         };

@@ -175,7 +175,7 @@ pub(super) const GROUPS: &[Group] = &[
         text("token_jump", "on|off", "on",
             "Whether fencing tokens of a new cluster jump after a cold start, so that an old copy of the data issues none again; change it later with `leasehold cluster token-jump`"),
         text("command_version_max", "N", "",
-            "Highest command version (format of Raft log entries) to enable after an upgrade; 6 allows a rollback to 0.5.0 without a restore, 5 to 0.4.0, and 4 to 0.3.0 [default: no limit]"),
+            "Highest command version (format of Raft log entries) to enable after an upgrade; 7, the lowest, allows a rollback to 0.7.0 or 0.6.0 without a restore [default: no limit]"),
         number("digest_every", "N", 0, |it| &mut it.node.digest_every,
             "Compare state hashes between nodes after this many log entries; 0 disables the check; must be the same on every node"),
     ] },

@@ -124,9 +124,7 @@ impl Reader<'_> {
             self.number("history_max_bytes", 1 << 20, node.history_max_bytes.insert(0));
         }
         if self.optional("command_version_max").is_some() {
-            // Credentials and the grant pause after a lost log need this version.
-            let min = u64::from(leasehold_core::Command::FOURTH);
-            self.number("command_version_max", min, node.command_version_max.insert(0));
+            self.number("command_version_max", 1, node.command_version_max.insert(0));
         }
     }
 

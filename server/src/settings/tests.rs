@@ -264,13 +264,6 @@ fn an_automatic_id_needs_peer_addresses_to_join_and_takes_no_initial_members() {
     }
 }
 
-#[test]
-fn the_command_version_cannot_be_kept_below_four() {
-    let resolve = |version| raw(&["--command-version-max", version], &[]).resolve();
-    assert_eq!(resolve("4").expect("no mistakes").node.command_version_max, Some(4));
-    assert!(resolve("3").is_err_and(|mistakes| mistakes[0].contains("3 is below 4")));
-}
-
 /// Resolves the settings of a node whose data directory and file of settings are in `home`.
 fn resolve_in(
     home: &std::path::Path,

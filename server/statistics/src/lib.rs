@@ -141,17 +141,8 @@ impl Statistics {
         let weak = Arc::downgrade(self);
         self.node.report_with(Topic::Health, move |message| {
             let this = weak.upgrade()?;
-            this.recorder.health.answer(&this.node, message, |scope| this.own_refusals(scope))
+            this.recorder.health.answer(&this.node, message)
         });
-    }
-
-    /// Reports the refusals that this process has sent, for a member of an earlier release.
-    fn own_refusals(&self, scope: &Scope) -> HealthReport {
-        let filter = Filter::new(scope.clone(), usize::MAX);
-        self.recorder.recent(self.recorder.clock.steady_ms(), |mut strain| {
-            strain.entries.retain(|entry| filter.may_see(entry));
-            health::report(&strain.entries)
-        })
     }
 
     /// Does the periodic work. It never returns.

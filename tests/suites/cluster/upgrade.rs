@@ -15,8 +15,6 @@ use crate::reserve::{self, HISTORY_MAX, JOB, QUIET, run_job, tokens_on_record};
 const TTL_CAP_MS: u64 = 1_800_000;
 /// The newest command version that the last release knows.
 const RELEASED_COMMAND_VERSION: u16 = 7;
-/// The newest command version without semaphores.
-const VERSION_BEFORE_PERMITS: u16 = 4;
 
 #[test]
 #[ignore = "needs the binary of the last release, which the full tier builds"]
@@ -68,7 +66,10 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
             });
         }
         let backup = home.path().join("backup");
-        run(client_of(&released, cluster.node(1)).arg("backup").arg(backup));
+        run(client_of(&released, cluster.node(1)).arg("backup").arg(&backup));
+        let mut restore = clean_command(&released);
+        restore.arg("restore").arg(backup).arg("--data-dir").arg(home.path().join("restored"));
+        run(restore.args(["--token-floor", "auto", "--no-wait"]));
     }
 }
 
@@ -145,27 +146,64 @@ fn each_release_reads_the_history_and_the_reserve_of_the_other() {
     }
 }
 
+/// The steps are those of the upgrade notes.
 #[test]
-fn a_cluster_below_command_version_5_refuses_permits_until_its_last_member_allows_them() {
-    let nodes = Nodes::of(leasehold_bin()).flag("--command-version-max", VERSION_BEFORE_PERMITS);
-    let mut cluster = nodes.start(3);
-    for id in 1..=3 {
-        assert_all_refuse_permits(&cluster);
-        let status = cluster.client(1).get("/v1/cluster").ok();
-        assert_eq!(status["command_version"], VERSION_BEFORE_PERMITS, "{status}");
-        assert_eq!(status["nodes"][2]["command_version_max"], VERSION_BEFORE_PERMITS, "{status}");
-        cluster.node_mut(id).set_flag("--command-version-max", VERSION_BEFORE_PERMITS + 1);
-        restart_as_leader(&mut cluster, id, leasehold_bin());
-    }
+#[ignore = "needs the binary of the last release, which the full tier builds"]
+fn a_cluster_that_is_held_at_version_6_is_let_go_first_and_keeps_its_locks() {
+    let released = std::env::var("LEASEHOLD_RELEASED_BIN").expect("it names that binary");
+    let mut cluster = Nodes::of(&released).flag("--command-version-max", 6).start(3);
+    let kept_permit = acquire_permit(&cluster, 1, "keeper").token();
 
+    // An operator who has not read the notes is told what to do, and loses nothing.
+    assert!(cluster.stop(1, PATIENCE).success());
+    cluster.node_mut(1).run_from(leasehold_bin());
+    let refused = cluster.node_mut(1).try_restart().expect_err("it is held at version 6");
+    assert_eq!(refused.status.code(), Some(64), "{}", refused.output);
+    cluster.node_mut(1).unset_flag("--command-version-max");
+    cluster.try_begin(1).expect("it listens");
+    eventually("it names the setting of the others", || {
+        cluster.node(1).read_log().contains("has a --command-version-max below 7")
+    });
+    cluster.kill9(1);
+    cluster.node_mut(1).run_from(&released);
+    cluster.restart(1);
+
+    for id in 1..=3 {
+        cluster.node_mut(id).unset_flag("--command-version-max");
+        restart_as_leader(&mut cluster, id, &released);
+    }
+    await_released_command_version(&cluster);
+    for id in 1..=3 {
+        restart_as_leader(&mut cluster, id, leasehold_bin());
+        assert_eq!(cluster.client(id).holders("pool"), [kept_permit]);
+        assert_all_grant_only_the_second_permit(&cluster, &id.to_string());
+    }
+}
+
+/// The welcome of such a node names version 6, although the node has applied version 7.
+#[test]
+#[ignore = "needs the binary of the last release, which the full tier builds"]
+fn a_maximum_that_came_too_late_does_not_hinder_the_upgrade() {
+    let released = std::env::var("LEASEHOLD_RELEASED_BIN").expect("it names that binary");
+    let mut cluster = Nodes::of(&released).start(3);
+    await_released_command_version(&cluster);
+    acquire_permit(&cluster, 1, "keeper").ok();
+    for (turn, binary) in [released.as_str(), leasehold_bin()].into_iter().enumerate() {
+        for id in 1..=3 {
+            cluster.node_mut(id).set_flag("--command-version-max", 6);
+            restart_as_leader(&mut cluster, id, binary);
+            assert_all_grant_only_the_second_permit(&cluster, &format!("{turn}-{id}"));
+        }
+    }
+}
+
+fn await_released_command_version(cluster: &Cluster) {
     for id in cluster.up() {
         let mut client = cluster.client(id);
-        eventually("the version has risen", || {
-            client.metric("leasehold_command_level") > u64::from(VERSION_BEFORE_PERMITS)
+        eventually("it uses the command version of the last release", || {
+            client.metric("leasehold_command_level") == u64::from(RELEASED_COMMAND_VERSION)
         });
     }
-    assert_eq!(acquire_permit(&cluster, 1, "keeper").ok()["slot"], 0);
-    assert_all_grant_only_the_second_permit(&cluster, "last");
 }
 
 fn restart_as_leader(cluster: &mut Cluster, id: u64, binary: &str) {
@@ -188,10 +226,7 @@ fn start_with_key(binary: &str, home: &Path) -> Cluster {
         // A slow run must not outlast the memory of a withdrawn request.
         .flag("--remember-ms", TTL_CAP_MS)
         .start(3);
-    let mut client = cluster.client(cluster.leader());
-    eventually("it uses the command version of the last release", || {
-        client.metric("leasehold_command_level") == u64::from(RELEASED_COMMAND_VERSION)
-    });
+    await_released_command_version(&cluster);
     cluster
 }
 
@@ -284,15 +319,6 @@ fn assert_all_grant_only_the_second_permit(cluster: &Cluster, round: &str) -> u6
         client.post("/v1/release-lock", &release, PATIENCE).expect("it serves").ok();
     }
     token
-}
-
-/// A node that ignored the field would grant a shared lock without a limit.
-fn assert_all_refuse_permits(cluster: &Cluster) {
-    for id in cluster.up() {
-        let refusal = acquire_permit(cluster, id, "early").problem(400, "invalid_request");
-        assert_eq!(refusal["field"], "permits", "node {id}: {refusal}");
-        assert_eq!(cluster.client(id).lock("pool")["state"], "free", "node {id}");
-    }
 }
 
 /// Each node reads the others' records, and the released command reads each node's answer.

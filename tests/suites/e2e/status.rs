@@ -110,17 +110,3 @@ fn the_three_verbs_stand_at_the_root_as_well() {
     assert!(client.post("/renew-lock", &named).ok()["valid_for_ms"].is_u64());
     assert_eq!(client.post("/release-lock", &named).ok()["released"], true);
 }
-
-#[test]
-fn a_kept_command_version_refuses_semaphores_and_names_the_setting() {
-    let mut server = configured().flag("--command-version-max", 4).start();
-    let mut permit = ask("pool", "a", 60_000);
-    permit["mode"] = "shared".into();
-    permit["permits"] = 2.into();
-    let refusal = server.client().acquire(&permit).problem(400, "invalid_request");
-    assert!(refusal.to_string().contains("--command-version-max"), "{refusal}");
-
-    server.set_flag("--command-version-max", 5);
-    server.stop_and_restart();
-    assert_eq!(server.client().acquire(&permit).ok()["slot"], 0);
-}

@@ -204,13 +204,6 @@ fn a_withdrawn_request_gets_nothing_even_after_a_restart() {
 }
 
 #[test]
-fn during_an_upgrade_a_withdrawal_is_refused_as_by_an_older_node() {
-    let server = configured().flag("--command-version-max", 6).start();
-    let body = json!({"resource": "r", "client_id": "a", "request_id": "1"});
-    server.client().post("/v1/withdraw", &body).problem(404, "not_found");
-}
-
-#[test]
 fn shared_holders_go_together_and_an_exclusive_waiter_stops_later_ones() {
     let server = server();
     let mut client = server.client();

@@ -1,16 +1,17 @@
 //! Rolling upgrades with real processes: the command level, and the refusal of outdated nodes.
 
+mod old_releases;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
 use leasehold_harness::process::{clean_command, text};
-use leasehold_harness::{Cluster, Nodes, Refused, ask, guest, json, next_bin, within};
+use leasehold_harness::{Cluster, Nodes, Refused, ask, next_bin, within};
 
 /// The variable that tells the binary which release to play, and its values.
 const RELEASE: &str = "RELEASE";
-const BEFORE: &str = "before";
 const THIS: &str = "this";
 const NEXT: &str = "next";
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -166,27 +167,4 @@ fn a_node_alone_goes_to_the_next_release_and_not_back() {
     cluster.kill9(1);
     cluster.node_mut(1).set_env(RELEASE, THIS);
     assert_too_old(cluster.node_mut(1).try_restart());
-}
-
-#[test]
-#[ignore = "needs example policies"]
-fn policies_wait_for_the_last_member_of_an_older_release() {
-    let mut cluster = nodes(BEFORE).start(3);
-    for id in [1, 2] {
-        restart_as(&mut cluster, id, THIS);
-    }
-    cluster.hand_over(Some(1));
-    let refused = cluster.client(2).upload("hostile", &guest("hostile")).problem(503, "not_ready");
-    assert!(refused["detail"].to_string().contains("members are upgraded"), "{refused}");
-    assert_eq!(cluster.client(2).get("/v1/policies").ok()["items"], json!([]));
-    let before = take(&cluster, 3, "guarded/before");
-
-    restart_as(&mut cluster, 3, THIS);
-    at_level(&cluster, 3, this_level());
-    cluster.leader();
-    let mut client = cluster.client(3);
-    client.push("hostile");
-    client.enforce("guard", "hostile", "guarded/**", json!({"does": "trap"}));
-    client.acquire(&ask("guarded/after", "a", 60_000)).problem(503, "policy_unavailable");
-    assert_eq!(client.holders("guarded/before"), [before]);
 }

@@ -1,9 +1,9 @@
-//! `leasehold serve` of the release that the variable `RELEASE` names. One binary plays all three,
+//! `leasehold serve` of the release that the variable `RELEASE` names. One binary plays them all,
 //! because each takes long to link.
 //!
 //! | `RELEASE` | is |
 //! | --- | --- |
-//! | `before` | the release before the catalog |
+//! | `0.3.0`, `0.5.0` | a release that knows only command version 4, or 6 |
 //! | `next` | a release with one more command version. It keeps proposing such a command, and prints a line whenever the outcome changes. |
 //! | anything else | this release |
 
@@ -27,7 +27,8 @@ fn main() -> ExitCode {
     let matches = args::command().get_matches();
     let code = match matches.subcommand() {
         Some(("serve", given)) => match std::env::var("RELEASE").as_deref() {
-            Ok("before") => serve::main_knowing(given, Command::SECOND, drop),
+            Ok("0.3.0") => serve::main_knowing(given, Command::FOURTH, drop),
+            Ok("0.5.0") => serve::main_knowing(given, Command::SIXTH, drop),
             Ok("next") => serve::main_knowing(given, NEXT, |node| {
                 tokio::spawn(propose(node));
             }),

@@ -64,13 +64,9 @@ impl Survey {
     ) -> Self {
         let mut survey = Self { leader, last_removed, ..Self::default() };
         for (node, answer) in answers {
-            match answer.map(|bytes| serde_json::from_slice::<Report>(&bytes)) {
-                Some(Ok(report)) => {
+            match answer.and_then(|bytes| serde_json::from_slice::<Report>(&bytes).ok()) {
+                Some(report) => {
                     survey.reports.insert(node, report);
-                }
-                // Release 0.3.0 answers an unknown question with the states of its policies.
-                Some(Err(_)) => {
-                    survey.unheard.push(gap("old_release", node, "runs an earlier release"));
                 }
                 None => survey.unheard.push(gap("silent", node, "is unreachable")),
             }

@@ -18,9 +18,8 @@ pub(crate) struct Session {
     until_ms: u64,
     /// The browser reaches the dashboard by https.
     is_secure: bool,
-    /// This and the principal are absent in a cookie of release 0.3.0.
     anchor: Option<Anchor>,
-    principal: Option<Principal>,
+    principal: Principal,
 }
 
 impl Access {
@@ -42,7 +41,7 @@ impl Access {
         if now_ms() >= session.until_ms.min(session.used_ms.saturating_add(idle_ms)) {
             return Err(ended());
         }
-        let caller = self.by_id(&session.credential, session.principal.as_ref())?;
+        let caller = self.by_id(&session.credential, &session.principal)?;
         let all = self.credentials();
         if session.sign_outs < all.sign_outs(&caller) {
             return Err(ended());
@@ -81,7 +80,7 @@ impl Access {
             until_ms: until_ms.min(caller.until_ms.unwrap_or(u64::MAX)),
             is_secure,
             anchor: caller.anchor,
-            principal: Some(caller.principal.clone()),
+            principal: caller.principal.clone(),
         };
         self.cookie("").set(&session.write(), is_secure)
     }
@@ -115,7 +114,7 @@ impl Session {
             Some(Anchor::Key(hash)) => format!("key-{}", secret::to_hex(hash)),
             None => String::new(),
         };
-        let principal = BASE64.encode(self.principal.as_ref().map_or("", Principal::as_str));
+        let principal = BASE64.encode(self.principal.as_str());
         format!("{credential}.{sign_outs}.{used_ms}.{until_ms}.{is_secure}.{anchor}.{principal}")
     }
 
@@ -129,12 +128,12 @@ impl Session {
             used_ms: fields.next()?.parse().ok()?,
             until_ms: fields.next()?.parse().ok()?,
             is_secure: fields.next()?.parse().ok()?,
-            anchor: match fields.next().and_then(|field| field.split_once('-')) {
+            anchor: match fields.next()?.split_once('-') {
                 Some(("ca", hash)) => Some(Anchor::Ca(secret::from_hex(hash)?)),
                 Some((_, hash)) => Some(Anchor::Key(secret::from_hex(hash)?)),
                 None => None,
             },
-            principal: fields.next().and_then(read_principal),
+            principal: read_principal(fields.next()?)?,
         })
     }
 }

@@ -5,7 +5,7 @@ use crate::caller::{Caller, quoted};
 use crate::credentials::{Credentials, SIGN_OUT_KEYS, Stored};
 use crate::{Access, AccessSettings};
 use leasehold_convert::{ApiError, from_wire};
-use leasehold_core::{Command, Scope};
+use leasehold_core::Scope;
 use leasehold_node::{CREDENTIAL_KEYS, CatalogAudit, Operator};
 use leasehold_wire::api::{
     Code, CreateCredential, Credential, CredentialCreated, CredentialKind, CredentialRevoked,
@@ -32,11 +32,6 @@ impl Access {
             stored = replacement(self.stored_as(id).await?, stored, wanted, names_proof)?;
             action = "replace_credential";
         }
-        let is_of_further_issuer =
-            stored.credential.issuer.as_deref().is_some_and(|it| Some(it) != settings.jwt_issuer());
-        if is_of_further_issuer || wanted.replace.is_some() || !wanted.claims.is_empty() {
-            self.node.check_command_version(Command::FIFTH)?;
-        }
         let mut credential = stored.credential.clone();
         let audit = audit(caller.operator(reason), action, &credential);
         let changed = self.change(caller, Some(audit), |all| {
@@ -47,7 +42,7 @@ impl Access {
                 return Ok(Vec::new());
             }
             let key = format!("{CREDENTIAL_KEYS}{}", credential.id);
-            Ok(vec![(key, Some(stored.write(settings.jwt_issuer())))])
+            Ok(vec![(key, Some(stored.write()))])
         });
         let (revision, _) = changed.await?;
         let warnings = warnings(settings, &credential);

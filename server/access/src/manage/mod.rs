@@ -94,7 +94,6 @@ impl Access {
         audit: Option<CatalogAudit>,
         rule: impl FnOnce(&Credentials) -> Result<Writes, ApiError>,
     ) -> Result<(u64, Vec<u64>), ApiError> {
-        self.check_principals_allowed()?;
         let lock = self.node.lock_catalog().await?;
         let mut revision = self.node.read_catalog().await?.revision;
         let all = self.credentials();

@@ -37,7 +37,7 @@ impl Access {
         ClusterAccess::new(self.credentials().requires_auth, members)
     }
 
-    /// `None` for a member that is silent, or of release 0.3.0.
+    /// `None` for a member that is silent.
     async fn members(&self) -> Vec<Option<MemberAccess>> {
         let reports = self.node.reports(Topic::Auth, Vec::new()).await;
         reports.into_iter().map(|(_, bytes)| serde_json::from_slice(&bytes?).ok()).collect()
@@ -59,7 +59,7 @@ impl Access {
     pub async fn require_auth_if_due(&self) -> Result<(), ApiError> {
         let seen = self.credentials();
         let may_change = self.settings.auth == AuthMode::Required || seen.reopened_ms.is_some();
-        if seen.requires_auth || !may_change || self.check_principals_allowed().is_err() {
+        if seen.requires_auth || !may_change {
             return Ok(());
         }
         let modes: Vec<_> = self.members().await.into_iter().map(|it| Some(it?.auth)).collect();

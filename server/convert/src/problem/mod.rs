@@ -83,10 +83,6 @@ Failure::NotEvaluated => soon(Code::PolicyUnavailable, "the policies gave no ver
             "the change conflicted with a concurrent change and was not applied: send it again",
         ),
         Failure::NoLeader => no_leader("the cluster has no leader; try again shortly"),
-        Failure::NotReady => soon(
-            Code::NotReady,
-            "the node is not ready to grant locks yet: its token floor is not in force",
-        ),
         Failure::CommandVersionTooLow { needs, command_version } => Problem::new(
             503,
             Code::NotReady,

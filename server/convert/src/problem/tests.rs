@@ -69,7 +69,6 @@ fn what_the_node_cannot_decide() {
     let id = RequestId::parse("r-1").expect("legal");
     let soon = "{retry_after_ms:1000}";
     check(Failure::NoLeader, 503, Code::NoLeader, "{retry_after_ms:250}");
-    check(Failure::NotReady, 503, Code::NotReady, soon);
     check(Failure::Overloaded, 503, Code::Overloaded, soon);
     check(Failure::ShuttingDown, 503, Code::ShuttingDown, soon);
     let later = "{retry_after_ms:5000}";

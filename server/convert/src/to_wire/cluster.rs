@@ -14,7 +14,7 @@ pub fn cluster(view: &ClusterView) -> api::Cluster<'_> {
 }
 
 fn network(view: &NodeView) -> Option<api::MemberNetwork> {
-    let network = view.status.as_ref()?.network.as_ref()?;
+    let network = &view.status.as_ref()?.network;
     let warnings = super::network::concerns(network).into_iter().map(|it| it.message.into_owned());
     Some(api::MemberNetwork::new(view.id, network.round_trip_us, warnings.collect()))
 }
@@ -33,7 +33,7 @@ fn node(view: &NodeView) -> api::ClusterNode<'_> {
     shape.commit = status.map(|status| &*status.commit).filter(|it| !it.is_empty()).map(Into::into);
     shape.commands_version = status.map(|status| status.commands);
     shape.command_version_max = status.and_then(|status| status.command_version_max);
-    shape.raft_profile = status.and_then(|status| status.timing?.profile()).map(Into::into);
+    shape.raft_profile = status.and_then(|status| status.timing.profile()).map(Into::into);
     shape.uptime_ms = status.map(|status| status.uptime_ms);
     shape.disk_free_bytes = status.map(|status| status.disk_free_bytes);
     shape.storage_full = status.map(|status| status.storage_full);

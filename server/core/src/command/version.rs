@@ -3,7 +3,6 @@
 use super::Command;
 use super::ending::LeftHow;
 use super::operator::{Action, Stage};
-use crate::approval::Approval;
 
 impl Command {
     /// The version that every cluster begins with.
@@ -27,31 +26,10 @@ impl Command {
     /// It also changes two rules. Later requests can pass a detached ticket whenever the holders
     /// would admit that ticket. And stamps go on advancing after the wall clock was set back.
     pub const SEVENTH: u16 = 7;
+    /// The lowest version at which a leader serves. Older versions only replay their logs.
+    pub const OLDEST_SERVED: u16 = Self::SEVENTH;
     /// The highest version that this build applies.
     pub const NEWEST: u16 = Self::SEVENTH;
-
-    /// Removes the parts of this command that `command_version` does not have yet and that the
-    /// command can do without: approvals, and fields that are only displayed.
-    ///
-    /// During an upgrade, a new leader runs with the old command version. Without this, it could
-    /// not propose ordinary acquires, and the cluster would stop granting.
-    pub fn fit_to_version(&mut self, command_version: u16) {
-        match self {
-            _ if command_version >= Self::SEVENTH => {}
-            Self::Acquire(request) => request.approval = Approval::default(),
-            Self::Renew { approved_in, .. } => *approved_in = None,
-            Self::WriteCatalog(write) => write.rebinds = None,
-            _ => {}
-        }
-        match self {
-            Self::Acquire(request) if command_version < Self::SECOND => request.address = None,
-            Self::OpenLease(request) if command_version < Self::SECOND => request.address = None,
-            Self::Leave { how: how @ LeftHow::Denied, .. } if command_version < Self::FOURTH => {
-                *how = LeftHow::TimedOut;
-            }
-            _ => {}
-        }
-    }
 
     /// The lowest version that a node must support to apply this command.
     ///

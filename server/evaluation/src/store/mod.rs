@@ -242,7 +242,6 @@ impl PolicyStore {
         self: &Arc<Self>,
         bytes: Bytes,
     ) -> Result<Result<Arc<Policy>, Rejection>, ApiError> {
-        self.node.check_catalog_supported()?;
         let host = Arc::clone(self);
         let is_large = Tier::of(bytes.len()) == Tier::Large;
         let lane = if is_large { &self.large_uploads } else { &self.uploads };

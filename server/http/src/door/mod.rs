@@ -250,9 +250,6 @@ fn authenticate(
     caller.within(&caller.scope, keeps_to_scope || caller.scope.is_whole(), || {
         "all resources".to_owned()
     })?;
-    if route.permission == Permission::Lock && !caller.principal.is_anonymous() {
-        access.check_principals_allowed()?;
-    }
     Ok(caller)
 }
 

@@ -6,8 +6,8 @@ use crate::request::asked::{Asked, Patience};
 use crate::request::{Request, head, ignored};
 use leasehold_access::{Caller, Denied};
 use leasehold_convert::{ApiError, from_wire, to_wire};
+use leasehold_core::ResourceName;
 use leasehold_core::command::Acquire;
-use leasehold_core::{Command, ResourceName};
 use leasehold_node::{Failure, Granted, Wait};
 use leasehold_statistics::Subject;
 use leasehold_wire::api::{self, Invalid};
@@ -86,9 +86,6 @@ fn validate(
 ) -> Result<Validated, ApiError> {
     let shed_early = shape.shed_early;
     let (command, wait_ms) = from_wire::acquire(shape, key, &request.rules(&app.node))?;
-    if command.permits.is_some() {
-        check_semaphores(app, "permits")?;
-    }
 
     let mut wait = Wait { ms: wait_ms, shed_early };
     let mut warnings = ignored::in_acquire(&command);
@@ -154,19 +151,4 @@ fn asked(command: &Acquire) -> Asked {
     let patience =
         Patience { keep_place: command.keep_place, is_candidacy: command.is_candidacy() };
     Asked::One(subject, patience)
-}
-
-/// During an upgrade, a request with permits is invalid, as it is for a leader of an earlier release.
-/// A new cluster is at the first version for a moment, so there the client is told to retry.
-pub(super) fn check_semaphores(app: &App, field: &str) -> Result<(), ApiError> {
-    match app.node.check_command_version(Command::FIFTH) {
-        Err(Failure::CommandVersionTooLow { command_version, .. })
-            if command_version > Command::FIRST =>
-        {
-            let problem = "cannot be used yet: semaphores need every node of the cluster upgraded, \
-                           and running without --command-version-max";
-            Err(Invalid::field(field.to_owned(), problem, "a request without `permits`").into())
-        }
-        checked => Ok(checked?),
-    }
 }

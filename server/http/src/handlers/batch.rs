@@ -30,9 +30,6 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
                 .holding
                 .iter()
                 .try_for_each(|held| request.caller.may_read(held.resource.as_str()))?;
-            if command.permits.is_some() {
-                super::acquire::check_semaphores(app, &format!("operations[{index}].permits"))?;
-            }
             let found = ignored::in_acquire(command).into_iter();
             warnings.extend(found.map(|warning| format!("operations[{index}]: {warning}")));
         }

@@ -7,8 +7,8 @@ use crate::request::{Request, precondition};
 use actix_web::http::header::HeaderMap;
 use leasehold_access::{Caller, Denied, quoted};
 use leasehold_convert::{ApiError, from_wire};
+use leasehold_core::Revision;
 use leasehold_core::command::Expected;
-use leasehold_core::{Command, Revision};
 use leasehold_node::Team;
 use leasehold_policy_host::{Catalog, Change, Inquiry};
 use leasehold_wire::api::{self, Binding, Code, Problem, Role};
@@ -99,12 +99,6 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let name = from_wire::catalog_name("name", request.segment(0))?;
     let wanted: api::SetBinding = api::parse(&request.body)?;
     from_wire::catalog_name("policy", &wanted.policy)?;
-    // An earlier release would ignore them.
-    if wanted.except.as_ref().is_some_and(|it| !it.is_empty())
-        || wanted.count_by.is_some_and(|it| !it.is_service())
-    {
-        app.node.check_command_version(Command::FOURTH)?;
-    }
     let patterns = [&wanted.pattern].into_iter().chain(wanted.except.iter().flatten());
     let doubt = api::pattern::doubt_of_settings(&wanted.policy, &wanted.settings);
     let warnings = patterns.filter_map(|it| api::pattern::doubt(it)).chain(doubt).collect();

@@ -10,7 +10,7 @@ use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::command::ClusterChange;
 use leasehold_core::command::Stage::{Begun, Done, Refused};
 use leasehold_node::{ConfirmedMove, Operator, TokenJump};
-use leasehold_wire::api::{self, Code, NodeStanding, Problem};
+use leasehold_wire::api::{self, Code, NodeStanding};
 use std::future::Future;
 
 /// `GET /v1/cluster`. Asks every member for its status, and works without a leader.
@@ -105,16 +105,6 @@ pub(crate) async fn set_token_jump(app: &App, request: &Request<'_>) -> Answered
     let shape: api::SetTokenJump<'_> = api::parse(&request.body)?;
     let operator = request.caller.operator(from_wire::reason_or_none(shape.reason.as_deref())?);
     let wanted = if shape.enabled { TokenJump::On } else { TokenJump::Off };
-    if wanted == TokenJump::On {
-        let old = app.node.members_without_token_jump().await;
-        if !old.is_empty() {
-            let detail = format!(
-                "the nodes {old:?} do not answer, or run a release before 0.5.0, which would not \
-                 jump as a leader: start, upgrade or remove them first"
-            );
-            return Err(Problem::new(409, Code::Conflict, detail).into());
-        }
-    }
     let _catalog_lock = app.node.lock_catalog().await?;
     app.node.read_catalog().await?;
     app.access.check_still_entitled(&request.caller)?;

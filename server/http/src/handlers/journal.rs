@@ -27,7 +27,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&with_actions_apart(journal.merged())).no_store())
 }
 
-/// Release 0.5 rejects an answer that has a later kind among its entries or counts.
+/// Moves the operators' actions into `actions`, where the API lists them apart from the entries.
 fn with_actions_apart(mut journal: Journal) -> Journal {
     let is_action =
         |kind| matches!(kind, JournalKind::Member | JournalKind::Action | JournalKind::Access);

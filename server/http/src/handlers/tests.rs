@@ -1,7 +1,7 @@
 //! No route grants without the policies.
 
 use crate::router::{Gives, Mark, Route};
-use crate::testing::{Alone, api, exchange, from_peer, ready_for_policies};
+use crate::testing::{Alone, Leader, alone, api, exchange, from_peer};
 use actix_web::test::TestRequest;
 use leasehold_node::{Call, Forwarded};
 use leasehold_wire::api::BatchResults;
@@ -39,7 +39,8 @@ async fn grants(alone: &Alone, route: &Route, forwarded: bool) -> bool {
 
 #[actix_web::test]
 async fn every_route_that_grants_asks_the_policies() {
-    let (control, guarded) = (ready_for_policies().await, ready_for_policies().await);
+    let control = alone(Leader::Here).await;
+    let guarded = alone(Leader::Here).await;
     write(&guarded, UNREADABLE).await;
     for route in api().filter(|route| route.gives == Gives::Json) {
         for forwarded in [false, true] {
@@ -58,7 +59,7 @@ async fn every_route_that_grants_asks_the_policies() {
 
 #[actix_web::test]
 async fn a_repeat_is_not_evaluated_and_a_batch_keeps_its_order_around_refusals() {
-    let alone = ready_for_policies().await;
+    let alone = alone(Leader::Here).await;
     let post = async |path, body: String| {
         exchange(&alone, TestRequest::post().uri(path).set_payload(body)).await
     };

@@ -60,7 +60,6 @@ fn shape(status: &WhyStatus) -> api::Why<'_> {
     shape.cycle = client_position.cycle.as_deref().map(to_wire::cycle);
     shape.policies = to_wire::policies(policies.and_then(|policies| policies.as_deref()));
     shape.predicted_wait_ms = status.prediction.map(|it| it.wait.as_millis() as u64);
-    shape.holder_principals = to_wire::holder_principals(&status.holders);
     shape.semaphore =
         to_wire::semaphore(client_position.permits, &status.holders, client_position.holders_total);
     shape

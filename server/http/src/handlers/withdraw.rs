@@ -6,23 +6,14 @@ use crate::request::Request;
 use crate::request::asked::Asked;
 use leasehold_convert::from_wire;
 use leasehold_core::outcome::RequestState;
-use leasehold_node::Failure;
-use leasehold_wire::api::{self, Code, Problem};
+use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::Withdraw<'_> = api::parse(&request.body)?;
     let order = from_wire::withdraw(&shape, request.caller.sender())?;
     request.note(Asked::one(Some(&order.resource), Some(&order.owner.client)));
     request.caller.may_change(order.resource.as_str())?;
-    let withdrawn = match app.node.withdraw(request.call, order).await {
-        // A leader of an earlier release gives the same code, so clients need to know only one.
-        Err(Failure::CommandVersionTooLow { .. }) => {
-            let detail = "requests cannot be withdrawn yet: that needs every node of the cluster \
-                          upgraded, and running without --command-version-max";
-            return Err(Problem::new(404, Code::NotFound, detail).into());
-        }
-        outcome => outcome?,
-    };
+    let withdrawn = app.node.withdraw(request.call, order).await?;
     let was = match withdrawn.value {
         RequestState::Waiting => "waiting",
         RequestState::Holding => "holding",

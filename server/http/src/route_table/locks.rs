@@ -93,8 +93,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "Cleans up after an acquire whose outcome is unknown. A request that waits leaves \
                  the queue, its grant ends as `passed_on`, and a copy that arrives later gets \
                  `grant_ended`. A repeat is safe. Never send it once the application has the \
-                 grant: the lock passes on at once.\n\nA cluster that is not wholly upgraded to \
-                 0.6.0 answers `not_found`.",
+                 grant: the lock passes on at once.",
             )
             .takes::<api::Withdraw<'_>>()
             .gives::<api::Withdrawn>()

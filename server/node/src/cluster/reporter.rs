@@ -90,8 +90,8 @@ impl Reporter {
             storage_full: self.reserve.is_needed(),
             wall_clock_ms: runtime::system_clock_ms(),
             waits_for: self.membership.waits_for(),
-            timing: Some(self.config.timing),
-            network: Some(self.network()),
+            timing: self.config.timing,
+            network: self.network(),
             command_version_max: self.config.command_version_max,
         };
         let settled = raft.membership_config.log_id() == raft.committed_membership_config.log_id();
@@ -110,7 +110,7 @@ impl Reporter {
         };
         let notes = self.connections.notes();
         let members = members.unwrap_or_default();
-        Report { status, members, health: Some(health), notes: Some(notes) }
+        Report { status, members, health, notes }
     }
 }
 
@@ -120,8 +120,7 @@ pub const REPORT_BYTES_MAX: usize = 312 << 10;
 
 /// The subjects on which the higher layers of one node can ask the other nodes for a report.
 ///
-/// The numbers are sent to peers, so they must not change. Do not reuse 1 and 6, which release
-/// 0.4.0 uses for other topics.
+/// The numbers are sent to peers, so they must not change.
 #[derive(Debug, Clone, Copy)]
 pub enum Topic {
     /// Which policies a node can run.

@@ -12,7 +12,6 @@ use crate::cluster::status::{ANSWERED_WITHIN, Lines, follow_members};
 use crate::codec::{self, Reply};
 use crate::runtime;
 use futures_util::future::{join, join_all};
-use leasehold_core::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -54,13 +53,10 @@ impl Collector {
             follow_members(&mut lines, replica, &replica.members());
             lines.clone()
         };
-        // Below the third command version, a member may run a release that does not know this
-        // request, and would treat it as a violation of the protocol. So no peer is asked then.
-        let understood = replica.shared.table.read().command_version() >= Command::THIRD;
         let request = &codec::encode_report_request(topic as u8, &question);
-        let others = lines.into_iter().map(|(id, (_, line))| async move {
-            (id, if understood { line.ask(request.clone()).await } else { None })
-        });
+        let others = lines
+            .into_iter()
+            .map(|(id, (_, line))| async move { (id, line.ask(request.clone()).await) });
         let (mut reports, own) =
             join(join_all(others), self.sources.report(topic as u8, question)).await;
         reports.push((replica.id, own));

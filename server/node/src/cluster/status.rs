@@ -163,8 +163,8 @@ impl Survey {
             let clocks = reports.map(|report| report.status.wall_clock_ms).collect();
             runtime::record_clock().compare(clocks);
         }
-        let notes = round.values().filter_map(|one| one.report()?.notes.as_ref());
-        for reached in notes.flat_map(|notes| &notes.reached) {
+        let reports = round.values().filter_map(Surveyed::report);
+        for reached in reports.flat_map(|report| &report.notes.reached) {
             self.replica.identity.note_hearsay(reached);
         }
         let (voters, has_leader) = (round.iter().filter(|it| it.1.voter), self.has_leader(&round));

@@ -27,10 +27,8 @@ pub(crate) struct StatusRequest {
 pub(crate) struct Report {
     pub(crate) status: NodeStatus,
     pub(crate) members: Members,
-    /// `None` from a release that does not report it.
-    pub(crate) health: Option<Health>,
-    /// `None` from a release before 0.5.0.
-    pub(crate) notes: Option<Notes>,
+    pub(crate) health: Health,
+    pub(crate) notes: Notes,
 }
 
 /// What a node passes on to the other members. The order of fields is the format.
@@ -59,7 +57,7 @@ pub(crate) struct MoveAuthor {
     pub(crate) source: String,
 }
 
-/// The part of a report that release 0.5.0 has added.
+/// The last part of an encoded report.
 #[derive(Serialize, Deserialize)]
 struct SentNotes {
     uncallable_leader: Option<u64>,
@@ -86,7 +84,7 @@ pub(crate) struct Health {
 impl Report {
     /// Why the node could not help to form a quorum. `has_leader`: some member leads.
     pub(crate) fn unhealthy(&self, has_leader: bool) -> Option<&'static str> {
-        let health = self.health.unwrap_or(Health { led: true, ..Health::default() });
+        let health = self.health;
         let reasons = [
             (health.log.possible_loss.is_some(), "the end of its log may be lost"),
             (health.spent, "its disk has no room for log entries"),
@@ -104,13 +102,13 @@ impl Report {
 
     /// Whether every heartbeat between this node and a quorum would time out.
     fn is_too_far(&self) -> bool {
-        let round_trip_us = self.status.network.as_ref().and_then(|it| it.round_trip_us);
-        let known = round_trip_us.zip(self.status.timing);
-        known.is_some_and(|(us, timing)| us / 1_000 >= timing.heartbeat_ms)
+        let round_trip_us = self.status.network.round_trip_us;
+        round_trip_us.is_some_and(|us| us / 1_000 >= self.status.timing.heartbeat_ms)
     }
 }
 
-/// `status.timing`, `health`, `status.network` and [`SentNotes`] follow this. Older releases do not send them.
+/// The first part of an encoded report. The timing, the health, the end of the log, the network and
+/// [`SentNotes`] follow.
 #[derive(Serialize, Deserialize)]
 struct SentReport {
     status: NodeStatus,
@@ -125,45 +123,29 @@ pub(super) fn status_out(report: &Report) -> Vec<u8> {
         members_at: report.members.at.map(log_id_out),
         members: incarnations.map(|(id, bits)| (*id, bits.to_be_bytes())).collect(),
     };
-    let mut out = Vec::new();
-    write_bare(&sent, &mut out);
-    let Some(timing) = &report.status.timing else { return out };
-    write_bare(timing, &mut out);
-    let Some(health) = report.health else { return out };
-    write_bare(&(health, log_end_out(health.log)), &mut out);
-    let Some(network) = &sent.status.network else { return out };
-    write_bare(network, &mut out);
-    let Some(notes) = report.notes.clone() else { return out };
-    let added = SentNotes {
+    let NodeStatus { timing, network, command_version_max, .. } = &sent.status;
+    let notes = SentNotes {
         uncallable_leader: network.uncallable_leader,
-        command_version_max: report.status.command_version_max,
-        notes,
+        command_version_max: *command_version_max,
+        notes: report.notes.clone(),
     };
-    write_bare(&added, &mut out);
+    let log_end = log_end_out(report.health.log);
+    let mut out = Vec::new();
+    write_bare(&(&sent, timing, report.health, log_end, network, notes), &mut out);
     out
 }
 
 pub(super) fn status_in(bytes: &[u8]) -> Result<Report, DecodeError> {
     let mut reader = Reader::new(MESSAGE, bytes);
     let mut sent: SentReport = reader.read()?;
-    if !reader.rest.is_empty() {
-        sent.status.timing = Some(reader.read()?);
-    }
-    let mut health = None;
-    if !reader.rest.is_empty() {
-        let (known, log) = reader.read()?;
-        health = Some(Health { log: log_end_in(log), ..known });
-    }
-    if !reader.rest.is_empty() {
-        sent.status.network = Some(reader.read()?);
-    }
-    let mut notes = None;
-    if !reader.rest.is_empty() {
-        let added: SentNotes = reader.read()?;
-        sent.status.network.get_or_insert_default().uncallable_leader = added.uncallable_leader;
-        sent.status.command_version_max = added.command_version_max;
-        notes = Some(added.notes);
-    }
+    sent.status.timing = reader.read()?;
+    let mut health: Health = reader.read()?;
+    health.log = log_end_in(reader.read()?);
+    sent.status.network = reader.read()?;
+    let SentNotes { uncallable_leader, command_version_max, notes } = reader.read()?;
+    sent.status.network.uncallable_leader = uncallable_leader;
+    sent.status.command_version_max = command_version_max;
+
     let incarnations = sent.members.into_iter().map(|(id, bits)| (id, u128::from_be_bytes(bits)));
     let members =
         Members { at: sent.members_at.map(log_id_in), incarnations: incarnations.collect() };
@@ -175,8 +157,7 @@ pub(crate) fn encode_status_request(ask: &StatusRequest) -> Vec<u8> {
 }
 
 fn truncate_texts(mut status: NodeStatus) -> NodeStatus {
-    let dns_fault = status.network.as_mut().and_then(|it| it.dns_fault.as_mut());
-    let optional = status.waits_for.iter_mut().chain(dns_fault);
+    let optional = status.waits_for.iter_mut().chain(&mut status.network.dns_fault);
     for text in [&mut status.version, &mut status.commit].into_iter().chain(optional) {
         text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     }
@@ -190,26 +171,12 @@ mod tests {
 
     #[test]
     fn what_a_later_version_says_beyond_this_one_is_passed_over() {
-        let mut report = Report { health: Some(samples::health()), ..samples::report() };
-        report.status.network = Some(Default::default());
-        report.notes = Some(Notes::default());
+        let report = samples::report();
         let known = status_out(&report);
         let bytes = [&known[..], b"of a later version"].concat();
         assert_eq!(status_in(&bytes).expect("the known part is whole"), report);
-        let earlier = [
-            |it: &mut Report| it.notes = None,
-            |it: &mut Report| it.status.network = None,
-            |it: &mut Report| it.health = None,
-            |it: &mut Report| it.status.timing = None,
-        ];
-        let ends = earlier.map(|forget: fn(&mut Report)| {
-            forget(&mut report);
-            let end = status_out(&report).len();
-            assert_eq!(status_in(&bytes[..end]).expect("an earlier version"), report);
-            end
-        });
-        let mut cut = (0..known.len()).filter(|at| !ends.contains(at));
-        assert!(cut.all(|at| status_in(&bytes[..at]).is_err()), "no part may be missing");
+        let is_refused = |end| status_in(&known[..end]).is_err();
+        assert!((0..known.len()).all(is_refused), "no part may be missing");
     }
 
     #[test]
@@ -220,14 +187,13 @@ mod tests {
             report.status.waits_for = waits.then(|| "the log".to_owned());
             report.unhealthy(has_leader).unwrap_or_default()
         };
-        assert_eq!(unhealthy(Some(well), false, true), "");
-        assert_eq!(unhealthy(Some(Health::default()), true, false), "", "all wait for an election");
-        assert!(unhealthy(Some(Health::default()), false, true).contains("no heartbeats"));
-        assert!(unhealthy(Some(Health { spent: true, ..well }), false, true).contains("no room"));
-        assert!(unhealthy(Some(Health { stalled: true, ..well }), false, true).contains("a write"));
-        assert!(unhealthy(Some(samples::health()), false, false).contains("may be lost"));
-        assert_eq!(unhealthy(None, false, true), "", "an earlier release");
-        assert!(unhealthy(None, true, true).contains("caught up"));
+        assert_eq!(unhealthy(well, false, true), "");
+        assert_eq!(unhealthy(Health::default(), true, false), "", "all wait for an election");
+        assert!(unhealthy(Health::default(), false, true).contains("no heartbeats"));
+        assert!(unhealthy(Health { spent: true, ..well }, false, true).contains("no room"));
+        assert!(unhealthy(Health { stalled: true, ..well }, false, true).contains("a write"));
+        assert!(unhealthy(samples::health(), false, false).contains("may be lost"));
+        assert!(unhealthy(well, true, true).contains("caught up"));
     }
 
     #[test]

@@ -220,7 +220,9 @@ impl Leadership {
             return false;
         }
         let log_version = self.replica.witnesses.log_version();
-        let may_serve = prerequisites::fulfil(&self.replica, leader, self.term_ends(won)).await;
+        let may_serve =
+            prerequisites::fulfil(&self.replica, leader, self.token_floor, self.term_ends(won))
+                .await;
         if !may_serve || self.leader() != Some(leader) {
             return false;
         }
@@ -237,6 +239,10 @@ impl Leadership {
             self.hub.term().is_none(),
             "invariant 16: the leader's memory of one term ends before that of the next begins"
         );
+        debug_assert!(
+            table.command_version() >= self.replica.identity.command_version_min(),
+            "a new leader raises the command version before it serves"
+        );
         self.hub.begin(leader.term, won_at, &table);
         let revision = table.revision();
         drop(table);
@@ -252,7 +258,6 @@ impl Leadership {
             history: self.history.clone(),
             revision,
             seed: self.seed.clone(),
-            token_floor: self.token_floor,
         };
         runtime::spawn(takeover.run());
         true

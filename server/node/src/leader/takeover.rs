@@ -1,7 +1,7 @@
 //! The commands that a new leader proposes by itself, once it has begun to serve.
 //!
-//! They bootstrap a new cluster, raise the command version, the minimum TTL and the token floor,
-//! and complete the audit record of a change that the previous leader began.
+//! They bootstrap a new cluster, raise the command version and the minimum TTL, and complete the
+//! audit record of a change that the previous leader began.
 
 use crate::cluster::replica::Replica;
 use crate::cluster_id::Lineage;
@@ -10,7 +10,6 @@ use crate::leader::command_version::Raising;
 use crate::leader::propose::Class;
 use crate::runtime;
 use crate::storage::history::History;
-use crate::token_floor::TokenFloor;
 use crate::token_jump::TokenJump;
 use crate::types::CommittedLeader;
 use leasehold_core::command::{Action, Administer, ClusterChange, Stage};
@@ -39,7 +38,6 @@ pub(crate) struct Takeover {
     /// to it.
     pub(crate) revision: u64,
     pub(crate) seed: Seed,
-    pub(crate) token_floor: TokenFloor,
 }
 
 impl Takeover {
@@ -50,15 +48,14 @@ impl Takeover {
         // Whichever node leads first commits the `Bootstrap` command, because the member that
         // initialised Raft may be gone before it can do so.
         //
-        // No node serves until that command is applied. So the command version and the token floor
-        // are raised before it, and are in force for the very first request.
+        // No node serves until that command is applied. So the command version is raised before
+        // it, and is in force for the very first request.
         let is_new = self.replica.shared.table.read().cluster().is_none();
         if is_new {
             raising.try_once().await;
         }
         runtime::spawn(raising.run(self.leader));
         if is_new {
-            self.raise_token_floor().await;
             let bootstrap = Command::Bootstrap {
                 cluster: self.seed.token_jump.new_cluster_id(Lineage::new()),
                 limits: Box::new(self.seed.limits.clone()),
@@ -77,18 +74,6 @@ impl Takeover {
         if let Some(done) = self.unrecorded_change().await {
             self.offer(Command::Administer(Box::new(done))).await;
         }
-        self.raise_token_floor().await;
-    }
-
-    async fn raise_token_floor(&self) {
-        let Some(floor) = self.token_floor.pending(&self.replica.shared.table.read()) else {
-            return;
-        };
-        tracing::info!(floor, "raising the token floor");
-        self.offer_while(|table| {
-            self.token_floor.pending(table).map(|floor| Command::RaiseTokenFloor { floor })
-        })
-        .await;
     }
 
     /// The missing `Done` audit record of the last membership change or leadership transfer, if

@@ -18,7 +18,6 @@ use crate::config::{NodeConfig, PeerConfig};
 use crate::membership::relocation::{self, Relocation};
 use crate::membership::{MembershipError, OwnMembership, greet, stranger};
 use crate::runtime;
-use crate::token_floor::FloorWatch;
 use crate::types::Member;
 use futures_util::future::join_all;
 use leasehold_core::ClusterId;
@@ -45,7 +44,6 @@ const LEADER_AND_LOG: &str = "a leader and its log";
 pub(crate) struct Bootstrapper<'a> {
     pub(crate) replica: &'a Replica,
     pub(crate) survey: &'a Survey,
-    pub(crate) token_floor: &'a FloorWatch,
 }
 
 impl Bootstrapper<'_> {
@@ -309,7 +307,8 @@ impl Bootstrapper<'_> {
                         Unwelcome::OtherInitialMembers
                         | Unwelcome::OtherNode(_)
                         | Unwelcome::OtherCluster { .. }
-                        | Unwelcome::Protocol(..),
+                        | Unwelcome::Protocol(..)
+                        | Unwelcome::TooOld,
                     ..
                 },
             ) => Err(StartError::Unwelcome { id: self.replica.id, cause: cause.to_string() }),
@@ -355,18 +354,14 @@ impl Bootstrapper<'_> {
         Ok(())
     }
 
-    /// Whether this node is the only member, and must still raise its command version or token
-    /// floor, or commit a grant pause.
+    /// Whether this node is the only member, and must still raise its command version.
     ///
-    /// A single node finishes those steps before it serves. A member of a larger cluster does not
-    /// wait for them here, because they may depend on another member that is down.
+    /// A single node finishes that step before it serves. A member of a larger cluster does not
+    /// wait for the step, because it may depend on another member that is down.
     fn prepares_alone(&self) -> bool {
-        let members = self.replica.members();
-        let table = self.replica.shared.table.read();
-        members.nodes().map(|(id, _)| *id).eq([self.replica.id])
-            && (table.command_version() < self.replica.identity.command_version_max()
-                || self.replica.guard.log_end().required_pause.is_pending(&table)
-                || self.token_floor.check(&table).is_err())
+        let is_alone = self.replica.members().nodes().map(|(id, _)| *id).eq([self.replica.id]);
+        let command_version = self.replica.shared.table.read().command_version();
+        is_alone && command_version < self.replica.identity.command_version_max()
     }
 
     /// Keeps updating the text that tells what this starting node waits for. Never returns.
@@ -405,16 +400,10 @@ impl Bootstrapper<'_> {
                     multi-node cluster, but was started without `--peer-listen`"
                 .to_owned();
         }
-        // A voter that runs an earlier release counts as unheard too, because its report does not
-        // tell how far its log goes.
-        let is_unheard = |id: &u64| {
-            round.get(id).is_some_and(|it| it.report().is_none_or(|it| it.health.is_none()))
-        };
-        let unheard: Vec<u64> = voters().filter(is_unheard).collect();
-        if !unheard.is_empty() && self.replica.guard.log_end().possible_loss.is_some() {
+        if !silent.is_empty() && self.replica.guard.log_end().possible_loss.is_some() {
             return format!(
                 "a leader with every entry that this node has acknowledged, or a reply from every \
-                 voter, because the end of its log may be lost. Start the nodes {unheard:?} with \
+                 voter, because the end of its log may be lost. Start the nodes {silent:?} with \
                  this release. If they are lost for good, run `leasehold recover \
                  --unsafe-from-one` on the node with the longest log"
             );
@@ -427,8 +416,10 @@ impl Bootstrapper<'_> {
         }
         let unhealthy =
             unhealthy.iter().map(|(id, why)| format!("; node {id} is reachable, but {why}"));
+        let causes = silent.iter().filter_map(|id| round.get(id)?.reply.clone().err());
         format!(
-            "a quorum of the {count} voters: nodes {silent:?} are unreachable{}",
+            "a quorum of the {count} voters: nodes {silent:?} are unreachable ({}){}",
+            Vec::from_iter(causes).join("; "),
             unhealthy.collect::<String>()
         )
     }

@@ -70,7 +70,7 @@ async fn one_node_grows_into_three_that_outlive_it() {
         [(1, NodeRole::Leader, true), (2, NodeRole::Follower, true), (3, NodeRole::Follower, true)];
     assert_eq!(roles(two).await, expected);
     let view = two.cluster_view().await;
-    let timing = |node: &NodeView| node.status.as_ref().and_then(|status| status.timing);
+    let timing = |node: &NodeView| node.status.as_ref().map(|status| status.timing);
     assert!(view.nodes.iter().all(|node| timing(node) == Some(Timing::LAN)), "{view:?}");
 
     let gone = cluster.nodes.remove(&1).expect("it is one of them");

@@ -203,10 +203,11 @@ impl Upkeep {
     /// time-out is shorter than another's heartbeat interval.
     fn compare_timing(&mut self, id: u64, report: &Report) {
         let own = self.replica.timing;
-        let Some(theirs) = report.status.timing.filter(|theirs| *theirs != own) else {
+        let theirs = report.status.timing;
+        if theirs == own {
             self.other_timing.remove(&id);
             return;
-        };
+        }
         if self.other_timing.insert(id, theirs) != Some(theirs) {
             tracing::warn!(
                 node = id,
@@ -231,7 +232,7 @@ impl Upkeep {
     /// An admin confirms a move while the cluster has no leader, so the record cannot be written
     /// then. The member remembers who confirmed it, and the next leader writes the record.
     async fn audit_moves(&mut self, round: &BTreeMap<u64, Surveyed>) {
-        let author_at = |one: &Surveyed| one.report()?.notes.as_ref()?.move_confirmed_by.clone();
+        let author_at = |one: &Surveyed| one.report()?.notes.move_confirmed_by.clone();
         let mut authors: BTreeMap<u64, MoveAuthor> =
             round.iter().filter_map(|(id, one)| Some((*id, author_at(one)?))).collect();
         authors.extend(self.replica.identity.unrecorded_move().map(|it| (self.replica.id, it)));

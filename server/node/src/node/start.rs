@@ -87,6 +87,7 @@ impl Node {
             dir: config.dir.clone(),
             node: config.id,
             commands: config.commands,
+            command_version_max: config.command_version_max,
             // The same on every node and in every version: the initial member's own limits follow as
             // the first log entry.
             seed: Limits::default(),
@@ -187,8 +188,8 @@ impl Node {
     }
 
     pub(crate) fn bootstrapper(&self) -> Bootstrapper<'_> {
-        let Inner { replica, leader, cluster, .. } = &*self.inner;
-        Bootstrapper { replica, survey: &cluster.survey, token_floor: &leader.token_floor }
+        let Inner { replica, cluster, .. } = &*self.inner;
+        Bootstrapper { replica, survey: &cluster.survey }
     }
 
     fn log_state(&self, config: &NodeConfig) {

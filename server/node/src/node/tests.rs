@@ -130,11 +130,7 @@ async fn a_trim_goes_on_until_every_old_request_is_forgotten() {
         let request_id = RequestId::parse("1").expect("an id");
         node.withdraw(Call::now(), command::Withdraw::new(owner, request_id, resource))
     };
-    // A new cluster takes a moment to reach the command version of withdrawals.
-    while let Err(Failure::CommandVersionTooLow { .. }) = withdraw(0).await {
-        runtime::sleep(Duration::from_millis(10)).await;
-    }
-    futures_util::future::join_all((1..REQUESTS).map(withdraw)).await;
+    futures_util::future::join_all((0..REQUESTS).map(withdraw)).await;
     assert_eq!(node.table().counts().ended, REQUESTS);
 
     trim_all(node.batcher().clone(), u64::MAX, 0).await;

@@ -19,7 +19,7 @@
 //!    no grant. Only now does the client hear of the time-out (409) or the denial (403).
 //! 5. If the command is applied **after** a grant or another end of the ticket, it is refused with
 //!    `NotWaiting`, and the client is told of what came first. The log makes a grant only on a verdict
-//!    that holds, so it also beats a denial. Before command version 7, that grant passes on instead.
+//!    that holds, so it also beats a denial.
 //! 6. If the command cannot be committed, nobody knows which came first. The client gets a 503, and
 //!    the request ends like one whose client has hung up.
 //!
@@ -236,7 +236,7 @@ impl Node {
     ) -> Result<Resolution, Failure> {
         let (ticket, attachment) = match find_ticket(pending, terms).await? {
             Applied::Queued { ticket, attachment } => (ticket, attachment),
-            Applied::Resolved(resolution) => return self.came_first(pending, resolution, end),
+            Applied::Resolved(resolution) => return Ok(resolution),
         };
         if matches!(end, WaitEnd::TimedOut | WaitEnd::PartOver) {
             match self.answer_call(pending, reviewer).await? {
@@ -257,34 +257,12 @@ impl Node {
         };
         match self.end_attachment(ticket, attachment, fate).await? {
             // An earlier entry has granted or removed the ticket, and has sent its resolution.
-            Outcome::Refused(Refusal::NotWaiting) => {
-                let resolution = pending.resolved().await?;
-                self.came_first(pending, resolution, end)
-            }
+            Outcome::Refused(Refusal::NotWaiting) => pending.resolved().await,
             // The ticket may yet be granted, so the denial is not final.
             Outcome::Refused(_) if end == WaitEnd::Denied => Err(Failure::UNKNOWN),
             // It is done, or void because a newer attempt has the ticket.
             _ => Ok(Resolution::Failed(answer)),
         }
-    }
-
-    /// Step 5.
-    fn came_first(
-        &self,
-        pending: &mut PendingAcquire<'_>,
-        resolution: Resolution,
-        end: WaitEnd,
-    ) -> Result<Resolution, Failure> {
-        let is_unchecked_grant = matches!(resolution, Resolution::Granted(_))
-            && self.command_version() < Command::SEVENTH;
-        let refusal = match end {
-            WaitEnd::Denied if is_unchecked_grant => Failure::Denied,
-            WaitEnd::NotEvaluated if is_unchecked_grant => Failure::NotEvaluated,
-            _ => return Ok(resolution),
-        };
-        // So the grant is not kept for a repeat.
-        pending.client.has_request_id = false;
-        Err(refusal)
     }
 
     /// Removes a waiter whose repeat a policy has denied. Returns false if something else came first.

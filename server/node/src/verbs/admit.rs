@@ -126,7 +126,6 @@ impl Node {
             drop(table);
             return Err(self.explain(refusal));
         }
-        leader.token_floor.check(&table)?;
 
         let contender = may_refuse_from_memory.then_some(request);
         let quota = leader.quota.try_count(&table, Demand::Grant(request), contender, call.team);

@@ -67,24 +67,8 @@ impl Node {
         self.table().command_version()
     }
 
-    /// Fails with [`Failure::CommandVersionTooLow`] until all members know the catalog.
-    pub fn check_catalog_supported(&self) -> Result<(), Failure> {
-        self.check_command_version(Command::THIRD)
-    }
-
-    /// Fails with [`Failure::CommandVersionTooLow`] until all members know this command version.
-    pub fn check_command_version(&self, needs: u16) -> Result<(), Failure> {
-        let command_version = self.command_version();
-        if command_version < needs {
-            Err(Failure::CommandVersionTooLow { needs, command_version })
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Audits a change that was refused. It fails until all members know that record.
+    /// Audits a change that was refused.
     pub async fn note_refused_change(&self, audit: CatalogAudit) -> Result<(), Failure> {
-        self.check_command_version(Command::FOURTH)?;
         let action = command::Action::RefuseCatalog { action: audit.action, target: audit.target };
         let Some(operator) = self.ration_refusal(audit.operator) else { return Ok(()) };
         self.administer(Call::now(), operator, action).await.map(drop)

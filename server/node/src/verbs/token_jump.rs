@@ -14,17 +14,6 @@ impl Node {
         TokenJump::of(&self.table())
     }
 
-    /// The members that do not answer, or run a release that knows no token jump.
-    #[inline(never)]
-    pub fn members_without_token_jump(&self) -> BoxFuture<'_, Vec<u64>> {
-        Box::pin(async move {
-            let round = self.inner.cluster.survey.round().await;
-            let old =
-                round.iter().filter(|(_, one)| one.report().is_none_or(|it| it.notes.is_none()));
-            old.map(|(id, _)| *id).collect()
-        })
-    }
-
     /// Stores the operator's choice. A repeat changes nothing. The caller keeps other writers of
     /// the catalog away.
     #[inline(never)]

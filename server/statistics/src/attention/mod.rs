@@ -14,15 +14,6 @@ use leasehold_convert::to_wire;
 use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_node::{Stats, Topic, Usage};
 use leasehold_wire::api;
-use serde::{Deserialize, Serialize};
-
-/// What one member tells another. An earlier release reads it as a [`api::Attention`].
-#[derive(Serialize, Deserialize)]
-struct OfMember<'a> {
-    items: Vec<api::Concern<'a>>,
-    /// What it has shed, which releases up to 0.5.0 add up.
-    summary: Option<api::HealthReport>,
-}
 
 /// What only the server around the node knows.
 #[derive(Debug, Default)]
@@ -50,7 +41,7 @@ impl Statistics {
         let (reports, shedding) = tokio::join!(asked, shedding);
         for (node, report) in reports {
             let report = report.and_then(|it| serde_json::from_slice(&it).ok());
-            let Some(OfMember { items: theirs, .. }) = report else { continue };
+            let Some(api::Attention { items: theirs }) = report else { continue };
             if node != self.node.id() {
                 concerns::add_remote(&mut items, node, theirs);
             }
@@ -80,8 +71,7 @@ impl Statistics {
     pub fn report_attention(&self, question: &[u8], server: ServerFacts) -> Option<Vec<u8>> {
         let scope = health::decode_scope(question)?;
         let items = self.own_concerns(&self.node.stats_in_memory(), &scope, server);
-        let summary = Some(self.own_refusals(&Scope::default()));
-        serde_json::to_vec(&OfMember { items, summary }).ok()
+        serde_json::to_vec(&api::Attention { items }).ok()
     }
 
     /// Copies concerns and bounds into their gauges, so that a scrape takes no lock of the node, and

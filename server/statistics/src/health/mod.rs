@@ -43,8 +43,7 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()
 }
 
-/// A scope as one node names it to another. The whole scope takes no bytes, since an earlier
-/// release sends none.
+/// A scope as one node names it to another. The whole scope takes no bytes.
 pub(crate) fn encode_scope(scope: &Scope) -> Vec<u8> {
     if scope.is_whole() { Vec::new() } else { encode(&scope.parts().collect::<Vec<_>>()) }
 }
@@ -161,18 +160,12 @@ impl Health {
         serde_json::from_slice(&bytes?).ok()
     }
 
-    /// Answers a member's message on [`Topic::Health`]. Releases up to 0.5.0 add up the members'
-    /// reports, so each begins with this node's `own_refusals`.
-    pub(crate) fn answer(
-        &self,
-        node: &Node,
-        message: &[u8],
-        own_refusals: impl FnOnce(&Scope) -> HealthReport,
-    ) -> Option<Vec<u8>> {
+    /// Answers a member's message on [`Topic::Health`].
+    pub(crate) fn answer(&self, node: &Node, message: &[u8]) -> Option<Vec<u8>> {
         match decode::<Message>(message)? {
             Message::Report(scope) => {
                 let scope = decode_scope(&scope)?;
-                let mut report = own_refusals(&scope);
+                let mut report = HealthReport::default();
                 if node.is_leading() {
                     self.add_leaders_part(&mut report, node, &scope);
                 }

@@ -1,7 +1,7 @@
 //! A rule holds at the moment of the grant.
 
 use leasehold_harness::{
-    Client, Server, Value, ask_on, enforced, eventually, json, padded_guest, with,
+    Client, Server, Value, ask_on, enforced, json, padded_guest, with,
 };
 
 use super::{TTL_MS, force, plain, waiter};
@@ -202,19 +202,4 @@ fn only_a_verdict_that_can_change_costs_a_second_entry() {
         let released = client.release(resource, token).revision();
         assert_eq!(waiting.finish().revision() == released, is_one_entry, "{resource}");
     }
-}
-
-#[test]
-fn a_freeze_stops_waiters_also_before_command_version_7() {
-    let server = crate::configured().flag("--command-version-max", 6).start();
-    let mut client = server.client();
-    client.enforce("quota", "client-quota", "pay/**", json!({}));
-    let token = client.acquire(&plain("pay/x")).token();
-    let [mut first, mut second] = [1, 2].map(|n| server.enqueue(&waiter("pay/x", "w"), n));
-    client.let_go("pay/x", token);
-    let token = first.finish().token();
-    client.enforce("quota", "client-quota", "pay/**", json!({"max_held": 0}));
-    client.let_go("pay/x", token);
-    assert_eq!(second.finish().problem(403, "policy_denied")["binding"], "quota");
-    eventually("nobody holds it", || client.holders("pay/x").is_empty());
 }

@@ -96,10 +96,9 @@ fn the_refusals_of_a_revision_are_merged_and_each_missing_member_is_named() -> T
     assert_eq!((did.refused.len(), did.refused[0].count), (1, 2));
     assert_eq!(whole.gaps(since), []);
 
-    let of_old_release = Some(node.policies.report(node.now));
-    let answers = vec![(1, started(late)), (2, None), (3, of_old_release)];
+    let answers = vec![(1, started(late)), (2, None)];
     let partial = Coverage::new(None, Survey::new(1, answers, Some((9, late))).gaps(since), 0);
-    assert_eq!(gaps(Some(&partial)), ["silent", "old_release", "restarted", "removed"]);
+    assert_eq!(gaps(Some(&partial)), ["silent", "restarted", "removed"]);
     Ok(())
 }
 

@@ -397,11 +397,11 @@ impl PeerClient {
     }
 
     async fn shake_hands(&self, mut connection: Connection) -> Result<Greeted, PeerError> {
+        let mut hello = Hello { probe: self.probe, ..self.us.hello(self.peer) };
+        if self.introduction == Introduction::WithoutAddress {
+            hello.caller.peer.clear();
+        }
         let greeting = async {
-            let mut hello = Hello { probe: self.probe, ..self.us.hello(self.peer) };
-            if self.introduction == Introduction::WithoutAddress {
-                hello.caller.peer.clear();
-            }
             connection.send(codec::encode_hello(&hello)).await?;
             let bytes = connection.next().await?;
             codec::decode_welcome(&bytes).map_err(|cause| connection.undecodable(cause))
@@ -429,7 +429,7 @@ impl PeerClient {
                 Err(connection.unwelcome(why))
             }
             Welcome::Protocol { version, info, membership_view } => {
-                match self.check_greeting(version, &info, &membership_view) {
+                match self.check_greeting(&hello, version, &info, &membership_view) {
                     Ok(()) => {
                         connection.process = info.process();
                         Ok((connection, info, membership_view))
@@ -442,6 +442,7 @@ impl PeerClient {
 
     fn check_greeting(
         &self,
+        hello: &Hello,
         version: u16,
         info: &NodeInfo,
         membership_view: &MembershipView,
@@ -454,6 +455,12 @@ impl PeerClient {
         }
         if self.incarnation.is_some_and(|meant| meant != info.incarnation) {
             return Err(Unwelcome::OtherIncarnation(self.peer));
+        }
+        // With the vote of an old release, this node could lead, raise the command version, and so
+        // stop a running majority. The welcome names a version that `--command-version-max` may
+        // have capped. But a peer that has accepted the greeting also knows the version in it.
+        if info.commands.max(hello.command_version) < self.us.command_version_min() {
+            return Err(Unwelcome::TooOld);
         }
         Ok(())
     }

@@ -84,16 +84,18 @@ impl PeerError {
         }
     }
 
-    /// Logs this error if the cluster key has caused it, and returns it unchanged. Callers treat
-    /// every failure as a node that is down, so a wrong key would otherwise go unnoticed.
+    /// Logs this error if the cluster key or the peer's release has caused it, and returns it
+    /// unchanged. Callers treat every failure as a node that is down, so the cause would otherwise
+    /// go unnoticed.
     pub(super) fn noted(self) -> Self {
-        let is_of_key = match &self {
+        let needs_operator = match &self {
             Self::Connect { cause, .. } | Self::Broken { cause, .. } => {
                 cause.kind() == io::ErrorKind::PermissionDenied
             }
-            other => matches!(other, Self::Unwelcome { why: Unwelcome::NoKey, .. }),
+            Self::Unwelcome { why, .. } => matches!(why, Unwelcome::NoKey | Unwelcome::TooOld),
+            _ => false,
         };
-        if is_of_key {
+        if needs_operator {
             super::link::warn(format_args!("{}", leasehold_util::error_chain(&self)));
         }
         self

@@ -21,6 +21,7 @@ use crate::storage::open::directory::Barrier;
 use crate::storage::state::Shared;
 use crate::token_jump::TokenJump;
 use crate::types::{LogId, Member, Outdated, TypeConfig};
+use leasehold_core::Command;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
@@ -182,9 +183,16 @@ impl Identity {
         self.info.read().commands
     }
 
+    /// The lowest command version at which this node serves, and that its peers must know.
+    pub(crate) fn command_version_min(&self) -> u16 {
+        // Only a test's stand-in for an old release knows less.
+        self.knows().min(Command::OLDEST_SERVED)
+    }
+
     /// The highest command version that this node lets the cluster rise to.
     pub(crate) fn command_version_max(&self) -> u16 {
-        self.knows().min(self.command_version_max.unwrap_or(u16::MAX))
+        let wanted = self.command_version_max.unwrap_or(u16::MAX);
+        wanted.clamp(self.command_version_min(), self.knows())
     }
 
     /// What this node says about itself when it answers a greeting.
@@ -396,11 +404,15 @@ impl Identity {
         }
     }
 
-    /// Checks that each side knows the commands that the other's log may hold.
+    /// Checks that each side knows the commands that the other's log may hold, and that the caller
+    /// knows the version to which this node would raise the log as its leader.
     fn same_commands(&self, hello: &Hello) -> Result<(), Unwelcome> {
         let command_version = self.command_version();
         if hello.caller.commands < command_version {
             return Err(Unwelcome::Commands(command_version));
+        }
+        if hello.caller.commands < self.command_version_min() {
+            return Err(Unwelcome::TooOld);
         }
         if hello.command_version <= self.knows() {
             return Ok(());

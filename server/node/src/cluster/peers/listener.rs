@@ -3,7 +3,7 @@
 use super::copies::find_twin;
 use super::identity::Caller;
 use super::serve::serve;
-use super::{HANDSHAKE_WITHIN, Identity, Link, framed};
+use super::{HANDSHAKE_WITHIN, Identity, Link, PROTOCOLS, framed};
 use crate::cluster::confirm::Confirmer;
 use crate::cluster::reporter::{Reporter, Sources};
 use crate::cluster::staleness::Contact;
@@ -203,12 +203,15 @@ async fn connection(
                     tracing::warn!(node = hello.from, %why, "a peer was rejected at the handshake")
                 }
             }
-            Welcome::Refused(why.clone())
+            Welcome::Refused(match why {
+                Unwelcome::TooOld => Unwelcome::Protocol(PROTOCOLS.0, PROTOCOLS.1),
+                why => why.clone(),
+            })
         }
     };
     frames.send(Bytes::from(codec::encode_welcome(&welcome))).await?;
     match greeted {
-        Ok(protocol) if !hello.probe => serve(frames, host, Caller::from(&hello), protocol).await,
+        Ok(_) if !hello.probe => serve(frames, host, Caller::from(&hello)).await,
         _ => Ok(()),
     }
 }

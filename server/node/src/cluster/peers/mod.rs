@@ -60,10 +60,11 @@ use std::time::Duration;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 /// The oldest and newest protocol version of this binary.
-const PROTOCOLS: (u16, u16) = (1, WITNESS_PROTOCOL);
-/// The first protocol version in which a voter's answer to a vote request says whether the voter is
-/// a witness.
-const WITNESS_PROTOCOL: u16 = 2;
+///
+/// Every node that is admitted speaks version 2. Version 1 is offered because an old release checks
+/// the protocol before the cluster id. Without the offer, an old cluster that still runs after a
+/// restore would not answer as another cluster, and would go unnoticed.
+const PROTOCOLS: (u16, u16) = (1, 2);
 /// The largest frame: room for a log entry of 256 KiB plus overhead.
 const FRAME_BYTES_MAX: usize = 320 << 10;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);

@@ -163,7 +163,7 @@ impl Monitor {
         let reply = connection.receive().await?;
         self.pool.note_round_trip(runtime::since(sent));
         if let Reply::Status(report) = reply {
-            let uncallable = report.status.network.and_then(|network| network.uncallable_leader);
+            let uncallable = report.status.network.uncallable_leader;
             self.pool.note_complaint(uncallable == Some(self.us.id()));
         }
         Ok(())

@@ -4,7 +4,7 @@ use super::append_age::FollowerSide;
 use super::identity::{Caller, Trust};
 use super::listener::Host;
 use super::snapshot::Arriving;
-use super::{Frames, HANDSHAKE_WITHIN, WITNESS_PROTOCOL};
+use super::{Frames, HANDSHAKE_WITHIN};
 use crate::codec::{
     self, AppendResponse, AppendTiming, DecodeError, PeerRequest, Reply, SnapshotRequest,
 };
@@ -41,7 +41,6 @@ type Appended = Result<AppendResult, Fatal<TypeConfig>>;
 struct Serving {
     host: Host,
     caller: Caller,
-    protocol: u16,
     appends: Option<Appends>,
     clock: FollowerSide,
     snapshot: Option<Arriving>,
@@ -60,14 +59,9 @@ struct Appends {
 }
 
 /// Serves until the peer disconnects or violates the protocol.
-pub(super) async fn serve(
-    mut frames: Frames,
-    host: Host,
-    caller: Caller,
-    protocol: u16,
-) -> io::Result<()> {
+pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io::Result<()> {
     let (appends, clock, snapshot, open) = Default::default();
-    let mut serving = Serving { host, caller, protocol, appends, clock, snapshot, open };
+    let mut serving = Serving { host, caller, appends, clock, snapshot, open };
     loop {
         let response = tokio::select! {
             biased;
@@ -223,11 +217,11 @@ impl Serving {
             {
                 Some(Reply::Vote(refusal))
             }
-            PeerRequest::Vote(ask) => Some(self.host.vote(ask, self.protocol).await),
+            PeerRequest::Vote(ask) => Some(self.host.vote(ask).await),
             PeerRequest::TransferVote(ask) => {
                 let leadership_transfer_from = self.host.leader_before(&ask.vote);
                 let ask = VoteRequest { leadership_transfer_from, ..ask };
-                Some(self.host.vote(ask, self.protocol).await)
+                Some(self.host.vote(ask).await)
             }
             PeerRequest::PreVote(ask) if let Some(grant) = (self.host.early_pre_vote)(&ask) => {
                 Some(Reply::Vote(grant))
@@ -389,7 +383,7 @@ impl Host {
         }
     }
 
-    async fn vote(&self, ask: VoteRequest, protocol: u16) -> Reply {
+    async fn vote(&self, ask: VoteRequest) -> Reply {
         debug_assert!(
             !self.guard.is_starting(),
             "V1: a node does not vote before it has asked the other voters for their terms"
@@ -400,10 +394,7 @@ impl Host {
         let was_witness = self.witnesses.is_witness();
         let voted = self.raft.vote(ask).await;
         let is_witness = was_witness && self.witnesses.is_witness();
-        match is_witness && protocol >= WITNESS_PROTOCOL {
-            true => respond(voted, Reply::WitnessVote),
-            false => respond(voted, Reply::Vote),
-        }
+        respond(voted, if is_witness { Reply::WitnessVote } else { Reply::Vote })
     }
 
     /// Finds the vote of the leader that has handed over to `candidate`: this node's own vote, if

@@ -198,10 +198,10 @@ impl VoteGuard {
     /// this node supports. A voter that has not answered has `None` in `voters`.
     pub(crate) async fn consider(&self, voters: &BTreeMap<u64, Option<&Report>>, quorum: &Quorum) {
         let answers = || voters.iter().filter_map(|(id, report)| Some((*id, &(*report)?.status)));
-        let others: Vec<_> = voters.values().map(|report| Some((*report)?.health?.log)).collect();
+        let others: Vec<_> = voters.values().map(|report| Some((*report)?.health.log)).collect();
         // While there is a leader, it resends the lost entries, so nothing has to be settled.
         if !self.raft.is_leader() && answers().all(|(_, it)| it.state != RaftState::Leader) {
-            let mut healths = voters.values().filter_map(|report| (*report)?.health);
+            let mut healths = voters.values().flatten().map(|report| report.health);
             let last_leader = healths.find(|it| it.led_term >= self.first_term.max(1));
             let logs = Logs {
                 id: self.id,

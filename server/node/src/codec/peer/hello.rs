@@ -45,7 +45,7 @@ pub(crate) struct NodeInfo {
     pub(crate) http: String,
     /// Where peers reach it.
     pub(crate) peer: String,
-    /// Random, and new at each start. It follows a greeting, and is 0 from earlier releases.
+    /// Random, and new at each start. It follows a greeting.
     #[serde(skip)]
     pub(crate) run: u64,
 }
@@ -144,6 +144,15 @@ pub(crate) enum Unwelcome {
          --cluster-key-file"
     )]
     NoKey,
+    /// The peer does not support the lowest command version at which this node serves.
+    ///
+    /// It is sent as [`Unwelcome::Protocol`], which every release can read. An old release that got
+    /// [`Unwelcome::Commands`] would stop, so one upgraded node could stop a running majority.
+    #[error(
+        "a peer runs a release before 0.6.0, or has a --command-version-max below 7: remove that \
+         setting, or stop all nodes and start them with the new release"
+    )]
+    TooOld,
 }
 
 pub(crate) fn encode_hello(hello: &Hello) -> Vec<u8> {

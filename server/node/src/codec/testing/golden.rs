@@ -278,8 +278,15 @@ fn what_the_seventh_version_adds_keeps_its_bytes() {
 }
 
 #[test]
+fn a_status_report_keeps_its_bytes() {
+    let bytes = encode_reply(&Reply::Status(Box::new(samples::report())));
+    assert!(matches!(decode_reply(&bytes), Ok(Reply::Status(back)) if *back == samples::report()));
+    check("status.hex", &[("Status".to_owned(), bytes)]);
+}
+
+#[test]
 fn what_the_fourth_version_adds_keeps_its_bytes() {
-    use crate::codec::{self, Reply, Unwelcome, Welcome};
+    use crate::codec::{self, Unwelcome, Welcome};
     use leasehold_core::command::{Action, Expected};
     use leasehold_core::limits::{DomainLimits, DomainSettings, Share};
     let actions = [Action::PauseGrants { floor: 4_000, ttl_ms: 30_000 }, Action::ResumeGrants];
@@ -308,8 +315,6 @@ fn what_the_fourth_version_adds_keeps_its_bytes() {
         assert_eq!(codec::decode_welcome(&bytes).expect("it was just written"), welcome);
         encodings.push((name, bytes));
     }
-    let report = codec::Report { health: Some(samples::health()), ..samples::report() };
-    encodings.push(("Status", codec::encode_reply(&Reply::Status(Box::new(report)))));
     let bytes = codec::encode_marks(&samples::marks());
     assert_eq!(codec::decode_marks(&bytes).expect("it was just written"), samples::marks());
     encodings.push(("Marks", bytes));
@@ -521,7 +526,6 @@ fn messages_between_peers_keep_their_bytes() {
         ("Digests", encode_reply(&Reply::Digests(samples::digests()))),
         ("Unable", encode_reply(&Reply::Unable("it is stopping".to_owned()))),
         ("StatusAsk", encode_status_request(&samples::status_request())),
-        ("Status", encode_reply(&Reply::Status(Box::new(samples::report())))),
         ("Append", encode_append(&append, timing).0),
     ];
     let encodings = encodings.map(|(name, bytes)| (name.to_owned(), bytes));
@@ -538,9 +542,7 @@ fn messages_between_peers_keep_their_bytes() {
     assert!(matches!(decode_reply(&encodings[5].1), Ok(Reply::Reach(back)) if back == reach));
     let asked = decode_peer_request(&encodings[11].1, 3);
     assert!(matches!(asked, Ok(PeerRequest::Status(back)) if back == samples::status_request()));
-    let reply = decode_reply(&encodings[12].1);
-    assert!(matches!(reply, Ok(Reply::Status(back)) if *back == samples::report()));
-    let back = decode_peer_request(&encodings[13].1, 3);
+    let back = decode_peer_request(&encodings[12].1, 3);
     let same = |back: &crate::types::AppendRequest| format!("{back:?}") == format!("{append:?}");
     assert!(matches!(back, Ok(PeerRequest::Append(back, dated)) if same(&back) && dated == timing));
     for (name, bytes) in encodings {

@@ -460,14 +460,31 @@ pub(crate) fn report() -> codec::Report {
         storage_full: true,
         wall_clock_ms: AT_MS,
         waits_for: Some("a leader and its log".to_owned()),
-        timing: Some(crate::config::Timing::WAN),
-        network: None,
-        command_version_max: None,
+        timing: crate::config::Timing::WAN,
+        network: crate::status::NetworkStatus {
+            round_trip_us: Some(900),
+            round_trip_max_us: 250_000,
+            dns_fault: Some("n3 is unknown".to_owned()),
+            stalled_ms: 40,
+            is_syncing: true,
+            uncallable_leader: Some(3),
+        },
+        command_version_max: Some(7),
     };
     let incarnations = (1..=4).map(|id| (id, u128::from(id) << 100)).collect();
     codec::Report {
-        health: None,
-        notes: None,
+        health: health(),
+        notes: codec::Notes {
+            reached: vec![codec::Reached {
+                id: 1,
+                incarnation: 1 << 100,
+                peer: "n1:8081".to_owned(),
+            }],
+            move_confirmed_by: Some(codec::MoveAuthor {
+                principal: "admin".to_owned(),
+                source: "10.0.0.7".to_owned(),
+            }),
+        },
         status,
         members: crate::status::Members { at: Some(log_id(9, 302)), incarnations },
     }

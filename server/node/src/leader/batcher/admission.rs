@@ -151,19 +151,15 @@ impl Batcher {
         Some(resolution)
     }
 
-    /// Prepares a proposal for the queue: drops the optional fields that the cluster's command
-    /// version does not know, and notes the lease that the command may end.
+    /// Prepares a proposal for the queue, by noting the lease that its command may end.
     ///
-    /// Fails if the command itself needs a higher version, because older members could not apply
-    /// it.
+    /// Fails if the command needs a higher command version than the cluster's, because older
+    /// members could not apply it.
     fn prepare(&self, mut proposal: Proposal) -> Result<Proposal, Failure> {
-        if proposal.command.version().max(Command::SECOND)
-            > self.command_version.load(Ordering::Relaxed)
-        {
+        let needs = proposal.command.version();
+        if needs > self.command_version.load(Ordering::Relaxed) {
             let command_version = self.shared.table.read().command_version();
             self.command_version.fetch_max(command_version, Ordering::Relaxed);
-            proposal.command.fit_to_version(command_version);
-            let needs = proposal.command.version();
             if needs > command_version {
                 return Err(Failure::CommandVersionTooLow { needs, command_version });
             }

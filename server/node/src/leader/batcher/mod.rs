@@ -160,9 +160,6 @@ impl Batcher {
     /// Only the leader knows these times. It adds them to the batch, so that every node can show
     /// them in its history.
     fn last_renewals(&self, proposals: &[Proposal], now_ms: u64) -> Vec<(LeaseId, u64)> {
-        if self.command_version.load(Ordering::Relaxed) < Command::SECOND {
-            return Vec::new();
-        }
         let leases = proposals.iter().flat_map(|proposal| match &proposal.command {
             Command::Expire { leases, .. } => leases.as_slice(),
             _ => proposal.lease.as_slice(),

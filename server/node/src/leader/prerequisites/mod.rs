@@ -1,4 +1,4 @@
-//! What a new leader must commit before it grants anything: a grant pause, and a token jump.
+//! What a new leader must commit before it serves.
 //!
 //! - The **grant pause** is needed if the end of the log may have been lost. The lost entries may
 //!   have granted locks that clients still use, so new grants wait until those leases are over.
@@ -6,26 +6,31 @@
 //!   be an old copy. The cluster may have gone on after that copy was made, and issued tokens that
 //!   the copy knows nothing of. It issued fewer than 1,000 a millisecond, so a jump of 1,000 for
 //!   each millisecond of the state's age passes them all.
+//! - The [**token floor**](crate::token_floor) is needed while the cluster's tokens are below it.
+//! - The [**command version**](crate::leader::command_version) must be raised if the cluster is new,
+//!   or its data is from an old release.
 //!
-//! Both must come before every other command, not only before acquires. A release could hand its
-//! lock to a waiter, which issues a token. And every command stamps the state with the current
-//! time, which would erase the age from which the jump is computed.
+//! The first three must come before every other command, not only before acquires. A release could
+//! hand its lock to a waiter, which issues a token, and so can the raise of the command version. And
+//! every command stamps the state with the current time, which would erase the age from which the
+//! jump is computed.
 
 mod plan;
 
 use crate::cluster::replica::Replica;
 use crate::cluster::vote_guard::stand_again;
 use crate::runtime;
+use crate::token_floor::TokenFloor;
 use crate::token_jump::TokenJump;
 use crate::types::{Batch, CommittedLeader};
-use leasehold_core::Command;
+use leasehold_core::LockTable;
 use openraft::async_runtime::WatchReceiver as _;
 use plan::{Plan, Winner};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Commits the grant pause and the token jump, if this leader needs them. Returns whether it may
-/// serve. If not, the caller may try again for as long as this node leads.
+/// Commits the prerequisites that this leader needs. Returns whether it may serve. If not, the
+/// caller may try again for as long as this node leads.
 ///
 /// The commit has no time-out, and is abandoned only when `term_ends` completes. With a time-out, a
 /// leader on slow disks might never serve: the state ages during each attempt, so the next attempt
@@ -33,6 +38,7 @@ use std::sync::atomic::Ordering;
 pub(crate) async fn fulfil(
     replica: &Replica,
     leader: CommittedLeader,
+    token_floor: TokenFloor,
     term_ends: impl Future<Output = ()>,
 ) -> bool {
     let needs_jump = needs_jump(replica, leader).await;
@@ -45,12 +51,15 @@ pub(crate) async fn fulfil(
         has_other_members: replica.members().nodes().count() > 1,
         needs_jump,
         pause: replica.guard.log_end().required_pause,
+        token_floor,
+        command_version_min: replica.identity.command_version_min(),
         now_ms: runtime::wall_clock_ms(),
     };
     let plan = winner.plan(&replica.shared.table.read());
     match plan {
         Plan::Serve => true,
         Plan::Commit(commands) => {
+            log_steps(&winner, &replica.shared.table.read());
             let batch = Batch { proposer: 0, seq: 0, at_ms: winner.now_ms, commands };
             let is_committed = commit(replica, batch, term_ends).await;
             debug_assert!(
@@ -64,6 +73,25 @@ pub(crate) async fn fulfil(
             stand_again(&replica.raft, term).await;
             false
         }
+    }
+}
+
+fn log_steps(winner: &Winner, table: &LockTable) {
+    if let Some(floor) = winner.jump_to(table) {
+        tracing::info!(
+            last_token = table.last_token().0,
+            floor,
+            "tokens jump after a cold start, in case the data is an old copy"
+        );
+    }
+    if let Some(floor) = winner.token_floor.pending(table) {
+        tracing::info!(floor, "raising the token floor");
+    }
+    if table.cluster().is_some() && table.command_version() < winner.command_version_min {
+        tracing::info!(
+            level = winner.command_version_min,
+            "raising the command version: members of releases before 0.6.0 will stop"
+        );
     }
 }
 
@@ -86,24 +114,16 @@ async fn needs_jump(replica: &Replica, leader: CommittedLeader) -> bool {
 /// Writes `batch` straight to Raft, because the batcher proposes nothing until this node serves.
 /// Returns whether the batch was applied before `term_ends` completed.
 async fn commit(replica: &Replica, batch: Batch, term_ends: impl Future<Output = ()>) -> bool {
-    let last_token = || replica.shared.table.read().last_token().0;
-    if let Some(Command::RaiseTokenFloor { floor }) = batch.commands.last() {
-        tracing::info!(
-            last_token = last_token(),
-            floor,
-            "tokens jump after a cold start, in case the data is an old copy"
-        );
-    }
     let was_unused = replica.restored.is_unused(&replica.shared.table.read());
     let is_committed = tokio::select! {
         written = replica.raft.client_write(Arc::new(batch)) => written.is_ok(),
         () = term_ends => false,
     };
     // A restored directory counts as unused while its last token equals a saved mark. This batch
-    // has raised the last token without granting anything, so the mark must follow.
+    // may have raised the last token without granting anything, so the mark must follow.
     if is_committed && was_unused {
         let mark = Arc::clone(&replica.restored);
-        let last_token = last_token();
+        let last_token = replica.shared.table.read().last_token().0;
         runtime::blocking(move || mark.follow_jump(last_token)).await;
     }
     is_committed

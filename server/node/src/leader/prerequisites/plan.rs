@@ -1,6 +1,7 @@
 //! Decides what the winner of an election must do before it serves. There is no I/O here.
 
 use crate::log_end::GrantPause;
+use crate::token_floor::TokenFloor;
 use leasehold_core::command::{Action, Administer};
 use leasehold_core::restore::JUMP_A_MS;
 use leasehold_core::{Command, LockTable, Principal};
@@ -22,6 +23,9 @@ pub(super) struct Winner {
     /// The newest grant pause that the vote guard has agreed to after a possible loss of log
     /// entries. It may have been committed long ago, which `GrantPause::is_pending` tells.
     pub(super) pause: GrantPause,
+    pub(super) token_floor: TokenFloor,
+    /// The lowest command version at which the winner may serve.
+    pub(super) command_version_min: u16,
     pub(super) now_ms: u64,
 }
 
@@ -44,28 +48,34 @@ pub(super) enum Plan {
 
 impl Winner {
     pub(super) fn plan(&self, table: &LockTable) -> Plan {
-        let floor = table.token_floor_by_age(self.now_ms);
-        let jump = if self.needs_jump { floor.saturating_sub(table.last_token().0) } else { 0 };
+        let jump_to = self.jump_to(table);
+        let jump = jump_to.map_or(0, |floor| floor - table.last_token().0);
         if let Some(term) = self.term_to_skip_to(jump) {
             return Plan::SkipTo { term };
         }
-        let mut commands = Vec::new();
+        // The members need not be asked before the version is raised: the winner has taken votes
+        // only from nodes that know `command_version_min`.
+        let raise_to =
+            |to| (table.command_version() < to).then_some(Command::RaiseCommandVersion { to });
+
+        // The pause and the floors need the fourth command version.
+        let mut commands = Vec::from_iter(raise_to(Command::FOURTH));
         if self.pause.is_pending(table) {
-            // The pause needs the fourth command version. Raising the version without asking the
-            // members is safe: every voter has agreed to the pause, so its release knows that
-            // version.
-            commands.push(Command::RaiseCommandVersion { to: Command::FOURTH });
             commands.push(self.pause_grants());
         }
-        if jump > 0 {
-            // The jump needs the second command version. A new cluster may still be at the first,
-            // because it does not raise the version while one of its members is unreachable.
-            if table.command_version() < Command::SECOND {
-                commands.push(Command::RaiseCommandVersion { to: Command::SECOND });
-            }
+        if let Some(floor) = jump_to.max(self.token_floor.pending(table)) {
             commands.push(Command::RaiseTokenFloor { floor });
         }
+        // This comes last, because the raise from version 6 grants locks to waiters. Before the
+        // pause or the floor, those grants could get tokens that were issued already.
+        commands.extend(raise_to(self.command_version_min));
         if commands.is_empty() { Plan::Serve } else { Plan::Commit(commands) }
+    }
+
+    /// The value to which the token counter must jump, if it must.
+    pub(super) fn jump_to(&self, table: &LockTable) -> Option<u64> {
+        let floor = table.token_floor_by_age(self.now_ms);
+        (self.needs_jump && floor > table.last_token().0).then_some(floor)
     }
 
     /// The term that this leader must skip to after a cold start; `None` if it can keep its term.
@@ -118,6 +128,8 @@ mod tests {
                         has_other_members,
                         needs_jump,
                         pause,
+                        token_floor: TokenFloor::default(),
+                        command_version_min: Command::OLDEST_SERVED,
                         now_ms,
                     }));
                 }
@@ -154,6 +166,7 @@ mod tests {
                 let age_ms = winner.now_ms.saturating_sub(WRITTEN_MS);
                 let jump = if winner.needs_jump { age_ms * JUMP_A_MS } else { 0 };
                 assert_eq!(table.last_token().0, jump.max(winner.pause.floor), "{winner:?}");
+                assert_eq!(table.command_version(), Command::OLDEST_SERVED, "{winner:?}");
                 assert_eq!(table.pause_ms(), winner.pause.ttl_ms, "{winner:?}");
                 if winner.needs_jump && winner.has_other_members {
                     assert!(winner.term > age_ms / 200, "{winner:?}");

@@ -151,10 +151,8 @@ impl Succession {
         };
 
         let status = &report.status;
-        let network = status.network.as_ref();
-        let reaches_quorum = network.is_some_and(|it| it.round_trip_us.is_some());
-        let uncallable = network.and_then(|it| it.uncallable_leader);
-        let is_disk_idle = network.is_some_and(|it| !it.is_syncing);
+        let network = &status.network;
+        let reaches_quorum = network.round_trip_us.is_some();
         // Whether the voter lacks the entry whose commit the leader waits for. For a leader that
         // serves, that is its oldest unapplied entry. A new leader commits nothing before its own
         // first entry, which is the last of its log, so any lag counts.
@@ -171,21 +169,15 @@ impl Succession {
             fitness: Fitness {
                 is_full: status.storage_full,
                 lacks,
-                reaches: self.reach_of(report),
+                reaches: self.count_voters(&report.notes.reached),
             },
             free_bytes: status.disk_free_bytes,
-            cannot_call: reaches_quorum && uncallable == Some(self.replica.id),
-            awaits_entry: is_disk_idle && lacks_entry,
+            cannot_call: reaches_quorum && network.uncallable_leader == Some(self.replica.id),
+            awaits_entry: !network.is_syncing && lacks_entry,
             needs_snapshot: status.log_index < raft.purged.map(|id| id.index),
             is_cut_off: false,
             calls_leader,
         }
-    }
-
-    /// How many other voters the sender of `report` can reach. Releases before 0.5.0 do not report
-    /// this, and count as reaching none.
-    fn reach_of(&self, report: &Report) -> usize {
-        report.notes.as_ref().map_or(0, |notes| self.count_voters(&notes.reached))
     }
 
     fn count_voters(&self, reached: &[Reached]) -> usize {
@@ -206,6 +198,6 @@ impl Succession {
 fn is_running(round: &Round, id: u64) -> bool {
     let has_answered = round.get(&id).is_some_and(|one| one.reply.is_ok());
     let voters = round.values().filter(|one| one.voter);
-    let notes = voters.filter_map(|one| one.report()?.notes.as_ref());
-    has_answered || notes.flat_map(|notes| &notes.reached).any(|member| member.id == id)
+    let reports = voters.filter_map(|one| one.report());
+    has_answered || reports.flat_map(|report| &report.notes.reached).any(|member| member.id == id)
 }

@@ -92,7 +92,9 @@ impl Succession {
         }
         let round = self.survey.latest();
         let mut reports = round.values().filter(|one| one.voter).filter_map(Surveyed::report);
-        if has_dialled && reports.any(|report| self.reach_of(report) > own.reaches) {
+        if has_dialled
+            && reports.any(|report| self.count_voters(&report.notes.reached) > own.reaches)
+        {
             suspected.push(Problem::VoterCutOff);
         }
         suspected

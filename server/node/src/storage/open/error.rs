@@ -57,6 +57,17 @@ pub enum OpenError {
         /// The needed and the known version.
         outdated: Outdated,
     },
+    /// The settings hold the data at a command version at which this release does not serve.
+    #[error(
+        "--command-version-max (LEASEHOLD_COMMAND_VERSION_MAX) is {max}, but this release needs \
+         command version {} or higher. Remove that setting from every node, and start again. No \
+         data was changed, so the old release still runs on this data directory",
+        leasehold_core::Command::OLDEST_SERVED
+    )]
+    HeldBack {
+        /// The value of the setting.
+        max: u16,
+    },
     /// The directory contains the file `barred`, which forbids any node to start on it.
     #[error("{}: no node may start on this data directory: {why}", path.display())]
     Barred {

@@ -48,7 +48,7 @@ use crate::storage::state::slots::{self, SlotStore};
 use crate::storage::state::{self, Position, Shared, Sink, StateMachine};
 use crate::storage::watermark::{self, Watermark};
 use crate::types::Payload;
-use leasehold_core::{Header, Limits, LockTable};
+use leasehold_core::{Command, Header, Limits, LockTable};
 use redb::Database;
 use std::io;
 use std::path::PathBuf;
@@ -63,6 +63,8 @@ pub(crate) struct Setup {
     /// The highest command version that this release knows. Files that need a higher one are
     /// refused.
     pub(crate) commands: u16,
+    /// The setting `--command-version-max`.
+    pub(crate) command_version_max: Option<u16>,
     /// The limits for a new, empty lock table. A table from a snapshot has its own limits.
     pub(crate) seed: Limits,
     pub(crate) sink: Arc<dyn Sink>,
@@ -157,6 +159,7 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     let found = log_file::read(dir, format)?;
     log_file::check_command_version(dir, &found, setup.commands)?;
     let state = StateFile::read(dir, found.contents.node, setup.commands)?;
+    check_command_version_max(&setup, &found, &state)?;
     let history = HistoryFile::read(dir)?;
     let node = match setup.node {
         NodeConfig::AUTO_ID => found.contents.node.unwrap_or_else(random_id),
@@ -207,6 +210,23 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     let Setup { sink, fatal, .. } = setup;
     let machine = StateMachine::new(Arc::clone(&shared), slots, history.clone(), sink, fatal);
     Ok(Opened { node, incarnation, log, watermark, machine, shared, history, backlog, _hold: hold })
+}
+
+/// Refuses to open data that the operator wants to keep below [`Command::OLDEST_SERVED`].
+///
+/// As the leader, this node would raise the version all the same, and so close the way back that
+/// the operator meant to keep open. If the version has risen already, the setting can do no harm.
+fn check_command_version_max(
+    setup: &Setup,
+    log: &log::Found,
+    state: &StateFile,
+) -> Result<(), OpenError> {
+    let of_snapshot = state.snapshot.as_ref().map_or(0, |(head, _)| head.command_version);
+    let stored = log.contents.needs().max(of_snapshot);
+    match setup.command_version_max {
+        Some(max) if max.max(stored) < Command::OLDEST_SERVED => Err(OpenError::HeldBack { max }),
+        _ => Ok(()),
+    }
 }
 
 /// A random node id of six digits, short enough to read and type. A collision is noticed, because

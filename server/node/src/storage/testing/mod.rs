@@ -96,6 +96,7 @@ pub(crate) fn setup(dir: &Path) -> Setup {
         dir: dir.to_owned(),
         node: 1,
         commands: Command::NEWEST,
+        command_version_max: None,
         seed: Limits::default(),
         sink: Arc::new(Outcomes::default()),
         observer: Arc::new(Syncs::default()),
