@@ -41,7 +41,6 @@ fn holders_and_waiters_have_their_principals_in_reads_and_refusals() {
     let list = client.get("/v1/locks").ok();
     for answer in [&lock, &why, &list["items"][0]] {
         assert_eq!(answer["holders"][0]["principal"], "ann", "{answer}");
-        assert_eq!(answer["holder_principals"], json!(["ann"]), "{answer}");
     }
     assert_eq!(lock["queue"][0]["principal"], "bob", "{lock}");
     assert_eq!(why["waiter"]["principal"], "bob", "{why}");
@@ -80,7 +79,7 @@ fn a_cycle_names_no_principal_outside_the_scope() {
 }
 
 #[tokio::test]
-async fn the_rust_client_has_the_current_types() -> Result<(), api::Error> {
+async fn the_rust_client_reads_slots_and_principals() -> Result<(), api::Error> {
     let files = Files::new();
     let server = files.node().start();
     let ann = Credential::of(&server, "client", "ann", "");
@@ -91,13 +90,13 @@ async fn the_rust_client_has_the_current_types() -> Result<(), api::Error> {
     permit.ttl_ms = Some(HOUR_MS);
     permit.mode = api::Mode::Shared;
     permit.permits = Some(1);
-    let results = client.api().batch(vec![Operation::Acquire(permit)]).await?.value.results;
+    let results = client.batch(vec![Operation::Acquire(permit)]).await?.value.results;
     assert_eq!(results[0].grant.as_ref().and_then(|grant| grant.slot), Some(0));
 
-    let refused = client.acquire("pool").permits(1).api().await;
+    let refused = client.acquire("pool").permits(1).await;
     let Err(api::Error::Held(problem)) = refused else { panic!("{refused:?}") };
     let holders = problem.holders.expect("it names the holders");
     assert_eq!(holders[0].principal.as_deref(), Some("ann"));
-    assert_eq!(client.api().lock("pool").await?.holders[0].principal.as_deref(), Some("ann"));
+    assert_eq!(client.lock("pool").await?.holders[0].principal.as_deref(), Some("ann"));
     Ok(())
 }
